@@ -2,6 +2,7 @@
 
 import errno
 import fcntl
+import math
 import socket
 import struct
 import time
@@ -56,6 +57,7 @@ class ProbeSocket:
         self._socket = socket.socket(
             socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
         )
+        self._arrivals = Arrivals(self._socket)
         try:
             self.interface_number = socket.if_nametoindex(path.interface) if path.interface else 0
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -103,7 +105,7 @@ class ProbeSocket:
 
     def drain(self) -> list[tuple[float, bytes]]:
         """Return all that has arrived from the peer's address: (arrival on ``time.monotonic``, bytes)."""
-        return [(at_s, data) for at_s, data, sender in drain(self._socket) if sender == self._peer]
+        return [(at_s, data) for at_s, data, sender in self._arrivals.drain() if sender == self._peer]
 
     def _connect(self) -> None:
         """Connect to the peer; an interface that is down refuses, and is asked again with the next probe."""
@@ -114,24 +116,42 @@ class ProbeSocket:
         self._is_connected = True
 
 
-def drain(opened: socket.socket) -> list[tuple[float, bytes, object]]:
-    """Return what waits in a socket with ``SO_TIMESTAMPNS``: (arrival on ``time.monotonic``, bytes, sender)."""
-    arrived: list[tuple[float, bytes, object]] = []
-    offset_s = time.monotonic() - time.time()
-    for _ in range(MAX_DRAIN_COUNT):
-        try:
-            data, ancillary, _, sender = opened.recvmsg(MAX_DATAGRAM_BYTES, _ANCILLARY_BYTES)
-        except BlockingIOError:
-            break
-        except OSError:
-            continue  # the peer did not listen to an earlier probe
-        at_s = time.time()
-        for level, kind, value in ancillary:
-            if level == socket.SOL_SOCKET and kind == SO_TIMESTAMPNS and len(value) == _TIMESPEC.size:
-                seconds, nanoseconds = _TIMESPEC.unpack(value)
-                at_s = seconds + nanoseconds / 1e9
-        arrived.append((at_s + offset_s, data, sender))
-    return arrived
+class Arrivals:
+    """Reads a socket with ``SO_TIMESTAMPNS``, and tells when each datagram came on ``time.monotonic``.
+
+    The kernel notes the wall clock, which may be set while datagrams wait. In doubt they count as later than they came,
+    never as earlier: else a link would look silent, or a round trip shorter than nothing.
+    """
+
+    def __init__(self, opened: socket.socket) -> None:
+        self._socket = opened
+        self._offset_s = _offset_s()
+
+    def drain(self) -> list[tuple[float, bytes, object]]:
+        """Return what waits: (arrival, bytes, sender)."""
+        arrived: list[tuple[float, bytes, object]] = []
+        for _ in range(MAX_DRAIN_COUNT):
+            try:
+                data, ancillary, _, sender = self._socket.recvmsg(MAX_DATAGRAM_BYTES, _ANCILLARY_BYTES)
+            except BlockingIOError:
+                break
+            except OSError:
+                continue  # the peer did not listen to an earlier probe
+            at_s = math.inf
+            for level, kind, value in ancillary:
+                if level == socket.SOL_SOCKET and kind == SO_TIMESTAMPNS and len(value) == _TIMESPEC.size:
+                    seconds, nanoseconds = _TIMESPEC.unpack(value)
+                    at_s = seconds + nanoseconds / 1e9
+            arrived.append((at_s, data, sender))
+        before_s, self._offset_s = self._offset_s, _offset_s()
+        offset_s, now_s = max(before_s, self._offset_s), time.monotonic()
+        return [(min(at_s + offset_s, now_s), data, sender) for at_s, data, sender in arrived]
+
+
+def _offset_s() -> float:
+    """Return the monotonic clock less the wall clock. In this order, a pause between the readings makes it larger."""
+    wall_s = time.time()
+    return time.monotonic() - wall_s
 
 
 def _in_words(path: ProbePath, port: int, error: OSError) -> InvalidInputError:

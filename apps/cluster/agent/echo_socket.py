@@ -9,7 +9,7 @@ import struct
 import time
 from typing import Final
 
-from nfvportal.agent.probe_socket import DSCP_CS6, PRIORITY_CONTROL, SO_TIMESTAMPNS, drain
+from nfvportal.agent.probe_socket import DSCP_CS6, PRIORITY_CONTROL, SO_TIMESTAMPNS, Arrivals
 
 ECHO_REPLY, ECHO_REQUEST = 0, 8
 SOL_RAW, ICMP_FILTER = 255, 1
@@ -28,6 +28,7 @@ class EchoSocket:
     def __init__(self, interface: str, neighbour: str) -> None:
         kinds = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
         self._socket = socket.socket(socket.AF_INET, kinds, socket.IPPROTO_ICMP)
+        self._arrivals = Arrivals(self._socket)
         self._secret = os.urandom(8)
         self._neighbour = neighbour
         try:
@@ -60,7 +61,7 @@ class EchoSocket:
     def answers(self) -> list[tuple[int, float]]:
         """Return the probes answered since the last call: number, and round-trip time in s."""
         found = []
-        for at_s, packet, _ in drain(self._socket):
+        for at_s, packet, _ in self._arrivals.drain():
             message = packet[(packet[0] & 15) * 4 :]
             if len(message) == _ECHO.size:
                 _, _, _, _, _, secret, number, sent_s = _ECHO.unpack(message)

@@ -74,8 +74,7 @@ class PathWatch:
         lost_count = newest.seq - since + 1 - sum(probe.seq >= since for probe in self._heard)
         heard = PathState.LOSSY if lost_count >= LOSSY_COUNT else PathState.UP
         rtts_ms = sorted(probe.rtt_ms for probe in self._heard if probe.rtt_ms is not None)
-        # Very short ones were seen to come out up to a millisecond below zero; why is not known.
-        rtt_ms = max(0.0, rtts_ms[len(rtts_ms) // 2]) if rtts_ms else None
+        rtt_ms = rtts_ms[len(rtts_ms) // 2] if rtts_ms else None
         if newest.echoed_s is not None and newest.at_s - newest.echoed_s <= SILENT_S:
             return PathWord(heard, True, rtt_ms)
         # It does not hear us, unless it started or came back just now.

@@ -77,7 +77,7 @@ def test_each_direction_is_told_by_both_ends() -> None:
         await paths_become(contexts, good)
 
         rtt_ms = contexts["a"].newest["paths"][0]["b"][2]
-        assert 0 <= rtt_ms < 50
+        assert 0 < rtt_ms < 50
 
         await roles["c"].close()
         silent = {("a", "c"): ("down", None), ("b", "c"): ("down", None)}

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from apps.wan.agent.gateway_spec import GatewayLink
-from nfvportal.agent.probe_socket import ProbeSocket
+from nfvportal.agent.probe_socket import SO_TIMESTAMPNS, Arrivals, ProbeSocket
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
@@ -100,3 +100,21 @@ def test_a_link_that_cannot_send_loses_the_probe_and_nothing_else() -> None:
     sending.close()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as free:
         free.bind(("192.0.2.1", PORT))
+
+
+@pytest.mark.parametrize("wrong_by_s", [-3600, -0.001, 0.001, 3600])
+@pytest.mark.parametrize("is_set_before", [True, False])
+def test_a_wall_clock_that_is_set_moves_no_arrival_out_of_its_time(
+    monkeypatch: pytest.MonkeyPatch, wrong_by_s: float, is_set_before: bool
+) -> None:
+    """The machine's clock is not ours to set: what we read differs from it before the arrival, or after it."""
+    right = time.time
+    sender, listener = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    with sender, listener, monkeypatch.context() as patch:
+        listener.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+        patch.setattr(time, "time", lambda: right() + wrong_by_s * is_set_before)
+        arrivals, sent_s = Arrivals(listener), time.monotonic()
+        sender.send(b"probe")
+        patch.setattr(time, "time", lambda: right() + wrong_by_s * (not is_set_before))
+        ((at_s, _, _),) = arrivals.drain()
+    assert sent_s - 1e-6 <= at_s <= time.monotonic()
