@@ -89,6 +89,7 @@ class ChainData(TypedDict):
     replan: str
     priority: int
     is_one_way: bool
+    keeps_awake: bool
     instances: int
     version: int
     updated_at: str

@@ -284,6 +284,7 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> dict[str, Any]
         "groups": {str(group.operator): group.mac for group in groups},
         "timeout_us": TIMEOUT_US,
         "is_checked": True,
+        "keeps_awake": row.deployment.plan.content.get("keeps_awake", False),
     }
 
 

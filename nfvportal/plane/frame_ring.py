@@ -19,6 +19,7 @@ from nfvportal.plane.bundles import HEAD_BYTES, JUMBO_BYTES, MARK
 from nfvportal.plane.bursts import FRAMES_MAX
 from nfvportal.plane.loops import compiled, inlined
 from nfvportal.plane.memory import (
+    fetch,
     load8,
     load16,
     load32,
@@ -181,6 +182,8 @@ def receive(ring: int) -> int:
         if not status & TO_US:
             break
         frame, size = slot + load16(slot + _START_AT), load32(slot + _LENGTH_AT)
+        fetch(slot + 2 * load64(ring + BYTES), 1)
+        fetch(frame, size)
         if load64(ring + HAS_OFFLOADS):
             size = _complete(frame, size, load32(slot + _WHOLE_AT))
         if status & TAG_VALID and size >= 12:

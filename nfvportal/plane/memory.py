@@ -7,7 +7,9 @@ memory; narrower ones are never negative. Nobody checks addresses.
 from collections.abc import Callable
 from typing import Any, cast
 
-from nfvportal.plane.loops import IS_MAKING
+from nfvportal.plane.loops import IS_MAKING, inlined
+
+_LINE_BYTES = 64
 
 if IS_MAKING:
     from llvmlite import ir
@@ -92,6 +94,29 @@ def _fence(_context: Any) -> Any:
         return context.get_dummy_value()
 
     return types.void(), code
+
+
+def _prefetch(_context: Any, _address: Any) -> Any:
+    """Have the cache line of an address fetched, without waiting for it. Any address will do."""
+
+    def code(context: Any, builder: Any, _signature: Any, arguments: Any) -> Any:
+        pointer, number = ir.IntType(8).as_pointer(), ir.IntType(32)
+        kind = ir.FunctionType(ir.VoidType(), [pointer, number, number, number])
+        call = builder.module.declare_intrinsic("llvm.prefetch.p0", fnty=kind)
+        builder.call(call, [builder.inttoptr(arguments[0], pointer), number(0), number(3), number(1)])
+        return context.get_dummy_value()
+
+    return types.void(types.int64), code
+
+
+prefetch = cast(Callable[[int], None], intrinsic(_prefetch))
+
+
+@inlined
+def fetch(address: int, size: int) -> None:
+    """Ask for bytes that will be read soon: cache lines of another processor come faster together than in turn."""
+    for line in range(address & -_LINE_BYTES, address + size, _LINE_BYTES):
+        prefetch(line)
 
 
 # Functions without arguments: what the compiler adds is not theirs.

@@ -21,6 +21,7 @@ from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
+from nfvportal.agent.realtime import WAKE_LATENCY, Vigil
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
@@ -63,12 +64,15 @@ def speed_rows(options: BenchOptions) -> list[Row]:
         _widen_fabric(running)
         steal = StealMeter()
         measures = [*(partial(_flood, running, size) for size in SIZES), partial(_latency_us, running)]
-        *floods, (kernel_us, chain_us) = _in_turn(running, options, measures)
+        if os.access(WAKE_LATENCY, os.W_OK):
+            measures.append(partial(_awake_latency_us, running))
+        found = _in_turn(running, options, measures)
+        floods, latencies = found[: len(SIZES)], found[len(SIZES) :]
         facts = {"cores": os.cpu_count(), **steal.facts()}
         return [
             *(row for size, pps in zip(SIZES, floods, strict=True) for row in _rows(size, *pps, facts)),
             _foreign_row(running, options),
-            _latency_row(kernel_us, chain_us),
+            *(_latency_row(how, *us) for how, us in zip(("", ", keeps_awake"), latencies, strict=False)),
             *_footprint_rows(running),
         ]
 
@@ -190,10 +194,10 @@ def _foreign_row(running: Rack, options: BenchOptions) -> Row:
     )  # fmt: skip
 
 
-def _latency_row(kernel_us: list[float], chain_us: list[float]) -> Row:
+def _latency_row(how: str, kernel_us: list[float], chain_us: list[float]) -> Row:
     added_us = [chain - kernel for chain, kernel in zip(chain_us, kernel_us, strict=True)]
     return Row(
-        "speed: 3 NFs in sequence, 1000 packets/s, p50 above the kernel's", median(added_us), "us",
+        f"speed: 3 NFs in sequence{how}, 1000 packets/s, p50 above the kernel's", median(added_us), "us",
         goal=LATENCY_GOAL_US, n=len(added_us), spread=(min(added_us), max(added_us)),
         detail={"kernel_us": round(median(kernel_us), 1)},
     )  # fmt: skip
@@ -204,6 +208,16 @@ def _latency_us(running: Rack, mac: str, address: str) -> float:
         heard = pool.submit(_exec, running, "dc-sink", *LATENCY, "listen")
         _exec(running, "dc-generator", *LATENCY, "send", mac, address)
         return float(heard.result())
+
+
+def _awake_latency_us(running: Rack, mac: str, address: str) -> float:
+    """We ask for it, not the chain, so that the kernel's forwarding gains from it too."""
+    vigil = Vigil()
+    vigil.keep(True)
+    try:
+        return _latency_us(running, mac, address)
+    finally:
+        vigil.keep(False)
 
 
 def _kernel(running: Rack, measures: Sequence[Measure]) -> list[float]:

@@ -84,3 +84,13 @@ def test_each_instance_has_a_route_in_both_directions(fabric: Devices) -> None:
         ["web-vpn/firewall", "web-vpn/monitor"], ["web-vpn/firewall.2", "web-vpn/monitor.2"],
     ]  # fmt: skip
     assert [{nf.route for nf in nfs} for nfs in found] == [{0}, {1}]
+
+
+@pytest.mark.django_db
+def test_devices_stay_awake_as_the_applied_plan_says(fabric: Devices) -> None:
+    row = deployed(runnable(keeps_awake=True))
+    definition = {**definition_of(row.chain), "keeps_awake": False}
+    changed = chain_update(name=row.chain.name, definition=definition, actor=None)
+    assert {path.keeps_awake for path in parse_classifier_spec(classifier()).paths} == {True}
+    deployed(changed)
+    assert {path.keeps_awake for path in parse_classifier_spec(classifier()).paths} == {False}

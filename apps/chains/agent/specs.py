@@ -61,6 +61,7 @@ class PathSpec:
     is_checked: bool
     is_return: bool = False
     split: SplitSpec | None = None
+    keeps_awake: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,6 +222,7 @@ def _path(at: str, value: object) -> PathSpec:
         is_checked=row.get("is_checked", True) is True,
         is_return=flag_of(f"{at}.is_return", row.get("is_return", False)),
         split=_split(f"{at}.split", row.get("split"), len(table.entries)),
+        keeps_awake=flag_of(f"{at}.keeps_awake", row.get("keeps_awake", False)),
     )
 
 

@@ -145,6 +145,7 @@ class ChainBodySerializer(serializers.Serializer[Any]):
     replan = serializers.ChoiceField(choices=REPLANS, required=False)
     priority = serializers.IntegerField(required=False)
     is_one_way = serializers.BooleanField(required=False)
+    keeps_awake = serializers.BooleanField(required=False)
     instances = serializers.IntegerField(required=False)
 
     def to_internal_value(self, data: Any) -> Any:

@@ -72,6 +72,7 @@ class Definition(TypedDict):
     replan: str
     priority: int
     is_one_way: bool
+    keeps_awake: bool
     instances: int
 
 
@@ -90,7 +91,8 @@ def definition_parse(data: object) -> Definition:
         InvalidInputError: naming the field and the limit; unknown fields too.
     """
     fields = fields_of("", data, required=("name", "nfs", "rate_pps"), optional=(
-        "title", "match", "packet_bytes", "slo_p99_ms", "replan", "priority", "is_one_way", "instances"))  # fmt: skip
+        "title", "match", "packet_bytes", "slo_p99_ms", "replan", "priority", "is_one_way", "keeps_awake",
+        "instances"))  # fmt: skip
     name = slug("name", fields["name"])
     if name in NAMES_TAKEN:
         raise InvalidInputError("name", f"must not be one of {', '.join(sorted(NAMES_TAKEN))}")
@@ -107,6 +109,7 @@ def definition_parse(data: object) -> Definition:
         "replan": choice_of("replan", fields.get("replan", "propose"), REPLANS),
         "priority": whole_of("priority", fields.get("priority", 0), -100, 100),
         "is_one_way": flag_of("is_one_way", fields.get("is_one_way", False)),
+        "keeps_awake": flag_of("keeps_awake", fields.get("keeps_awake", False)),
         "instances": whole_of("instances", fields.get("instances", 1), 1, ROUTES_MAX),
     }
 

@@ -34,6 +34,8 @@ from nfvportal.lib.errors import InvalidInputError
 WHAT_IF_NFS_MAX = 12
 # Of 256 buckets: fewer are no reason for another plan.
 MOVED_MIN = 16
+# Of a chain: what the planner does not look at, and devices get with the plan.
+FOR_DEVICES = ("match", "priority", "keeps_awake")
 
 
 def plan_what_if(*, definition: Definition, servers: list[ServerJson] | None = None) -> dict[str, Any]:
@@ -129,7 +131,7 @@ def _plan_store(
                 "chain": chain,
                 "chain_version": version,
                 "is_feasible": is_feasible,
-                "content": {**content, "match": taken.get("match", {}), "priority": taken.get("priority", 0)},
+                "content": {**content, **{key: taken[key] for key in FOR_DEVICES if key in taken}},
                 "inputs": with_sealed_secrets(chain_to_json(planned)),
                 "reason": reason[:300],
                 "created_by": name_of(actor),

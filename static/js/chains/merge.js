@@ -10,6 +10,7 @@ const CHAIN_FIELDS = [
   ["replan", "On drift", (draft) => draft.replan],
   ["priority", "Priority", (draft) => draft.priority],
   ["is_one_way", "One way", (draft) => draft.is_one_way],
+  ["keeps_awake", "Processors stay awake", (draft) => draft.keeps_awake],
   ["instances", "Instances", (draft) => draft.instances],
   ["match.src", "Match: source", (draft) => draft.match.src],
   ["match.dst", "Match: destination", (draft) => draft.match.dst],

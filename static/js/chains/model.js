@@ -6,7 +6,7 @@ export const PROTOCOLS = ["", "tcp", "udp", "icmp", "icmpv6", "ah", "esp", "gre"
 export const REPLANS = { off: "never", propose: "propose a new plan", apply: "plan and apply" };
 const HISTORY_LIMIT = 200;
 
-const DEFAULTS = { rate_pps: 10000, packet_bytes: 724, slo_p99_ms: null, replan: "propose", priority: 0, is_one_way: false, instances: 1 };
+const DEFAULTS = { rate_pps: 10000, packet_bytes: 724, slo_p99_ms: null, replan: "propose", priority: 0, is_one_way: false, keeps_awake: false, instances: 1 };
 const NF_KEYS = ["name", "type", "params", "service", "pinned_server", "is_state_advisory"];
 
 const copyOf = (value) => (value === undefined ? null : JSON.parse(JSON.stringify(value)));
@@ -47,6 +47,7 @@ export function draftOf(chain = {}) {
     replan: chain.replan ?? DEFAULTS.replan,
     priority: chain.priority ?? DEFAULTS.priority,
     is_one_way: chain.is_one_way ?? DEFAULTS.is_one_way,
+    keeps_awake: chain.keeps_awake ?? DEFAULTS.keeps_awake,
     instances: chain.instances ?? DEFAULTS.instances,
     nfs: (chain.nfs ?? []).map(nfOf),
   };

@@ -42,6 +42,7 @@ const CHAIN_FIELDS = [
   { field: "match.dst_port", isFolded: true, label: "Destination ports", parse: asPorts, format: (ports) => ports.join(", "), get: (draft) => draft.match.dst_port, set: (draft, ports) => changeMatch(draft, { dst_port: ports }), help: "Such as 80, 443; empty: any." },
   { field: "priority", isFolded: true, label: "Priority", parse: asWhole(-100, 100), get: (draft) => draft.priority, set: (draft, priority) => changeChain(draft, { priority }), help: "Of chains that match the same packet the highest takes it; of equal ones, the most specific." },
   { field: "is_one_way", isFolded: true, label: "One way: replies pass by the chain", isSwitch: true, get: (draft) => draft.is_one_way, set: (draft, isOneWay) => changeChain(draft, { is_one_way: isOneWay }), help: "Else replies meet the same instances of functions that need both directions, in reverse order." },
+  { field: "keeps_awake", isFolded: true, label: "Lowest latency: processors stay awake", isSwitch: true, get: (draft) => draft.keeps_awake, set: (draft, keepsAwake) => changeChain(draft, { keeps_awake: keepsAwake }), help: "At low rates most of a packet's time goes into waking a processor. Classifier and servers then use more power; their agents must run as root." },
   { field: "replan", isFolded: true, label: "When measurements drift", choices: REPLANS, get: (draft) => draft.replan, set: (draft, replan) => changeChain(draft, { replan }) },
 ];
 

@@ -25,7 +25,7 @@ from apps.chains.agent.fast.exits import (
 )
 from apps.chains.agent.fast.lanes import enter, leave
 from apps.chains.agent.fast.merges import IS_ASKED, decide, give_up, head_id, join, release
-from apps.chains.agent.fast.slots import DONE, FLAGS, OUT, QUESTION, RUNG, slot_at, wake
+from apps.chains.agent.fast.slots import DONE, FLAGS, OUT, QUESTION, RUNG, fetch_ahead, slot_at, wake
 from apps.chains.engine.plane.shim import (
     BASE,
     BASE_AT,
@@ -145,6 +145,7 @@ def depart(desk: int, host: int, now_us: int) -> int:
     store64(desk + IS_LONE, 1 if done - out == 1 else 0)
     while out < done:
         slot = slot_at(host, out)
+        fetch_ahead(host, out)
         if load64(slot + FLAGS) & QUESTION:
             asked = slot
             break

@@ -57,7 +57,7 @@ from apps.chains.engine.plane.operators import Operator
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, TIME_AT, TIME_SPAN
 from nfvportal.plane.journal import NO_STEP, begin
 from nfvportal.plane.loops import compiled, inlined
-from nfvportal.plane.memory import load8, load64, net16, net32, store8, store64, store_shared
+from nfvportal.plane.memory import fetch, load8, load64, net16, net32, store8, store64, store_shared
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 
@@ -105,6 +105,7 @@ def enter(desk: int, lane: int, frame: int, size: int) -> None:
     if depth >= SLOTS:
         return
     slot = slot_at(host, tail)
+    fetch(slot_at(host, tail + 2), SHIM + size)
     memcpy(slot + SHIM, frame, size)
     store64(slot + SIZE, size - HEADER_BYTES)
     store64(slot + FATE, KEPT)

@@ -16,7 +16,7 @@ from nfvportal.plane.bursts import FREE_BEFORE
 from nfvportal.plane.headers import SEEN_BYTES, read_plain
 from nfvportal.plane.journal import JOURNAL_BYTES, begin, put64
 from nfvportal.plane.loops import compiled, inlined
-from nfvportal.plane.memory import fence, load64, load_shared, store64, store_shared
+from nfvportal.plane.memory import fence, fetch, load64, load_shared, store64, store_shared
 from nfvportal.plane.packet_socket import FRAME_MAX
 from nfvportal.plane.system_calls import recv, send
 from nfvportal.plane.waiting import now_ns
@@ -51,6 +51,13 @@ _DONT_WAIT, _NO_SIGNAL = 0x40, 0x4000
 def slot_at(host: int, number: int) -> int:
     """Return the slot of a packet by its running number."""
     return host + FIRST_SLOT + (number & (SLOTS - 1)) * SLOT_BYTES
+
+
+@inlined
+def fetch_ahead(host: int, number: int) -> None:
+    """Ask for words and headers of a packet that is soon to follow."""
+    fetch(slot_at(host, number + 6), TIMES)
+    fetch(slot_at(host, number + 6) + SHIM, HEADER_BYTES + 64)
 
 
 @inlined
@@ -137,6 +144,7 @@ def serve(host: int, bell: int) -> int:
         if load64(host + JOURNAL + 8) != done:
             begin(host + JOURNAL, done)
         slot = slot_at(host, done)
+        fetch_ahead(host, done)
         if work(host, slot) == ASK:
             return slot
         done += 1
