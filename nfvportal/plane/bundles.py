@@ -45,11 +45,13 @@ class Neighbours:
     def __init__(self) -> None:
         self._heard: dict[bytes, tuple[float, int]] = {}
 
-    def hear(self, bundle: bytes, now_s: float) -> None:
-        """Learn from a neighbour's hello."""
-        if bundle[HEAD_BYTES : HEAD_BYTES + 2] == bytes(2):
-            size_max = int.from_bytes(bundle[HEAD_BYTES + 2 : HEAD_BYTES + 4], "big")
-            self._heard[bundle[6:12]] = now_s, size_max
+    def hear(self, bundle: bytes, now_s: float) -> bool:
+        """Learn from a neighbour's hello; return whether it is a new one."""
+        if bundle[HEAD_BYTES : HEAD_BYTES + 2] != bytes(2):
+            return False
+        is_new = bundle[6:12] not in self._heard
+        self._heard[bundle[6:12]] = now_s, int.from_bytes(bundle[HEAD_BYTES + 2 : HEAD_BYTES + 4], "big")
+        return is_new
 
     def readers(self, now_s: float) -> dict[bytes, int]:
         """Return who said hello lately, and how long bundles may be."""

@@ -140,7 +140,8 @@ class Forwarder:
         now_us = time.time_ns() // 1000
         for frame in self._plane.frames(now_us):
             if is_bundle(frame):
-                self._neighbours.hear(frame, time.monotonic())
+                if self._neighbours.hear(frame, time.monotonic()):
+                    self._greet()
                 continue
             decoded = shim_decode(frame, now_us)
             if isinstance(decoded, Malformed):
@@ -191,6 +192,7 @@ class Forwarder:
                 self._watch(opened.fileno(), self._classifier.reader(opened))
         if self._server is not None:
             self._apply_server(self._server, spec)
+        self._greet()
 
     def _apply_server(self, server: ServerPlane, spec: PlaneSpec) -> None:
         """Run a server's network functions; ask each once per nonce what its state is."""
