@@ -49,6 +49,8 @@ RETENTION: dict[str, Keep] = {
     "mptcp.ChangeLog": Keep("created_at", 7, rows=1_000_000),
     "wan.MapEpoch": Keep(per="pair", rows_per=1_000),
     # As long as the hours of links: a report of a month without its failures would call every link available.
+    "wan.Drill": Keep("starts_at", 397),
+    "wan.ClassMonth": Keep("month", 397),
     "wan.FormerLink": Keep("left_at", 397),
     "wan.FailoverEvent": Keep(
         "detected_at", 397, per="wan_link", rows_per=5_000, only={"restored_at__isnull": False}
@@ -66,7 +68,7 @@ BOUNDED: dict[str, str] = {
             "mptcp.Capture", "mptcp.Subscription", "mptcp.Verdict", "wan.SitePair", "wan.WanLink", "wan.VirtualSubnet",
             "cluster.Cluster", "notices.Recipient", "accounts.SiteLimit", "account.EmailAddress",
             "account.EmailConfirmation", "mfa.Authenticator", "socialaccount.SocialAccount", "socialaccount.SocialApp",
-            "socialaccount.SocialToken",
+            "socialaccount.SocialToken", "wan.Standby",
         ),
         PEOPLE,
     ),

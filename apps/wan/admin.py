@@ -11,7 +11,7 @@ from django.forms.models import BaseInlineFormSet
 from django.http import HttpRequest
 
 from apps.wan.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
-from apps.wan.services.pairs import Subnet, links_check, pair_delete, pair_save, subnets_check
+from apps.wan.services.pairs import Subnet, avoids_check, links_check, pair_delete, pair_save, subnets_check
 from nfvportal.accounts.read_only import ReadOnlyAdmin
 from nfvportal.inventory.models import Link
 from nfvportal.inventory.table_admin import TableAdmin
@@ -58,6 +58,8 @@ class LinkFormSet(PartFormSet):
     def check(self) -> None:
         """See the service."""
         links_check(self.instance, self.values())
+        avoids_check(self.instance, self.values())
+        self.instance.chosen_links = self.values()
 
 
 class SubnetFormSet(PartFormSet):
@@ -80,7 +82,11 @@ class SubnetFormSet(PartFormSet):
     def check(self) -> None:
         """See the service; homes are chosen among the links that are there."""
         values = self.values()
-        subnets_check(self.instance, values, [subnet.home for subnet in values if subnet.home])
+        subnets_check(
+            self.instance,
+            values,
+            [*self.instance.chosen_links, *(subnet.home for subnet in values if subnet.home)],
+        )
 
 
 class LinkInline(admin.TabularInline[WanLink, SitePair]):

@@ -124,9 +124,22 @@ class FailoverData(TypedDict):
     lost_ms: float | None
     stall_ms: float | None
     counted_by: str
+    is_drill: bool
     moves: list[dict[str, Any]]
     reported_by: list[str]
     restored_at_s: float | None
+
+
+class DrillData(TypedDict):
+    """A link that is cut on purpose; ``state`` as in ``DrillState``, ``words`` why it did not go as planned."""
+
+    id: int
+    link: str
+    starts_at_s: float
+    duration_s: int
+    state: str
+    words: str
+    actor: str
 
 
 class AgentData(TypedDict):
@@ -146,7 +159,7 @@ class GoodputPoint(TypedDict):
 
 
 class PairEnd(TypedDict):
-    """One side of a site pair."""
+    """One side of a site pair; of two gateways, the one at work."""
 
     site: str
     site_title: str
@@ -201,11 +214,12 @@ class ProxyData(TypedDict):
 class ClassLink(TypedDict):
     """What a class of traffic sends over one link; ``None``: that gateway has not told for some time.
 
-    ``is_avoided``: it rides there only while nothing else works.
+    ``is_avoided``: it rides there only while nothing else works; ``shortfall``: by which limits of the class.
     """
 
     link: str
     is_avoided: bool
+    shortfall: str
     from_branch_bps: int | None
     to_branch_bps: int | None
 
@@ -243,6 +257,7 @@ class PairSnapshot(PairParts):
     failovers: list[FailoverData]
     agents: list[AgentData]
     goodput: list[GoodputPoint]
+    drills: list[DrillData]
 
 
 class PairChange(TypedDict, total=False):
@@ -258,6 +273,7 @@ class PairChange(TypedDict, total=False):
     map: MapData
     subflows: list[SubflowData]
     failover: FailoverData
+    drills: list[DrillData]
     agent: AgentData
 
 
@@ -266,6 +282,14 @@ class Failure(TypedDict):
 
     began_s: float
     ended_s: float
+
+
+class ClassVolume(TypedDict):
+    """What a class of traffic carried."""
+
+    name: str
+    rx_bytes: int
+    tx_bytes: int
 
 
 class LinkPlace(TypedDict):
@@ -293,3 +317,4 @@ class LinkReport(LinkPlace):
     rx_bytes: float | None
     tx_bytes: float | None
     busiest_bps: float | None
+    classes: list[ClassVolume]

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterable, Mapping
 
+from apps.wan.engine.addresses import version_of
 from apps.wan.engine.map_planner import LinkWeight, plan_home, plan_map
 from apps.wan.engine.probe_pace import idle_interval_s
 from apps.wan.models import LinkState, SitePair, VirtualSubnet, WanLink
-from nfvportal.inventory.models import Link
+from nfvportal.inventory.models import Device, Link
 
 # What is worse wins where two gateways disagree.
 _RANK = {"up": 0, "pausing": 1, "lossy": 2, "unknown": 3, "hold_down": 4, "down": 5}
@@ -14,6 +15,11 @@ _RANK = {"up": 0, "pausing": 1, "lossy": 2, "unknown": 3, "hold_down": 4, "down"
 def weights_of(links: Iterable[WanLink]) -> list[LinkWeight]:
     """Return the planner's links, weighted by capacity."""
     return [LinkWeight(link.link.name, link.link.capacity_bps) for link in links]
+
+
+def at_work(gateway: Device) -> Device:
+    """Return who does the work of a gateway: itself, or the site's second one."""
+    return gateway.standby.at_work if hasattr(gateway, "standby") else gateway
 
 
 def idle_s_of(link: Link) -> float | None:
@@ -25,8 +31,10 @@ def idle_s_of(link: Link) -> float | None:
 
 def home_of(subnets: Iterable[VirtualSubnet], links: Iterable[WanLink]) -> dict[int, str]:
     """Return the home map: as set by people, the rest planned."""
-    rows = list(subnets)
-    planned = plan_home([row.index for row in rows], weights_of(links))
+    rows, weights = list(subnets), weights_of(links)
+    planned: dict[int, str] = {}
+    for version in {version_of(row.prefix) for row in rows}:  # a connection has subflows of one version
+        planned |= plan_home([row.index for row in rows if version_of(row.prefix) == version], weights)
     return {row.index: row.home.link.name if row.home else planned[row.index] for row in rows}
 
 

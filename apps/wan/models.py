@@ -1,13 +1,17 @@
 """Tables of ``wan``. Samples live in partitioned tables of their own, see ``apps/wan/services/samples.py``."""
 
 import re
-from ipaddress import IPv4Network
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from ipaddress import ip_address, ip_network
+from typing import Any
 
 from django.core.exceptions import ValidationError
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 from django.db.models.functions import Now
 
+from apps.wan.engine.class_limits import parse_limit
 from apps.wan.engine.traffic_classes import CLASSES, SWITCHES, parse_match
 from nfvportal.inventory.models import Device, Link, Site
 from nfvportal.lib.errors import InvalidInputError
@@ -16,22 +20,24 @@ MAX_REMOTE_PREFIXES = 256
 MAX_BYPASSED = 256
 MAX_PORT = 65_535
 MAX_MATCHES = 64
+MAX_NAME_SERVERS = 6
+MAX_DRILL_S = 600
 
 
 def validate_prefix(value: object) -> None:
-    """Accept an IPv4 prefix without host bits."""
+    """Accept a prefix without host bits."""
     try:
-        network = IPv4Network(value, strict=False) if isinstance(value, str) and "/" in value else None
+        network = ip_network(value, strict=False) if isinstance(value, str) and "/" in value else None
     except ValueError:
         network = None
-    if network is None:
-        raise ValidationError(f"{value!r} must be an IPv4 prefix like 10.1.1.0/24")
+    if network is None or "%" in str(value):
+        raise ValidationError(f"{value!r} must be an IPv4 prefix like 10.1.1.0/24, or one of IPv6")
     if str(network) != value:
         raise ValidationError(f"{value!r} is an address within a prefix; the prefix is {network}")
 
 
 def validate_prefixes(value: object) -> None:
-    """Accept a list of different IPv4 prefixes."""
+    """Accept a list of different prefixes."""
     if not isinstance(value, list) or len(value) > MAX_REMOTE_PREFIXES:
         raise ValidationError(
             f'must be a list of at most {MAX_REMOTE_PREFIXES} prefixes like ["10.20.0.0/24"]'
@@ -49,6 +55,8 @@ def validate_bypass(value: object) -> None:
             f'must be a list of at most {MAX_BYPASSED} ports and prefixes like ["22", "10.20.0.7/32"]'
         )
     for item in value:
+        if ":" in str(item):
+            raise ValidationError(f"{item!r} need not be named: the proxy takes no IPv6")
         if not is_port(item):
             validate_prefix(item)
 
@@ -80,6 +88,29 @@ def validate_avoids(value: object) -> None:
     names = [each.name for each in CLASSES]
     if not isinstance(value, list) or any(str(item).partition("=")[0] not in names for item in value):
         raise ValidationError(f'must be a list like ["backup=lte"], of some of {", ".join(names)}')
+
+
+def validate_limits(value: object) -> None:
+    """Accept a list of what classes of traffic ask of links."""
+    if not isinstance(value, list) or len(value) > MAX_MATCHES:
+        raise ValidationError(f'must be a list of at most {MAX_MATCHES} items like ["voice=150ms"]')
+    for item in value:
+        try:
+            parse_limit("", item)
+        except InvalidInputError as error:
+            raise ValidationError(f"{item!r} {error.limit}") from error
+
+
+def validate_name_servers(value: object) -> None:
+    """Accept a list of addresses."""
+    words = f'must be a list of at most {MAX_NAME_SERVERS} addresses like ["10.20.0.53"]'
+    if not isinstance(value, list) or len(value) > MAX_NAME_SERVERS or "%" in str(value):
+        raise ValidationError(words)
+    for item in value:
+        try:
+            ip_address(str(item))
+        except ValueError as error:
+            raise ValidationError(words) from error
 
 
 def is_port(value: object) -> bool:
@@ -155,7 +186,8 @@ class SitePair(models.Model):
         default=list,
         blank=True,
         validators=[validate_matches],
-        help_text='besides the usual ports and DSCP values, e.g. ["voice=udp:5004-5010", "backup=10.20.0.7/32"]',
+        help_text='besides the usual ports and DSCP values, e.g. ["voice=udp:5004-5010", "backup=10.20.0.7/32", '
+        '"interactive=name:erp.example.com"]',
     )
 
     class_avoids = models.JSONField(
@@ -165,10 +197,21 @@ class SitePair(models.Model):
         validators=[validate_avoids],
         help_text='class and link that it uses only while nothing else works, e.g. ["backup=lte", "other=lte"]',
     )
+    class_limits = models.JSONField(
+        "what they ask of a link",
+        default=list,
+        blank=True,
+        validators=[validate_limits],
+        help_text='round trip, loss, price, volume a month on metered links, e.g. ["voice=150ms", "voice=1%", '
+        '"bulk=0.5/GB", "backup=20GB"]; a link beyond that is used only when needed',
+    )
+    # ``class=link`` -> why the link does not keep the limits of the class now.
+    shortfalls = models.JSONField(default=dict, blank=True, editable=False)
     call_copies = models.CharField(
         "calls on a second link, too",
         max_length=8,
         default="doubtful",
+        blank=True,
         choices=[
             ("never", "never"),
             ("doubtful", "while theirs is doubtful"),
@@ -176,10 +219,20 @@ class SitePair(models.Model):
         ],
         help_text="each datagram of class voice travels twice; the other gateway drops the second",
     )
+    name_servers = models.JSONField(
+        "give hosts addresses, and these name servers",
+        default=list,
+        blank=True,
+        validators=[validate_name_servers],
+        help_text='e.g. ["10.20.0.53"]: the branch gateway then serves DHCP from the upper half of the default subnet, '
+        "and advertises all subnets of IPv6; empty: it does neither",
+    )
 
     # The newest map and its number, on rows of ``specs.described_pairs``; ``None``: there is none yet.
     epoch: int | None
     riding: dict[str, str] | None
+    # While the admin's form is checked.
+    chosen_links: Sequence[Link] = ()
 
     class Meta:
         ordering = ("name",)
@@ -194,8 +247,9 @@ class SitePair(models.Model):
 
     def clean(self) -> None:
         """Refuse gateways that are one, or that no agent would probe for."""
-        for name in ("remote_prefixes", "tcp_bypass", "traffic_classes", "class_matches", "class_avoids"):
-            setattr(self, name, getattr(self, name) or [])
+        for each in self._meta.fields:
+            if each.blank and each.has_default():
+                setattr(self, each.name, getattr(self, each.name) or each.get_default())
         gateways = {"gateway_a": self.gateway_a_id, "gateway_b": self.gateway_b_id}
         if None in gateways.values():
             return  # the field says so itself
@@ -203,6 +257,8 @@ class SitePair(models.Model):
             raise ValidationError({"gateway_b": "must be another device than the branch gateway"})
         for field in gateways:
             device = getattr(self, field)
+            if Standby.objects.filter(device=device).exists():
+                raise ValidationError({field: f"{device.name} stands by for another gateway: name that one"})
             if "wan.gateway" not in device.roles:
                 raise ValidationError(
                     {field: f"{device.name} needs the role wan.gateway; give it in the inventory"}
@@ -214,7 +270,8 @@ class SitePair(models.Model):
 
     def avoids_of(self, name: str) -> list[str]:
         """Return the links that a class of traffic uses only when needed."""
-        return [item.partition("=")[2] for item in self.class_avoids if item.startswith(f"{name}=")]
+        items = dict.fromkeys([*self.class_avoids, *sorted(self.shortfalls)])
+        return [item.partition("=")[2] for item in items if item.startswith(f"{name}=")]
 
 
 class WanLink(models.Model):
@@ -234,6 +291,90 @@ class WanLink(models.Model):
 
     def __str__(self) -> str:
         return f"site pair {self.pair.name} ({self.link.name})"
+
+
+class Standby(models.Model):
+    """A second machine that does a gateway's work when that one fails; see ``agent/twin.py``.
+
+    Without a ``device`` the gateway goes on holding the addresses alone. ``told`` is what each last said, by its id:
+    ``is_active``, ``public_key``, ``at_s``.
+    """
+
+    gateway = models.OneToOneField(Device, on_delete=models.CASCADE, related_name="standby")
+    device = models.OneToOneField(
+        Device, null=True, blank=True, on_delete=models.SET_NULL, related_name="stands_by"
+    )
+    addresses = models.JSONField(
+        help_text='that move to the one at work, e.g. ["lan0=10.1.1.1/24"]; the LAN first'
+    )
+    told = models.JSONField(default=dict, blank=True, editable=False)
+
+    def __str__(self) -> str:
+        return f"second gateway of {self.gateway}"
+
+    def word_of(self, device: Device | None) -> dict[str, Any]:
+        """Return what one of the two last said; empty: nothing yet."""
+        return dict(self.told.get(str(device.pk), {})) if device else {}
+
+    @property
+    def active(self) -> list[Device]:
+        """Those that said they are at work, the last to say so first."""
+        found = [each for each in (self.gateway, self.device) if each and self.word_of(each).get("is_active")]
+        return sorted(found, key=lambda each: -self.word_of(each)["at_s"])
+
+    @property
+    def at_work(self) -> Device:
+        """Who does the site's work."""
+        return next(iter(self.active), self.gateway)
+
+
+class DrillState(models.TextChoices):
+    """How far a drill is."""
+
+    PLANNED = "planned"
+    RUNNING = "running"
+    OVER = "over"
+    CANCELLED = "cancelled"
+
+
+class Drill(models.Model):
+    """A link that is cut on purpose. ``starts_at`` becomes when it really began; ``words`` say why it was cancelled."""
+
+    wan_link = models.ForeignKey(WanLink, on_delete=models.CASCADE, related_name="drills")
+    starts_at = models.DateTimeField()
+    duration_s = models.PositiveIntegerField()
+    state = models.CharField(max_length=16, choices=DrillState.choices, default=DrillState.PLANNED)
+    words = models.CharField(max_length=200, blank=True, default="")
+    actor = models.CharField(max_length=150)
+
+    class Meta:
+        ordering = ("-starts_at", "-id")
+
+    def __str__(self) -> str:
+        return f"drill of {self.wan_link.link.name}"
+
+    @property
+    def ends_at(self) -> datetime:
+        """When the link delivers again."""
+        return self.starts_at + timedelta(seconds=self.duration_s)
+
+
+class ClassMonth(models.Model):
+    """What a class of traffic carried over a link in a month, as the branch sees it; the link as in ``FormerLink``."""
+
+    link_number = models.BigIntegerField()
+    month = models.DateTimeField()
+    name = models.CharField(max_length=64)
+    rx_bytes = models.BigIntegerField()
+    tx_bytes = models.BigIntegerField()
+
+    class Meta:
+        constraints = [
+            models.UniqueConstraint(fields=["month", "link_number", "name"], name="class_once_a_month")
+        ]
+
+    def __str__(self) -> str:
+        return f"{self.name} in {self.month:%Y-%m}"
 
 
 class FormerLink(models.Model):
@@ -266,7 +407,7 @@ class VirtualSubnet(models.Model):
     pair = models.ForeignKey(SitePair, on_delete=models.CASCADE, related_name="subnets")
     index = models.PositiveSmallIntegerField(validators=[MinValueValidator(1), MaxValueValidator(255)])
     prefix = models.CharField(
-        max_length=18, validators=[validate_prefix], help_text="a subnet of the branch, e.g. 10.1.1.0/24"
+        max_length=43, validators=[validate_prefix], help_text="a subnet of the branch, e.g. 10.1.1.0/24"
     )
     is_default = models.BooleanField(default=False, help_text="where hosts without Multipath TCP live")
     home = models.ForeignKey(
@@ -330,7 +471,7 @@ class TunnelEnd(models.Model):
     device = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="+")
     public_key = models.CharField(max_length=44)
     is_up = models.BooleanField()
-    endpoint = models.CharField(max_length=21, blank=True, default="")
+    endpoint = models.CharField(max_length=53, blank=True, default="")
     handshake_at = models.DateTimeField(null=True, blank=True)
 
     class Meta:
@@ -414,6 +555,7 @@ class FailoverEvent(models.Model):
     lost_ms = models.FloatField(null=True, blank=True)
     stall_ms = models.FloatField(null=True, blank=True)
     counted_by = models.CharField(max_length=8, blank=True, default="")
+    is_drill = models.BooleanField(default=False)
     moves = models.JSONField(default=list)
     reports = models.JSONField(default=dict)
     restored_at = models.DateTimeField(null=True, blank=True)

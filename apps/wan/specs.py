@@ -3,22 +3,40 @@
 import contextlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from ipaddress import (
+    IPv4Address,
+    IPv4Interface,
+    IPv4Network,
+    IPv6Interface,
+    IPv6Network,
+    ip_interface,
+    ip_network,
+)
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db.models import Count, OuterRef, Prefetch, Q, QuerySet, Subquery
 from django.template.defaultfilters import pluralize
 
+from apps.wan.engine.addresses import of_version
 from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
 from apps.wan.formats.host_settings import SettingsFile, host_settings
 from apps.wan.mapping import home_of, idle_s_of, mapping_to_json
-from apps.wan.models import MapEpoch, SitePair, VirtualSubnet, WanLink, is_port
+from apps.wan.models import Drill, DrillState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink, is_port
 from nfvportal.accounts.sealing import unseal
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, LinkKind
 from nfvportal.lib.errors import InvalidInputError
 
+Address = IPv4Interface | IPv6Interface
+Network = IPv4Network | IPv6Network
+# What is read along with a site pair.
+GATEWAY_ROWS = (
+    "gateway_a__site",
+    "gateway_b__site",
+    "gateway_a__standby__device",
+    "gateway_b__standby__device",
+)
 CLEAN_COUNT = 20
 SUBFLOW_LIMIT = 8  # of the kernel, for endpoints and subflows alike
 PROBES_PER_S = 2000
@@ -42,7 +60,7 @@ def described_pairs() -> QuerySet[SitePair]:
     links = WanLink.objects.select_related("link__a", "link__b").prefetch_related("tunnel_ends")
     subnets = VirtualSubnet.objects.select_related("home__link")
     return (
-        SitePair.objects.select_related("gateway_a__site", "gateway_b__site")  # type: ignore[no-redef]  # the model declares them for all who read these rows
+        SitePair.objects.select_related(*GATEWAY_ROWS)  # type: ignore[no-redef]  # the model declares them for all who read these rows
         .annotate(epoch=Subquery(newest.values("number")[:1]), riding=Subquery(newest.values("mapping")[:1]))
         .prefetch_related(Prefetch("links", links), Prefetch("subnets", subnets))
     )
@@ -52,10 +70,17 @@ def gateway_spec(device: Device) -> dict[str, Any] | None:
     """Return the spec of ``wan.gateway``: every site pair of the device; ``None`` without any.
 
     A pair that the database does not describe completely says so in ``problem``; the others are not touched by it.
+    A site's second gateway gets the pairs of the first.
     Complexity: a constant number of queries.
     """
+    standbys = list(Standby.objects.select_related("gateway", "device").filter(_near(device)))
+    standby = next((each for each in standbys if device in (each.gateway, each.device)), None)
+    twin = {"twin": _twin_spec(standby, device)} if standby else {}
+    offset_s, device = round(device.clock_offset_s), standby.gateway if standby else device
     at_device = Q(gateway_a=device) | Q(gateway_b=device)
     pairs = list(described_pairs().select_related(None).filter(at_device))
+    running = Drill.objects.filter(state=DrillState.RUNNING).select_related("wan_link__link")
+    drills = {drill.wan_link.pair_id: drill for drill in running}
     counts = link_counts({pk for pair in pairs for pk in (pair.gateway_a_id, pair.gateway_b_id)})
     specs = [_pair_spec(pair, device, counts) for pair in pairs]
     interfaces = interfaces_of(pairs)
@@ -63,7 +88,32 @@ def gateway_spec(device: Device) -> dict[str, Any] | None:
         if pair.has_tcp_proxy and "problem" not in spec:
             with contextlib.suppress(InvalidInputError):  # an alarm says so; the links work without
                 spec["proxy"] = _proxy_spec(pair, spec["side"], interfaces)
-    return {"pairs": specs} if pairs else None
+        if any(each.gateway_id == pair.gateway_b_id != device.pk for each in standbys):
+            spec["twin_peer"] = True
+        if drill := drills.get(pair.pk):
+            until_s = drill.ends_at.timestamp() - offset_s
+            spec["drill"] = {
+                "link": drill.wan_link.link.name,
+                "until_s": until_s,
+                "duration_s": drill.duration_s,
+            }
+    return {"pairs": specs, **twin} if pairs or twin else None
+
+
+def _near(device: Device) -> Q:
+    """Return which rows of ``Standby`` concern a gateway: its own, and those of its site's headquarters."""
+    headquarters = SitePair.objects.filter(gateway_a__site=device.site_id).values("gateway_b")
+    return Q(gateway=device) | Q(device=device) | Q(gateway__in=headquarters)
+
+
+def _twin_spec(standby: Standby, device: Device) -> dict[str, Any]:
+    is_first = device == standby.gateway
+    return {
+        "number": 255 - standby.pk % 128,  # routers of others mostly have low ones
+        "addresses": standby.addresses,
+        "is_first": is_first,
+        "peer_key": standby.word_of(standby.device if is_first else standby.gateway).get("public_key", ""),
+    }
 
 
 def gateway_words(device: Device, spec: Spec | None) -> Words:
@@ -72,6 +122,8 @@ def gateway_words(device: Device, spec: Spec | None) -> Words:
         return Words("Nothing yet: no site pair names it as a gateway")
     pairs = spec["pairs"]
     text = f"Gateway of {len(pairs)} site pair{pluralize(pairs)}"
+    if "twin" in spec and not spec["twin"]["is_first"]:
+        text += " when the site's other gateway fails"
     if odd_count := sum("problem" in pair for pair in pairs):
         text += f", of which {odd_count} cannot be set up yet"
     if proxied_count := sum("proxy" in pair for pair in pairs):
@@ -84,6 +136,7 @@ def gateway_words(device: Device, spec: Spec | None) -> Words:
 def pairs_of_device(device: Device) -> QuerySet[SitePair]:
     """Return the pairs on whose pages a device stands: as gateway, or as a host of one of the sites."""
     is_gateway = Q(gateway_a=device) | Q(gateway_b=device)
+    is_gateway |= Q(gateway_a__standby__device=device) | Q(gateway_b__standby__device=device)
     if "wan.host" not in device.roles:
         return SitePair.objects.filter(is_gateway)
     at_site = Q(gateway_a__site=device.site_id) | Q(gateway_b__site=device.site_id)
@@ -138,11 +191,11 @@ def _pair_work(pair: SitePair, device: Device, counts: Mapping[int, int]) -> dic
         raise InvalidInputError(f"site pair {pair.name}", "needs at least one link and one virtual subnet")
     side = "a" if device.pk == pair.gateway_a_id else "b"
     home, names = mapping_to_json(home_of(subnets, links)), {row.link.name for row in links}
-    chosen = pair.riding or {}
+    chosen, has_ipv6 = pair.riding or {}, bool(of_version(6, (row.prefix for row in subnets)))
     probed = max(counts[pair.gateway_a_id], counts[pair.gateway_b_id])
     return {
         "side": side,
-        "links": [_link_spec(link, device, side) for link in links],
+        "links": [_link_spec(link, device, side, has_ipv6=has_ipv6) for link in links],
         "virtual_subnets": [
             {"index": row.index, "prefix": row.prefix, "default": row.is_default} for row in subnets
         ],
@@ -160,6 +213,7 @@ def _pair_work(pair: SitePair, device: Device, counts: Mapping[int, int]) -> dic
         "hold_down": {"clean_count": CLEAN_COUNT, "base_s": pair.hold_base_s, "max_s": pair.hold_max_s},
         "reroute": True,
         **_classes_spec(pair),
+        **({"name_servers": pair.name_servers} if pair.name_servers and side == "a" else {}),
     }
 
 
@@ -215,7 +269,7 @@ def proxy_addresses(
         (pair.gateway_b_id, pair.remote_prefixes, "the headquarters' gateway in one of the remote prefixes"),
     ):
         known = _inner_addresses(gateway_id, interfaces)
-        firsts = [next((ip for ip in known if ip in IPv4Network(network)), None) for network in networks]
+        firsts = [next((ip for ip in known if ip in ip_network(network)), None) for network in networks]
         found.append([str(ip) for ip in firsts if ip is not None])
         if not found[-1]:
             raise InvalidInputError("has_tcp_proxy", f"needs an address of {words}, in the inventory")
@@ -242,7 +296,7 @@ def _proxy_spec(pair: SitePair, side: str, interfaces: Mapping[int, Sequence[Int
     # What the other gateway itself serves is not behind it.
     other_id = pair.gateway_b_id if side == "a" else pair.gateway_a_id
     own = [f"{address}/32" for address in _inner_addresses(other_id, interfaces)]
-    hosts = {"a": prefixes, "b": pair.remote_prefixes}
+    hosts = {"a": of_version(4, prefixes), "b": of_version(4, pair.remote_prefixes)}
     return {
         "hosts": hosts[side],
         "peer_hosts": hosts["b" if side == "a" else "a"],
@@ -253,60 +307,70 @@ def _proxy_spec(pair: SitePair, side: str, interfaces: Mapping[int, Sequence[Int
     }
 
 
-def _link_spec(row: WanLink, device: Device, side: str) -> dict[str, Any]:
-    ends = {row.link.a.device_id: (row.link.a, row.link.b), row.link.b.device_id: (row.link.b, row.link.a)}
+def _link_spec(row: WanLink, device: Device, side: str, *, has_ipv6: bool) -> dict[str, Any]:
+    link = row.link
+    ends = {link.a.device_id: (link.a, link.b), link.b.device_id: (link.b, link.a)}
     if device.pk not in ends:
-        raise InvalidInputError(f"link {row.link.name}", f"must end at {device.name}")
+        raise InvalidInputError(f"link {link.name}", f"must end at {device.name}")
     near, far = ends[device.pk]
-    idle_s = idle_s_of(row.link)
-    metering = {} if idle_s is None else {"idle_s": idle_s}
-    if row.link.tunnel_port is not None:
-        return {**_tunnel_spec(row, side, near, far), **metering}
-    local, peer = _addresses(near), _addresses(far)
-    # An interface with several addresses: those of one network belong together.
+    if link.tunnel_port is not None:
+        way = _tunnel_spec(row, side, near, far)
+        peer6 = has_ipv6 and f"fe80::{way['peer']}"
+    else:
+        local, peer = _ends(near, far, 4)
+        way = {"interface": near.name, "local": local, "peer": peer}
+        peer6 = has_ipv6 and _ends(near, far, 6)[1]
+    more = {"idle_s": idle_s_of(link), "upload_bps": link.upload_bps, "peer6": peer6}
+    given = {name: value for name, value in more.items() if value}
+    return {"name": link.name, "rate_bps": link.capacity_bps, **way, **given}
+
+
+def _ends(near: Interface, far: Interface, version: int) -> tuple[str, str]:
+    """Return an address of each end; where they have several, those of one network belong together."""
+    local, peer = _needed(near, version), _needed(far, version)
     together = [(one, other) for one in local for other in peer if other.ip in one.network]
     one, other = together[0] if together else (local[0], peer[0])
-    return {
-        "name": row.link.name,
-        "interface": near.name,
-        "local": str(one.ip),
-        "peer": str(other.ip),
-        "rate_bps": row.link.capacity_bps,
-        **metering,
-    }
+    return str(one.ip), str(other.ip)
 
 
 def _tunnel_spec(row: WanLink, side: str, near: Interface, far: Interface) -> dict[str, Any]:
-    """Return one end of a link over the Internet. Only the headquarters' interface needs an address."""
+    """Return one end of a tunnel: over IPv4, unless an end has addresses of IPv6 alone.
+
+    For WireGuard only the headquarters' interface needs an address.
+    """
     port = row.link.tunnel_port
     assert port is not None
     own, other = (0, 1) if side == "a" else (1, 0)
     first = TUNNEL_ADDRESSES + 2 * (port - TUNNEL_PORTS[0])
-    keys = {end.device_id: end.public_key for end in row.tunnel_ends.all()}
+    version = 6 if any(end.addresses and not _ipv4(end) for end in (near, far)) else 4
+    if row.link.is_trusted:
+        kind, (source, endpoint) = "vx", _ends(near, far, version)
+        ends = {"source": source, "endpoint": endpoint, "peer_key": ""}
+    else:
+        keys = {end.device_id: end.public_key for end in row.tunnel_ends.all()}
+        kind, endpoint = "wg", str(_needed(far, version)[0].ip) if side == "a" else ""
+        ends = {"endpoint": endpoint, "peer_key": keys.get(far.device_id, "")}
     return {
-        "name": row.link.name,
-        "interface": f"wg{port}{side}",
+        "interface": f"{kind}{port}{side}",
         "local": str(first + own),
         "peer": str(first + other),
-        "rate_bps": row.link.capacity_bps,
-        "tunnel": {
-            "underlay": near.name,
-            "port": port,
-            "endpoint": str(_addresses(far)[0].ip) if side == "a" else "",
-            "peer_key": keys.get(far.device_id, ""),
-        },
+        "tunnel": {"underlay": near.name, "port": port, **ends},
     }
 
 
-def _addresses(interface: Interface) -> list[IPv4Interface]:
-    """Return the interface's IPv4 addresses, at least one."""
-    if found := _ipv4(interface):
+def _needed(interface: Interface, version: int) -> list[Address]:
+    """Return the interface's addresses of one version, at least one."""
+    if found := [address for address in _addresses(interface) if address.version == version]:
         return found
-    raise InvalidInputError(f"interface {interface}", "needs an IPv4 address in the inventory")
+    raise InvalidInputError(f"interface {interface}", f"needs an IPv{version} address in the inventory")
+
+
+def _addresses(interface: Interface) -> list[Address]:
+    return [ip_interface(address) for address in interface.addresses]
 
 
 def _ipv4(interface: Interface) -> list[IPv4Interface]:
-    return [IPv4Interface(address) for address in interface.addresses if ":" not in address]
+    return [IPv4Interface(address) for address in of_version(4, interface.addresses)]
 
 
 def host_spec(device: Device) -> dict[str, Any] | None:
@@ -320,7 +384,7 @@ def host_spec(device: Device) -> dict[str, Any] | None:
     """
     limits = {"subflow_limit": SUBFLOW_LIMIT, "add_addr_accepted": SUBFLOW_LIMIT}
     at_site = VirtualSubnet.objects.filter(pair__gateway_a__site=device.site_id)
-    subnets = {IPv4Network(row.prefix): row for row in at_site.select_related("pair__gateway_a")}
+    subnets = {ip_network(row.prefix): row for row in at_site.select_related("pair__gateway_a")}
     if not subnets:
         is_remote = SitePair.objects.filter(gateway_b__site=device.site_id).exists()
         return {"addresses": [], **limits} if is_remote else None
@@ -366,11 +430,11 @@ def host_words(device: Device, spec: Spec | None) -> Words:
 
 
 def _host_addresses(
-    host: Device, interfaces: Iterable[Interface], networks: Sequence[IPv4Network]
-) -> tuple[str, list[IPv4Interface]]:
+    host: Device, interfaces: Iterable[Interface], networks: Sequence[Network]
+) -> tuple[str, list[Address]]:
     """Return the host's interface and its address in each network: everywhere the number that it has in the first."""
     for interface in interfaces:
-        for own in _ipv4(interface):
+        for own in sorted(_addresses(interface), key=lambda address: address.version):
             home = next((network for network in networks if own.ip in network), None)
             if home is None:
                 continue
@@ -379,7 +443,7 @@ def _host_addresses(
                 words = f"is number {number} in {home}, for which {small[0]} is too small"
                 raise InvalidInputError(f"device {host.name}", words)
             return interface.name, [
-                IPv4Interface((network[number], network.prefixlen)) for network in networks
+                ip_interface(f"{network[number]}/{network.prefixlen}") for network in networks
             ]
     words = f"needs an address in one of its site's virtual subnets: {', '.join(map(str, networks))}"
     raise InvalidInputError(f"device {host.name}", words)
@@ -387,25 +451,25 @@ def _host_addresses(
 
 def _check_free(
     host: Device,
-    own: Iterable[IPv4Interface],
+    own: Iterable[Address],
     site: Mapping[Device, Sequence[Interface]],
-    networks: Sequence[IPv4Network],
+    networks: Sequence[Network],
 ) -> None:
     """Refuse addresses that another device of the site has, or gets in the same way."""
     wanted = {address.ip for address in own}
     for device, interfaces in site.items():
-        taken = {address.ip for interface in interfaces for address in _ipv4(interface)}
+        taken = {address.ip for interface in interfaces for address in _addresses(interface)}
         if "wan.host" in device.roles:
             with contextlib.suppress(InvalidInputError):  # that device's own problem
                 taken |= {address.ip for address in _host_addresses(device, interfaces, networks)[1]}
-        if device != host and (both := sorted(wanted & taken)):
+        if device != host and (both := sorted(wanted & taken, key=int)):
             words = f"would get {both[0]}, which {device.name} has or gets; give one of them another address"
             raise InvalidInputError(f"device {host.name}", words)
 
 
-def _address_in(network: IPv4Network, gateway: Device, interfaces: Iterable[Interface]) -> str:
+def _address_in(network: Network, gateway: Device, interfaces: Iterable[Interface]) -> str:
     for interface in interfaces:
-        for address in _ipv4(interface):
+        for address in _addresses(interface):
             if address.ip in network:
                 return str(address.ip)
     raise InvalidInputError(f"device {gateway.name}", f"needs an address in {network}")

@@ -9,8 +9,8 @@ from django.db.models import QuerySet
 from django.utils import timezone
 
 from apps.wan.models import SitePair
-from apps.wan.selectors import wan_link_list
-from apps.wan.services import alarms, failovers, maps, telemetry, tunnels
+from apps.wan.selectors import gateway_id_of, wan_link_list
+from apps.wan.services import alarms, classes, drills, failovers, maps, standbys, telemetry, tunnels
 from apps.wan.services.announcements import announce_agent, announce_fault
 from apps.wan.services.samples import (
     hours_roll_up,
@@ -37,7 +37,7 @@ TOLD_BY_COLUMN: dict[str, Callable[..., object]] = {
 @shared_task(name="wan.record_failover")
 def record_failover(event_id: int) -> None:
     """A gateway rerouted around a link: write that down, then plan with it."""
-    failover = failovers.failover_record(event=Event.objects.get(pk=event_id))
+    failover = failovers.failover_record(event=_as_of_gateway(Event.objects.get(pk=event_id)))
     if failover is not None:
         _follow(failover.wan_link.pair_id, f"{failover.wan_link.link.name} failed")
 
@@ -45,15 +45,18 @@ def record_failover(event_id: int) -> None:
 @shared_task(name="wan.record_restore")
 def record_restore(event_id: int) -> None:
     """A gateway trusts a link again: write that down, then plan with it."""
-    link = failovers.restore_record(event=Event.objects.get(pk=event_id))
+    link = failovers.restore_record(event=_as_of_gateway(Event.objects.get(pk=event_id)))
     if link is not None:
         _follow(link.pair_id, f"{link.link.name} is back")
+        drills.drills_advance()
 
 
 @shared_task(name="wan.reconcile_state")
 def reconcile_state(event_id: int) -> None:
     """A gateway told its whole state."""
     event = Event.objects.get(pk=event_id)
+    standbys.turn_take(event=event)
+    event = _as_of_gateway(event)
     tunnels.tunnels_take(event=event)
     for pair_id in failovers.states_reconcile(event=event):
         _follow(pair_id, "a gateway reported its state")
@@ -62,10 +65,19 @@ def reconcile_state(event_id: int) -> None:
 
 @shared_task(name="wan.reconcile")
 def reconcile() -> None:
-    """Make up for whatever was missed."""
+    """Make up for whatever was missed, and do what is due."""
     pairs = list(_pairs_now())
     maps.maps_compare(pairs)
     alarms.alarms_compare(pairs)
+    classes.limits_compare(pairs)
+    standbys.standbys_compare()
+    drills.drills_advance()
+
+
+def _as_of_gateway(event: Event) -> Event:
+    """Return what a site's second gateway told as if the first had."""
+    event.device_id = event.device_id and gateway_id_of(event.device_id)
+    return event
 
 
 def _follow(pair_id: int, reason: str) -> None:
@@ -107,7 +119,7 @@ def refresh_faults(event_id: int) -> None:
 def ingest_gateway_samples(device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
     """Link quality of one gateway, or what one of its columns tells."""
     told = (ingest for column, ingest in TOLD_BY_COLUMN.items() if column in columns)
-    next(told, telemetry.gateway_samples_ingest)(device_id=device_id, columns=columns)
+    next(told, telemetry.gateway_samples_ingest)(device_id=gateway_id_of(device_id), columns=columns)
 
 
 @shared_task(name="wan.ingest_host_samples")

@@ -9,6 +9,8 @@ urlpatterns = [
     path("sites/add/", views.site_add, name="wan-site-add"),
     path("report/", views.report, name="wan-report-page"),
     path("hosts/<str:name>/", views.host_settings_page, name="wan-host-settings"),
+    path("gateways/<str:name>/", views.gateways, name="wan-gateways"),
+    path("gateways/<str:name>/change/", views.gateways_change, name="wan-gateways-change"),
     path("pairs/", views.pair_list, name="wan-pairs"),
     path("pairs/<slug:name>/", views.pair, name="wan-pair"),
 ]

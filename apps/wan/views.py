@@ -2,12 +2,14 @@
 
 from django.db.models import Count
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404, render
+from django.shortcuts import get_object_or_404, redirect, render
 from django.utils import timezone
+from django.views.decorators.http import require_POST
 
 from apps.wan.forms import BranchForm, BranchTableForm, FirstSiteForm
-from apps.wan.models import SitePair
-from apps.wan.selectors import pairs_of
+from apps.wan.models import SitePair, Standby
+from apps.wan.selectors import pairs_of, site_addresses
+from apps.wan.services.standbys import standby_add, standby_delete, standby_save
 from apps.wan.specs import host_files
 from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.inventory.enrolment import join_line, portal_url
@@ -71,6 +73,49 @@ def host_settings_page(request: HttpRequest, name: str) -> HttpResponse:
     except InvalidInputError as error:
         files, problem = [], str(error)
     return render(request, "wan/host_settings.html", {"device": device, "files": files, "problem": problem})
+
+
+@role_required(Role.VIEWER, by_site=True)
+def gateways(request: HttpRequest, name: str) -> HttpResponse:
+    """Show which of a site's two gateways is at work, or how to get a second one."""
+    standby = _standby(request, name)
+    return _gateways_page(request, standby, standby.addresses or site_addresses(standby.gateway))
+
+
+@role_required(Role.ADMIN)
+@require_POST
+def gateways_change(request: HttpRequest, name: str) -> HttpResponse:
+    """Do what a button of that page says."""
+    standby, does = _standby(request, name), request.POST.get("does")
+    standby.addresses = request.POST.get("addresses", "").split()
+    try:
+        if does == "add":
+            device, code = standby_add(standby=standby, actor=request.user)
+            line, page = join_line(portal_url(request), code), device.get_absolute_url()
+            shown = {"gateway": device, "page": page, "join_line": line, "is_second": True}
+            return render(request, "wan/site_added.html", shown)
+        if does != "delete":
+            standby.device = None if does == "remove" else standby.device
+            standby_save(standby=standby, actor=request.user)
+        elif standby.pk:
+            standby_delete(standby=standby, actor=request.user)
+    except InvalidInputError as error:
+        return _gateways_page(request, _standby(request, name), standby.addresses, str(error))
+    return redirect("wan-gateways", name)
+
+
+def _standby(request: HttpRequest, name: str) -> Standby:
+    devices = within_sites(Device.objects.filter(roles__contains=["wan.gateway"]), request.user, "site")
+    device = get_object_or_404(devices, name=name)
+    return getattr(device, "standby", None) or getattr(device, "stands_by", None) or Standby(gateway=device)
+
+
+def _gateways_page(
+    request: HttpRequest, standby: Standby, addresses: list[str], error: str = ""
+) -> HttpResponse:
+    machines = [(each, standby.word_of(each)) for each in (standby.gateway, standby.device) if each]
+    shown = {"standby": standby, "machines": machines, "addresses": "\n".join(addresses), "error": error}
+    return render(request, "wan/gateways.html", shown)
 
 
 def _pair_page(request: HttpRequest, pair: SitePair) -> HttpResponse:

@@ -1,6 +1,6 @@
 """Routes, rules, nexthops and counters by raw netlink: packed ahead, sent in one system call, no subprocess.
 
-Only IPv4, and only what the roles need. Messages are plain bytes: a caller may keep them and send them again.
+Only what the roles need. Messages are plain bytes: a caller may keep them and send them again.
 Source: rtnetlink(7), linux/rtnetlink.h, linux/nexthop.h, linux/fib_rules.h.
 """
 
@@ -11,7 +11,7 @@ import socket
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+from ipaddress import ip_address, ip_interface, ip_network
 from typing import Final
 
 NLM_REQUEST: Final = 0x1
@@ -51,6 +51,10 @@ IFF_LOWER_UP: Final = 0x10000
 # The kernel sends at most this much at once; a larger buffer would be taken from the system anew for every call.
 RECEIVE_BYTES: Final = 1 << 15
 BATCH_COUNT: Final = 64
+# Family -> the address that is left out of messages.
+_ANY: Final[dict[int, bytes]] = {socket.AF_INET: bytes(4), socket.AF_INET6: bytes(16)}
+# What a route of IPv6 gets that was set without a metric.
+_METRIC_6: Final = 1024
 _HEADER: Final = struct.Struct("=IHHII")
 _ROUTE: Final = struct.Struct("=BBBBBBBBI")
 _NEXTHOP: Final = struct.Struct("=BBBBI")
@@ -146,6 +150,11 @@ def pack_attribute(kind: int, value: bytes) -> bytes:
     return _ATTRIBUTE.pack(4 + len(value), kind) + value + b"\0" * padding
 
 
+def family_of(text: str) -> int:
+    """Return the kernel's number for the version of an address or prefix."""
+    return socket.AF_INET6 if ":" in text else socket.AF_INET
+
+
 def _u32(kind: int, value: int) -> bytes:
     return pack_attribute(kind, struct.pack("=I", value))
 
@@ -157,9 +166,9 @@ def pack_message(kind: int, flags: int, payload: bytes) -> bytes:
 
 def pack_nexthop_replace(nexthop: Nexthop) -> bytes:
     """Return the message that creates or redirects a nexthop object."""
-    payload = _NEXTHOP.pack(socket.AF_INET, 0, nexthop.protocol, 0, 0)
+    payload = _NEXTHOP.pack(family_of(nexthop.gateway), 0, nexthop.protocol, 0, 0)
     payload += _u32(NHA_ID, nexthop.id) + _u32(NHA_OIF, nexthop.oif)
-    payload += pack_attribute(NHA_GATEWAY, IPv4Address(nexthop.gateway).packed)
+    payload += pack_attribute(NHA_GATEWAY, ip_address(nexthop.gateway).packed)
     return pack_message(RTM_NEWNEXTHOP, NLM_ACK | NLM_CREATE | NLM_REPLACE, payload)
 
 
@@ -177,9 +186,9 @@ def pack_route_replace(route: Route, *, is_limit_news: bool = False) -> bytes:
     """
     hop = _u32(RTA_NH_ID, route.nexthop_id) if route.nexthop_id else b""
     if route.gateway:
-        hop = pack_attribute(RTA_GATEWAY, IPv4Address(route.gateway).packed) + _u32(RTA_OIF, route.oif)
+        hop = pack_attribute(RTA_GATEWAY, ip_address(route.gateway).packed) + _u32(RTA_OIF, route.oif)
     if route.source:
-        hop += pack_attribute(RTA_PREFSRC, IPv4Address(route.source).packed)
+        hop += pack_attribute(RTA_PREFSRC, ip_address(route.source).packed)
     if route.mtu_bytes or is_limit_news:
         hop += pack_attribute(RTA_METRICS, _u32(RTAX_MTU, route.mtu_bytes))
     return pack_message(RTM_NEWROUTE, NLM_ACK | NLM_CREATE | NLM_REPLACE, _route_payload(route) + hop)
@@ -191,10 +200,11 @@ def pack_route_delete(route: Route) -> bytes:
 
 
 def _route_payload(route: Route) -> bytes:
-    network = IPv4Network(route.prefix)
+    network = ip_network(route.prefix)
     table = route.table if route.table < 256 else 0
+    family = family_of(route.prefix)
     flags = NEXTHOP_ON_LINK if route.gateway else 0
-    header = _ROUTE.pack(socket.AF_INET, network.prefixlen, 0, 0, table, route.protocol, 0, route.kind, flags)
+    header = _ROUTE.pack(family, network.prefixlen, 0, 0, table, route.protocol, 0, route.kind, flags)
     metric = _u32(RTA_PRIORITY, route.metric) if route.metric else b""
     target = pack_attribute(RTA_DST, network.network_address.packed)
     return header + target + _u32(RTA_TABLE, route.table) + metric
@@ -212,8 +222,8 @@ def pack_address_delete(address: Address) -> bytes:
 
 
 def _address_payload(address: Address) -> bytes:
-    interface = IPv4Interface(address.address)
-    header = _ADDRESS.pack(socket.AF_INET, interface.network.prefixlen, 0, 0, address.oif)
+    interface = ip_interface(address.address)
+    header = _ADDRESS.pack(family_of(address.address), interface.network.prefixlen, 0, 0, address.oif)
     packed = interface.ip.packed
     return header + pack_attribute(IFA_LOCAL, packed) + pack_attribute(IFA_ADDRESS, packed)
 
@@ -230,8 +240,8 @@ def pack_rule_delete(rule: Rule) -> bytes:
 
 
 def _rule_payload(rule: Rule) -> bytes:
-    network = IPv4Network(rule.source)
-    header = _ROUTE.pack(socket.AF_INET, 0, network.prefixlen, 0, 0, 0, 0, ACTION_TO_TABLE, 0)
+    network = ip_network(rule.source)
+    header = _ROUTE.pack(family_of(rule.source), 0, network.prefixlen, 0, 0, 0, 0, ACTION_TO_TABLE, 0)
     source = pack_attribute(FRA_SRC, network.network_address.packed) if network.prefixlen else b""
     return (
         header
@@ -291,29 +301,32 @@ class Netlink:
                 raise NetlinkError(code, os.strerror(code))
 
     def nexthops(self, protocol: int) -> list[Nexthop]:
-        """Return the IPv4 nexthop objects of a protocol number."""
+        """Return the nexthop objects of a protocol number."""
         found = []
-        for payload in self._dump(RTM_GETNEXTHOP, RTM_NEWNEXTHOP, _NEXTHOP.pack(socket.AF_INET, 0, 0, 0, 0)):
+        for payload in self._dump(
+            RTM_GETNEXTHOP, RTM_NEWNEXTHOP, _NEXTHOP.pack(socket.AF_UNSPEC, 0, 0, 0, 0)
+        ):
             attributes = dict(iter_attributes(payload[_NEXTHOP.size :]))
             owner = payload[2]
             if owner == protocol and NHA_GATEWAY in attributes and NHA_OIF in attributes:
-                gateway = str(IPv4Address(attributes[NHA_GATEWAY]))
+                gateway = str(ip_address(attributes[NHA_GATEWAY]))
                 found.append(Nexthop(_int(attributes[NHA_ID]), gateway, _int(attributes[NHA_OIF]), owner))
         return found
 
     def routes(self, protocol: int) -> list[Route]:
-        """Return the IPv4 routes of a protocol number, of all tables; ``nexthop_id`` 0 for those without an object."""
+        """Return the routes of a protocol number, of all tables; ``nexthop_id`` 0 for those without an object."""
         found = []
-        asked = _ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, protocol, 0, 0, 0)
+        asked = _ROUTE.pack(socket.AF_UNSPEC, 0, 0, 0, 0, protocol, 0, 0, 0)
         for payload in self._dump(RTM_GETROUTE, RTM_NEWROUTE, asked):
-            _, length, _, _, table, owner, _, kind, _ = _ROUTE.unpack_from(payload)
-            if owner != protocol:
+            family, length, _, _, table, owner, _, kind, _ = _ROUTE.unpack_from(payload)
+            if owner != protocol or family not in _ANY:
                 continue
             attributes = dict(iter_attributes(payload[_ROUTE.size :]))
-            address = IPv4Address(attributes.get(RTA_DST, b"\0\0\0\0"))
+            address = ip_address(attributes.get(RTA_DST, _ANY[family]))
             table = _int(attributes[RTA_TABLE]) if RTA_TABLE in attributes else table
             nexthop = _int(attributes[RTA_NH_ID]) if RTA_NH_ID in attributes else 0
             metric = _int(attributes[RTA_PRIORITY]) if RTA_PRIORITY in attributes else 0
+            metric = 0 if (family, metric) == (socket.AF_INET6, _METRIC_6) else metric
             oif = _int(attributes[RTA_OIF]) if RTA_OIF in attributes else 0
             gateway = "" if nexthop else _address(attributes.get(RTA_GATEWAY))
             source = _address(attributes.get(RTA_PREFSRC))
@@ -324,30 +337,31 @@ class Netlink:
         return found
 
     def rules(self, protocol: int) -> list[Rule]:
-        """Return the IPv4 rules of a protocol number."""
+        """Return the rules of a protocol number."""
         found = []
         for payload in self._dump(
-            RTM_GETRULE, RTM_NEWRULE, _ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0, 0, 0)
+            RTM_GETRULE, RTM_NEWRULE, _ROUTE.pack(socket.AF_UNSPEC, 0, 0, 0, 0, 0, 0, 0, 0)
         ):
             attributes = dict(iter_attributes(payload[_ROUTE.size :]))
             owner = attributes.get(FRA_PROTOCOL, b"\0")[0]
-            if owner != protocol:
+            if owner != protocol or payload[0] not in _ANY:
                 continue
-            source = f"{IPv4Address(attributes.get(FRA_SRC, bytes(4)))}/{payload[2]}"
+            source = f"{ip_address(attributes.get(FRA_SRC, _ANY[payload[0]]))}/{payload[2]}"
             table = _int(attributes[FRA_TABLE]) if FRA_TABLE in attributes else payload[4]
             iif = attributes.get(FRA_IIFNAME, b"").rstrip(b"\0").decode(errors="replace")
             found.append(Rule(source, table, _int(attributes.get(FRA_PRIORITY, bytes(4))), owner, iif))
         return found
 
     def addresses(self, protocol: int) -> list[Address]:
-        """Return the IPv4 addresses of a protocol number; kernels before 5.18 do not know whose an address is."""
+        """Return the addresses of a protocol number; kernels before 5.18 do not know whose an address is."""
         found = []
-        for payload in self._dump(RTM_GETADDR, RTM_NEWADDR, _ADDRESS.pack(socket.AF_INET, 0, 0, 0, 0)):
+        for payload in self._dump(RTM_GETADDR, RTM_NEWADDR, _ADDRESS.pack(socket.AF_UNSPEC, 0, 0, 0, 0)):
             _, length, _, _, number = _ADDRESS.unpack_from(payload)
             attributes = dict(iter_attributes(payload[_ADDRESS.size :]))
             owner = attributes.get(IFA_PROTO, b"\0")[0]
-            if owner == protocol and IFA_LOCAL in attributes:
-                found.append(Address(f"{IPv4Address(attributes[IFA_LOCAL])}/{length}", number, owner))
+            if owner == protocol and payload[0] in _ANY:
+                local = attributes.get(IFA_LOCAL) or attributes[IFA_ADDRESS]
+                found.append(Address(f"{ip_address(local)}/{length}", number, owner))
         return found
 
     def counters(self) -> dict[str, InterfaceCounters]:
@@ -436,7 +450,7 @@ def iter_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _address(value: bytes | None) -> str:
-    return str(IPv4Address(value)) if value else ""
+    return str(ip_address(value)) if value else ""
 
 
 def _int(value: bytes) -> int:

@@ -102,6 +102,7 @@ KINDS: dict[str, Kind] = {
     "wan.failover_off": Kind(
         "Failover is off", "warning", 20, 30, "/wan/pairs/{pair}/", felt="would not survive one more failure"
     ),
+    "wan.both_active": Kind("Two gateways claim one site", "critical", 20, 10, "/wan/gateways/{gateway}/"),
     "wan.proxy_off": Kind("The TCP proxy cannot work", "warning", 30, 0, "/wan/pairs/{pair}/"),
     "wan.pair_incomplete": Kind("A site pair cannot be set up", "warning", 30, 0, "/wan/pairs/{pair}/"),
 }

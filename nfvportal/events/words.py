@@ -26,6 +26,7 @@ WORDS: Final[dict[str, EventWords]] = {
     ),
     "wan.all_silent": EventWords("Other end silent", "{device} hears nothing on any link of {pair}."),
     "wan.hearing_again": EventWords("Other end heard again", "{device} hears the other end of {pair} again."),
+    "wan.gateway_took_over": EventWords("Other gateway took over", "{subject} took over from {former}."),
     "wan.map_changed": EventWords(
         "Traffic spread anew", "The traffic of {subject} was spread over its links anew: {reason}."
     ),

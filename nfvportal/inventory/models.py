@@ -151,6 +151,12 @@ class Link(models.Model):
     capacity_bps = models.BigIntegerField(
         validators=[MinValueValidator(1), MaxValueValidator(MAX_RATE_BPS)], help_text="bit/s"
     )
+    upload_bps = models.BigIntegerField(
+        null=True,
+        blank=True,
+        validators=[MinValueValidator(1), MaxValueValidator(MAX_RATE_BPS)],
+        help_text="bit/s from a branch, where that differs from the way to it, as with DSL and LTE",
+    )
     delay_ms = models.FloatField(
         null=True,
         blank=True,
@@ -175,6 +181,11 @@ class Link(models.Model):
         validators=[MinValueValidator(TUNNEL_PORTS[0]), MaxValueValidator(TUNNEL_PORTS[-1])],
         help_text="for a link over the Internet: the UDP port, open at the headquarters' gateway, of its WireGuard "
         f"tunnel, {TUNNEL_PORTS[0]} to {TUNNEL_PORTS[-1]}, another for each link; empty: routed directly",
+    )
+    is_trusted = models.BooleanField(
+        "trusted provider",
+        default=False,
+        help_text="its tunnel is VXLAN, without encryption; both ends need fixed addresses and the port open",
     )
 
     class Meta:

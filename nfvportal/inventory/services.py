@@ -35,11 +35,13 @@ EDITABLE: dict[type[models.Model], tuple[str, ...]] = {
         "a",
         "b",
         "capacity_bps",
+        "upload_bps",
         "delay_ms",
         "provider",
         "cost_per_gb",
         "monthly_gb",
         "tunnel_port",
+        "is_trusted",
     ),
 }
 

@@ -4,11 +4,14 @@ They run on what the ring's packets start with: the IP header, or the Ethernet h
 Source: the kernel's Documentation/networking/filter.rst.
 """
 
+import ctypes
+import socket
 import struct
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 _INSTRUCTION = struct.Struct("=HBBI")
+_SO_ATTACH_FILTER = 26
 
 
 class Op:
@@ -36,6 +39,13 @@ def assembled(steps: Sequence[Step]) -> bytes:
     """Return a program as the kernel takes it."""
     places = {step.label: at for at, step in enumerate(steps) if step.label}
     return b"".join(_packed(step, at, places) for at, step in enumerate(steps))
+
+
+def attach(opened: socket.socket, program: bytes) -> None:
+    """Let a socket get only what passes a program."""
+    code = ctypes.create_string_buffer(program, len(program))
+    place = struct.pack("@HP", len(program) // _INSTRUCTION.size, ctypes.addressof(code))
+    opened.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, place)
 
 
 def _packed(step: Step, at: int, places: Mapping[str, int]) -> bytes:

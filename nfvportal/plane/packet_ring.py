@@ -6,18 +6,19 @@ next; we read it where it is and give it back. What finds all blocks in our hand
 Layout: TPACKET_V3 of Linux' packet(7) (struct tpacket_block_desc, struct tpacket3_hdr of linux/if_packet.h).
 """
 
-import ctypes
 import mmap
 import socket
 import struct
 from dataclasses import dataclass
 from typing import Final
 
+from nfvportal.plane.packet_filter import attach
+
 BLOCK_BYTES: Final = 1 << 16
 ETH_P_ALL: Final = 0x0003
-_ETH_P_IP: Final = 0x0800
+_ETH_P_IP, _ETH_P_IPV6 = 0x0800, 0x86DD
 SOL_PACKET, PACKET_STATISTICS = 263, 6
-_RX_RING, _VERSION, _TPACKET_V3, _SO_ATTACH_FILTER = 5, 10, 2, 26
+_RX_RING, _VERSION, _TPACKET_V3 = 5, 10, 2
 _TO_KERNEL, _TO_US = 0, 1
 _REQUEST = struct.Struct("=7I")
 _BLOCK = struct.Struct("=8xIII")  # status, number of packets, offset of the first
@@ -70,9 +71,7 @@ class PacketRing:
             frames = block_count * BLOCK_BYTES // 2048
             ring = _REQUEST.pack(BLOCK_BYTES, block_count, 2048, frames, retire_ms, 0, 0)
             self._socket.setsockopt(SOL_PACKET, _RX_RING, ring)
-            code = ctypes.create_string_buffer(program, len(program))
-            attach = struct.pack("@HP", len(program) // 8, ctypes.addressof(code))
-            self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, attach)
+            attach(self._socket, program)
             self._ring = mmap.mmap(self._socket.fileno(), block_count * BLOCK_BYTES)
             self._socket.bind((interface, ETH_P_ALL))
         except OSError:
@@ -125,9 +124,10 @@ class PacketRing:
         self._held -= 1
 
     def send(self, packet: bytes, mac: bytes) -> None:
-        """Send an IPv4 packet to a neighbour; the kernel adds the Ethernet header. A full queue loses it."""
+        """Send an IP packet to a neighbour; the kernel adds the Ethernet header. A full queue loses it."""
+        kind = _ETH_P_IPV6 if packet[0] >> 4 == 6 else _ETH_P_IP
         try:
-            self._socket.sendto(packet, socket.MSG_DONTWAIT, (self.interface, _ETH_P_IP, 0, 0, mac))
+            self._socket.sendto(packet, socket.MSG_DONTWAIT, (self.interface, kind, 0, 0, mac))
         except OSError:
             return
 

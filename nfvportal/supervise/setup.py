@@ -39,6 +39,8 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "tshark": ("tshark", "what it finds in captures is not compared with ours"),
     "ovs-vswitchd": ("openvswitch-switch", "steering over OpenFlow is not tested against a real switch"),
     "nginx": ("nginx-light", "the TLS proxy of an installed portal is not tested"),
+    "keepalived": ("keepalived", "two gateways at one site are not tested"),
+    "dnsmasq": ("dnsmasq-base", "hosts that get their addresses from a gateway are not tested"),
     "wg": ("wireguard-tools", "tunnels between gateways are not tested"),
     "wireguard-go": (
         "wireguard-go",
@@ -46,7 +48,11 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     ),
 }
 # Package -> its service, which we do not want: tests start programs of their own.
-SERVICES_OFF = {"openvswitch-switch": "openvswitch-switch", "nginx-light": "nginx"}
+SERVICES_OFF = {
+    "openvswitch-switch": "openvswitch-switch",
+    "nginx-light": "nginx",
+    "keepalived": "keepalived",
+}
 POLICY = Path("/usr/sbin/policy-rc.d")
 POLICY_TEXT = (
     "#!/bin/sh\n# Written by the set-up of nfvportal while it installs a package; may be removed.\nexit 101\n"

@@ -142,6 +142,10 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/cluster/clusters/{pk}/protection/plan/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/wan/site-pairs/": LISTED,
     "/api/v1/wan/site-pairs/{pk}/": EDITED,
+    "/api/v1/wan/standbys/": LISTED,
+    "/api/v1/wan/standbys/{pk}/": EDITED,
+    "/api/v1/wan/drills/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
+    "/api/v1/wan/drills/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(OPERATOR, 204)},
     "/api/v1/wan/links/": READ,
     "/api/v1/wan/links/{pk}/": READ,
     "/api/v1/wan/virtual-subnets/": READ,
@@ -204,6 +208,8 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/sites/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/report/": READ,
     "/wan/hosts/{name}/": {"GET": Rule(VIEWER, 404)},
+    "/wan/gateways/{name}/": {"GET": Rule(VIEWER, 404)},
+    "/wan/gateways/{name}/change/": {"POST": Rule(ADMIN, 404)},
     "/wan/pairs/": READ,
     "/wan/pairs/{name}/": READ,
     "/chains/": READ,
@@ -247,6 +253,8 @@ BY_SITE = {
         f"GET /api/v1/wan/{table}/{{pk}}/"
         for table in ("site-pairs", "links", "virtual-subnets", "map-epochs")
     ),
+    *(f"GET /api/v1/wan/{table}/{one}" for table in ("standbys", "drills") for one in ("", "{pk}/")),
+    *("POST /api/v1/wan/drills/", "DELETE /api/v1/wan/drills/{pk}/", "GET /wan/gateways/{name}/"),
     *("GET /api/v1/wan/failovers/{pk}/", "GET /api/v1/wan/site-pairs/export/", "PUT /api/v1/wan/map/"),
     *(f"POST /api/v1/alarms/{{pk}}/{verb}/" for verb in ("take", "release")),
     *(f"{method} /api/v1/notices/silences/" for method in ("GET", "POST")),

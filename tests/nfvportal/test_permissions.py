@@ -24,7 +24,7 @@ from apps.mptcp.models import (
     Subscription,
     Verdict,
 )
-from apps.wan.models import MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.models import Drill, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from nfvportal.accounts.access import RANK, Role
 from nfvportal.accounts.models import ApiToken, SiteLimit
 from nfvportal.accounts.services import api_token_create
@@ -95,6 +95,12 @@ def address(pair: SitePair) -> Address:
         "/api/v1/wan/links/": WanLink.objects.first(),
         "/api/v1/wan/virtual-subnets/": VirtualSubnet.objects.first(),
         "/api/v1/wan/map-epochs/": MapEpoch.objects.first(),
+        "/api/v1/wan/standbys/": Standby.objects.create(
+            gateway=SitePair.objects.get().gateway_a, addresses=["lan0=10.1.1.1/24"]
+        ),
+        "/api/v1/wan/drills/": Drill.objects.create(
+            wan_link=WanLink.objects.all()[0], starts_at="2026-01-01T00:00Z", duration_s=5
+        ),
         "/api/v1/wan/failovers/": failover_make(),
     }
     ids |= _notices_things()

@@ -4,7 +4,7 @@
                      == provider b, 20 Mbit/s a branch ==
     b2-host -- b2-gw == likewise                       ==
 
-Each provider is one bridge. Agents reach the portal over a network of their own. Needs root.
+Each provider is one bridge, and so is each LAN. Agents reach the portal over a network of their own. Needs root.
 """
 
 import contextlib
@@ -18,7 +18,7 @@ from typing import Final
 PREFIX: Final = "nfvsite-"
 SITES: Final = ("hq", "b1", "b2")
 PROVIDERS: Final = {"isp-a": "50mbit", "isp-b": "20mbit"}
-DEVICES: Final = tuple(f"{site}-{kind}" for site in SITES for kind in ("gw", "host"))
+DEVICES: Final = (*(f"{site}-{kind}" for site in SITES for kind in ("gw", "host")), "hq-gw2", "b2-gw2")
 MANAGEMENT: Final = "nfvsite-mgmt"
 PORTS: Final = {device: f"nfvsite{number}" for number, device in enumerate(DEVICES, 11)}
 PORTAL_ADDRESS: Final = "10.255.7.1"
@@ -90,7 +90,9 @@ def _make() -> None:
             _wire(gateway, f"wan{wan}", provider, site)
             _ip(provider, f"link set {site} master br0")
             _ip(gateway, f"address add 172.31.{wan}.{number}/24 dev wan{wan}")
-        _wire(gateway, "lan0", host, "eth0")
+        _ip(host, "link add eth0 up address 02:00:00:00:00:10 type bridge")
+        _wire(gateway, "lan0", host, "gw")
+        _ip(host, "link set gw master eth0")
         for address in LANS[site]:
             _ip(gateway, f"address add {address} dev lan0")
         first = LANS[site][0].removesuffix("1/24")
@@ -104,6 +106,29 @@ def _make() -> None:
         run(*f"ip link set {port} master {MANAGEMENT} up".split())
         _ip(device, f"address add 10.255.7.{number}/24 dev mgmt0")
         _ip(device, "link set mgmt0 up")
+
+
+def second_gateway_wire(site: str) -> None:
+    """Put another machine beside a site's gateway, and give both addresses of their own."""
+    second, number = f"{site}-gw2", SITES.index(site) + 1
+    _wire(second, "lan0", f"{site}-host", "gw2")
+    _ip(f"{site}-host", "link set gw2 master eth0")
+    for wan, provider in enumerate(PROVIDERS, 1):
+        _wire(second, f"wan{wan}", provider, second)
+        _ip(provider, f"link set {second} master br0")
+    for at, device in enumerate((f"{site}-gw", second), 2):
+        _ip(device, f"address add {LANS[site][0].removesuffix('1/24')}{at}/24 dev lan0")
+        for wan in (1, 2):
+            _ip(device, f"address add 172.31.{wan}.{at}{number}/24 dev wan{wan}")
+
+
+@contextlib.contextmanager
+def cut_off(gateway: str) -> Iterator[None]:
+    """Pull the cables of a gateway's LAN and links at once."""
+    site, _, kind = gateway.partition("-")
+    port = site if kind == "gw" else gateway
+    with unplugged("isp-a", port), unplugged("isp-b", port), unplugged(f"{site}-host", kind):
+        yield
 
 
 def _remove() -> None:

@@ -17,8 +17,8 @@ from urllib.parse import urlencode
 
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.supervise.check import RoundTrip
-from tests.sites.network import LANS, PORTAL_ADDRESS, SITES, inside, network
-from tests.support.waiting import wait_until
+from tests.sites.network import LANS, PORTAL_ADDRESS, SITES, inside, network, second_gateway_wire
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
 
 RATES_BPS = {"fiber": 50_000_000, "dsl": 20_000_000}
@@ -105,10 +105,10 @@ class SiteOperator:
         there = {"headquarters": "hq-gw", "remote_networks": "10.20.0.0/24"}
         return {"name": site, "networks": networks, **there, **rates}
 
-    def add_site(self, **fields: str) -> str:
+    def add_site(self, path: str = "/wan/sites/add/", **fields: str) -> str:
         """Fill in the form that adds a site; return the line that its page shows."""
         status, _, page = self.browser.request(
-            "POST", "/wan/sites/add/", urlencode(fields).encode(), "application/x-www-form-urlencoded"
+            "POST", path, urlencode(fields).encode(), "application/x-www-form-urlencoded"
         )
         line = re.search(r'id="join-line">([^<]+)<', page.decode())
         assert status == 200, page.decode()
@@ -122,6 +122,31 @@ class SiteOperator:
         )
         said = self.start(device, "sh", "-c", command)
         wait_until(lambda: "has joined" in said.read_text(), f"{device} joins: {said.read_text()}")
+
+    def add_second_gateway(self, site: str) -> None:
+        """Give a site another gateway, with the addresses that the page proposes; wait until it stands by."""
+        second_gateway_wire(site)
+        path = f"/wan/gateways/{site}-gw/"
+        (proposed,) = re.findall(r">([^<]+)</textarea>", self.browser.request("GET", path)[2].decode())
+        self.join(f"{site}-gw2", self.add_site(f"{path}change/", does="add", addresses=proposed))
+        self.wait_standing_by(site)
+
+    def wait_standing_by(self, site: str) -> str:
+        """Wait until one of a site's gateways stands by; return the one at work."""
+
+        def at_work() -> str | None:
+            page = self.browser.request("GET", f"/wan/gateways/{site}-gw/")[2].decode()
+            found = {word: name for name, word in re.findall(r">(\S+)</a>\s+<span[^>]+>([^<]+)", page)}
+            return found.get("at work") if "stands by" in found else None
+
+        return str(wait_until(at_work, f"a gateway of {site} stands by", every_s=0.2))
+
+    def change(self, table: str, key: dict[str, str], **fields: object) -> None:
+        """Change the row that has some values."""
+        (row,) = [row for row in self.browser.rows(f"/api/v1/{table}/") if key.items() <= row.items()]
+        path, body = f"/api/v1/{table}/{row['id']}/", json.dumps(fields).encode()
+        status, _, answer = self.browser.request("PATCH", path, body, "application/json", etag="*")
+        assert status == 200, answer
 
     def enter(self, table: str, text: str) -> None:
         """Import CSV into a table and wait until it is there."""
@@ -215,3 +240,8 @@ def traffic(device: str, *arguments: str) -> subprocess.Popen[str]:
     return subprocess.Popen(
         inside(device, sys.executable, str(TRAFFIC), *arguments), stdout=subprocess.PIPE, text=True
     )
+
+
+def wait_answered(device: str, server: str) -> None:
+    """Wait until a device's datagrams come back from a server."""
+    assert traffic(device, "answer", server, str(PATIENCE_S)).communicate()[0], f"{device} reaches {server}"

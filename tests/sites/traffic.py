@@ -1,4 +1,4 @@
-"""Traffic between sites, without anything of ours: ``python traffic.py echo|gap|sink|fill [HOST SECONDS]``.
+"""Traffic between sites, without anything of ours: ``python traffic.py echo|answer|gap|sink|fill [HOST SECONDS]``.
 
 ``gap`` sends a datagram each 10 ms and prints the longest time without an answer, in ms. ``sink`` prints the rate of
 each connection that ends, in Mbit/s.
@@ -16,7 +16,7 @@ SEND_EVERY_S = 0.01
 
 def echo() -> None:
     """Send every datagram back."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
+    with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as link:
         link.bind(("", UDP_PORT))
         while True:
             link.sendto(*link.recvfrom(2000))
@@ -40,8 +40,25 @@ def gap(host: str, seconds: float) -> None:
     print(round(longest_s * 1000))
 
 
-def _mptcp() -> socket.socket:
-    return socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_MPTCP)
+def answer(host: str, seconds: float) -> None:
+    """Ask until the first answer comes."""
+    end_s = time.monotonic() + seconds
+    with socket.socket(_family(host), socket.SOCK_DGRAM) as link:
+        link.settimeout(0.1)
+        while time.monotonic() < end_s:
+            with contextlib.suppress(OSError):
+                link.sendto(b"?", (host, UDP_PORT))
+                print(link.recv(2000))
+                return
+            time.sleep(SEND_EVERY_S)
+
+
+def _family(host: str) -> int:
+    return socket.AF_INET6 if ":" in host else socket.AF_INET
+
+
+def _mptcp(host: str) -> socket.socket:
+    return socket.socket(_family(host), socket.SOCK_STREAM, socket.IPPROTO_MPTCP)
 
 
 def sink() -> None:
@@ -53,7 +70,7 @@ def sink() -> None:
             count += len(data)
         print(round(count * 8e-6 / (time.monotonic() - began_s)), flush=True)
 
-    with _mptcp() as listener:
+    with _mptcp("::") as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind(("", TCP_PORT))
         listener.listen()
@@ -63,7 +80,7 @@ def sink() -> None:
 
 def fill(host: str, seconds: float) -> None:
     """Send as much as the links take."""
-    with _mptcp() as link:
+    with _mptcp(host) as link:
         link.settimeout(120)
         link.connect((host, TCP_PORT))
         end_s = time.monotonic() + seconds
@@ -72,7 +89,7 @@ def fill(host: str, seconds: float) -> None:
 
 
 if __name__ == "__main__":
-    if sys.argv[1] in ("gap", "fill"):
-        (gap if sys.argv[1] == "gap" else fill)(sys.argv[2], float(sys.argv[3]))
+    if sys.argv[2:]:
+        {"gap": gap, "fill": fill, "answer": answer}[sys.argv[1]](sys.argv[2], float(sys.argv[3]))
     else:
         (echo if sys.argv[1] == "echo" else sink)()

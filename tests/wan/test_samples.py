@@ -10,7 +10,8 @@ from django.db import connection
 from django.utils import timezone
 
 from apps.wan.models import SitePair, WanLink
-from apps.wan.selectors import goodput_by_second, link_series, traffic_bins
+from apps.wan.selectors import goodput_by_second, traffic_bins
+from apps.wan.selectors.history import link_series
 from apps.wan.services.samples import (
     BIN_COLUMNS,
     DAYS_AHEAD,

@@ -68,7 +68,7 @@ def test_number_of_queries_does_not_grow_with_the_branches() -> None:
     few = [_queries(function, device) for function, device in ASKED]
     branches_make(range(2, 51), hq)
     assert [_queries(function, device) for function, device in ASKED] == few
-    assert max(few) <= 6
+    assert max(few) <= 7
 
 
 ASKED = (

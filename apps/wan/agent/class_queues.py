@@ -13,12 +13,11 @@ import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Address
 from typing import Any, Final
 
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
-from apps.wan.engine.traffic_classes import Match, ranges_of
+from apps.wan.agent.nft_tables import FAMILIES, has_table, matches_of, place_of, tables_replace
 from nfvportal.agent.netlink import Netlink, QueueCounters
 from nfvportal.lib.errors import InvalidInputError
 
@@ -42,13 +41,14 @@ MAX_LINKS: Final = 0xFFFF // CLASSES_PER_LINK - 1
 
 @dataclass(frozen=True, slots=True)
 class ClassRate:
-    """What one kind of traffic sends over one link now."""
+    """What one kind of traffic sends over one link now; the counts are since the last one."""
 
     pair: str
     link: str
     name: str
     tx_bps: int
     dropped_count: int
+    sent_bytes: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,10 +119,13 @@ class ClassQueues:
                 for at, each in enumerate(lane.pair.classes, lane.base + 1):
                     old, new = before.get((name, MAJOR + at)), queues.get(MAJOR + at)
                     if old is not None and new is not None and new.sent_bytes >= old.sent_bytes:
-                        sent_bps = int((new.sent_bytes - old.sent_bytes) * 8 / (now_s - before_s))
+                        sent_bytes = new.sent_bytes - old.sent_bytes
+                        sent_bps = int(sent_bytes * 8 / (now_s - before_s))
                         dropped_count = max(0, new.dropped_count - old.dropped_count)
                         rates.append(
-                            ClassRate(lane.pair.name, lane.link.name, each.name, sent_bps, dropped_count)
+                            ClassRate(
+                                lane.pair.name, lane.link.name, each.name, sent_bps, dropped_count, sent_bytes
+                            )
                         )
         self._counted = now_s, now
         return rates
@@ -148,7 +151,7 @@ class ClassQueues:
     def _branch(self, name: str, lane: _Lane) -> Iterator[str]:
         """Yield the lines for ``tc`` that build the queues of a link."""
         link, node = lane.link, f"{HANDLE}{lane.base:x}"
-        rate_bps = int(link.rate_bps * RATE_SHARE)
+        rate_bps = int(link.rate_from(lane.pair.side) * RATE_SHARE)
         burst_bytes = max(FRAME_BYTES, int(rate_bps / 8 * BURST_S))
         more = f"ceil {rate_bps}bit burst {burst_bytes} cburst {burst_bytes} quantum {FRAME_BYTES}"
         more += f" overhead {TUNNEL_BYTES}" if link.tunnel else ""
@@ -163,10 +166,10 @@ class ClassQueues:
 
     def _rule(self, lanes: Sequence[_Lane]) -> None:
         """Tell nft which packets belong where."""
-        rules = "\n".join(_rules(lanes)) if lanes else ""
+        rules = "\n".join(line for version in FAMILIES for line in _rules(lanes, version))
         if has_table(TABLE) == bool(rules) and (rules == self._rules or not rules):
             return
-        _run("nft", "-f", "-", text=f"table ip {TABLE} {{\n}}\ndelete table ip {TABLE}\n{rules}\n")
+        tables_replace(TABLE, rules)
         self._rules = rules
 
 
@@ -181,70 +184,45 @@ def _lanes(pairs: Sequence[PairSpec]) -> dict[str, list[_Lane]]:
     return {name: list(own.values()) for name, own in lanes.items()}
 
 
-def _rules(lanes: Sequence[_Lane]) -> Iterator[str]:
+def _rules(lanes: Sequence[_Lane], version: int) -> Iterator[str]:
     """Yield the rules for nft: to which pair does a packet go, of which kind is it, so where does it wait?
 
     Site pairs with the same classes share their rules.
     """
+    lanes = [lane for lane in lanes if lane.link.peer_of(version)]
+    if not lanes:
+        return
     numbers = {
         classes: number for number, classes in enumerate(dict.fromkeys(lane.pair.classes for lane in lanes))
     }
-    yield f"table ip {TABLE} {{"
+    yield f"table {FAMILIES[version]} {TABLE} {{"
     for classes, number in numbers.items():
         own = [lane for lane in lanes if lane.pair.classes == classes]
         names = [f"{number}_{at}" for at in range(len(classes))]
         for at, name in enumerate(names):
-            queues = ", ".join(f"{place_of(lane.link)} : {HANDLE}{lane.base + 1 + at:x}" for lane in own)
-            yield f"map queues_{name} {{\ntype ifname . ipv4_addr : classid\nelements = {{ {queues} }}\n}}"
+            queues = ", ".join(
+                f"{place_of(lane.link, version)} : {HANDLE}{lane.base + 1 + at:x}" for lane in own
+            )
+            yield f"map queues_{name} {{\ntype ifname . ipv{version}_addr : classid\nelements = {{ {queues} }}\n}}"
             yield f"chain class_{name} {{\nmeta priority set oifname . rt nexthop map @queues_{name}\n}}"
         yield f"chain sort_{number} {{"
         for each, name in zip(classes, names, strict=True):
-            yield from (f"{match} goto class_{name}" for match in matches_of(each.match))
+            yield from (f"{match} goto class_{name}" for match in matches_of(each.match, version))
         yield from (f"goto class_{name}" for each, name in zip(classes, names, strict=True) if not each.match)
         yield "}"
-    places = ", ".join(f"{place_of(lane.link)} : goto sort_{numbers[lane.pair.classes]}" for lane in lanes)
+    places = ", ".join(
+        f"{place_of(lane.link, version)} : goto sort_{numbers[lane.pair.classes]}" for lane in lanes
+    )
     ports = ", ".join(sorted({str(lane.pair.probe_port) for lane in lanes}))
     yield "chain leave {\ntype filter hook postrouting priority mangle"
-    yield f"ip dscp cs6 udp dport {{ {ports} }} accept"
+    yield f"{FAMILIES[version]} dscp cs6 udp dport {{ {ports} }} accept"
     yield f"oifname . rt nexthop vmap {{ {places} }}\n}}\n}}"
-
-
-def matches_of(matches: Collection[Match]) -> Iterator[str]:
-    """Yield what nft matches; a server's answers are known as its requests are."""
-    if dscp := ranges_of(matches, "dscp"):
-        yield f"ip dscp {{ {_words(dscp)} }}"
-    for end in ("d", "s"):
-        if udp := ranges_of(matches, "udp"):
-            yield f"udp {end}port {{ {_words(udp)} }}"
-        if tcp := ranges_of(matches, "tcp"):
-            yield f"tcp {end}port {{ {_words(tcp)} }}"
-        if prefixes := ranges_of(matches, "prefix"):
-            words = ", ".join(f"{IPv4Address(first)}-{IPv4Address(last)}" for first, last in prefixes)
-            yield f"ip {end}addr {{ {words} }}"
-
-
-def _words(ranges: Sequence[tuple[int, int]]) -> str:
-    return ", ".join(f"{first}-{last}" if last > first else str(first) for first, last in ranges)
 
 
 def _roots() -> Mapping[str, str]:
     """Return interface -> handle of what somebody has put in place of the kernel's own queue."""
     found: list[dict[str, Any]] = json.loads(_run("tc", "-json", "qdisc", "show") or "[]")
     return {each["dev"]: each["handle"] for each in found if each.get("root") and each["handle"] != "0:"}
-
-
-def place_of(link: GatewayLink) -> str:
-    """Return how nft knows packets that leave by a link: interface and gateway."""
-    return f'"{link.interface}" . {link.peer}'
-
-
-def has_table(name: str) -> bool:
-    """Whether nft holds a table; without nft there is none."""
-    try:
-        _run("nft", "--terse", "list", "table", "ip", name)
-    except (OSError, InvalidInputError):
-        return False
-    return True
 
 
 def _run(*words: str, text: str = "") -> str:

@@ -10,17 +10,21 @@ such tables (``kernel_routes.py``), side ``b`` gets one with the prefixes that t
 import json
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
+from itertools import product
 from typing import Any, Final
 
-from apps.wan.agent.class_queues import has_table, matches_of
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import PairSpec
-from apps.wan.agent.kernel_routes import id_of
+from apps.wan.agent.kernel_routes import IPV6, id_of
+from apps.wan.agent.nft_tables import FAMILIES, has_table, matches_of, tables_replace
+from apps.wan.engine.addresses import version_of
 
 TABLE: Final = "nfvportal_wan_ways"
 PROTOCOL: Final = "201"
 # Before the rules of virtual subnets.
 RULE_PRIORITY: Final = 9_500
+# Site pairs with their ``other_ways``.
+Ways = Collection[tuple[PairSpec, Mapping[str, Mapping[int, int]]]]
 
 
 class ClassWays:
@@ -43,29 +47,57 @@ class ClassWays:
         ways = [(pair, found) for pair, found in ways if found]
         if not ways and not has_table(TABLE):
             return
-        marking = "\n".join(_marking(ways)) if ways else ""
-        routes: defaultdict[int, set[str]] = defaultdict(set)
-        for pair, found in ways:
-            for index, other in (item for each in found.values() for item in each.items()):
-                table = id_of(pair.number, other)
-                routes[table] |= {pair.subnets[index]} if pair.side == "b" else set()
-        shown = _run("ip", "-json", "rule", "show", "priority", str(RULE_PRIORITY))
-        held = {int(rule["fwmark"], 16) for rule in json.loads(shown or "[]")}
-        lines = [
-            f"route replace {prefix} nhid {table} table {table} proto {PROTOCOL}"
-            for table, prefixes in routes.items()
-            for prefix in prefixes
-        ]
-        lines += [f"rule add {_rule(table)} protocol {PROTOCOL}" for table in routes.keys() - held]
+        marking = "\n".join(line for version in FAMILIES for line in _marking(ways, version))
+        # Nobody is led to a table that is not there yet, or no more.
+        unused = {
+            version: _tables_fill(ways, version) for version in FAMILIES if version == 4 or IPV6.exists()
+        }
         if marking != self._marking or has_table(TABLE) != bool(marking):
-            # Nobody is led to a table that is not there yet, or no more.
-            _run("ip", "-batch", "-", text="\n".join(lines))
-            _run("nft", "-f", "-", text=f"table ip {TABLE} {{\n}}\ndelete table ip {TABLE}\n{marking}\n")
-            lines = []
-        lines += [f"rule delete {_rule(table)}" for table in held - routes.keys()]
-        lines += _deletions(held - routes.keys())
-        _run("ip", "-batch", "-", text="\n".join(lines))
+            tables_replace(TABLE, marking)
         self._marking = marking
+        for version, tables in unused.items():
+            _batch(
+                version, [*(f"rule delete {_rule(table)}" for table in tables), *_deletions(tables, version)]
+            )
+
+
+def _tables_fill(ways: Ways, version: int) -> set[int]:
+    """Make the rules and routes that marked packets of a version of IP need; return the tables that none needs."""
+    routes: defaultdict[int, set[str]] = defaultdict(set)
+    for pair, found in _of_version(ways, version):
+        for index, other in (item for each in found.values() for item in each.items()):
+            routes[id_of(pair.number, other)] |= {pair.subnets[index]} if pair.side == "b" else set()
+    shown = _run("ip", f"-{version}", "-json", "rule", "show", "priority", str(RULE_PRIORITY))
+    held = {int(rule["fwmark"], 16) for rule in json.loads(shown or "[]")}
+    lines = [
+        f"route replace {prefix} nhid {table} table {table} proto {PROTOCOL}"
+        for table, prefixes in routes.items()
+        for prefix in prefixes
+    ]
+    _batch(
+        version, lines + [f"rule add {_rule(table)} protocol {PROTOCOL}" for table in routes.keys() - held]
+    )
+    return held - routes.keys()
+
+
+def _of_version(ways: Ways, version: int) -> Ways:
+    """Return the ways of the virtual subnets of one version of IP."""
+    kept = []
+    for pair, found in ways:
+        own = {
+            name: {
+                index: other for index, other in each.items() if version_of(pair.subnets[index]) == version
+            }
+            for name, each in found.items()
+        }
+        if any(own.values()):
+            kept.append((pair, {name: each for name, each in own.items() if each}))
+    return kept
+
+
+def _batch(version: int, lines: list[str]) -> None:
+    if lines:
+        _run("ip", f"-{version}", "-batch", "-", text="\n".join(lines))
 
 
 def other_ways(pair: PairSpec, mapping: Mapping[str, str]) -> dict[str, dict[int, int]]:
@@ -76,46 +108,59 @@ def other_ways(pair: PairSpec, mapping: Mapping[str, str]) -> dict[str, dict[int
     """
     rates = {link.name: link.rate_bps for link in pair.links}
     riding = {index: mapping[str(index)] for index in pair.subnets if mapping.get(str(index)) in rates}
-    found = {}
-    for each in pair.classes:
-        free = [index for index, link in riding.items() if link not in each.avoids]
-        if free and len(free) < len(riding):
+    found: dict[str, dict[int, int]] = {}
+    for each, version in product(pair.classes, FAMILIES):
+        own = [index for index in riding if version_of(pair.subnets[index]) == version]
+        free = [index for index in own if riding[index] not in each.avoids]
+        if free and len(free) < len(own):
             best = max(free, key=lambda index: (rates[riding[index]], -index))
-            found[each.name] = {index: best for index in riding if index not in free}
+            found.setdefault(each.name, {}).update({index: best for index in own if index not in free})
     return found
 
 
-def _marking(ways: Collection[tuple[PairSpec, Mapping[str, Mapping[int, int]]]]) -> Iterator[str]:
+def _marking(ways: Ways, version: int) -> Iterator[str]:
     """Yield the rules for nft; who has a mark already belongs to somebody else."""
-    yield f"table ip {TABLE} {{"
+    ways, family = _of_version(ways, version), FAMILIES[version]
+    if not ways:
+        return
+    yield f"table {family} {TABLE} {{"
     places = []
     for pair, found in ways:
         end = "saddr" if pair.side == "a" else "daddr"
         yield f"chain sort_{pair.number} {{"
-        for each in sorted(pair.classes, key=lambda each: not each.match):
+        chains = []
+        for at, each in enumerate(sorted(pair.classes, key=lambda each: not each.match)):
             does = "return"
             if each.name in found:
                 tables = ", ".join(
                     f"{pair.subnets[index]} : {id_of(pair.number, other):#x}"
                     for index, other in found[each.name].items()
                 )
-                does = f"meta mark set ip {end} map {{ {tables} }} return"
-            yield from (f"{match} {does}" for match in matches_of(each.match))
+                does = f"goto mark_{pair.number}_{at}"
+                chains.append(
+                    f"chain mark_{pair.number}_{at} {{\nmeta mark set {family} {end} map {{ {tables} }}\n}}"
+                )
+            yield from (f"{match} {does}" for match in matches_of(each.match, version))
             if not each.match:
                 yield does
         yield "}"
+        yield from chains
         moved = {index for each in found.values() for index in each}
         places += [(end, f"{pair.subnets[index]} : jump sort_{pair.number}") for index in sorted(moved)]
     yield "chain arrive {\ntype filter hook prerouting priority mangle + 1"
     for end in ("saddr", "daddr"):
         if own := ", ".join(place for where, place in places if where == end):
-            yield f"meta mark 0 ip {end} vmap {{ {own} }}"
+            yield f"meta mark 0 {family} {end} vmap {{ {own} }}"
     yield "}\n}"
 
 
-def _deletions(tables: Collection[int]) -> Iterator[str]:
+def _deletions(tables: Collection[int], version: int) -> Iterator[str]:
     """Yield the lines for ``ip`` that take back our routes in some tables."""
-    shown = _run("ip", "-json", "route", "show", "table", "all", "proto", PROTOCOL) if tables else ""
+    shown = (
+        _run("ip", f"-{version}", "-json", "route", "show", "table", "all", "proto", PROTOCOL)
+        if tables
+        else ""
+    )
     for route in json.loads(shown or "[]"):
         if route.get("table") in map(str, tables):
             yield f"route delete {route['dst']} table {route['table']} proto {PROTOCOL}"

@@ -1,6 +1,8 @@
 """Programs of the device that this app's roles need."""
 
+import json
 import subprocess
+from pathlib import Path
 from typing import Final
 
 from nfvportal.lib.errors import InvalidInputError
@@ -30,3 +32,23 @@ def run_command(*words: str, text: str = "", packages: str) -> str:
     if done.returncode:
         raise OSError(f"{' '.join(words)}: {done.stderr.strip()}")
     return done.stdout
+
+
+def held_addresses() -> set[tuple[str, str]]:
+    """Return interface and address with length of all that this device has; not those valid on one wire only."""
+    rows = json.loads(run_command("ip", "-json", "address", packages="iproute2"))
+    return {
+        (row["ifname"], f"{one['local']}/{one['prefixlen']}")
+        for row in rows
+        for one in row["addr_info"]
+        if one["scope"] == "global"
+    }
+
+
+def secret_write(path: Path, text: str) -> None:
+    """Write a file that nobody else may read, whole or not at all."""
+    made = path.with_suffix(".new")
+    made.unlink(missing_ok=True)
+    made.touch(mode=0o600)
+    made.write_text(text)
+    made.replace(path)

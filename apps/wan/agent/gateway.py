@@ -7,7 +7,8 @@ import logging
 import socket
 import sys
 import time
-from collections.abc import Mapping
+from collections import ChainMap, Counter
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
@@ -17,8 +18,19 @@ from apps.wan.agent.arrival_history import ArrivalHistory
 from apps.wan.agent.carried_data import CarriedData
 from apps.wan.agent.class_queues import ClassQueues
 from apps.wan.agent.class_ways import ClassWays
-from apps.wan.agent.gateway_spec import UNNUMBERED, AskedPair, PairSpec, parse_gateway_spec
+from apps.wan.agent.drills import Drills
+from apps.wan.agent.gateway_spec import (
+    UNNUMBERED,
+    AskedPair,
+    PairSpec,
+    TwinSpec,
+    parse_gateway_spec,
+    parse_twin_spec,
+)
+from apps.wan.agent.host_service import HostService
 from apps.wan.agent.kept_habits import KeptHabits
+from apps.wan.agent.kernel_routes import forward_ipv6
+from apps.wan.agent.learned_names import LearnedNames
 from apps.wan.agent.packet_copies import PacketCopies
 from apps.wan.agent.prober import Prober
 from apps.wan.agent.replayer import Replayer
@@ -26,6 +38,7 @@ from apps.wan.agent.rerouter import Rerouter
 from apps.wan.agent.site_pair import QualityWindow, SitePair, Surface
 from apps.wan.agent.tcp_proxy import TcpProxy
 from apps.wan.agent.tunnels import Tunnels, address_watch
+from apps.wan.agent.twin import Twin
 from nfvportal.agent.netlink import InterfaceCounters, Netlink
 from nfvportal.agent.realtime import use_realtime
 from nfvportal.agent.role import RoleContext, end_task
@@ -35,6 +48,9 @@ logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S = 5.0
 # A new address comes first, then its routes.
 ROUTES_FOLLOW_S = 0.5
+# Many addresses that change at once are one reason to look.
+GATHER_S = 0.02
+SILENT_LOOKS, SILENT_EVERY_S = 5, 1.0
 MAIN_PRIORITY = 10
 SWITCH_INTERVAL_S = 0.0005
 MAX_PROBLEMS_TOLD = 5
@@ -48,21 +64,27 @@ class Gateway:
     def __init__(self, context: RoleContext) -> None:
         self._context = context
         self._asked: dict[int, AskedPair] = {}
-        self._problems: dict[int, str] = {}
+        self._problems: dict[int, InvalidInputError] = {}
         self._refused: Mapping[int, str] = {}
         self._is_reconciled = False
         self._rerouter = Rerouter()
-        self._tunnels = Tunnels(context.state_dir)
+        self._tunnels = Tunnels()
         self._kept = KeptHabits(context.state_dir)
         self._proxy = TcpProxy(context.sample)
         self._queues = ClassQueues()
         self._is_sorting: bool | None = None  # an earlier life may have
         self._ways = ClassWays()
         self._copies = PacketCopies()
-        # Site pair -> what this device lacks for its tunnels; for carrying TCP; for queues by kind of traffic.
-        self._lacking: dict[int, InvalidInputError] = {}
-        self._lacking_proxy: dict[int, InvalidInputError] = {}
-        self._lacking_classes: dict[int, InvalidInputError] = {}
+        self._names = LearnedNames()
+        self._drills = Drills()
+        self._hosts = HostService(context.state_dir)
+        self._twin = Twin(context.state_dir)
+        self._twin_spec: TwinSpec | None = None
+        # Part of the work -> site pair -> what this device lacks for it.
+        self._lacking: dict[str, dict[int, InvalidInputError]] = {}
+        # Pair whose other end has just fallen silent -> looks that are left. And what wakes the keeper.
+        self._silent: Counter[str] = Counter()
+        self._news = asyncio.Event()
         self._prober: Prober | None = None
         self._replayer: Replayer | None = None
         self._keeper: asyncio.Task[None] | None = None
@@ -81,48 +103,28 @@ class Gateway:
             InvalidInputError: names the pairs that could not follow, the field, and what to do.
         """
         asked = parse_gateway_spec(spec)
+        twin_spec = parse_twin_spec(spec["twin"]) if "twin" in spec else None
         async with self._busy:
-            prober = self._started()
-            self._asked = {item.number: item for item in asked}
-            gone = prober.pairs.keys() - self._asked.keys()
-            for number in gone:
-                prober.remove(number)
-            await asyncio.to_thread(self._follow_tunnels, prober)
-            prober.open_missing()  # what was missing may be there now
-            errors = {}
-            for item in asked:
-                try:
-                    self._carry_out(item, prober)
-                except InvalidInputError as error:
-                    errors[item.number] = error
-            problems = {number: str(error) for number, error in errors.items()}
-            is_news = (
-                bool(gone) or problems != self._problems
-            )  # a pair that starts tells when it knows its links
-            self._problems = problems
-            await asyncio.to_thread(self._reconcile, prober)
-            is_news |= await self._follow_proxy(prober)
-            is_news |= await asyncio.to_thread(self._follow_classes, prober)
-            if is_news:
-                prober.ask_state()
-        if errors := {**errors, **self._lacking_classes, **self._lacking_proxy, **self._lacking}:
+            self._asked, self._twin_spec = {item.number: item for item in asked}, twin_spec
+            await self._follow(self._started(), is_new=True)
+        if errors := self._errors():
             raise _all_of([(self._asked[number].name, error) for number, error in errors.items()])
 
     def snapshot(self) -> Mapping[str, object]:
         """Return links, map, epoch, whether the kernel follows the map and what is wrong, for every pair."""
         running = self._prober.states() if self._prober is not None else {}
-        pairs = []
+        pairs, errors = [], self._errors()
         for number, item in self._asked.items():
             state = running.get(
                 number, {"name": item.name, "links": [], "map": {}, "epoch": 0, "refused": {}}
             )
-            lacks = (self._lacking, self._lacking_proxy, self._lacking_classes)
-            lacking = next((str(lack[number]) for lack in lacks if number in lack), "")
-            problem = item.problem or lacking or self._problems.get(number) or self._refused.get(number, "")
+            problem = item.problem or str(errors.get(number, "")) or self._refused.get(number, "")
             is_ok = number in running and self._is_reconciled and number not in self._refused
             pairs.append({**state, "routes_ok": is_ok, "problem": problem})
         # A portal that sends one pair reads one.
         told = {**(pairs[0] if UNNUMBERED in self._asked else {}), "pairs": pairs}
+        if self._twin_spec is not None:
+            told["twin"] = {"is_active": self._twin.is_active, "public_key": self._twin.public_key}
         return {**told, "tunnels": [asdict(fact) for fact in self._tunnels.facts]}
 
     async def withdraw(self) -> None:
@@ -133,14 +135,15 @@ class Gateway:
         """
         async with self._busy:
             await self._stop()
-            self._asked, self._problems = {}, {}
+            self._asked, self._problems, self._lacking = {}, {}, {}
+            await asyncio.to_thread(self._twin.follow, None)
             self._rerouter.reconcile()
-            await asyncio.to_thread(self._tunnels.follow, [])
+            await asyncio.to_thread(self._tunnels.follow, [], self._twin.key_path)
+            await asyncio.to_thread(self._hosts.follow, [])
             await self._proxy.close()
             await self._proxy.follow([])
-            await asyncio.to_thread(self._queues.follow, [], {})
-            await asyncio.to_thread(self._ways.follow, [], {})
-            await asyncio.to_thread(self._copies.follow, [], {})
+            for part in (self._queues, self._ways, self._copies, self._drills):
+                await asyncio.to_thread(part.follow, [], {})
 
     async def close(self) -> None:
         """Stop probing; the kernel goes on forwarding by the last map."""
@@ -167,6 +170,7 @@ class Gateway:
         if self._prober is None or self._replayer is None or self._keeper is None:
             return
         await end_task(self._keeper)
+        self._names.follow([])
         self._kept.save(self._prober.habits)
         for number in self._prober.pairs:
             self._prober.remove(number)
@@ -193,7 +197,7 @@ class Gateway:
         else:
             surface = Surface(
                 self._rerouter,
-                self._context.emit,
+                self._emit,
                 self._replayer.replay,
                 prober.ask_state,
                 self._data,
@@ -212,86 +216,158 @@ class Gateway:
             raise pair.problems[0]
 
     async def _keep(self, prober: Prober) -> None:
-        with address_watch() as watch:
-            while True:
-                with contextlib.suppress(OSError):  # a time-out is one, too
-                    loop = asyncio.get_running_loop()
-                    async with asyncio.timeout(RECONCILE_EVERY_S):
-                        await loop.sock_recv(watch, 65_536)
-                    await asyncio.sleep(ROUTES_FOLLOW_S)
-                    while watch.recv(65_536):  # many addresses that change at once are one reason to look
-                        pass
-                async with self._busy:
-                    await asyncio.to_thread(self._follow_tunnels, prober)
-                    await asyncio.to_thread(self._reconcile, prober)
-                    is_news = await self._follow_proxy(prober)
-                    if await asyncio.to_thread(self._follow_classes, prober) or is_news:
-                        prober.ask_state()
-                    if self._kept.is_due:
-                        await asyncio.to_thread(self._kept.save, prober.habits)
+        """Look at everything now and then, and at once when an address changes or a peer falls silent."""
+        loop = asyncio.get_running_loop()
 
-    def _follow_tunnels(self, prober: Prober) -> None:
-        """Make the tunnels that the pairs need, and note what the device lacks for them."""
-        running = prober.pairs
-        tunnelled = {}
-        for number, item in self._asked.items():
+        def notice() -> None:
+            with contextlib.suppress(OSError):  # more changed than the kernel could tell
+                watch.recv(65_536)
+            self._news.set()
+
+        with address_watch() as watch:
+            loop.add_reader(watch, notice)
+            try:
+                while True:
+                    await self._wait_for_news()
+                    try:
+                        async with self._busy:
+                            await self._follow(prober, is_new=False)
+                            if self._kept.is_due and self._twin.is_active:
+                                await asyncio.to_thread(self._kept.save, prober.habits)
+                    except Exception:
+                        logger.exception("a look at the gateway failed")
+            finally:
+                loop.remove_reader(watch)
+
+    async def _wait_for_news(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(SILENT_EVERY_S if self._silent else RECONCILE_EVERY_S):
+                await self._news.wait()
+            await asyncio.sleep(GATHER_S if self._silent or not self._twin.is_active else ROUTES_FOLLOW_S)
+        self._news.clear()
+
+    async def _follow(self, prober: Prober, *, is_new: bool) -> None:
+        """Bring all parts in line with what is asked; with nothing, while the site's other gateway is at work.
+
+        Args:
+            is_new: whether something else is asked than before.
+        """
+        before, was_active = self._standing(), self._twin.is_active
+        described = [item.spec for item in self._asked.values() if item.spec]
+        await self._try("twin", self._asked, asyncio.to_thread(self._twin.follow, self._twin_spec, described))
+        gone = prober.pairs.keys() - self._due.keys()
+        for number in gone:
+            prober.remove(number)
+        await self._follow_tunnels(prober)
+        if is_new or self._twin.is_active != was_active:
+            self._problems = self._carry_out_all(self._due, prober)
+        elif missing := self._problems.keys() - prober.pairs.keys():  # their interfaces may be there now
+            others = {number: error for number, error in self._problems.items() if number not in missing}
+            self._problems = others | self._carry_out_all(missing, prober)
+        await asyncio.to_thread(self._reconcile, prober)
+        specs = [pair.spec for pair in prober.pairs.values()]
+        drilled = asyncio.to_thread(
+            self._drills.follow, specs, prober.states() if any(spec.drill for spec in specs) else {}
+        )
+        await self._try("drills", [spec.number for spec in specs if spec.drill], drilled)
+        await self._try("proxy", [spec.number for spec in specs if spec.proxy], self._proxy.follow(specs))
+        served = asyncio.to_thread(
+            self._hosts.follow, specs, self._twin_spec.addresses if self._twin_spec else ()
+        )
+        await self._try("hosts", [spec.number for spec in specs if spec.name_servers], served)
+        await self._follow_classes(self._names.follow(specs), prober)
+        if gone or self._standing() != before:  # a pair that starts tells when it knows its links
+            prober.ask_state()
+
+    @property
+    def _due(self) -> Mapping[int, AskedPair]:
+        """What this gateway has to carry now."""
+        return self._asked if self._twin.is_active else {}
+
+    def _errors(self) -> dict[int, InvalidInputError]:
+        """Return what is wrong, by site pair; of several things, what the others may follow from."""
+        return dict(ChainMap(*self._lacking.values(), self._problems))
+
+    def _standing(self) -> object:
+        """Return what the portal should hear of when it changes. That hands were shaken again is no news."""
+        errors = {number: str(error) for number, error in self._errors().items()}
+        tunnels = [replace(each, handshake_at_s=0) for each in self._tunnels.facts]
+        return errors, tunnels, self._twin.is_active, self._twin.public_key
+
+    async def _try(self, part: str, numbers: Iterable[int], work: Awaitable[None]) -> bool:
+        """Do a part of the work, and note for some pairs what the device lacks; return whether no command failed."""
+        lacking: dict[int, InvalidInputError] = {}
+        try:
+            await work
+        except InvalidInputError as error:
+            lacking = dict.fromkeys(numbers, error)
+        except OSError as error:
+            logger.warning("could not set up %s: %s", part, error)
+            return False
+        finally:
+            self._lacking = {**self._lacking, part: lacking}
+        return True
+
+    def _carry_out_all(self, numbers: Iterable[int], prober: Prober) -> dict[int, InvalidInputError]:
+        prober.open_missing()  # what was missing may be there now
+        errors = {}
+        for number in numbers:
+            try:
+                self._carry_out(self._asked[number], prober)
+            except InvalidInputError as error:
+                errors[number] = error
+        return errors
+
+    async def _follow_tunnels(self, prober: Prober) -> None:
+        running, tunnelled = prober.pairs, {}
+        for number, item in self._due.items():
             spec = item.spec or (running[number].spec if number in running else None)
             if spec is not None and any(link.tunnel for link in spec.links):
                 tunnelled[number] = spec
-        lacking: dict[int, InvalidInputError] = {}
-        is_news = False
-        try:
-            is_news = self._tunnels.follow([link for spec in tunnelled.values() for link in spec.links])
-        except InvalidInputError as error:
-            lacking = dict.fromkeys(tunnelled, error)
-        except OSError as error:
-            logger.warning("could not set up tunnels: %s", error)
-        is_news |= lacking.keys() != self._lacking.keys()
-        self._lacking = lacking
-        if is_news:
-            prober.ask_state()
+        renewed = [spec for spec in tunnelled.values() if spec.has_twin_peer and spec.name in self._silent]
+        self._silent -= Counter(self._silent.keys())
 
-    async def _follow_proxy(self, prober: Prober) -> bool:
-        """Carry TCP for the pairs that ask for it; return whether the device lacks something else than before."""
-        specs = [pair.spec for pair in prober.pairs.values()]
-        lacking: dict[int, InvalidInputError] = {}
-        try:
-            await self._proxy.follow(specs)
-        except InvalidInputError as error:
-            lacking = {spec.number: error for spec in specs if spec.proxy}
-        except OSError as error:
-            logger.warning("could not set up the proxy: %s", error)
-        before, self._lacking_proxy = self._lacking_proxy, lacking
-        return before.keys() != lacking.keys()
+        def follow() -> None:
+            specs = tunnelled.values()
+            self._tunnels.renew([link for spec in renewed for link in spec.links])
+            self._tunnels.follow([link for spec in specs for link in spec.links], self._twin.key_path)
 
-    def _follow_classes(self, prober: Prober) -> bool:
-        """Sort traffic for the pairs that ask for it, and tell what each class sends; return as ``_follow_proxy``."""
-        specs = [pair.spec for pair in prober.pairs.values()]
-        is_sorting = any(spec.classes for spec in specs)
-        if not is_sorting and self._is_sorting is False:
-            return False
-        lacking: dict[int, InvalidInputError] = {}
+        await self._try("tunnels", tunnelled, asyncio.to_thread(follow))
+
+    async def _follow_classes(self, specs: Sequence[PairSpec], prober: Prober) -> None:
+        """Sort traffic for the pairs that ask for it, and tell what each class sends."""
+        numbers = [spec.number for spec in specs if spec.classes]
+        if not numbers and self._is_sorting is False:
+            return
         states = prober.states()
-        self._is_sorting = is_sorting  # a device without nft has nothing to take back
-        # What one of them cannot do is no reason for the others to do nothing.
-        for follow in (
-            partial(self._ways.follow, specs, states),
-            partial(self._copies.follow, specs, states),
-            partial(self._queues.follow, specs, self._round_trips_ms),
+        self._is_sorting = bool(numbers)  # a device without nft has nothing to take back
+        for part, follow in (
+            ("ways", partial(self._ways.follow, specs, states)),
+            ("copies", partial(self._copies.follow, specs, states)),
+            ("queues", partial(self._queues.follow, specs, self._round_trips_ms)),
         ):
-            try:
-                follow()
-            except InvalidInputError as error:
-                lacking = {spec.number: error for spec in specs if spec.classes}
-            except OSError as error:
-                logger.warning("could not sort traffic: %s", error)
+            if not await self._try(part, numbers, asyncio.to_thread(follow)):
                 self._is_sorting = None  # look again, also when nothing is asked any more
-        if rates := self._queues.rates():
+        if rates := await asyncio.to_thread(self._queues.rates):
             rows = [asdict(rate) for rate in rates]
             columns = {name: [row[name] for row in rows] for name in rows[0]}
             self._context.sample({"at_s": [round(time.time(), 3)] * len(rows), **columns})
-        before, self._lacking_classes = self._lacking_classes, lacking
-        return before.keys() != lacking.keys()
+
+    def _emit(self, event: str, data: Mapping[str, object], at_s: float) -> None:
+        """Pass on what a pair tells. Runs on the probing thread."""
+        self._context.emit(event, data, at_s)
+        if event in ("wan.all_silent", "wan.hearing_again") and self._keeper is not None:
+            self._keeper.get_loop().call_soon_threadsafe(
+                self._hear, str(data["pair"]), event == "wan.all_silent"
+            )
+
+    def _hear(self, pair: str, is_silent: bool) -> None:
+        """Look at once where silence ends a drill, or may mean that the other site's second gateway has taken over."""
+        self._silent.pop(pair, None)
+        specs = (item.spec for item in self._asked.values() if item.spec and item.name == pair)
+        if is_silent and any(spec.drill or spec.has_twin_peer for spec in specs):
+            self._silent[pair] = SILENT_LOOKS
+            self._news.set()
 
     def _reconcile(self, prober: Prober) -> None:
         """Bring kernel, sockets and rings in line with the pairs; what is refused is tried again next time."""
@@ -300,8 +376,10 @@ class Gateway:
         pairs = prober.pairs
         self._replayer.follow([pair.spec for pair in pairs.values()])
         try:
-            outcome = self._rerouter.reconcile(kept=self._asked.keys() - pairs.keys())
+            outcome = self._rerouter.reconcile(kept=self._due.keys() - pairs.keys())
             self._refused = outcome.refused
+            if any(link.peer6 for pair in pairs.values() for link in pair.spec.links):
+                forward_ipv6()
             self._is_reconciled = True
         except OSError as error:
             self._is_reconciled = False

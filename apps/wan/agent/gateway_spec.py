@@ -5,12 +5,14 @@ wrong with one pair is said of this pair and concerns no other. Portals of befor
 number and name; agents find it on their disk after an update.
 """
 
+import contextlib
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import ip_address, ip_network
 from typing import Any, Final, Literal
 
+from apps.wan.engine.addresses import parse_shared
 from apps.wan.engine.detector import DetectorConfig
 from apps.wan.engine.map_planner import LinkWeight
 from apps.wan.engine.traffic_classes import COPIES, Match, parse_match
@@ -24,32 +26,40 @@ MAX_LISTED: Final = 256
 MAX_CLASSES: Final = 8
 MAX_PAIR_NUMBER: Final = 65_535
 WIREGUARD_KEY: Final = re.compile("[A-Za-z0-9+/]{43}=")
+# As the line between the two others of a PEM file.
+TWIN_KEY: Final = re.compile("[A-Za-z0-9+/]{59}=|")
+MAX_DRILL_S: Final = 600
+MAX_NAME_SERVERS: Final = 6
+EITHER: Final = (4, 6)
 UNNUMBERED: Final = 0
 """The number of the one pair in a spec of before."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tunnel:
-    """The WireGuard tunnel of a link over the Internet.
+    """The tunnel of a link whose way does not know the sites' prefixes.
 
     Args:
         underlay: interface that carries it.
         port: UDP port of the headquarters.
-        endpoint: address of the headquarters; empty there.
+        endpoint: address of the headquarters; empty there. With VXLAN each end has the other's.
         peer_key: public key of the other end; empty until it has told it.
+        source: our own address, for VXLAN; empty: the tunnel is WireGuard's.
     """
 
     underlay: str
     port: int
     endpoint: str
     peer_key: str
+    source: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class GatewayLink:
     """One WAN link of this gateway. A new key of its tunnel's peer is no reason to judge the link anew.
 
-    ``idle_s`` is how seldom a metered link is probed while it is idle; 0: it is not metered.
+    ``idle_s`` is how seldom a metered link is probed while it is idle; 0: it is not metered. ``peer6`` is the peer's
+    address for traffic of IPv6. ``upload_bps`` is the rate from the branch; 0: the same as to it.
     """
 
     name: str
@@ -59,6 +69,47 @@ class GatewayLink:
     rate_bps: int
     idle_s: float = 0.0
     tunnel: Tunnel | None = field(default=None, compare=False)
+    peer6: str = ""
+    upload_bps: int = 0
+
+    @property
+    def has_ethernet(self) -> bool:
+        """Whether its interface carries frames; that of WireGuard carries bare packets."""
+        return self.tunnel is None or bool(self.tunnel.source)
+
+    def peer_of(self, version: int) -> str:
+        """Return where packets of a version of IP are sent to; empty: it carries none."""
+        return self.peer6 if version == 6 else self.peer
+
+    def rate_from(self, side: str) -> int:
+        """Return the bit/s that one side can send."""
+        return (side == "a" and self.upload_bps) or self.rate_bps
+
+
+@dataclass(frozen=True, slots=True)
+class Drill:
+    """A link that delivers nothing until ``until_s`` on this device's wall clock, for ``duration_s`` at most."""
+
+    link: str
+    until_s: float
+    duration_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class TwinSpec:
+    """This gateway's part where a site has two.
+
+    Args:
+        number: of their virtual router, 1..255.
+        addresses: (interface, address with length) that the one at work holds; they talk over the first interface.
+        is_first: whether the site had this one before.
+        peer_key: public key of the other one; empty until it has told it.
+    """
+
+    number: int
+    addresses: tuple[tuple[str, str], ...]
+    is_first: bool
+    peer_key: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +169,8 @@ class PairSpec:
         is_replaying: whether what was under way on a failing link is sent again.
         proxy: how TCP of hosts without Multipath TCP is carried; ``None``: as it comes, over one link.
         classes: kinds of traffic that wait in queues of their own, most urgent first; empty: nothing is sorted.
+        name_servers: what hosts of side ``a`` are told along with their addresses; empty: they get none from us.
+        has_twin_peer: whether the other site has two gateways.
     """
 
     number: int
@@ -137,6 +190,9 @@ class PairSpec:
     is_replaying: bool
     proxy: Proxy | None = None
     classes: tuple[QueuedClass, ...] = ()
+    name_servers: tuple[str, ...] = ()
+    drill: Drill | None = None
+    has_twin_peer: bool = False
 
     @property
     def weights(self) -> tuple[LinkWeight, ...]:
@@ -238,7 +294,7 @@ def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str
             if flag_of(f"virtual_subnets[{at}].default", item.get("default", True))
         ),
         remote_prefixes=tuple(
-            _prefix({"prefix": item}, "prefix", f"remote_prefixes[{at}]")
+            _prefix({"prefix": item}, "prefix", f"remote_prefixes[{at}]", EITHER)
             for at, item in enumerate(list_of("remote_prefixes", spec.get("remote_prefixes"), 0, 256))
         ),
         home=_map(spec, "home", subnets.keys(), names) if "home" in spec else advice,
@@ -256,6 +312,39 @@ def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str
             _class(item, f"classes[{at}]")
             for at, item in enumerate(list_of("classes", spec.get("classes", []), 0, MAX_CLASSES))
         ),
+        name_servers=_name_servers(spec.get("name_servers", [])),
+        drill=_drill(object_of("drill", spec["drill"]), names) if "drill" in spec else None,
+        has_twin_peer=flag_of("twin_peer", spec.get("twin_peer", False)),
+    )
+
+
+def parse_twin_spec(value: object) -> TwinSpec:
+    """Return the checked ``twin`` of a gateway's spec.
+
+    Raises:
+        InvalidInputError: naming the field and its limit.
+    """
+    item = object_of("twin", value)
+    if not TWIN_KEY.fullmatch(key := str(item.get("peer_key"))):
+        raise InvalidInputError("twin.peer_key", "must be a public key of X25519, or empty")
+    return TwinSpec(
+        number=whole_of("twin.number", item.get("number"), 1, 255),
+        addresses=parse_shared("twin.addresses", item.get("addresses")),
+        is_first=flag_of("twin.is_first", item.get("is_first")),
+        peer_key=key,
+    )
+
+
+def _name_servers(value: object) -> tuple[str, ...]:
+    items = enumerate(list_of("name_servers", value, 0, MAX_NAME_SERVERS))
+    return tuple(_address({"address": item}, "address", f"name_servers[{at}]", EITHER) for at, item in items)
+
+
+def _drill(item: Mapping[str, Any], links: set[str]) -> Drill:
+    return Drill(
+        link=choice_of("drill.link", item.get("link"), sorted(links)),
+        until_s=number_of("drill.until_s", item.get("until_s"), 0, 2**33),
+        duration_s=number_of("drill.duration_s", item.get("duration_s"), 1, MAX_DRILL_S),
     )
 
 
@@ -266,7 +355,7 @@ def _subnets(items: list[Any]) -> dict[int, str]:
         index = whole_of(f"{field}.index", object_of(field, item).get("index"), 1, 255)
         if index in subnets:
             raise InvalidInputError(f"{field}.index", "must differ from the other subnets")
-        subnets[index] = _prefix(item, "prefix", field)
+        subnets[index] = _prefix(item, "prefix", field, EITHER)
     return subnets
 
 
@@ -294,6 +383,8 @@ def _link(value: object, path: str) -> GatewayLink:
         tunnel=_tunnel(object_of(f"{path}.tunnel", item["tunnel"]), f"{path}.tunnel")
         if "tunnel" in item
         else None,
+        peer6=_address(item, "peer6", path, (6,)) if "peer6" in item else "",
+        upload_bps=whole_of(f"{path}.upload_bps", item.get("upload_bps", 0), 0, 10**13),
     )
 
 
@@ -304,7 +395,8 @@ def _tunnel(item: Mapping[str, Any], path: str) -> Tunnel:
     return Tunnel(
         underlay=_text(item, "underlay", path, 15),
         port=whole_of(f"{path}.port", item.get("port"), 10_000, 65_535),
-        endpoint=_address(item, "endpoint", path) if item.get("endpoint") else "",
+        endpoint=_address(item, "endpoint", path, EITHER) if item.get("endpoint") else "",
+        source=_address(item, "source", path, EITHER) if item.get("source") else "",
         peer_key=key,
     )
 
@@ -369,20 +461,22 @@ def _number(item: Mapping[str, Any], name: str, field: str, low: float, high: fl
     return number_of(f"{field}.{name}", item.get(name, default), low, high)
 
 
-def _address(item: Mapping[str, Any], name: str, field: str) -> str:
-    try:
-        return str(IPv4Address(str(item.get(name))))  # else a number would pass as an address
-    except ValueError as error:
-        raise InvalidInputError(f"{field}.{name}", "must be an IPv4 address like 192.0.2.1") from error
+def _address(item: Mapping[str, Any], name: str, field: str, versions: tuple[int, ...] = (4,)) -> str:
+    with contextlib.suppress(ValueError):
+        address = ip_address(str(item.get(name)))  # else a number would pass as an address
+        if address.version in versions and "%" not in str(address):
+            return str(address)
+    words = {4: "an IPv4 address like 192.0.2.1", 6: "an IPv6 address like 2001:db8::1"}
+    raise InvalidInputError(f"{field}.{name}", f"must be {' or '.join(words[each] for each in versions)}")
 
 
-def _prefix(item: object, name: str, field: str) -> str:
-    try:
-        if not isinstance(item, Mapping) or not isinstance(item.get(name), str):
-            raise ValueError
-        return str(IPv4Network(item[name]))
-    except ValueError as error:
-        raise InvalidInputError(f"{field}.{name}", "must be an IPv4 prefix like 10.1.1.0/24") from error
+def _prefix(item: Mapping[str, Any], name: str, field: str, versions: tuple[int, ...] = (4,)) -> str:
+    with contextlib.suppress(ValueError):
+        network = ip_network(str(item.get(name)))
+        if network.version in versions and "%" not in str(network):
+            return str(network)
+    words = {4: "an IPv4 prefix like 10.1.1.0/24", 6: "an IPv6 prefix like 2001:db8:1::/64"}
+    raise InvalidInputError(f"{field}.{name}", f"must be {' or '.join(words[each] for each in versions)}")
 
 
 def _map(spec: Mapping[str, Any], name: str, indices: Any, links: set[str]) -> dict[int, str]:

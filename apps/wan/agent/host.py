@@ -12,11 +12,20 @@ import socket
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Interface
+from ipaddress import (
+    IPv4Address,
+    IPv4Interface,
+    IPv6Address,
+    IPv6Interface,
+    ip_address,
+    ip_interface,
+    ip_network,
+)
 from pathlib import Path
 from typing import Any
 
 from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, Subflow
+from apps.wan.engine.addresses import EVERYWHERE
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import EXISTS, GONE, Address, Netlink, Route, Rule
 from nfvportal.agent.role import RoleContext, end_task
@@ -47,8 +56,8 @@ class HostAddress:
     """This host's address in one virtual subnet, and the subnet's gateway."""
 
     index: int
-    address: IPv4Interface
-    gateway: IPv4Address
+    address: IPv4Interface | IPv6Interface
+    gateway: IPv4Address | IPv6Address
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,12 +99,12 @@ def _address(value: object, field: str) -> HostAddress:
     item = object_of(field, value)
     index = whole_of(f"{field}.index", item.get("index"), 1, 255)
     try:
-        address, gateway = IPv4Interface(str(item.get("address"))), IPv4Address(str(item.get("gateway")))
+        address, gateway = ip_interface(str(item.get("address"))), ip_address(str(item.get("gateway")))
     except ValueError as error:
         raise InvalidInputError(
             field, "needs an address like 10.1.1.10/24 and a gateway like 10.1.1.1"
         ) from error
-    if gateway not in address.network or address.network.prefixlen > 30:
+    if gateway not in address.network or address.network.num_addresses < 4:
         raise InvalidInputError(f"{field}.gateway", f"must be in {address.network}")
     return HostAddress(index, address, gateway)
 
@@ -180,18 +189,25 @@ class Host:
                 path.write_text(before if spec is UNTOUCHED else ours)
         held = {rule for rule in kernel.rules(PROTOCOL) if rule.table in TABLES}
         wanted = {
-            Rule(f"{item.address.ip}/32", TABLE_BASE + item.index, PRIORITY_BASE + item.index, PROTOCOL)
+            Rule(
+                str(ip_network(item.address.ip)),
+                TABLE_BASE + item.index,
+                PRIORITY_BASE + item.index,
+                PROTOCOL,
+            )
             for item in spec.addresses
         }
         # Rules tell which endpoints are ours: these must go first.
-        self._remove_endpoints({rule.source.removesuffix("/32") for rule in held | wanted}, number)
+        self._remove_endpoints({rule.source.partition("/")[0] for rule in held | wanted}, number)
         self._remove_unwanted(number)
         for item in spec.addresses:
             add = netlink.pack_address_add(Address(str(item.address), number, PROTOCOL))
             kernel.send_all([add], ignore=EXISTS)
             # The kernel drops a table's routes with the address: set them every time, replacing equals.
             table = TABLE_BASE + item.index
-            route = Route("0.0.0.0/0", table, 0, PROTOCOL, oif=number, gateway=str(item.gateway))
+            route = Route(
+                EVERYWHERE[item.address.version], table, 0, PROTOCOL, oif=number, gateway=str(item.gateway)
+            )
             kernel.send_all([netlink.pack_route_replace(route)])
         kernel.send_all([netlink.pack_rule_add(rule) for rule in sorted(wanted - held)], ignore=EXISTS)
         kernel.send_all([netlink.pack_rule_delete(rule) for rule in sorted(held - wanted)], ignore=GONE)
@@ -205,7 +221,7 @@ class Host:
         held = set(self._kernel.addresses(PROTOCOL))
         gone = [netlink.pack_address_delete(address) for address in sorted(held - addresses)]
         gone += [
-            netlink.pack_route_delete(Route("0.0.0.0/0", route.table, 0, PROTOCOL))
+            netlink.pack_route_delete(Route(route.prefix, route.table, 0, PROTOCOL))
             for route in sorted(self._kernel.routes(PROTOCOL))
             if route.table in TABLES and route.table not in tables
         ]

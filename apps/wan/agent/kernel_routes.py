@@ -19,9 +19,11 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import ip_address, ip_network
+from pathlib import Path
 
 from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, PairSpec
+from apps.wan.engine.addresses import is_within, of_version, version_of
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import (
     EXISTS,
@@ -46,6 +48,9 @@ ID_BASE = 0x4E460000
 # Metric of the black holes of pair p: BLACK_HOLE_METRIC + p.
 BLACK_HOLE_METRIC = 1 << 31
 PRIORITY_BASE = 10_000
+LEAST_MTU_6 = 1280
+# Settings by interface; not there on a device without IPv6.
+IPV6 = Path("/proc/sys/net/ipv6/conf")
 # Tables of earlier versions, which knew one pair and called it 0 as we do.
 EARLIER_TABLES = range(10_001, 10_256)
 
@@ -82,9 +87,10 @@ def id_of(number: int, index: int) -> int:
 def nexthop_of(pair: PairSpec, index: int, link_name: str, interfaces: Mapping[str, int]) -> Nexthop | None:
     """Return the nexthop of a virtual subnet when it rides on a link; ``None`` when the link's interface is missing."""
     link = next(link for link in pair.links if link.name == link_name)
-    if link.interface not in interfaces:
+    peer = link.peer_of(version_of(pair.subnets[index]))
+    if link.interface not in interfaces or not peer:
         return None
-    return Nexthop(id_of(pair.number, index), link.peer, interfaces[link.interface], PROTOCOL)
+    return Nexthop(id_of(pair.number, index), peer, interfaces[link.interface], PROTOCOL)
 
 
 @lru_cache(maxsize=4096)  # a headquarters asks for hundreds of prefixes each time it compares its routes
@@ -94,8 +100,8 @@ def _is_own(prefix: str, connected: frozenset[str], peers: tuple[str, ...]) -> b
     A part of a provider's wide network, in which a peer of the pair is, may well be somebody else's site.
     """
     return prefix in connected or any(
-        IPv4Network(prefix).subnet_of(network) and not any(IPv4Address(peer) in network for peer in peers)
-        for network in map(IPv4Network, connected)
+        is_within(prefix, network) and not any(ip_address(peer) in ip_network(network) for peer in peers)
+        for network in connected
     )
 
 
@@ -112,10 +118,13 @@ def routes_of(pair: PairSpec, index: int, connected: frozenset[str], mtu_bytes: 
     table, prefixes = (
         (number, pair.remote_prefixes) if pair.side == "a" else (TABLE_MAIN, (pair.subnets[index],))
     )
-    peers = tuple(link.peer for link in pair.links)
+    version = version_of(pair.subnets[index])
+    peers = tuple(link.peer_of(version) for link in pair.links if link.peer_of(version))
+    if version == 6 and mtu_bytes:
+        mtu_bytes = max(mtu_bytes, LEAST_MTU_6)
     return [
         Route(prefix, table, number, PROTOCOL, mtu_bytes=mtu_bytes)
-        for prefix in prefixes
+        for prefix in of_version(version, prefixes)
         if not _is_own(prefix, connected, peers)
     ]
 
@@ -130,9 +139,9 @@ def _guards_of(pair: PairSpec, index: int, around: Surroundings) -> Iterable[Rou
         inner = {
             prefix for prefix, oif in around.routed if oif not in links and prefix not in pair.remote_prefixes
         }
-        remote = [IPv4Network(prefix) for prefix in pair.remote_prefixes]
+        remote = of_version(version_of(pair.subnets[index]), pair.remote_prefixes)
         for prefix in around.connected | inner:
-            if any(IPv4Network(prefix).subnet_of(network) for network in remote):
+            if any(is_within(prefix, network) for network in remote):
                 yield Route(prefix, id_of(pair.number, index), 0, PROTOCOL, kind=ROUTE_THROW)
 
 
@@ -141,8 +150,6 @@ def wanted_routes(
 ) -> KernelRoutes:
     """Return what the kernel should hold for the map of a pair."""
     wanted = KernelRoutes()
-    # The pair with the longest prefixes is asked first: one that carries 0.0.0.0/0 gets what no other wants.
-    shortest = min((int(prefix.rpartition("/")[2]) for prefix in pair.remote_prefixes), default=32)
     for index, link in mapping.items():
         nexthop = nexthop_of(pair, index, link, around.interfaces)
         if nexthop is not None:
@@ -151,8 +158,20 @@ def wanted_routes(
         wanted.routes.update(_guards_of(pair, index, around))
         if pair.side == "a":
             table = id_of(pair.number, index)
+            # The pair with the longest prefixes is asked first: one that carries 0.0.0.0/0 gets what no other wants.
+            remote = of_version(version_of(pair.subnets[index]), pair.remote_prefixes)
+            shortest = min((int(prefix.rpartition("/")[2]) for prefix in remote), default=32)
             wanted.rules.add(Rule(pair.subnets[index], table, PRIORITY_BASE + 32 - shortest, PROTOCOL))
     return wanted
+
+
+def forward_ipv6() -> None:
+    """Let the kernel forward IPv6. That alone would make it deaf to its providers' routers, and lose the way out."""
+    if (IPV6 / "all/forwarding").read_text().strip() == "0":
+        for path in IPV6.glob("*/accept_ra"):
+            if path.read_text().strip() == "1":
+                path.write_text("2")
+        (IPV6 / "all/forwarding").write_text("1")
 
 
 def look_around(kernel: Netlink) -> Surroundings:

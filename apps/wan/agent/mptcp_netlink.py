@@ -9,9 +9,16 @@ import socket
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
-from ipaddress import IPv4Address
+from ipaddress import IPv6Address, ip_address
 
-from nfvportal.agent.netlink import NetlinkError, iter_attributes, iter_messages, pack_attribute, pack_message
+from nfvportal.agent.netlink import (
+    NetlinkError,
+    family_of,
+    iter_attributes,
+    iter_messages,
+    pack_attribute,
+    pack_message,
+)
 
 NETLINK_GENERIC = 16
 NETLINK_SOCK_DIAG = 4
@@ -19,7 +26,7 @@ GENL_ID_CTRL = 16
 CTRL_GETFAMILY, CTRL_FAMILY_ID, CTRL_FAMILY_NAME = 3, 1, 2
 PM_ADD_ADDR, PM_DEL_ADDR, PM_GET_ADDR, PM_SET_LIMITS, PM_GET_LIMITS = 1, 2, 3, 5, 6
 PM_ATTR_ADDR, PM_ATTR_RCV_ADD_ADDRS, PM_ATTR_SUBFLOWS = 1, 2, 3
-ADDR_FAMILY, ADDR_ID, ADDR_ADDR4, ADDR_FLAGS, ADDR_IF_IDX = 1, 2, 3, 6, 7
+ADDR_FAMILY, ADDR_ID, ADDR_ADDR4, ADDR_ADDR6, ADDR_FLAGS, ADDR_IF_IDX = 1, 2, 3, 4, 6, 7
 FLAG_SUBFLOW = 1 << 1
 SOCK_DIAG_BY_FAMILY = 20
 DIAG_INFO, DIAG_ULP_INFO = 2, 19
@@ -88,15 +95,15 @@ class MptcpKernel:
         self._diagnosis.close()
 
     def endpoints(self) -> dict[MptcpEndpoint, int]:
-        """Return the IPv4 subflow endpoints and the kernel's id of each."""
+        """Return the subflow endpoints and the kernel's id of each."""
         found = {}
         for body in self._ask(self._family, _GENL.pack(PM_GET_ADDR, 1, 0), 0x300):
             outer = dict(iter_attributes(body[_GENL.size :]))
             inner = dict(iter_attributes(outer.get(PM_ATTR_ADDR, b"")))
             flags = int.from_bytes(inner.get(ADDR_FLAGS, bytes(4)), "little")
-            if ADDR_ADDR4 in inner and flags & FLAG_SUBFLOW:
+            if flags & FLAG_SUBFLOW:
                 number = int.from_bytes(inner.get(ADDR_IF_IDX, bytes(4)), "little")
-                endpoint = MptcpEndpoint(str(IPv4Address(inner[ADDR_ADDR4])), number)
+                endpoint = MptcpEndpoint(str(ip_address(inner.get(ADDR_ADDR4) or inner[ADDR_ADDR6])), number)
                 found[endpoint] = inner.get(ADDR_ID, b"\0")[0]
         return found
 
@@ -126,8 +133,10 @@ class MptcpKernel:
         self.delete_endpoint(PASSING_ID)
 
     def _add(self, address: str, more: bytes) -> None:
-        inner = pack_attribute(ADDR_FAMILY, struct.pack("=H", socket.AF_INET))
-        inner += pack_attribute(ADDR_ADDR4, IPv4Address(address).packed) + more
+        inner = pack_attribute(ADDR_FAMILY, struct.pack("=H", family_of(address)))
+        inner += (
+            pack_attribute(ADDR_ADDR6 if ":" in address else ADDR_ADDR4, ip_address(address).packed) + more
+        )
         self._do(PM_ADD_ADDR, pack_attribute(PM_ATTR_ADDR | 0x8000, inner))
 
     def delete_endpoint(self, endpoint_id: int) -> None:
@@ -148,18 +157,15 @@ class MptcpKernel:
         self._do(PM_SET_LIMITS, payload + pack_attribute(PM_ATTR_SUBFLOWS, struct.pack("=I", subflow_count)))
 
     def subflows(self) -> list[Subflow]:
-        """Return the established Multipath TCP subflows over IPv4. Complexity: one dump of the TCP table."""
+        """Return the established Multipath TCP subflows. Complexity: two dumps of the TCP table."""
         extensions = (1 << (DIAG_INFO - 1)) & 0xFF
-        request = struct.pack(
-            "=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, extensions, 0, 1 << TCP_ESTABLISHED
-        )
-        request += bytes(48)
-        self._diagnosis.send(pack_message(SOCK_DIAG_BY_FAMILY, 0x300, request))
-        found = []
-        for body in _answers(self._diagnosis):
-            subflow = _subflow(body)
-            if subflow is not None:
-                found.append(subflow)
+        found: list[Subflow] = []
+        for family in (socket.AF_INET, socket.AF_INET6):
+            request = struct.pack(
+                "=BBBBI48x", family, socket.IPPROTO_TCP, extensions, 0, 1 << TCP_ESTABLISHED
+            )
+            self._diagnosis.send(pack_message(SOCK_DIAG_BY_FAMILY, 0x300, request))
+            found += filter(None, map(_subflow, _answers(self._diagnosis)))
         return found
 
     def _do(self, command: int, payload: bytes) -> None:
@@ -205,12 +211,19 @@ def _subflow(body: bytes) -> Subflow | None:
     bytes_acked, bytes_received = struct.unpack_from("=QQ", info, 120)
     return Subflow(
         token=int.from_bytes(mptcp[SUBFLOW_TOKEN_LOC][:4], "little"),
-        local_address=str(IPv4Address(local[:4])),
+        local_address=_address(body[0], local),
         local_port=local_port,
-        remote_address=str(IPv4Address(remote[:4])),
+        remote_address=_address(body[0], remote),
         remote_port=remote_port,
         rtt_ms=rtt_us / 1000,
         cwnd=cwnd,
         bytes_acked=bytes_acked,
         bytes_received=bytes_received,
     )
+
+
+def _address(family: int, packed: bytes) -> str:
+    """Return an address as it is on the wire; a socket of IPv6 may speak IPv4."""
+    if family == socket.AF_INET:
+        return str(ip_address(packed[:4]))
+    return str(IPv6Address(packed).ipv4_mapped or IPv6Address(packed))

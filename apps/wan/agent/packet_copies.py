@@ -11,9 +11,9 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import cache
 from typing import Any, Final
 
-from apps.wan.agent.class_queues import has_table, matches_of, place_of
-from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
+from apps.wan.agent.nft_tables import has_table, matches_of, nft, place_of, tables_replace
+from apps.wan.engine.addresses import of_version
 
 logger = logging.getLogger(__name__)
 TABLE: Final = "nfvportal_wan_copies"
@@ -51,7 +51,7 @@ class PacketCopies:
         )
         is_there = has_table(TABLE)
         if is_there != bool(rules) or (rules and rules != self._rules):
-            _nft(f"table ip {TABLE} {{\n}}\ndelete table ip {TABLE}\n{rules}\n")
+            tables_replace(TABLE, rules)
             self._ways = ""
         if rules and ways != self._ways:
             added = f"add element ip {TABLE} ways {{ {ways} }}\n" if ways else ""
@@ -113,7 +113,7 @@ def _rules(pairs: Collection[PairSpec]) -> Iterator[str]:
             yield "}"
         for link in pair.links:
             leaving.setdefault(place_of(link), f"goto leave_{number}")
-            for prefix in pair.subnets.values():
+            for prefix in of_version(4, pair.subnets.values()):
                 arriving[pair.side].setdefault(f'"{link.interface}" . {prefix}', f"goto arrive_{number}")
     # What a firewall refuses is gone by then.
     yield "chain leave {\ntype filter hook forward priority 100"
@@ -149,4 +149,4 @@ def numbering() -> str:
 
 
 def _nft(text: str, *options: str) -> str:
-    return run_command("nft", *options, "-f", "-", text=text, packages="nftables")
+    return nft(*options, "-f", "-", text=text)

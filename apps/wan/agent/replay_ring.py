@@ -4,11 +4,13 @@ When the link fails, what was under way on it is gone. TCP would notice by its o
 again over another link, most of it arrives as if nothing had happened, and what arrives twice TCP sorts out.
 """
 
+import socket
 import struct
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from apps.wan.engine.unacknowledged import HEAD_BYTES, Acknowledged
 from nfvportal.plane.packet_filter import Op, Step, assembled
 from nfvportal.plane.packet_ring import BLOCK_BYTES, PacketRing
 
@@ -16,17 +18,26 @@ KEEP_S = 0.2
 RETIRE_MS = 5
 MIN_BLOCKS, MAX_BLOCKS = 64, 1024
 SPARE_BLOCKS = 8
-_CROSSED_AT = struct.Struct("=II")
-_SENT_TCP = assembled(
+_WORDS = struct.Struct("=4I")
+# All of TCP that leaves; of what arrives, less than the shortest packet has.
+_TCP = assembled(
     (
-        Step(Op.LOAD, Op.PACKET_TYPE),
-        Step(Op.IF_EQUAL, Op.OUTGOING, "", "none"),
         Step(Op.LOAD_BYTE, 0),
         Step(Op.SHIFT_RIGHT, 4),
-        Step(Op.IF_EQUAL, 4, "", "none"),
-        Step(Op.LOAD_BYTE, 9),
-        Step(Op.IF_EQUAL, 6, "", "none"),
-        Step(Op.RETURN, 0xFFFF),
+        Step(Op.IF_EQUAL, 4, "4"),
+        Step(Op.IF_EQUAL, 6, "6", "none"),
+        *(
+            step
+            for version, protocol_at in ((4, 9), (6, 6))
+            for step in (
+                Step(Op.LOAD_BYTE, protocol_at, label=str(version)),
+                Step(Op.IF_EQUAL, socket.IPPROTO_TCP, "", "none"),
+                Step(Op.LOAD, Op.PACKET_TYPE),
+                Step(Op.IF_EQUAL, Op.OUTGOING, "whole"),
+                Step(Op.RETURN, HEAD_BYTES[version]),
+            )
+        ),
+        Step(Op.RETURN, 0xFFFF, label="whole"),
         Step(Op.RETURN, 0, label="none"),
     )
 )
@@ -58,7 +69,7 @@ class ReplayRing(PacketRing):
     """
 
     def __init__(self, interface: str, rate_bps: int) -> None:
-        super().__init__(interface, _SENT_TCP, block_count=block_count(rate_bps), retire_ms=RETIRE_MS)
+        super().__init__(interface, _TCP, block_count=block_count(rate_bps), retire_ms=RETIRE_MS)
 
     def keep(self) -> None:
         """Take over what the kernel has filled, give back what is too old; call every few milliseconds."""
@@ -69,10 +80,22 @@ class ReplayRing(PacketRing):
             self.give_back()
 
     def sent(self, since_s: float) -> Iterator[SentPacket]:
-        """Yield what left at ``since_s`` or later, oldest first; packets of the last 5 ms may still be missing."""
+        """Yield what may not have arrived, oldest first; packets of the last 5 ms may still be missing.
+
+        Args:
+            since_s: what left before counts as arrived, where no acknowledgement tells.
+        """
+        left, heads = [], []
         for number in range(self.held()):
             parts = iter(self.packets(number))
             for words, data in zip(parts, parts, strict=True):
-                seconds, nanoseconds = _CROSSED_AT.unpack_from(words)
-                if (at_s := seconds + nanoseconds / 1e9) >= since_s:
-                    yield SentPacket(at_s, data)
+                seconds, nanoseconds, kept, size = _WORDS.unpack(words)
+                if kept < size:
+                    heads.append(data)
+                else:
+                    left.append((seconds + nanoseconds / 1e9, data))
+        acknowledged = Acknowledged(heads)
+        for at_s, data in left:
+            has_arrived = acknowledged.covers(data)
+            if not (at_s < since_s if has_arrived is None else has_arrived):
+                yield SentPacket(at_s, data)

@@ -16,7 +16,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
 
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
@@ -33,6 +33,13 @@ PACE_S = 0.001
 # The rest of the new link's rate is for those who were there before.
 RATE_SHARE = 0.5
 FRAME_OVERHEAD_BYTES = 14
+# By version of IP and side that sent a packet: where the address is that tells its virtual subnet.
+BRANCH_ADDRESS = {
+    (4, "a"): slice(12, 16),
+    (4, "b"): slice(16, 20),
+    (6, "a"): slice(8, 24),
+    (6, "b"): slice(24, 40),
+}
 ARP_TABLE = Path("/proc/net/arp")
 
 
@@ -41,13 +48,13 @@ class _Order:
     """What left by an interface since a moment goes again, by the virtual subnet it belongs to.
 
     Args:
-        address_at: where in a packet the address is that tells the virtual subnet.
-        targets: (network, mask, link it rides on now).
+        side: of this gateway.
+        targets: (virtual subnet, link it rides on now).
     """
 
     interface: str
-    address_at: int
-    targets: tuple[tuple[int, int, GatewayLink], ...]
+    side: str
+    targets: tuple[tuple[IPv4Network | IPv6Network, GatewayLink], ...]
     since_s: float
     ordered_s: float
 
@@ -82,15 +89,13 @@ class Replayer(threading.Thread):
         """Send again what left by a link since a moment (epoch seconds), where its subnets moved; returns at once."""
         links = {link.name: link for link in pair.links}
         targets = tuple(
-            (int(network.network_address), int(network.netmask), links[move.to_link])
+            (ip_network(pair.subnets[move.index]), links[move.to_link])
             for move in moves
             if move.from_link == link_name and move.to_link in links
-            for network in [IPv4Network(pair.subnets[move.index])]
         )
         if targets and pair.is_replaying:
-            address_at = 12 if pair.side == "a" else 16
             order = _Order(
-                links[link_name].interface, address_at, targets, since_s - QUEUE_S, time.monotonic()
+                links[link_name].interface, pair.side, targets, since_s - QUEUE_S, time.monotonic()
             )
             self._orders.put(order)
 
@@ -141,23 +146,26 @@ class Replayer(threading.Thread):
         rings = {name: ring for (name, _), ring in self._rings.items()}
         if order.interface not in rings:
             return 0
-        ring, count, since_s = rings[order.interface], 0, order.since_s
+        ring, count, done_s = rings[order.interface], 0, 0.0
         while True:
             is_last = time.monotonic() >= order.ordered_s + LATE_BLOCK_S
             ring.keep()
-            packets = list(ring.sent(since_s))
+            packets = [packet for packet in ring.sent(order.since_s) if packet.at_s > done_s]
             due_s = time.monotonic()
             for packet, target in _sorted(packets, order):
-                # A tunnel has one other end, without a hardware address.
-                mac = b"" if target.tunnel else macs.get((target.peer, target.interface))
+                mac = macs.get((target.peer, target.interface)) if target.has_ethernet else b""
                 if mac is not None and target.interface in rings:
                     rings[target.interface].send(packet.data, mac)
                     count += 1
-                    due_s += (len(packet.data) + FRAME_OVERHEAD_BYTES) * 8 / (target.rate_bps * RATE_SHARE)
+                    due_s += (
+                        (len(packet.data) + FRAME_OVERHEAD_BYTES)
+                        * 8
+                        / (target.rate_from(order.side) * RATE_SHARE)
+                    )
                     if (early_s := due_s - time.monotonic()) > PACE_S:
                         time.sleep(early_s)
             if packets:
-                since_s = packets[-1].at_s + 1e-6
+                done_s = packets[-1].at_s
             if is_last:
                 return count
             time.sleep(LATE_BLOCK_S / 8)
@@ -166,9 +174,9 @@ class Replayer(threading.Thread):
 def _sorted(packets: Sequence[SentPacket], order: _Order) -> Iterator[tuple[SentPacket, GatewayLink]]:
     """Yield the packets of moved subnets with the link each goes to now."""
     for packet in packets:
-        address = int.from_bytes(packet.data[order.address_at : order.address_at + 4])
-        for network, mask, link in order.targets:
-            if address & mask == network:
+        address = ip_address(packet.data[BRANCH_ADDRESS[packet.data[0] >> 4, order.side]])
+        for network, link in order.targets:
+            if address in network:
                 yield packet, link
                 break
 

@@ -113,7 +113,11 @@ class Rerouter:
     def held_mapping(self, pair: PairSpec) -> dict[int, str]:
         """Return the map of a pair that the kernel holds now, as far as its nexthops lead over known links."""
         numbers = {name: number for number, name in socket.if_nameindex()}
-        by_path = {(link.peer, numbers.get(link.interface)): link.name for link in pair.links}
+        by_path = {
+            (peer, numbers.get(link.interface)): link.name
+            for link in pair.links
+            for peer in (link.peer, link.peer6)
+        }
         links = {item.id: by_path.get((item.gateway, item.oif)) for item in self._slow.nexthops(PROTOCOL)}
         held = {index: links.get(id_of(pair.number, index)) for index in pair.subnets}
         return {index: link for index, link in held.items() if link is not None}

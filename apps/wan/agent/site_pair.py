@@ -90,7 +90,9 @@ class SitePair:
             for link in sorted(spec.links, key=lambda link: link.name)
         }
         self._names = list(self._links)
-        rates_bps = {link.name: float(link.rate_bps) for link in spec.links}
+        rates_bps = {
+            link.name: float(link.rate_from("b" if spec.side == "a" else "a")) for link in spec.links
+        }
         idle_s = {link.name: link.idle_s for link in spec.links}
         self._detector = Detector(self._names, spec.detector, now_s, rates_bps, idle_s)
         self.habits = self._detector.habits
@@ -199,7 +201,7 @@ class SitePair:
 
     def _send_one(self, link: _LinkIo, opened: ProbeSocket, data: bytes) -> None:
         opened.send(data)
-        is_tunnel = link.link.tunnel is not None
+        is_tunnel = not link.link.has_ethernet
         self._surface.data.add_sent(opened.interface_number, len(data), is_tunnel=is_tunnel)
 
     def _measure(self, name: str, link: _LinkIo, opened: ProbeSocket, now_s: float) -> None:
@@ -217,7 +219,7 @@ class SitePair:
             self._surface.tell_state()
 
     def _receive(self, name: str, socket: ProbeSocket) -> Iterator[DetectorAction]:
-        is_tunnel = self._links[name].link.tunnel is not None
+        is_tunnel = not self._links[name].link.has_ethernet
         for at_s, data in socket.drain():
             self._surface.data.add_received(socket.interface_number, len(data), is_tunnel=is_tunnel)
             event = self._exchange.receive(name, at_s, data)

@@ -1,11 +1,11 @@
-"""WireGuard tunnels for links that lead over the Internet: one interface per link, whose ends have private addresses.
+"""Tunnels of links: one interface per link, whose ends have private addresses.
 
 The headquarters listens at one address, on a port of the link's own, and learns from what arrives where the branch is:
 behind NAT, and now and then elsewhere. The branch keeps each tunnel on its own link: its packets carry a mark, for
 which a table knows the way by the link's interface and no other. Else two tunnels would fail with one provider.
 
 Where the kernel has no WireGuard, ``wireguard-go`` does its work. The private key is made here and never leaves the
-device.
+device. That is for the Internet; VXLAN is for providers that one trusts, where both ends have fixed addresses.
 """
 
 import json
@@ -14,12 +14,16 @@ import re
 import socket
 import time
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from apps.wan.agent.commands import run_command
+from apps.wan.agent.commands import run_command, secret_write
+from apps.wan.agent.daemons import start_outside
 from apps.wan.agent.gateway_spec import GatewayLink, Tunnel
+from apps.wan.agent.kernel_routes import IPV6, LEAST_MTU_6
+from apps.wan.agent.nft_tables import FAMILIES, tables_replace
+from apps.wan.engine.addresses import version_of
 from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
@@ -27,18 +31,17 @@ PROTOCOL: Final = "201"
 # A tunnel's mark and table have the number MARK_BASE + its port; rules come before those of the site pairs.
 MARK_BASE: Final = 0x4E450000
 RULE_PRIORITY: Final = "9000"
-OUR_NAME: Final = re.compile(r"wg([0-9]{5})[ab]")
-# What WireGuard adds to a packet, over IPv6.
+OUR_NAME: Final = re.compile(r"(?:wg|vx)([0-9]{5})[ab]")
+# What WireGuard adds to a packet, over IPv6; VXLAN adds less.
 OVERHEAD_BYTES: Final = 80
-TCP_HEADER_BYTES: Final = 40
+# Of IP and TCP, by version.
+HEADER_BYTES: Final = {4: 40, 6: 60}
 KEEPALIVE_S: Final = "25"
 # Two ends that hear each other shake hands every two minutes.
 FRESH_S: Final = 180.0
 PACKAGES: Final = "wireguard-tools, nftables, and wireguard-go where the kernel has no WireGuard"
 FILTER: Final = "nfvportal_wan_mss"
-RTMGRP_IPV4_IFADDR: Final = 0x10
-# There while systemd runs.
-SYSTEMD: Final = Path("/run/systemd/system")
+RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR = 0x10, 0x100
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,24 +56,21 @@ class TunnelFacts:
 
 
 class Tunnels:
-    """Keeps the tunnels of a gateway. Its calls wait for commands: none is for the probing thread.
+    """Keeps the tunnels of a gateway. Its calls wait for commands: none is for the probing thread."""
 
-    Args:
-        state_dir: where the private key is kept.
-    """
-
-    def __init__(self, state_dir: Path) -> None:
-        self._key_path = state_dir / "wireguard.key"
+    def __init__(self) -> None:
+        self._key_path: Path | None = None
         self._public_key = ""
-        self._made: dict[str, tuple[Tunnel, str]] = {}
+        self._made: dict[str, tuple[Tunnel, str, str]] = {}
         self._clamped: tuple[list[str], int] = ([], 0)
         self.facts: tuple[TunnelFacts, ...] = ()
 
-    def follow(self, links: Collection[GatewayLink]) -> bool:
-        """Make the tunnels of these links, and no others; return whether the portal should hear of them.
+    def follow(self, links: Collection[GatewayLink], key_path: Path) -> None:
+        """Make the tunnels of these links, and no others.
 
         Args:
             links: all of the site pairs that have a tunnel: TCP on the others must fit into it when it moves there.
+            key_path: of their private key, which is made when there is none.
 
         Raises:
             InvalidInputError: the device lacks a program; says which.
@@ -82,54 +82,75 @@ class Tunnels:
             if OUR_NAME.fullmatch(name) and name not in wanted:
                 self._remove(name)
         self._made = {name: made for name, made in self._made.items() if name in wanted and name in names}
-        if wanted:
-            self._public_key = self._public_key or self._make_key()
+        encrypted = [link for link, tunnel in wanted.values() if not tunnel.source]
+        if encrypted and key_path != self._key_path:
+            self._public_key, self._key_path, self._made = _public_key(key_path), key_path, {}
         for name, (link, tunnel) in wanted.items():
-            way = _way(tunnel)
-            if self._made.get(name) != (tunnel, way) and tunnel.underlay in names:
-                if name not in names:
-                    _create(name)
-                self._set_up(link, tunnel, way)
-                self._made[name] = tunnel, way
+            made = tunnel, _way(tunnel), link.peer6
+            if self._made.get(name) != made and tunnel.underlay in names:
+                try:
+                    self._make(link, tunnel, made[1], is_there=name in names)
+                    self._made[name] = made
+                except OSError as error:
+                    logger.warning("%s has no tunnel: %s", link.name, error)
         self._clamp(sorted({link.interface for link in links}))
-        before, self.facts = self.facts, self._look([link for link, _ in wanted.values()])
-        # That hands were shaken again is no news.
-        return [replace(each, handshake_at_s=0) for each in before] != [
-            replace(each, handshake_at_s=0) for each in self.facts
-        ]
+        self.facts = self._look(encrypted)
 
-    def _make_key(self) -> str:
-        """Return the public key of this device; its private key is made when there is none."""
-        if not self._key_path.exists():
-            made = self._key_path.with_suffix(".new")
-            made.unlink(missing_ok=True)
-            made.touch(mode=0o600)
-            made.write_text(_run("wg", "genkey"))
-            made.replace(self._key_path)
-        return _run("wg", "pubkey", text=self._key_path.read_text()).strip()
+    def renew(self, links: Collection[GatewayLink]) -> None:
+        """Have a branch shake hands anew at the next ``follow``.
+
+        The headquarters' other gateway knows neither the session nor where the branch is. WireGuard itself would wait
+        for 15 s.
+        """
+        for link in links:
+            tunnel = link.tunnel
+            if tunnel and tunnel.endpoint and tunnel.peer_key and self._made.pop(link.interface, None):
+                _run("wg", "set", link.interface, "peer", tunnel.peer_key, "remove")
+
+    def _make(self, link: GatewayLink, tunnel: Tunnel, way: str, *, is_there: bool) -> None:
+        """Make the interface of a tunnel, or set it right."""
+        if tunnel.source:
+            _create_vxlan(link.interface, tunnel, is_there=is_there)
+        elif not is_there:
+            _create(link.interface)
+        _run("ip", "address", "replace", f"{link.local}/31", "dev", link.interface)
+        mtu = _mtu(tunnel.underlay) - OVERHEAD_BYTES
+        _run(
+            "ip",
+            "link",
+            "set",
+            link.interface,
+            "mtu",
+            str(max(mtu, LEAST_MTU_6) if link.peer6 else mtu),
+            "up",
+        )
+        if link.peer6:
+            _run("ip", "address", "replace", f"fe80::{link.local}/64", "dev", link.interface, "nodad")
+        if not tunnel.source:
+            self._set_up(link, tunnel, way)
 
     def _set_up(self, link: GatewayLink, tunnel: Tunnel, way: str) -> None:
         """Tell a tunnel its keys, its place and its way. What is said of the peer anew also frees it of old ways."""
         mark = str(MARK_BASE + tunnel.port)
         place = ("fwmark", mark) if tunnel.endpoint else ("listen-port", str(tunnel.port))
         _run("wg", "set", link.interface, "private-key", str(self._key_path), *place)
+        # WireGuard would follow what still comes from the headquarters' address of before.
+        has_moved = self._made.get(link.interface, (tunnel,))[0].endpoint != tunnel.endpoint
         for key in _run("wg", "show", link.interface, "peers").split():
-            if key != tunnel.peer_key:
+            if key != tunnel.peer_key or has_moved:
                 _run("wg", "set", link.interface, "peer", key, "remove")
-        _run("ip", "address", "replace", f"{link.local}/31", "dev", link.interface)
-        mtu = str(_mtu(tunnel.underlay) - OVERHEAD_BYTES)
-        _run("ip", "link", "set", link.interface, "mtu", mtu, "up")
         if tunnel.endpoint:
-            table = ("table", mark, "proto", PROTOCOL)
-            _run("ip", "route", "replace", "unreachable", "default", "metric", "4278198272", *table)
+            version, table = f"-{version_of(tunnel.endpoint)}", ("table", mark, "proto", PROTOCOL)
+            _run("ip", version, "route", "replace", "unreachable", "default", "metric", "4278198272", *table)
             if way:
                 _run("ip", "route", "replace", tunnel.endpoint, *way.split(), *table)
-            if not json.loads(_run("ip", "-json", "rule", "show", "fwmark", mark) or "[]"):
+            if not _has_rule(version, mark):
                 rule = ("fwmark", mark, "lookup", mark, "priority", RULE_PRIORITY, "protocol", PROTOCOL)
-                _run("ip", "rule", "add", *rule)
+                _run("ip", version, "rule", "add", *rule)
         if tunnel.peer_key:
-            there = ("endpoint", f"{tunnel.endpoint}:{tunnel.port}", "persistent-keepalive", KEEPALIVE_S)
-            peer = ("peer", tunnel.peer_key, "allowed-ips", "0.0.0.0/0")
+            host = f"[{tunnel.endpoint}]" if version_of(tunnel.endpoint) == 6 else tunnel.endpoint
+            there = ("endpoint", f"{host}:{tunnel.port}", "persistent-keepalive", KEEPALIVE_S)
+            peer = ("peer", tunnel.peer_key, "allowed-ips", "0.0.0.0/0,::/0")
             _run("wg", "set", link.interface, *peer, *(there if tunnel.endpoint else ()))
         logger.info("%s: tunnel %s set up %s", link.name, link.interface, way)
 
@@ -138,24 +159,24 @@ class Tunnels:
         assert found is not None
         mark = str(MARK_BASE + int(found[1]))
         _run("ip", "link", "delete", name)
-        if json.loads(_run("ip", "-json", "rule", "show", "fwmark", mark) or "[]"):
-            _run("ip", "rule", "delete", "fwmark", mark)
-            _run("ip", "route", "flush", "table", mark)
+        for version in ("-4", "-6") if IPV6.exists() else ("-4",):
+            if _has_rule(version, mark):
+                _run("ip", version, "rule", "delete", "fwmark", mark)
+                _run("ip", version, "route", "flush", "table", mark)
 
     def _clamp(self, interfaces: Sequence[str]) -> None:
         """Have TCP of the sites send no larger segments than fit into every tunnel, whatever link it rides on."""
         mtu = min(map(_mtu, self._made), default=0)
         if self._clamped == (interfaces, mtu):
             return
-        rules = "".join(
+        tables = (
+            f"table {family} {FILTER} {{\nchain {way}_sites {{\ntype filter hook forward priority mangle\n"
             f"{way} {{ {', '.join(interfaces)} }} tcp flags & (syn|rst) == syn "
-            f"tcp option maxseg size set {mtu - TCP_HEADER_BYTES}\n"
+            f"tcp option maxseg size set {mtu - HEADER_BYTES[version]}\n}}\n}}"
+            for version, family in FAMILIES.items()
             for way in ("iifname", "oifname")
-            if mtu
         )
-        chain = f"chain forward {{\ntype filter hook forward priority mangle\n{rules}}}\n"
-        anew = f"table ip {FILTER} {{\n}}\ndelete table ip {FILTER}\n"
-        _run("nft", "-f", "-", text=anew + (f"table ip {FILTER} {{\n{chain}}}\n" if rules else ""))
+        tables_replace(FILTER, "\n".join(tables) if mtu else "")
         self._clamped = list(interfaces), mtu
 
     def _look(self, links: Collection[GatewayLink]) -> tuple[TunnelFacts, ...]:
@@ -173,10 +194,10 @@ class Tunnels:
 
 
 def address_watch() -> socket.socket:
-    """Return a socket that can be read when an IPv4 address of this device has come or gone."""
+    """Return a socket that can be read when an address of this device has come or gone."""
     kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
     watch = socket.socket(socket.AF_NETLINK, kind, socket.NETLINK_ROUTE)
-    watch.bind((0, RTMGRP_IPV4_IFADDR))
+    watch.bind((0, RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR))
     return watch
 
 
@@ -186,33 +207,49 @@ def _create(name: str) -> None:
         _run("ip", "link", "add", name, "type", "wireguard")
     except OSError:
         try:
-            start_outside(name, "wireguard-go", name)
+            start_outside(name, "wireguard-go", name, packages=PACKAGES)
         except OSError as error:
             words = "need a kernel with WireGuard on this device, or /dev/net/tun for wireguard-go"
             raise InvalidInputError("links", words) from error
 
 
-def start_outside(name: str, *command: str) -> None:
-    """Start what shall outlive the agent: systemd ends all that is in a service's group, but not what has its own."""
-    if SYSTEMD.exists():
-        try:
-            _run("systemd-run", "--quiet", "--scope", "--collect", f"--unit=nfvportal-{name}", *command)
-        except (OSError, InvalidInputError) as error:
-            logger.warning("%s will end with the agent: %s", name, error)
-        else:
+def _create_vxlan(name: str, tunnel: Tunnel, *, is_there: bool) -> None:
+    """Make an interface, unless it is there with these ends, as its alias tells.
+
+    Its hardware address follows from its name: that of a site's other gateway is the same.
+    """
+    ends = f"id {tunnel.port} local {tunnel.source} remote {tunnel.endpoint} dev {tunnel.underlay}"
+    if is_there:
+        if f"alias {ends}\n" in _run("ip", "link", "show", "dev", name):
             return
-    _run(*command)
+        _run("ip", "link", "delete", name)
+    mac = f"02:4e:46:{tunnel.port.to_bytes(2).hex(':')}:0{name[-1]}"
+    more = f"dstport {tunnel.port} tos inherit nolearning"
+    _run(*f"ip link add {name} address {mac} type vxlan {ends} {more}".split())
+    _run("ip", "link", "set", name, "alias", ends)
+
+
+def _public_key(key_path: Path) -> str:
+    if not key_path.exists():
+        secret_write(key_path, _run("wg", "genkey"))
+    return _run("wg", "pubkey", text=key_path.read_text()).strip()
+
+
+def _has_rule(version: str, mark: str) -> bool:
+    return bool(json.loads(_run("ip", version, "-json", "rule", "show", "fwmark", mark) or "[]"))
 
 
 def _way(tunnel: Tunnel) -> str:
     """Return how packets get to the headquarters by the link's own interface now; empty: not at all."""
-    if not tunnel.endpoint:
+    if not tunnel.endpoint or tunnel.source:
         return ""
     try:
         found: list[dict[str, Any]] = json.loads(
             _run("ip", "-json", "route", "get", tunnel.endpoint, "oif", tunnel.underlay)
         )
     except OSError:
+        return ""
+    if "prefsrc" not in found[0]:
         return ""
     via = f"via {found[0]['gateway']} " if "gateway" in found[0] else ""
     return f"{via}dev {tunnel.underlay} src {found[0]['prefsrc']}"

@@ -5,8 +5,17 @@ from typing import Any, cast
 from rest_framework import serializers
 
 from apps.wan.events import LINK_STATES
-from apps.wan.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
-from apps.wan.selectors import active_faults, failover_data, link_data, map_data
+from apps.wan.models import (
+    MAX_DRILL_S,
+    Drill,
+    FailoverEvent,
+    MapEpoch,
+    SitePair,
+    Standby,
+    VirtualSubnet,
+    WanLink,
+)
+from apps.wan.selectors import active_faults, drill_data, failover_data, link_data, map_data
 from apps.wan.services.pairs import EDITABLE, pair_fields
 from nfvportal.inventory.models import Device, Link
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
@@ -146,6 +155,7 @@ class FailoverSerializer(serializers.Serializer[FailoverEvent]):
     counted_by = serializers.CharField(
         help_text="who counted transport, lost and stall: hosts, gateways or nobody"
     )
+    is_drill = serializers.BooleanField()
     moves = serializers.ListField(child=serializers.DictField())
     reported_by = serializers.ListField(child=serializers.CharField())
     restored_at_s = serializers.FloatField(allow_null=True)
@@ -153,3 +163,39 @@ class FailoverSerializer(serializers.Serializer[FailoverEvent]):
     def to_representation(self, instance: FailoverEvent) -> dict[str, Any]:
         """Return the same data as the live stream."""
         return dict(failover_data(instance))
+
+
+class StandbySerializer(StrictModelSerializer):
+    """A site's second gateway, ``device``; null: the first one holds the addresses alone."""
+
+    gateway = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
+    device = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all(), allow_null=True)
+    at_work = serializers.CharField(read_only=True)
+
+    class Meta:
+        model = Standby
+        fields = ("id", "gateway", "device", "addresses", "at_work")
+
+
+class NewDrillSerializer(StrictSerializer):
+    """Which link is cut, for how long, and when; now where that is left out."""
+
+    link = serializers.CharField(max_length=64)
+    duration_s = serializers.IntegerField(min_value=3, max_value=MAX_DRILL_S, default=30)
+    starts_at = serializers.DateTimeField(default=None, allow_null=True)
+
+
+class DrillSerializer(serializers.Serializer[Drill]):
+    """A link that is cut on purpose; what that cost is among the failovers."""
+
+    id = serializers.IntegerField()
+    link = serializers.CharField()
+    starts_at_s = serializers.FloatField()
+    duration_s = serializers.IntegerField()
+    state = serializers.CharField(help_text="planned, running, over or cancelled")
+    words = serializers.CharField(help_text="why it did not go as planned")
+    actor = serializers.CharField()
+
+    def to_representation(self, instance: Drill) -> dict[str, Any]:
+        """Return the same data as the live stream."""
+        return dict(drill_data(instance))

@@ -11,6 +11,8 @@ router.register("links", views.WanLinkViewSet, basename="wan-link")
 router.register("virtual-subnets", views.VirtualSubnetViewSet, basename="virtual-subnet")
 router.register("map-epochs", views.MapEpochViewSet, basename="map-epoch")
 router.register("failovers", views.FailoverViewSet, basename="failover")
+router.register("standbys", views.StandbyViewSet, basename="standby")
+router.register("drills", views.DrillViewSet, basename="drill")
 urlpatterns = [
     *router.urls,
     path("branches/", views.BranchesView.as_view(), name="wan-branches"),

@@ -16,21 +16,26 @@ from rest_framework.views import APIView
 
 from apps.wan import selectors
 from apps.wan.api.serializers import (
+    DrillSerializer,
     FailoverSerializer,
     MapChangeSerializer,
     MapSerializer,
+    NewDrillSerializer,
     SitePairSerializer,
+    StandbySerializer,
     VirtualSubnetSerializer,
     WanLinkSerializer,
 )
 from apps.wan.charts import failover_figure, goodput_figure
 from apps.wan.events import LinkReport
 from apps.wan.forms import BranchSerializer
-from apps.wan.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
-from apps.wan.selectors import former_links_of, links_of_user, pairs_of
+from apps.wan.models import Drill, FailoverEvent, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
+from apps.wan.selectors import former_links_of, history, links_of_user, pairs_of
 from apps.wan.services.branches import branches_add
+from apps.wan.services.drills import drill_cancel, drill_plan
 from apps.wan.services.maps import map_set
 from apps.wan.services.pairs import pair_delete, pair_fields_save
+from apps.wan.services.standbys import standby_delete, standby_save
 from apps.wan.specs import described_pairs, host_files
 from nfvportal.accounts.access import within_sites
 from nfvportal.inventory.api.csv_actions import CsvActions, csv_answer
@@ -87,6 +92,57 @@ class SitePairViewSet(CsvActions, EditViewSet):
     def delete_entity(self, entity: SitePair) -> None:
         """Delete with an audit entry."""
         pair_delete(pair=entity, actor=self.request.user)
+
+
+class StandbyViewSet(EditViewSet):
+    """Second gateways of sites."""
+
+    by_site = READ_BY_SITE
+    site_paths = ("gateway__site",)
+    permission_classes = (ViewerReadsAdminWrites,)
+    serializer_class = StandbySerializer
+    queryset = Standby.objects.select_related("gateway", "device")
+
+    def save_fields(self, entity: Standby, fields: Mapping[str, Any]) -> Standby:
+        """Save with an audit entry."""
+        for name, value in fields.items():
+            setattr(entity, name, value)
+        return standby_save(standby=entity, actor=self.request.user)
+
+    def delete_entity(self, entity: Standby) -> None:
+        """Delete with an audit entry."""
+        standby_delete(standby=entity, actor=self.request.user)
+
+
+@_filters(pair="name of a site pair")
+class DrillViewSet(ReadViewSet):
+    """Links that are cut on purpose, newest first."""
+
+    by_site = (*READ_BY_SITE, "create", "destroy")
+    site_paths = ("wan_link__pair__gateway_a__site", "wan_link__pair__gateway_b__site")
+    serializer_class = DrillSerializer
+    keyset: ClassVar[tuple[str, ...]] = ("-id",)
+    filters: ClassVar[tuple[str, ...]] = ("pair",)
+
+    def get_queryset(self) -> QuerySet[Drill]:
+        """Return all drills, filtered in lists."""
+        return _listed(self, Drill.objects.select_related("wan_link__link"), pair="wan_link__pair__name")
+
+    @extend_schema(request=NewDrillSerializer)
+    def create(self, request: Request) -> Response:
+        """Cut a link, unless no other one works."""
+        asked = NewDrillSerializer(data=request.data)
+        asked.is_valid(raise_exception=True)
+        link = links_of_user(request.user).filter(link__name=asked.validated_data.pop("link")).first()
+        if link is None:
+            raise InvalidInputError("link", "must be the name of a WAN link")
+        drill = drill_plan(link=link, **asked.validated_data, actor=request.user)
+        return Response(DrillSerializer(drill).data, status=201)
+
+    def destroy(self, request: Request, pk: str) -> Response:
+        """Call a drill off, or end it now."""
+        drill_cancel(drill=self.get_object(), actor=request.user)
+        return Response(status=204)
 
 
 class BranchesView(APIView):
@@ -206,7 +262,7 @@ class SampleView(APIView):
             OpenApiParameter(
                 "since", OpenApiTypes.NUMBER, description="epoch seconds; five minutes ago by default"
             ),
-            OpenApiParameter("resolution", OpenApiTypes.STR, enum=list(selectors.SERIES)),
+            OpenApiParameter("resolution", OpenApiTypes.STR, enum=list(history.SERIES)),
         ],
     )
     def get(self, request: Request) -> Response:
@@ -224,8 +280,8 @@ class SampleView(APIView):
             )
         except (ValueError, OverflowError, OSError) as error:
             raise InvalidInputError("since", "must be a time in epoch seconds") from error
-        resolution = choice_filter(request, "resolution", selectors.SERIES) or "raw"
-        samples = selectors.link_series(row.pk, since, resolution, MAX_SAMPLES)
+        resolution = choice_filter(request, "resolution", history.SERIES) or "raw"
+        samples = history.link_series(row.pk, since, resolution, MAX_SAMPLES)
         return Response({"link": name, "resolution": resolution, "samples": samples})
 
 
@@ -255,7 +311,7 @@ class ReportView(APIView):
             raise InvalidInputError("month", "must be a month like 2026-12") from error
         if since > now:
             raise InvalidInputError("month", f"must be {now:%Y-%m} or earlier")
-        return since, until, selectors.link_report(request.user, since, until)
+        return since, until, history.link_report(request.user, since, until)
 
 
 class HostSettingsView(APIView):
@@ -284,7 +340,7 @@ class ReportExportView(ReportView):
     def get(self, request: Request) -> HttpResponse:  # type: ignore[override]  # a file
         """Return the month's links as CSV."""
         since, _, links = self.month(request)
-        columns = [name for name in LinkReport.__annotations__ if name != "failures"]
+        columns = [name for name in LinkReport.__annotations__ if name not in ("failures", "classes")]
         return csv_answer(f"wan-{since:%Y-%m}", rows_to_csv(columns, links))
 
 

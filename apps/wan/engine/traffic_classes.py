@@ -8,14 +8,15 @@ import contextlib
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from ipaddress import IPv4Network
+from ipaddress import ip_network
 from typing import Final, Literal, cast
 
 from nfvportal.lib.errors import InvalidInputError
 
 MATCH: Final = re.compile(r"(dscp|udp|tcp):([0-9]{1,5})(?:-([0-9]{1,5}))?")
+NAME: Final = re.compile(r"name:((?:[a-z0-9_-]{1,63}\.){0,10}[a-z0-9-]{1,63})")
 HIGHEST: Final = {"dscp": 63, "udp": 65_535, "tcp": 65_535}
-MatchKind = Literal["dscp", "udp", "tcp", "prefix"]
+MatchKind = Literal["dscp", "udp", "tcp", "prefix", "prefix6", "name"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,32 +77,45 @@ SWITCHES: Final = tuple(each.name for each in CLASSES if each.name != OTHER)
 
 @dataclass(frozen=True, slots=True, order=True)
 class Match:
-    """Packets that a class takes: from ``first`` to ``last`` DSCP value, port or address, whichever end has it."""
+    """Packets that a class takes: from ``first`` to ``last`` DSCP value, port or address, whichever end has it.
+
+    Or those of the addresses that a ``name`` has, and all names below it.
+    """
 
     kind: MatchKind
     first: int
     last: int
+    name: str = ""
 
 
 def parse_match(field: str, text: object) -> Match:
-    """Return how packets are known: ``udp:5060-5061``, ``tcp:22``, ``dscp:46`` or ``10.2.0.7/32``.
+    """Return the match of ``udp:5060-5061``, ``tcp:22``, ``dscp:46``, ``name:example.com`` or ``10.2.0.7/32``.
 
     Raises:
         InvalidInputError: it is nothing of the kind; names the field.
 
     >>> parse_match("match", "udp:5060-5061")
-    Match(kind='udp', first=5060, last=5061)
+    Match(kind='udp', first=5060, last=5061, name='')
     """
     found = MATCH.fullmatch(text) if isinstance(text, str) else None
     if found is not None:
         kind, first, last = found[1], int(found[2]), int(found[3] or found[2])
         if first <= last <= HIGHEST[kind] and (first or kind == "dscp"):
             return Match(cast("MatchKind", kind), first, last)  # the expression knows no other
+    elif isinstance(text, str) and (named := NAME.fullmatch(text.lower())):
+        return Match("name", 0, 0, named[1])
     elif isinstance(text, str) and "/" in text:
         with contextlib.suppress(ValueError):
-            network = IPv4Network(text)
-            return Match("prefix", int(network.network_address), int(network.broadcast_address))
-    raise InvalidInputError(field, "must be like udp:5060-5061, tcp:22, dscp:46 or 10.2.0.7/32")
+            return prefix_match(text)
+    raise InvalidInputError(
+        field, "must be like udp:5060-5061, tcp:22, dscp:46, name:example.com or 10.2.0.7/32"
+    )
+
+
+def prefix_match(prefix: str | bytes) -> Match:
+    """Return the match of a prefix, or of an address as packets have it."""
+    network = ip_network(prefix)
+    return Match("prefix6" if network.version == 6 else "prefix", int(network[0]), int(network[-1]))
 
 
 def ranges_of(matches: Iterable[Match], kind: MatchKind) -> list[tuple[int, int]]:

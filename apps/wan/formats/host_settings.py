@@ -7,6 +7,8 @@ and a subflow of Multipath TCP from each.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from apps.wan.engine.addresses import EVERYWHERE, version_of
+
 TABLE_BASE: Final = 20_000
 # NetworkManager's flags "enabled" and "subflow", since 1.40: it makes the endpoints itself.
 NM_SUBFLOW: Final = 0x22
@@ -56,8 +58,16 @@ def _ip(one: Mapping[str, Any]) -> str:
     return str(one["address"]).partition("/")[0]
 
 
+def _by_version(addresses: Sequence[Mapping[str, Any]]) -> dict[int, list[Mapping[str, Any]]]:
+    found: dict[int, list[Mapping[str, Any]]] = {}
+    for one in addresses:
+        found.setdefault(version_of(one["address"]), []).append(one)
+    return found
+
+
 def _networkd(name: str, addresses: Sequence[Mapping[str, Any]]) -> str:
-    blocks = [f"[Match]\nName={name}", f"[Network]\nGateway={addresses[0]['gateway']}"]
+    blocks = [f"[Match]\nName={name}", "[Network]"]
+    blocks[1] += "".join(f"\nGateway={own[0]['gateway']}" for own in _by_version(addresses).values())
     blocks[1] += "".join(f"\nAddress={one['address']}" for one in addresses)
     for one in addresses:
         table = TABLE_BASE + one["index"]
@@ -68,14 +78,19 @@ def _networkd(name: str, addresses: Sequence[Mapping[str, Any]]) -> str:
 
 def _keyfile(name: str, addresses: Sequence[Mapping[str, Any]]) -> str:
     lines = [
-        "[connection]", f"id={name}", "type=ethernet", f"interface-name={name}", f"mptcp-flags={NM_SUBFLOW}", "",
-        "[ipv4]", "method=manual",
-    ]  # fmt: skip
-    for at, one in enumerate(addresses, 1):
-        table = TABLE_BASE + one["index"]
-        lines.append(f"address{at}={one['address']}" + (f",{one['gateway']}" if at == 1 else ""))
-        lines += [f"route{at}=0.0.0.0/0,{one['gateway']}", f"route{at}_options=table={table}"]
-        lines.append(f"routing-rule{at}=priority {table} from {_ip(one)} table {table}")
+        "[connection]",
+        f"id={name}",
+        "type=ethernet",
+        f"interface-name={name}",
+        f"mptcp-flags={NM_SUBFLOW}",
+    ]
+    for version, own in _by_version(addresses).items():
+        lines += ["", f"[ipv{version}]", "method=manual"]
+        for at, one in enumerate(own, 1):
+            table = TABLE_BASE + one["index"]
+            lines.append(f"address{at}={one['address']}" + (f",{one['gateway']}" if at == 1 else ""))
+            lines += [f"route{at}={EVERYWHERE[version]},{one['gateway']}", f"route{at}_options=table={table}"]
+            lines.append(f"routing-rule{at}=priority {table} from {_ip(one)} table {table}")
     return "\n".join(lines) + "\n"
 
 
@@ -94,4 +109,4 @@ def _commands(name: str, addresses: Sequence[Mapping[str, Any]]) -> Iterable[str
         table = TABLE_BASE + one["index"]
         yield f"ip address replace {one['address']} dev {name}"
         yield f"ip route replace default via {one['gateway']} dev {name} table {table}"
-        yield f"ip rule add from {_ip(one)} table {table} priority {table}"
+        yield f"ip -{version_of(one['address'])} rule add from {_ip(one)} table {table} priority {table}"

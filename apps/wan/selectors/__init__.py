@@ -1,9 +1,8 @@
 """Reads of ``wan``: rows to the shapes of ``apps/wan/events.py``."""
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any, cast
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
@@ -13,18 +12,16 @@ from django.http import Http404
 from django.utils import timezone
 from prometheus_client.core import GaugeMetricFamily, Metric
 
-from apps.wan.engine.availability import availability
 from apps.wan.engine.pair_verdict import WORKING, ToldLink, pair_verdict
 from apps.wan.engine.probe_pace import idle_detection_s, probing_gb
 from apps.wan.engine.traffic_classes import CLASSES, VOICE
 from apps.wan.events import (
     AgentData,
     ClassData,
+    DrillData,
     FailoverData,
     GoodputPoint,
     LinkData,
-    LinkPlace,
-    LinkReport,
     LinkStateName,
     MapData,
     MeteringData,
@@ -38,9 +35,11 @@ from apps.wan.events import (
     TunnelData,
     WanSnapshot,
 )
-from apps.wan.mapping import home_of, idle_s_of, worst_state
+from apps.wan.mapping import at_work, home_of, idle_s_of, worst_state
 from apps.wan.models import (
     ClassRates,
+    Drill,
+    DrillState,
     FailoverEvent,
     FormerLink,
     HostSubflows,
@@ -48,35 +47,19 @@ from apps.wan.models import (
     MapEpoch,
     ProxyUse,
     SitePair,
+    VirtualSubnet,
     WanLink,
 )
+from apps.wan.specs import GATEWAY_ROWS
 from nfvportal.accounts.access import within_sites
 from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Link, Site
+from nfvportal.inventory.models import Device, Link
 
-FAILOVERS_SHOWN = 20
+FAILOVERS_SHOWN, DRILLS_SHOWN = 20, 12
+# So far may the clocks and timers of gateways be from ours.
+DRILL_SLACK = timedelta(seconds=2)
 GOODPUT_WINDOW = timedelta(minutes=5)
 FRESH = timedelta(seconds=15)
-# How fine measurements of a link are wanted -> what reads them.
-SERIES = {
-    "raw": """
-        SELECT extract(epoch FROM s.at)::float8 AS at_s, s.rtt_ms, s.jitter_ms, s.loss_ratio, s.rx_bps, s.tx_bps
-        FROM wan_linksample s
-        JOIN wan_wanlink w ON w.id = s.wan_link_id
-        JOIN wan_sitepair p ON p.id = w.pair_id AND p.gateway_a_id = s.device_id
-        WHERE s.wan_link_id = %s AND s.at >= %s ORDER BY s.at LIMIT %s
-    """,
-    "1m": """
-        SELECT extract(epoch FROM minute)::float8 AS at_s, rtt_ms_avg AS rtt_ms, loss_ratio_avg AS loss_ratio,
-               rx_bps_avg AS rx_bps, tx_bps_avg AS tx_bps
-        FROM wan_linkminute WHERE wan_link_id = %s AND minute >= %s ORDER BY minute LIMIT %s
-    """,
-    "1h": """
-        SELECT extract(epoch FROM hour)::float8 AS at_s, rtt_ms_avg AS rtt_ms, loss_ratio_avg AS loss_ratio,
-               rx_bps_avg AS rx_bps, tx_bps_avg AS tx_bps
-        FROM wan_linkhour WHERE wan_link_id = %s AND hour >= %s ORDER BY hour LIMIT %s
-    """,
-}
 CLASSES_FRESH = timedelta(seconds=15)  # they are told every five
 # How flows begin that no host counted.
 ARRIVALS = "arrivals:"
@@ -136,7 +119,7 @@ def link_state_data(row: WanLink) -> LinkData:
 
 
 def _tunnel_data(row: WanLink) -> TunnelData | None:
-    if row.link.tunnel_port is None:
+    if row.link.tunnel_port is None or row.link.is_trusted:
         return None
     ends = {end.device_id: end for end in row.tunnel_ends.all()}
     headquarters = ends.get(row.pair.gateway_b_id)
@@ -187,10 +170,68 @@ def failover_data(row: FailoverEvent) -> FailoverData:
         "lost_ms": row.lost_ms,
         "stall_ms": row.stall_ms,
         "counted_by": row.counted_by,
+        "is_drill": row.is_drill,
         "moves": row.moves,
         "reported_by": sorted(row.reports),
         "restored_at_s": row.restored_at.timestamp() if row.restored_at else None,
     }
+
+
+def drill_list(pair: SitePair) -> list[DrillData]:
+    """Return the drills of a pair that are ahead, and the last ones."""
+    rows = Drill.objects.filter(wan_link__pair=pair).select_related("wan_link__link")
+    return [drill_data(row) for row in rows[:DRILLS_SHOWN]]
+
+
+def drill_data(row: Drill) -> DrillData:
+    """Return a drill as plain data."""
+    return {
+        "id": row.pk,
+        "link": row.wan_link.link.name,
+        "starts_at_s": row.starts_at.timestamp(),
+        "duration_s": row.duration_s,
+        "state": row.state,
+        "words": row.words,
+        "actor": row.actor,
+    }
+
+
+def is_drilled(row: WanLink, at: datetime, *, is_returning: bool = False) -> bool:
+    """Whether a link was cut on purpose at a moment, or with ``is_returning`` in its hold-down after that."""
+    begun = row.drills.filter(
+        state__in=(DrillState.RUNNING, DrillState.OVER), starts_at__lte=at + DRILL_SLACK
+    )
+    drill, hold = begun.first(), timedelta(seconds=row.pair.hold_max_s + 10 if is_returning else 0)
+    return drill is not None and at <= drill.ends_at + DRILL_SLACK + hold
+
+
+def gateway_id_of(device_id: int) -> int:
+    """Return the gateway that a device stands by for, else itself. Asked for every batch of samples, hence as SQL."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT gateway_id FROM wan_standby WHERE device_id = %s", [device_id])
+        return int((cursor.fetchone() or [device_id])[0])
+
+
+def _with_standbys(gateway_ids: object) -> Q:
+    return Q(pk__in=gateway_ids) | Q(stands_by__gateway__in=gateway_ids)
+
+
+def site_addresses(gateway: Device) -> list[str]:
+    """Return the addresses by which hosts and other sites seem to know a gateway, as ``Standby`` has them."""
+    pairs = SitePair.objects.filter(gateway_b=gateway).values_list("remote_prefixes", flat=True)
+    prefixes = {prefix for each in pairs for prefix in each if not prefix.endswith("/0")}
+    prefixes.update(VirtualSubnet.objects.filter(pair__gateway_a=gateway).values_list("prefix", flat=True))
+    # A branch's end of a WireGuard tunnel may be anywhere.
+    is_fixed = Q(tunnel_port=None) | Q(is_trusted=True)
+    links = Link.objects.filter(Q(wan__pair__gateway_b=gateway) | Q(is_fixed, wan__pair__gateway_a=gateway))
+    ends = {end for both in links.values_list("a", "b") for end in both}
+    found: dict[tuple[bool, int, str, str], str] = {}
+    for interface in gateway.interfaces.all():
+        for address in map(ip_interface, interface.addresses):
+            if interface.pk in ends or any(address.ip in ip_network(prefix) for prefix in prefixes):
+                place = interface.pk in ends, address.version, interface.name, str(address.network)
+                found.setdefault(place, f"{interface.name}={address}")
+    return [found[place] for place in sorted(found)]
 
 
 def map_get(pair: SitePair | None = None) -> MapEpoch | None:
@@ -215,11 +256,11 @@ def subflow_list(pair: SitePair, mapping: Mapping[str, str]) -> list[SubflowData
 
     Hosts number their subflows by what they were told; which virtual subnet one is in, its address says.
     """
-    subnets = {IPv4Network(row.prefix): row.index for row in pair.subnets.all()}
+    subnets = {ip_network(row.prefix): row.index for row in pair.subnets.all()}
     flows: list[SubflowData] = []
     for row in HostSubflows.objects.filter(device__site=pair.gateway_a.site_id).order_by("device__name"):
         for flow in row.flows:
-            address = IPv4Address(flow["local"].rpartition(":")[0])
+            address = ip_address(flow["local"].rpartition(":")[0])
             index = next((index for network, index in subnets.items() if address in network), None)
             if index is not None:
                 told = {**flow, "index": index, "link": mapping.get(str(index), "")}
@@ -265,7 +306,7 @@ def pair_list() -> QuerySet[SitePair]:
     """Return site pairs with what their line in the list needs; four queries, whatever their number."""
     newest = MapEpoch.objects.filter(pair=OuterRef("pk")).order_by("-number")
     return (
-        SitePair.objects.select_related("gateway_a__site", "gateway_b__site", "proxy_use")  # type: ignore[no-redef]  # the model declares it for all who read these rows
+        SitePair.objects.select_related(*GATEWAY_ROWS, "proxy_use")  # type: ignore[no-redef]  # the model declares it for all who read these rows
         .prefetch_related(Prefetch("links", wan_link_list()))
         .annotate(riding=Subquery(newest.values("mapping")[:1]))
     )
@@ -273,10 +314,12 @@ def pair_list() -> QuerySet[SitePair]:
 
 def pair_data(row: SitePair) -> PairData:
     """Return a pair of ``pair_list`` in one line."""
-    gateways = {gateway.pk: gateway.name for gateway in (row.gateway_a, row.gateway_b)}
+    gateways = {gateway.pk: at_work(gateway).name for gateway in (row.gateway_a, row.gateway_b)}
     links = [_told_link(link, gateways) for link in row.links.all()]
     riding = set((row.riding or {}).values())
-    verdict = pair_verdict((row.gateway_a.name, row.gateway_b.name), row.probe_port, links, riding)
+    verdict = pair_verdict(
+        (gateways[row.gateway_a_id], gateways[row.gateway_b_id]), row.probe_port, links, riding
+    )
     return {
         "name": row.name,
         "a": _end_data(row.gateway_a),
@@ -299,7 +342,7 @@ def _told_link(row: WanLink, gateways: Mapping[int, str]) -> ToldLink:
 
 
 def _end_data(gateway: Device) -> PairEnd:
-    return {"site": gateway.site.name, "site_title": gateway.site.title, "gateway": gateway.name}
+    return {"site": gateway.site.name, "site_title": gateway.site.title, "gateway": at_work(gateway).name}
 
 
 def _pair_link(row: WanLink) -> PairLink:
@@ -350,7 +393,9 @@ def wan_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str
     """Return what the topic ``wan`` starts with: the user's site pairs. Five queries, whatever their number."""
     del topic
     seen = pairs_of(user)
-    gateways = Device.objects.filter(Q(pairs_a__in=seen) | Q(pairs_b__in=seen)).distinct()
+    gateways = Device.objects.filter(
+        _with_standbys(seen.values("gateway_a")) | _with_standbys(seen.values("gateway_b"))
+    )
     snapshot: WanSnapshot = {
         "pairs": [pair_data(row) for row in pair_list().filter(pk__in=seen)],
         "agents": [agent_data(device) for device in gateways.order_by("name")],
@@ -359,7 +404,7 @@ def wan_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str
 
 
 def pair_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:
-    """Return what the topic of one pair starts with. Eleven queries, whatever the number of links.
+    """Return what the topic of one pair starts with. The same queries, whatever the number of links.
 
     Raises:
         Http404: there is no such pair.
@@ -370,7 +415,7 @@ def pair_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[st
         raise Http404(f"there is no site pair {name}")
     epoch = map_get(pair)
     is_part = Q(roles__contains=["wan.host"], site__in=(pair.gateway_a.site_id, pair.gateway_b.site_id))
-    agents = Device.objects.filter(is_part | Q(pk__in=(pair.gateway_a_id, pair.gateway_b_id)))
+    agents = Device.objects.filter(is_part | _with_standbys((pair.gateway_a_id, pair.gateway_b_id)))
     failovers = failover_list().filter(wan_link__pair=pair)[:FAILOVERS_SHOWN]
     snapshot: PairSnapshot = {
         **pair_parts(pair),
@@ -379,6 +424,7 @@ def pair_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[st
         "failovers": [failover_data(row) for row in failovers],
         "agents": [agent_data(device) for device in agents.order_by("name")],
         "goodput": goodput_list(pair),
+        "drills": drill_list(pair),
     }
     return dict(snapshot)
 
@@ -428,6 +474,7 @@ def class_list(pair: SitePair) -> list[ClassData]:
                 {
                     "link": name,
                     "is_avoided": name in pair.avoids_of(each.name),
+                    "shortfall": pair.shortfalls.get(f"{each.name}={name}", ""),
                     "from_branch_bps": told.get((gateways[0], name, each.name), {}).get("tx_bps"),
                     "to_branch_bps": told.get((gateways[1], name, each.name), {}).get("tx_bps"),
                 }
@@ -471,100 +518,6 @@ def goodput_by_second(since: datetime, pair_id: int | None = None) -> list[tuple
             [since, pair_id],
         )
         return [(name, second, float(bps)) for name, second, bps in cursor.fetchall()]
-
-
-def link_series(wan_link_id: int, since: datetime, resolution: str, limit: int) -> list[dict[str, Any]]:
-    """Return a link's samples (side ``a``) from ``since`` on, ascending, at most ``limit``.
-
-    Args:
-        resolution: a key of ``SERIES``.
-    """
-    return _rows(SERIES[resolution], [wan_link_id, since, limit])
-
-
-def _rows(statement: str, parameters: list[Any]) -> list[dict[str, Any]]:
-    with connection.cursor() as cursor:
-        cursor.execute(statement, parameters)
-        assert cursor.description is not None
-        names = [column[0] for column in cursor.description]
-        return [dict(zip(names, row, strict=True)) for row in cursor.fetchall()]
-
-
-def link_report(user: AbstractBaseUser | AnonymousUser, since: datetime, until: datetime) -> list[LinkReport]:
-    """Return what a time was like on a user's links, the least available first. Four queries, whatever their number.
-
-    A link that left its site pair since is there, too.
-    """
-    window = (since.timestamp(), until.timestamp())
-    rows = list(links_of_user(user).select_related("link", "pair__gateway_a__site"))
-    former = {row.pk: row for row in former_links_of(user).filter(left_at__gt=since).select_related("site")}
-    failures: defaultdict[int, list[tuple[float, float]]] = defaultdict(list)
-    for number, left in former.items():
-        failures[number] += [(began_s, ended_s) for began_s, ended_s in left.failures]
-    told = FailoverEvent.objects.filter(wan_link__in=rows, last_heard_at__lt=until)
-    told = told.filter(Q(restored_at=None) | Q(restored_at__gt=since))
-    for link_id, began, ended in told.values_list("wan_link_id", "last_heard_at", "restored_at"):
-        failures[link_id].append((began.timestamp(), ended.timestamp() if ended else window[1]))
-    places = {left.pk: _place(left.name, left.pair, left.site, left) for left in former.values()}
-    places |= {
-        row.pk: _place(row.link.name, row.pair.name, row.pair.gateway_a.site, row.link) for row in rows
-    }
-    measured = {
-        row["wan_link_id"]: row
-        for row in _rows(
-            """
-            SELECT wan_link_id, sum(heard_count) * 60 AS heard_s, max(rtt_ms_max) AS rtt_ms_max,
-                   sum(rtt_ms_avg * minute_count) / sum(minute_count) FILTER (WHERE rtt_ms_avg IS NOT NULL)
-                       AS rtt_ms_avg,
-                   sum(loss_ratio_avg * minute_count) / sum(minute_count) FILTER (WHERE loss_ratio_avg IS NOT NULL)
-                       AS loss_ratio,
-                   sum(rx_bps_avg * minute_count) * 60 / 8 AS rx_bytes,
-                   sum(tx_bps_avg * minute_count) * 60 / 8 AS tx_bytes, max(busiest_bps) AS busiest_bps
-            FROM wan_linkhour WHERE wan_link_id = ANY(%s) AND hour >= %s AND hour < %s GROUP BY 1
-            """,
-            [list(places), since, until],
-        )
-    }
-    reports = [
-        _link_report(place, measured.get(number, {}), failures[number], window)
-        for number, place in places.items()
-    ]
-    return sorted(reports, key=lambda row: (row["availability"] is None, row["availability"], row["link"]))
-
-
-def _place(link: str, pair: str, site: Site, line: Link | FormerLink) -> LinkPlace:
-    """Return where a link is, or was."""
-    return {
-        "link": link,
-        "pair": pair,
-        "site": site.name,
-        "provider": line.provider,
-        "capacity_bps": line.capacity_bps,
-    }
-
-
-def _link_report(
-    place: LinkPlace,
-    measured: Mapping[str, float | None],
-    failures: Iterable[tuple[float, float]],
-    window: tuple[float, float],
-) -> LinkReport:
-    found = availability(failures, float(measured.get("heard_s") or 0), window)
-    return {
-        **place,
-        "availability": found.ratio,
-        "known_s": found.known_s,
-        "down_s": found.down_s,
-        "longest_s": found.longest_s,
-        "failure_count": len(found.failures),
-        "failures": [{"began_s": began_s, "ended_s": ended_s} for began_s, ended_s in found.failures],
-        "rtt_ms_avg": measured.get("rtt_ms_avg"),
-        "rtt_ms_max": measured.get("rtt_ms_max"),
-        "loss_ratio": measured.get("loss_ratio"),
-        "rx_bytes": measured.get("rx_bytes"),
-        "tx_bytes": measured.get("tx_bytes"),
-        "busiest_bps": measured.get("busiest_bps"),
-    }
 
 
 def arrivals_of(link: str) -> str:

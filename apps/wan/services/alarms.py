@@ -10,7 +10,7 @@ from django.utils import timezone
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import worst_state
 from apps.wan.models import LinkLatest, SitePair, WanLink
-from apps.wan.selectors import FRESH, pair_data
+from apps.wan.selectors import FRESH, is_drilled, pair_data
 from apps.wan.specs import interfaces_of, pair_problem, proxy_problem
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report
@@ -72,7 +72,9 @@ def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> 
     bad = {
         row: state for row, state in states.items() if state is not None and state.state in ("down", "lossy")
     }
-    for row, state in bad.items():
+    drilled = {row for row in bad if is_drilled(row, timezone.now())}
+    for row in bad.keys() - drilled:
+        state = bad[row]
         kind, providers = f"wan.link_{state.state}", _providers([row])
         yield Cause(kind, f"{key}/{row.pk}", row.link.name, seen["words"], state.since, providers)
     down = [row for row, state in bad.items() if state.state == "down"]
@@ -82,7 +84,7 @@ def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> 
     ):
         yield Cause("wan.site_cut_off", key, pair.name, seen["words"], providers=_providers(down))
     elif seen["state"] == "unknown" or (
-        up_count == 1 and len(states) > 2
+        up_count + len(drilled) == 1 and len(states) > 2
     ):  # of two, the one that is down says it
         yield Cause("wan.failover_off", key, pair.name, seen["words"])
 

@@ -16,6 +16,7 @@ from apps.wan.selectors import (
     active_faults,
     agent_data,
     class_list,
+    drill_list,
     failover_data,
     link_state_data,
     map_data,
@@ -94,6 +95,11 @@ def announce_agent(device: Device) -> None:
 def announce_proxy(pair: SitePair) -> None:
     """Tell how many connections the TCP proxy of a pair carries."""
     _announce(pair, "proxy_changed", {"proxy": proxy_data(pair)})
+
+
+def announce_drills(pair: SitePair) -> None:
+    """Tell that a drill was planned, began or ended."""
+    _announce(pair, "drills_changed", {"drills": drill_list(pair)})
 
 
 def announce_classes(gateway_id: int, names: Collection[str]) -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 from django.db import transaction
 
+from apps.wan.engine.addresses import of_version
 from apps.wan.models import SitePair
 from apps.wan.services.pairs import Subnet, pair_save
 from nfvportal.inventory.enrolment import UNNAMED, enrolment_open
@@ -73,7 +74,8 @@ def branch_add(
             gateway_b=headquarters,
             remote_prefixes=list(remote_networks),
         )
-        subnets = [Subnet(number, prefix, number == 1) for number, prefix in enumerate(networks, 1)]
+        defaults = {*of_version(4, networks)[:1], *of_version(6, networks)[:1]}
+        subnets = [Subnet(number, prefix, prefix in defaults) for number, prefix in enumerate(networks, 1)]
         return pair_save(pair=pair, links=links, subnets=subnets, actor=actor), code
 
 

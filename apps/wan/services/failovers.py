@@ -13,7 +13,7 @@ from apps.wan.engine.failover_cost import failover_cost
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import merged_direction, worst_state
 from apps.wan.models import FailoverEvent, LinkState, WanLink
-from apps.wan.selectors import ARRIVALS, arrivals_of, failover_list, traffic_bins, wan_link_list
+from apps.wan.selectors import ARRIVALS, arrivals_of, failover_list, is_drilled, traffic_bins, wan_link_list
 from apps.wan.services.announcements import announce_failover, announce_failover_facts, announce_link
 from apps.wan.services.reports import FAILED, RESTORED, link_states_of, links_of, report_of
 from nfvportal.celery import app
@@ -94,6 +94,7 @@ def _failover_with_report(row: WanLink, device_name: str, data: Mapping[str, Any
         # A report that waited at the agent while the link failed again tells of a failure that is over.
         later = known.filter(detected_at__gt=detected_at).order_by("detected_at").first()
         fields["restored_at"] = later.detected_at if later else None
+        fields["is_drill"] = is_drilled(row, detected_at)
         failover = FailoverEvent.objects.create(wan_link=row, reports={device_name: report}, **fields)
     else:
         failover.reports = {**failover.reports, device_name: report}
@@ -144,7 +145,9 @@ def _close_failover(row: WanLink) -> FailoverEvent | None:
     failover = failover_list().select_for_update(of=("self",)).filter(wan_link=row, restored_at=None).first()
     if failover is not None:
         failover.restored_at = max(failover.detected_at, *(state.since for state in states))
-        failover.save(update_fields=["restored_at"])
+        # A link that does not come back after its drill has failed.
+        failover.is_drill = failover.is_drill and is_drilled(row, failover.restored_at, is_returning=True)
+        failover.save(update_fields=["restored_at", "is_drill"])
     return failover
 
 

@@ -12,7 +12,9 @@ def links_remember(*, rows: Iterable[WanLink]) -> None:
     """Keep what reports need of links that are about to be deleted."""
     now = timezone.now()
     for row in rows:
-        told = FailoverEvent.objects.filter(wan_link=row).values_list("last_heard_at", "restored_at")
+        told = FailoverEvent.objects.filter(wan_link=row, is_drill=False).values_list(
+            "last_heard_at", "restored_at"
+        )
         failures = [(began.timestamp(), (ended or now).timestamp()) for began, ended in told]
         known = FormerLink.objects.filter(pk=row.pk).first()
         values = {

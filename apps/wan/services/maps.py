@@ -8,10 +8,10 @@ from django.db import transaction
 from apps.wan.mapping import home_of, mapping_to_json, planned_map
 from apps.wan.models import MapEpoch, SitePair
 from apps.wan.services.announcements import announce_map
+from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs import described_pairs
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
-from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.jobs.each import for_each
 from nfvportal.lib.errors import InvalidInputError
 
@@ -88,7 +88,7 @@ def _epoch_start(pair: SitePair, mapping: dict[str, str], *, reason: str, actor:
         pair=pair, number=(pair.epoch or 0) + 1, mapping=mapping, reason=reason[:200], actor=actor
     )
     epoch.refresh_from_db(fields=["created_at"])
-    devices_mark([pair.gateway_a_id, pair.gateway_b_id])
+    with_standbys_mark([pair.gateway_a_id, pair.gateway_b_id])
     event_publish(
         type="wan.map_changed",
         at_s=epoch.created_at.timestamp(),

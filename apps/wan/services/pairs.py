@@ -5,22 +5,23 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
-from ipaddress import IPv4Interface, IPv4Network
+from ipaddress import ip_interface, ip_network
 from typing import Any
 
 from django.core.exceptions import ValidationError
 from django.db import transaction
 from django.db.models import Model, Q
 
+from apps.wan.engine.addresses import of_version
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.services.announcements import announce_pair, announce_removed
 from apps.wan.services.former_links import link_join, links_remember
 from apps.wan.services.maps import map_replan
+from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs import described_pairs, interfaces_of, link_counts, probe_interval_ms, proxy_addresses
 from nfvportal.accounts.sealing import seal
 from nfvportal.alarms.services import alarms_clear_where
 from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device, Link
 from nfvportal.inventory.services import Actor
 from nfvportal.lib.errors import InvalidInputError
@@ -31,6 +32,7 @@ EDITABLE = (
     *("name", "gateway_a", "gateway_b", "remote_prefixes"),
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
     *("has_tcp_proxy", "tcp_bypass", "traffic_classes", "class_matches", "class_avoids", "call_copies"),
+    *("class_limits", "name_servers"),
 )
 
 
@@ -81,7 +83,7 @@ def pair_save(
             action = "wan.pair_update" if before else "wan.pair_create"
             audit_record(actor=actor, action=action, subject=pair.name, before=before, after=after)
         map_replan(pair_id=pair.pk, reason="the site pair was changed" if before else "first map")
-        devices_mark(touched | _repaced(counts))
+        with_standbys_mark(touched | _repaced(counts))
         if stored and stored.name != saved.name:
             announce_removed(stored.name)
         announce_pair(saved)
@@ -107,7 +109,7 @@ def pair_delete(*, pair: SitePair, actor: Actor) -> None:
         links_remember(rows=pair.links.all())
         pair.delete()
         audit_record(actor=actor, action="wan.pair_delete", subject=pair.name, before=before, after=None)
-        devices_mark(touched | _repaced(counts))
+        with_standbys_mark(touched | _repaced(counts))
         announce_removed(pair.name)
 
 
@@ -169,19 +171,18 @@ def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Lin
         raise InvalidInputError("virtual_subnets", words)
     others = VirtualSubnet.objects.filter(pair__gateway_b=pair.gateway_b_id).exclude(pair=pair.pk)
     taken = others.order_by().values_list("prefix", "pair__name")
-    known = [(IPv4Network(prefix), f"site pair {name}") for prefix, name in taken]
+    known = [(ip_network(prefix), f"site pair {name}") for prefix, name in taken]
     known += [
-        (IPv4Interface(address).network, f"interface {interface}")
+        (ip_interface(address).network, f"interface {interface}")
         for interface in pair.gateway_b.interfaces.select_related("device")
         for address in interface.addresses
-        if ":" not in address
     ]
     indexes: set[int] = set()
     for at, subnet in enumerate(subnets):
         field = f"virtual_subnets[{at}]"
         row = VirtualSubnet(index=subnet.index, prefix=subnet.prefix)
         _clean(partial(row.clean_fields, exclude=["pair"]), f"{field}.")
-        network = IPv4Network(subnet.prefix)
+        network = ip_network(subnet.prefix)
         if clash := next((item for item in known if item[0].overlaps(network)), None):
             words = (
                 f"{network} overlaps {clash[0]} of {clash[1]}; each virtual subnet needs addresses of its own"
@@ -193,10 +194,32 @@ def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Lin
             raise InvalidInputError(
                 f"{field}.home", f"must be one of {', '.join(link.name for link in links)}"
             )
-        if subnet.is_default and any(other.is_default for other in subnets[:at]):
-            raise InvalidInputError(f"{field}.is_default", "only one virtual subnet can be the default")
+        if subnet.is_default and of_version(
+            network.version, (other.prefix for other in subnets[:at] if other.is_default)
+        ):
+            raise InvalidInputError(
+                f"{field}.is_default", "only one virtual subnet can be the default, for each version of IP"
+            )
+        if pair.name_servers and network.version == 6 and network.prefixlen != 64:
+            raise InvalidInputError(
+                f"{field}.prefix", "must be a /64, for hosts to make their addresses of it"
+            )
         known.append((network, "this site pair"))
         indexes.add(subnet.index)
+    _needs_check(pair, subnets, links)
+
+
+def _needs_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Link]) -> None:
+    """Refuse what virtual subnets, links and settings would lack together."""
+    routed = (end for link in links if link.tunnel_port is None for end in (link.a, link.b))
+    for end in routed if of_version(6, (subnet.prefix for subnet in subnets)) else ():
+        if not of_version(6, end.addresses):
+            words = f"for IPv6, {end} needs an IPv6 address in the inventory, or its link a tunnel"
+            raise InvalidInputError("virtual_subnets", words)
+    if pair.name_servers and not any(subnet.is_default for subnet in subnets):
+        raise InvalidInputError(
+            "name_servers", "need a default virtual subnet, of which hosts get their addresses"
+        )
     if pair.has_tcp_proxy:
         proxy_addresses(pair, [subnet.prefix for subnet in subnets], interfaces_of([pair]))
 

@@ -105,7 +105,7 @@ CLASSES: Final = Batch(
         "tx_bps": number(0, MAX_BPS),
         "dropped_count": count(0, MAX_COUNT),
     },
-    {},
+    {"sent_bytes": count(0, 2**50)},
 )
 TRAFFIC: Final = Batch(
     "traffic",

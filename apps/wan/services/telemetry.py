@@ -16,6 +16,7 @@ from apps.wan.services.announcements import (
     announce_proxy,
     announce_subflows,
 )
+from apps.wan.services.classes import volumes_add
 from apps.wan.services.failovers import LinkWord, moment_of, states_take
 from apps.wan.services.reports import KnownLink, known_links, links_of
 from apps.wan.services.rows import ARRIVALS, CLASSES, GATEWAY, HOST, PROXY, TRAFFIC, Columns, rows_of
@@ -78,6 +79,7 @@ def class_samples_ingest(*, device_id: int, columns: Columns) -> None:
     if rows and Device.objects.filter(pk=device_id).exists():
         values = {"at": moment_of(max(row["at_s"] for row in rows)), "rates": rows}
         ClassRates.objects.update_or_create(device_id=device_id, defaults=values)
+        volumes_add(device_id=device_id, rows=rows)
         announce_classes(device_id, {row["pair"] for row in rows})
 
 

@@ -11,8 +11,8 @@ from apps.wan.services.announcements import announce_link
 from apps.wan.services.failovers import moment_of
 from apps.wan.services.reports import MAX_AT_S, links_of
 from apps.wan.services.rows import NAME, Batch, keeps_limits, number, text
+from apps.wan.services.standbys import with_standbys_mark
 from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import devices_mark
 
 TUNNEL: Final = Batch(
     "tunnel",
@@ -20,7 +20,7 @@ TUNNEL: Final = Batch(
         "link": text(NAME),
         "public_key": text(re.compile("[A-Za-z0-9+/]{43}=")),
         "is_up": lambda value: isinstance(value, bool),
-        "endpoint": text(re.compile("[0-9.:]{0,21}")),
+        "endpoint": text(re.compile(r"[0-9a-f.:\[\]]{0,53}")),
         "handshake_at_s": number(0, MAX_AT_S),
     },
     {},
@@ -55,5 +55,5 @@ def tunnels_take(*, event: Event) -> None:
                 continue
             TunnelEnd.objects.update_or_create(wan_link=link, device_id=event.device_id, defaults=values)
             if before is None or before["public_key"] != row["public_key"]:
-                devices_mark({link.pair.gateway_a_id, link.pair.gateway_b_id} - {event.device_id})
+                with_standbys_mark({link.pair.gateway_a_id, link.pair.gateway_b_id} - {event.device_id})
             announce_link(wan_link_list().get(pk=link.pk))

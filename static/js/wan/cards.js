@@ -48,7 +48,7 @@ function controls(link, actions) {
 function sinceWords(link, nowS) {
   if (!link.sinceS) return "";
   const side = link.state === "down" && DIRECTION_WORDS[link.direction] ? `, ${DIRECTION_WORDS[link.direction]}` : "";
-  return `${link.state.replace("_", " ")} since ${clock(link.sinceS)} (${span(nowS - link.sinceS)})${side}`;
+  return `${link.state.replace("_", " ")} since ${clock(link.sinceS)} (${span(nowS - link.sinceS)})${link.isDrilled ? ", in a drill" : side}`;
 }
 
 function tunnelWords({ tunnel }) {

@@ -5,7 +5,7 @@ import { rate } from "../format.js";
 import { call } from "../rest.js";
 import { showRows } from "../rows.js";
 
-const WORDS = { voice: "Voice", interactive: "Interactive", bulk: "Bulk", backup: "Backup", other: "Everything else" };
+export const WORDS = { voice: "Voice", interactive: "Interactive", bulk: "Bulk", backup: "Backup", other: "Everything else" };
 const OTHER = "other";
 const canAdminister = () => find("#wan").dataset.canAdminister === "true";
 
@@ -23,10 +23,11 @@ export function summaryWords(classes) {
   return isTold ? "rates of the last 5 seconds" : "Switched on, but the gateways do not tell of them. If one lacks something, its own page says what.";
 }
 
-function ratesWords({ from_branch_bps: up, to_branch_bps: down, is_avoided: isAvoided }) {
+function ratesWords({ from_branch_bps: up, to_branch_bps: down, is_avoided: isAvoided, shortfall }) {
+  const why = shortfall ? ` (${shortfall})` : "";
   const words = (bps) => (bps === 0 ? "0" : rate(bps));
-  if (up || down) return `↑ ${words(up)} ↓ ${words(down)}`;
-  if (isAvoided) return "only when needed";
+  if (up || down) return `↑ ${words(up)} ↓ ${words(down)}${why}`;
+  if (isAvoided) return `only when needed${why}`;
   return up === null && down === null ? "–" : "0";
 }
 

@@ -23,7 +23,7 @@ function row(failover) {
     "tr",
     { role: "row", "data-failover-row": failover.id, "data-failover-of": failover.link },
     make("th", { role: "rowheader", scope: "row", class: "nowrap" }, make("time", { datetime: iso(failover.detectedAtS) }, `${clockFine(failover.detectedAtS)}`)),
-    makeCell("link", null, failover.link),
+    makeCell("link", null, failover.isDrill ? `${failover.link} (drill)` : failover.link),
     makeCell("direction", "nowrap", DIRECTIONS[failover.direction] ?? failover.direction ?? "–"),
     makeCell("moved", null, failover.moves.length ? failover.moves.map((move) => `VS ${move.index} → ${move.to}`).join(", ") : failoverWords(failover)),
     makeCell("detection", "figure", milliseconds(failover.detectionMs)),

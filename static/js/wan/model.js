@@ -21,6 +21,7 @@ export function failoverOf(row) {
     lostMs: valueOr(row.lost_ms),
     stallMs: valueOr(row.stall_ms),
     countedBy: row.counted_by,
+    isDrill: Boolean(row.is_drill),
     moves: row.moves ?? [],
     restoredAtS: valueOr(row.restored_at_s),
   };
@@ -40,6 +41,7 @@ export class WanModel {
     this.epoch = null;
     this.proxy = null;
     this.classes = [];
+    this.drills = [];
   }
 
   load(data, atS) {
@@ -61,6 +63,7 @@ export class WanModel {
     if (data.virtual_subnets) this.subnetRows = data.virtual_subnets;
     if (data.proxy) this.proxy = data.proxy;
     if (data.classes) this.classes = data.classes;
+    if (data.drills) this.drills = data.drills;
   }
 
   takeMap(map) {
@@ -146,6 +149,7 @@ export class WanModel {
       isStale: !row.at_s || nowS - row.at_s > STALE_AFTER_S + 2 * (row.metering?.probe_interval_s ?? 0),
       metering: row.metering ?? null,
       fault: row.fault ?? "",
+      isDrilled: this.drills.some((drill) => drill.link === row.name && drill.state === "running"),
       mtuBytes: valueOr(row.mtu_bytes),
       tunnel: row.tunnel ?? null,
       subnets: subnets.filter((subnet) => subnet.link === row.name),

@@ -6,6 +6,7 @@ import { openLive } from "../live_status.js";
 import { call, failureWords } from "../rest.js";
 import { showCards } from "./cards.js";
 import { openClassSwitches, showClasses } from "./classes.js";
+import { openDrillForm, showDrills } from "./drills.js";
 import { announceWords, showFailoverChart, showFailoverTable } from "./failovers.js";
 import { GoodputChart, GoodputHistory } from "./goodput.js";
 import { showMap } from "./map_picture.js";
@@ -79,6 +80,7 @@ function showRest({ links, nowS }) {
   showProxy(model.proxy);
   showClasses(model.classes, links);
   showFailovers();
+  showDrills(model.drills, links);
   setText(find("#map-epoch"), model.epochWords);
   const stale = stream.state === "stale";
   setText(find("#goodput-stale"), stale ? `Stale since ${clock(stream.sinceMs / 1000)}: nothing newer is drawn.` : "");
@@ -131,6 +133,7 @@ stream = openLive((made) => {
 });
 openProxySwitch(options.pairId, () => model.proxy.is_on, (error) => fail("TCP proxy not switched", failureWords(error)));
 openClassSwitches(options, () => model.classes, (error) => fail("Application not switched", failureWords(error)));
+openDrillForm();
 setInterval(tick, 1000);
 addEventListener("livechange", tick);
 addEventListener("themechange", redraw);

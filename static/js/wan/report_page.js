@@ -6,6 +6,7 @@ import { iso, milliseconds, moment, percent, rate, span, volume } from "../forma
 import { openLive } from "../live_status.js";
 import { baseLayout, draw, localStamp, token } from "../plotting.js";
 import { call, failureWords } from "../rest.js";
+import { WORDS } from "./classes.js";
 
 const HOUR_S = 3600;
 const asked = new URLSearchParams(location.search);
@@ -77,6 +78,9 @@ async function showOne(link) {
   setText(find("#one-title"), `${link.link} in ${month.value}`);
   find("#failures").replaceChildren(...link.failures.map(({ began_s: fromS, ended_s: untilS }) => make("tr", null,
     ...[fromS, untilS].map((atS) => make("td", null, make("time", { datetime: iso(atS) }, moment(atS)))), make("td", { class: "figure" }, span(untilS - fromS)))));
+  find("#volumes").replaceChildren(...link.classes.map((row) => make("tr", null, make("th", { scope: "row" }, WORDS[row.name]),
+    ...[row.rx_bytes, row.tx_bytes].map((bytes) => make("td", { class: "figure" }, volume(bytes))))));
+  find("#volumes-empty").hidden = link.classes.length > 0;
   find("#failures-empty").hidden = link.failures.length > 0;
   if (document.activeElement === document.body) find("#one-title").focus(); // not from somebody who goes through the months by keys
   const about = report;

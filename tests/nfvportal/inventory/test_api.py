@@ -34,7 +34,7 @@ def test_shapes_name_their_units_and_their_neighbours(client: Client) -> None:
     assert link == {
         "id": link["id"], "name": "fiber", "kind": "wan", "a": "gw-a:wan-fiber", "b": "gw-b:wan-fiber",
         "capacity_bps": 50_000_000, "delay_ms": 5.0, "provider": "Northline", "cost_per_gb": None,
-        "monthly_gb": None, "tunnel_port": None,
+        "monthly_gb": None, "tunnel_port": None, "upload_bps": None, "is_trusted": False,
     }  # fmt: skip
     device = client.get(f"{API}/devices/{Device.objects.get(name='gw-a').pk}/").json()
     assert (device["site"], device["status"]) == ("branch", "unknown")

@@ -38,6 +38,19 @@ GATEWAY: dict[str, Any] = {
     "reroute": True,
 }
 
+# The same with IPv6 beside it.
+DUAL: dict[str, Any] = {
+    **GATEWAY,
+    "links": [{**link, "peer6": f"fe80::{at}"} for at, link in enumerate(GATEWAY["links"], 1)],
+    "virtual_subnets": [
+        *GATEWAY["virtual_subnets"],
+        {"index": 3, "prefix": "fd00:1::/64"},
+        {"index": 4, "prefix": "fd00:2::/64"},
+    ],
+    "remote_prefixes": ["10.2.0.0/24", "::/0"],
+    "home": {"1": "fiber", "2": "dsl", "3": "fiber", "4": "dsl"},
+}
+
 PROXY: dict[str, Any] = {
     "hosts": ["10.1.1.0/24", "10.1.2.0/24"],
     "peer_hosts": ["10.2.0.0/24"],

@@ -1,5 +1,6 @@
 """Queues by class of traffic in a real kernel: packets wait where they belong, and nobody else's queue is touched."""
 
+import asyncio
 import socket
 import subprocess
 from typing import Any
@@ -8,10 +9,13 @@ import pytest
 
 from apps.wan.agent.class_queues import TABLE, ClassQueues
 from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.agent.learned_names import LearnedNames
 from nfvportal.agent.netlink import Netlink
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.waiting import PATIENCE_S
 from tests.wan.agent.specs import CLASSES, GATEWAY, add_wan_wires, changed
+from tests.wan.engine.test_name_book import answer
 
 PROBE_PORT = GATEWAY["probe"]["port"]
 
@@ -121,3 +125,39 @@ def test_many_branches_share_one_interface() -> None:
     queues.follow(pairs, {})
     queues.rates()
     assert len(queues.rates()) == 50 * 2 * len(CLASSES)
+
+
+@in_namespace
+def test_each_side_shapes_to_the_rate_of_its_own_direction() -> None:
+    add_wan_wires()
+    links = changed(GATEWAY, ("links", 0, "upload_bps"), 1_000_000)["links"]
+    for side, ceiling in (("a", "970Kbit"), ("b", "48500Kbit")):
+        ClassQueues().follow([sorted_pair(side=side, links=links)], {})
+        assert f"ceil {ceiling}" in run("tc", "class", "show", "dev", "wan1")
+
+
+@in_namespace
+@pytest.mark.parametrize(("family", "resolver"), [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")])
+def test_a_class_takes_the_addresses_that_dns_tells_for_its_name(family: int, resolver: str) -> None:
+    add_wan_wires()
+    ip("neighbour replace 192.0.2.2 lladdr 02:00:00:00:00:01 dev wan1")
+    ip("route add 10.2.0.0/24 via 192.0.2.2")
+    pair = sorted_pair(classes=[{"name": "voice", "match": ["name:example.com"], "share": 0.5}, CLASSES[1]])
+
+    async def learn() -> list[PairSpec]:
+        names = LearnedNames()
+        with socket.socket(family, socket.SOCK_DGRAM) as server:
+            server.bind((resolver, 53))
+            async with asyncio.timeout(PATIENCE_S):
+                while (pairs := names.follow([pair])) == [pair]:
+                    server.sendto(answer("meet.example.com", "10.2.0.9"), (resolver, 9))
+                    await asyncio.sleep(0.02)
+        return pairs
+
+    queues = ClassQueues()
+    queues.follow([pair], {})
+    queues.follow(asyncio.run(learn()), {})
+    queues.rates()
+    send(10, "10.2.0.9", 9)
+    send(20, "10.2.0.10", 9)
+    assert carried(queues) == {("fiber", "voice"): 10, ("fiber", "other"): 20}

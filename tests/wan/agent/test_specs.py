@@ -30,7 +30,7 @@ GATEWAY_LIMITS: list[tuple[Sequence[str | int], list[object], str]] = [
     (("virtual_subnets", 1, "index"), [1], "virtual_subnets[1].index"),
     (
         (*SUBNET, "prefix"),
-        [None, 5, "", "10.1.1.1/24", "10.1.1.0/33", "::/64"],
+        [None, 5, "", "10.1.1.1/24", "10.1.1.0/33", "::1/64"],
         "virtual_subnets[0].prefix",
     ),
     (("remote_prefixes",), [None, {}, ["10.2.0.0/24"] * 257], "remote_prefixes"),
@@ -59,7 +59,7 @@ GATEWAY_LIMITS: list[tuple[Sequence[str | int], list[object], str]] = [
     (("classes", 0, "share"), [None, 0, 1.1, "1"], "classes[0].share"),
     (
         ("classes", 0, "match", 0),
-        [None, 22, "tcp:", "tcp:0", "udp:9-8", "dscp:64", "::/0"],
+        [None, 22, "tcp:", "tcp:0", "udp:9-8", "dscp:64", "::1/0"],
         "classes[0].match[0]",
     ),
     (("proxy",), [None, [], True], "proxy"),
@@ -81,7 +81,7 @@ HOST_LIMITS: list[tuple[Sequence[str | int], list[object], str]] = [
     (ADDRESS, [None, 5, "10.1.1.10/24"], "addresses[0]"),
     ((*ADDRESS, "index"), [None, 0, 256, True, "1"], "addresses[0].index"),
     ((*ADDRESS, "index"), [2], "addresses"),
-    ((*ADDRESS, "address"), [None, 5, "10.1.1.256/24", "::1/64", "1.1.1.1/" + "9" * 5000], "addresses[0]"),
+    ((*ADDRESS, "address"), [None, 5, "10.1.1.256/24", "::1/129", "1.1.1.1/" + "9" * 5000], "addresses[0]"),
     ((*ADDRESS, "gateway"), [None, "10.1.1", []], "addresses[0]"),
     ((*ADDRESS, "gateway"), ["10.1.2.1"], "addresses[0].gateway"),
     ((*ADDRESS, "address"), ["10.1.1.1/32"], "addresses[0].gateway"),

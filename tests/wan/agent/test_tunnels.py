@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent import tunnels as tunnels_module
+from apps.wan.agent import daemons
 from apps.wan.agent.gateway import Gateway
 from nfvportal.lab.kernel import CLONE_NEWNET, unshare
 from nfvportal.lib.errors import InvalidInputError
@@ -251,8 +251,8 @@ def test_what_carries_a_tunnel_is_no_part_of_the_agent_s_service(
     if not can_scope:  # as within a namespace of processes
         (tmp_path / "systemd-run").write_text("#!/bin/sh\nexit 1\n")
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(tunnels_module, "SYSTEMD", tmp_path)
-    tunnels_module.start_outside("wg40001a", "wireguard-go", "wg40001a")
+    monkeypatch.setattr(daemons, "SYSTEMD", tmp_path)
+    daemons.start_outside("wg40001a", "wireguard-go", "wg40001a", packages="wireguard-go")
     said = (tmp_path / "said").read_text()
     assert said.startswith("systemd-run --quiet --scope") == can_scope
     assert said.endswith("wireguard-go wg40001a\n")

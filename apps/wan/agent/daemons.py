@@ -1,0 +1,88 @@
+"""Programs that go on while the agent restarts."""
+
+import contextlib
+import logging
+import os
+import signal
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from apps.wan.agent.commands import COMMAND_TIMEOUT_S, run_command
+from nfvportal.lib.errors import InvalidInputError
+
+logger = logging.getLogger(__name__)
+# There while systemd runs.
+SYSTEMD: Final = Path("/run/systemd/system")
+
+
+def start_outside(name: str, *command: str, packages: str) -> None:
+    """Start what shall outlive the agent: systemd ends all that is in a service's group, but not what has its own."""
+    if SYSTEMD.exists():
+        scope = ("systemd-run", "--quiet", "--scope", "--collect", f"--unit=nfvportal-{name}")
+        try:
+            run_command(*scope, *command, packages="systemd")
+        except (OSError, InvalidInputError) as error:
+            logger.warning("%s will end with the agent: %s", name, error)
+        else:
+            return
+    run_command(*command, packages=packages)
+
+
+class Daemon:
+    """A program with one file of settings, which puts itself into the background.
+
+    Args:
+        package: that has it; also the name of its files in ``state_dir``.
+        command: starts it; ``{}`` stands for the path of those files without ``.conf`` and ``.pid``.
+        can_reload: whether it reads its settings again on SIGHUP.
+    """
+
+    def __init__(self, package: str, state_dir: Path, command: str, *, can_reload: bool = False) -> None:
+        self._package, self._can_reload = package, can_reload
+        stem = state_dir.absolute() / package
+        self._settings, self._pid = stem.with_suffix(".conf"), stem.with_suffix(".pid")
+        self._command = [word.format(stem) for word in command.split()]
+
+    @property
+    def settings(self) -> str:
+        """What it was last told, in this life of the agent or an earlier one."""
+        return self._settings.read_text() if self._settings.exists() else ""
+
+    def follow(self, settings: str) -> None:
+        """Have it run with these settings; without any, not at all.
+
+        Raises:
+            InvalidInputError: the device lacks the program.
+            OSError: it does not start, or does not end.
+        """
+        pid = self._running()
+        if settings != self.settings:
+            if pid and not (settings and self._can_reload):
+                os.kill(pid, signal.SIGTERM)
+                self._wait(lambda: not self._running(), "end")
+                pid = 0
+            self._settings.write_text(settings)
+            if pid:
+                os.kill(pid, signal.SIGHUP)
+        if settings and not pid:
+            for path in self._pid.parent.glob(f"{self._package}*.pid"):
+                path.unlink()  # since the machine restarted, others may have these numbers
+            start_outside(self._package, *self._command, packages=self._package)
+            self._wait(self._running, "start")
+
+    def _running(self) -> int:
+        """Return its process; 0: there is none."""
+        with contextlib.suppress(OSError, ValueError):
+            pid = int(self._pid.read_text())
+            if bytes(self._settings) in Path(f"/proc/{pid}/cmdline").read_bytes():
+                return pid
+        return 0
+
+    def _wait(self, is_done: Callable[[], object], what: str) -> None:
+        until_s = time.monotonic() + COMMAND_TIMEOUT_S
+        while not is_done():
+            if time.monotonic() > until_s:
+                raise OSError(f"{self._command[0]} does not {what}; the system's log says why")
+            time.sleep(0.02)

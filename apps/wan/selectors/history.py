@@ -1,0 +1,155 @@
+"""Reads of what links were like over time: series, and the report of a month."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import Any
+
+from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
+from django.db import connection
+from django.db.models import Q
+
+from apps.wan.engine.availability import availability
+from apps.wan.events import (
+    ClassVolume,
+    LinkPlace,
+    LinkReport,
+)
+from apps.wan.models import (
+    ClassMonth,
+    FailoverEvent,
+    FormerLink,
+)
+from apps.wan.selectors import former_links_of, links_of_user
+from nfvportal.inventory.models import Link, Site
+
+# How fine measurements of a link are wanted -> what reads them.
+SERIES = {
+    "raw": """
+        SELECT extract(epoch FROM s.at)::float8 AS at_s, s.rtt_ms, s.jitter_ms, s.loss_ratio, s.rx_bps, s.tx_bps
+        FROM wan_linksample s
+        JOIN wan_wanlink w ON w.id = s.wan_link_id
+        JOIN wan_sitepair p ON p.id = w.pair_id AND p.gateway_a_id = s.device_id
+        WHERE s.wan_link_id = %s AND s.at >= %s ORDER BY s.at LIMIT %s
+    """,
+    "1m": """
+        SELECT extract(epoch FROM minute)::float8 AS at_s, rtt_ms_avg AS rtt_ms, loss_ratio_avg AS loss_ratio,
+               rx_bps_avg AS rx_bps, tx_bps_avg AS tx_bps
+        FROM wan_linkminute WHERE wan_link_id = %s AND minute >= %s ORDER BY minute LIMIT %s
+    """,
+    "1h": """
+        SELECT extract(epoch FROM hour)::float8 AS at_s, rtt_ms_avg AS rtt_ms, loss_ratio_avg AS loss_ratio,
+               rx_bps_avg AS rx_bps, tx_bps_avg AS tx_bps
+        FROM wan_linkhour WHERE wan_link_id = %s AND hour >= %s ORDER BY hour LIMIT %s
+    """,
+}
+
+
+def link_series(wan_link_id: int, since: datetime, resolution: str, limit: int) -> list[dict[str, Any]]:
+    """Return a link's samples (side ``a``) from ``since`` on, ascending, at most ``limit``.
+
+    Args:
+        resolution: a key of ``SERIES``.
+    """
+    return _rows(SERIES[resolution], [wan_link_id, since, limit])
+
+
+def link_quality(wan_link_ids: list[int], since: datetime) -> dict[int, dict[str, Any]]:
+    """Return ``rtt_ms`` (the median) and ``loss_ratio`` of links since a moment, where anything was measured."""
+    statement = """
+        SELECT wan_link_id, percentile_cont(0.5) WITHIN GROUP (ORDER BY rtt_ms) AS rtt_ms, avg(loss_ratio) AS loss_ratio
+        FROM wan_linksample WHERE wan_link_id = ANY(%s) AND at >= %s GROUP BY 1
+    """
+    return {row["wan_link_id"]: row for row in _rows(statement, [wan_link_ids, since])}
+
+
+def _rows(statement: str, parameters: list[Any]) -> list[dict[str, Any]]:
+    with connection.cursor() as cursor:
+        cursor.execute(statement, parameters)
+        assert cursor.description is not None
+        names = [column[0] for column in cursor.description]
+        return [dict(zip(names, row, strict=True)) for row in cursor.fetchall()]
+
+
+def link_report(user: AbstractBaseUser | AnonymousUser, since: datetime, until: datetime) -> list[LinkReport]:
+    """Return what a time was like on a user's links, the least available first. Five queries, whatever their number.
+
+    A link that left its site pair since is there, too. Drills are no failures.
+    """
+    window = (since.timestamp(), until.timestamp())
+    rows = list(links_of_user(user).select_related("link", "pair__gateway_a__site"))
+    former = {row.pk: row for row in former_links_of(user).filter(left_at__gt=since).select_related("site")}
+    failures: defaultdict[int, list[tuple[float, float]]] = defaultdict(list)
+    for number, left in former.items():
+        failures[number] += [(began_s, ended_s) for began_s, ended_s in left.failures]
+    told = FailoverEvent.objects.filter(wan_link__in=rows, last_heard_at__lt=until, is_drill=False)
+    told = told.filter(Q(restored_at=None) | Q(restored_at__gt=since))
+    for link_id, began, ended in told.values_list("wan_link_id", "last_heard_at", "restored_at"):
+        failures[link_id].append((began.timestamp(), ended.timestamp() if ended else window[1]))
+    places = {left.pk: _place(left.name, left.pair, left.site, left) for left in former.values()}
+    places |= {
+        row.pk: _place(row.link.name, row.pair.name, row.pair.gateway_a.site, row.link) for row in rows
+    }
+    measured = {
+        row["wan_link_id"]: row
+        for row in _rows(
+            """
+            SELECT wan_link_id, sum(heard_count) * 60 AS heard_s, max(rtt_ms_max) AS rtt_ms_max,
+                   sum(rtt_ms_avg * minute_count) / sum(minute_count) FILTER (WHERE rtt_ms_avg IS NOT NULL)
+                       AS rtt_ms_avg,
+                   sum(loss_ratio_avg * minute_count) / sum(minute_count) FILTER (WHERE loss_ratio_avg IS NOT NULL)
+                       AS loss_ratio,
+                   sum(rx_bps_avg * minute_count) * 60 / 8 AS rx_bytes,
+                   sum(tx_bps_avg * minute_count) * 60 / 8 AS tx_bytes, max(busiest_bps) AS busiest_bps
+            FROM wan_linkhour WHERE wan_link_id = ANY(%s) AND hour >= %s AND hour < %s GROUP BY 1
+            """,
+            [list(places), since, until],
+        )
+    }
+    volumes: defaultdict[int, list[ClassVolume]] = defaultdict(list)
+    for each in ClassMonth.objects.filter(month=since, link_number__in=places).order_by("name"):
+        volumes[each.link_number].append(
+            {"name": each.name, "rx_bytes": each.rx_bytes, "tx_bytes": each.tx_bytes}
+        )
+    reports = [
+        _link_report(place, measured.get(number, {}), failures[number], window, volumes[number])
+        for number, place in places.items()
+    ]
+    return sorted(reports, key=lambda row: (row["availability"] is None, row["availability"], row["link"]))
+
+
+def _place(link: str, pair: str, site: Site, line: Link | FormerLink) -> LinkPlace:
+    """Return where a link is, or was."""
+    return {
+        "link": link,
+        "pair": pair,
+        "site": site.name,
+        "provider": line.provider,
+        "capacity_bps": line.capacity_bps,
+    }
+
+
+def _link_report(
+    place: LinkPlace,
+    measured: Mapping[str, float | None],
+    failures: Iterable[tuple[float, float]],
+    window: tuple[float, float],
+    volumes: list[ClassVolume],
+) -> LinkReport:
+    found = availability(failures, float(measured.get("heard_s") or 0), window)
+    return {
+        **place,
+        "availability": found.ratio,
+        "known_s": found.known_s,
+        "down_s": found.down_s,
+        "longest_s": found.longest_s,
+        "failure_count": len(found.failures),
+        "failures": [{"began_s": began_s, "ended_s": ended_s} for began_s, ended_s in found.failures],
+        "rtt_ms_avg": measured.get("rtt_ms_avg"),
+        "rtt_ms_max": measured.get("rtt_ms_max"),
+        "loss_ratio": measured.get("loss_ratio"),
+        "rx_bytes": measured.get("rx_bytes"),
+        "tx_bytes": measured.get("tx_bytes"),
+        "busiest_bps": measured.get("busiest_bps"),
+        "classes": volumes,
+    }

@@ -1,0 +1,175 @@
+"""Sites with two gateways. Everywhere else in the portal, what the second one tells counts as told by the first."""
+
+import re
+from collections.abc import Collection
+from typing import Any, Final
+
+from django.db import transaction
+from django.db.models import Q
+
+from apps.wan.engine.addresses import parse_shared
+from apps.wan.models import SitePair, Standby
+from apps.wan.services.announcements import announce_pair
+from apps.wan.services.rows import Batch, keeps_limits, text
+from apps.wan.specs import pairs_of_device
+from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.audit.services import audit_record
+from nfvportal.events.models import Event
+from nfvportal.events.services import event_publish
+from nfvportal.inventory.desired_states import devices_mark
+from nfvportal.inventory.enrolment import enrolment_open
+from nfvportal.inventory.models import DesiredState, Device, DeviceKind, DeviceStatus
+from nfvportal.inventory.services import Actor, entity_save
+from nfvportal.lib.errors import InvalidInputError
+
+BOTH_ACTIVE: Final = "wan.both_active"
+TWIN: Final = Batch(
+    "twin",
+    {
+        "is_active": lambda value: isinstance(value, bool),
+        "public_key": text(re.compile("[A-Za-z0-9+/]{59}=|")),
+    },
+    {},
+)
+
+
+def with_standbys_mark(device_ids: Collection[int]) -> None:
+    """Note that the desired states of devices may have changed, and so of those that stand by for them."""
+    devices_mark(
+        [*device_ids, *Standby.objects.filter(gateway__in=device_ids).values_list("device", flat=True)]
+    )
+
+
+def standby_save(*, standby: Standby, actor: Actor) -> Standby:
+    """Give a gateway a second one, change their addresses, or take the second one away.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    with transaction.atomic():
+        stored = Standby.objects.select_for_update().filter(pk=standby.pk).first()
+        if stored and stored.gateway != standby.gateway:
+            raise InvalidInputError("gateway", "cannot be changed")
+        is_needed = stored and stored.at_work not in (standby.gateway, standby.device)
+        if is_needed and standby.gateway.status != DeviceStatus.ONLINE:
+            raise InvalidInputError(
+                "device", f"is the only one that works: {standby.gateway} is not connected"
+            )
+        _check(standby)
+        standby.addresses = ["=".join(each) for each in parse_shared("addresses", standby.addresses)]
+        standby.save(update_fields=["device", "addresses"] if stored else None)
+        _tell(stored, standby, actor)
+    return standby
+
+
+def standby_add(*, standby: Standby, actor: Actor) -> tuple[Device, str]:
+    """Save with a device that is called after the gateway; return it with the code by which a machine becomes it."""
+    gateway = standby.gateway
+    with transaction.atomic():
+        named = {"name": f"{gateway.name}2", "site": gateway.site, "kind": DeviceKind.GATEWAY}
+        device = Device.objects.filter(**named).first()  # one that was taken away before
+        standby.device = device = device or entity_save(
+            entity=Device(**named, roles=["wan.gateway"]), actor=actor
+        )
+        standby_save(standby=standby, actor=actor)
+        return device, enrolment_open(device=device, actor=actor)
+
+
+def standby_delete(*, standby: Standby, actor: Actor) -> None:
+    """Leave the addresses to the gateway's own system again.
+
+    Raises:
+        InvalidInputError: there is a second gateway yet, which would take them.
+    """
+    if standby.device is not None:
+        raise InvalidInputError("device", f"take {standby.device} away first: it would take the addresses")
+    for state in DesiredState.objects.filter(device__in=list(standby.told), role="wan.gateway"):
+        if state.applied_revision != state.revision or (state.spec or {}).get("twin", {}).get("peer_key"):
+            words = f"{state.device} has not heard yet that they are two no more: wait, or delete it if it is gone"
+            raise InvalidInputError("device", words)
+    with transaction.atomic():
+        alarm_clear(kind=BOTH_ACTIVE, key=f"device:{standby.gateway_id}")
+        _tell(standby, None, actor)
+        standby.delete()
+
+
+def _check(standby: Standby) -> None:
+    gateway, device = standby.gateway, standby.device
+    others = Standby.objects.exclude(pk=standby.pk)
+    for field, each in (("gateway", gateway), ("device", device)):
+        if each and "wan.gateway" not in each.roles:
+            raise InvalidInputError(field, f"{each} needs the role wan.gateway; give it in the inventory")
+        if each and others.filter(Q(gateway=each) | Q(device=each)).exists():
+            raise InvalidInputError(field, f"{each} is one of two gateways already")
+    if device and (device == gateway or device.site_id != gateway.site_id):
+        raise InvalidInputError("device", f"must be another device of {gateway.site}")
+    if device and SitePair.objects.filter(Q(gateway_a=device) | Q(gateway_b=device)).exists():
+        raise InvalidInputError("device", f"{device} has site pairs of its own")
+
+
+def _tell(before: Standby | None, after: Standby | None, actor: Actor) -> None:
+    """Tell the audit log, devices and pages of a change."""
+    rows = [each for each in (before, after) if each]
+    action = "create" if before is None else "delete" if after is None else "update"
+    subject = rows[0].gateway.name
+    audit_record(
+        actor=actor,
+        action=f"wan.standby_{action}",
+        subject=subject,
+        before=_fields(before),
+        after=_fields(after),
+    )
+    devices_mark([rows[0].gateway_id, *(each.device_id for each in rows)])
+    pairs = pairs_of_device(rows[0].gateway)
+    with_standbys_mark([pair.gateway_a_id for pair in pairs])
+    for pair in pairs:
+        announce_pair(pair)
+
+
+def _fields(standby: Standby | None) -> dict[str, Any] | None:
+    return {"device": str(standby.device or ""), "addresses": standby.addresses} if standby else None
+
+
+def turn_take(*, event: Event) -> None:
+    """Take over whether one of two gateways is at work; the other one gets a key that is new."""
+    told = event.data.get("twin")
+    if event.device_id is None or not isinstance(told, dict) or not keeps_limits(TWIN, told):
+        return
+    word = {"is_active": told["is_active"], "public_key": told["public_key"], "at_s": event.at.timestamp()}
+    with transaction.atomic():
+        is_own = Q(gateway=event.device_id) | Q(device=event.device_id)
+        standby = Standby.objects.select_for_update().filter(is_own).first()
+        known = standby.told.get(str(event.device_id), {}) if standby else {}
+        if standby is None or word["at_s"] < known.get("at_s", 0):
+            return
+        # An agent that starts has not read its key yet.
+        word["public_key"] = word["public_key"] or known.get("public_key", "")
+        former = standby.at_work
+        standby.told[str(event.device_id)] = word
+        standby.save(update_fields=["told"])
+        if word["public_key"] != known.get("public_key"):
+            devices_mark([standby.gateway_id, standby.device_id])
+        if (now := standby.at_work) != former:
+            event_publish(
+                type="wan.gateway_took_over", at_s=word["at_s"], severity="warning", subject=now.name,
+                data={"former": former.name}, device_id=now.pk, device_name=now.name,
+            )  # fmt: skip
+            for pair in pairs_of_device(standby.gateway):
+                announce_pair(pair)
+
+
+def standbys_compare() -> None:
+    """Report sites whose gateways both work: they do not hear each other."""
+    for standby in Standby.objects.select_related("gateway", "device"):
+        gateway, key = standby.gateway, f"device:{standby.gateway_id}"
+        if sum(each.status == DeviceStatus.ONLINE for each in standby.active) < 2:
+            alarm_clear(kind=BOTH_ACTIVE, key=key)
+            continue
+        words = (
+            f"{gateway} and {standby.device} both hold the site's addresses. Let VRRP (IP protocol 112, to 224.0.0.18) "
+            f"pass between them on {standby.addresses[0].partition('=')[0]}, or switch one off."
+        )
+        alarm_report(
+            kind=BOTH_ACTIVE, key=key, subject=gateway.name, words=words, data={"gateway": gateway.name},
+            site_id=gateway.site_id,
+        )  # fmt: skip

@@ -1,0 +1,89 @@
+"""keepalived and dnsmasq as a gateway keeps them: across its own restarts, and taken back."""
+
+import contextlib
+import os
+import shutil
+import signal
+import socket
+import struct
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from apps.wan.agent.commands import held_addresses
+from apps.wan.agent.gateway_spec import TwinSpec, parse_pair_spec
+from apps.wan.agent.host_service import HostService
+from apps.wan.agent.twin import Twin
+from nfvportal.lib.errors import InvalidInputError
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.waiting import wait_until
+from tests.wan.agent.specs import DUAL, add_lan
+
+pytestmark = pytest.mark.skipif(
+    os.geteuid() != 0 or not all(map(shutil.which, ("keepalived", "dnsmasq"))),
+    reason="needs root, keepalived and dnsmasq",
+)
+FIRST = TwinSpec(200, (("lan0", "10.1.1.1/24"), ("lan0", "10.1.2.1/24"), ("lan0", "fd00::1/64")), True, "")
+
+
+@in_namespace
+def test_a_gateway_shares_its_addresses_only_when_that_is_safe_and_gets_them_back(tmp_path: Path) -> None:
+    add_lan()
+    twin = Twin(tmp_path)
+    with pytest.raises(InvalidInputError, match="own on lan0"):
+        twin.follow(FIRST)
+    assert (twin.is_active, twin.public_key) == (True, ""), "it works on alone, and lets no second one begin"
+    ip("address add 10.1.1.2/24 dev lan0")
+    ip("route add 10.9.0.0/16 via 10.1.1.9")
+    try:
+        twin.follow(replace(FIRST, is_first=False))
+        assert (twin.is_active, list(tmp_path.glob("*.pid"))) == (False, [])
+        twin.follow(FIRST)
+        wait_until(lambda: set(FIRST.addresses) <= held_addresses(), "keepalived holds all")
+        process = (tmp_path / "keepalived.pid").read_text()
+        again = Twin(tmp_path)
+        again.follow(FIRST)
+        assert (again.is_active, again.public_key) == (True, twin.public_key)
+        assert (tmp_path / "keepalived.pid").read_text() == process
+        os.kill(int(process), signal.SIGTERM)
+        wait_until(lambda: not (tmp_path / "keepalived.pid").exists(), "all is as after a power cut")
+        with pytest.raises(InvalidInputError, match="own on late0"):
+            Twin(tmp_path).follow(replace(FIRST, addresses=(*FIRST.addresses, ("late0", "192.0.2.1/24"))))
+        wait_until(lambda: set(FIRST.addresses) <= held_addresses(), "the site has its gateway all the same")
+    finally:
+        Twin(tmp_path).follow(None)
+    assert held_addresses() == {*FIRST.addresses, ("lan0", "10.1.1.2/24")}
+    assert ip("route show 10.9.0.0/16")
+
+
+@in_namespace
+def test_a_host_is_offered_an_address_its_gateway_and_name_servers(tmp_path: Path) -> None:
+    add_lan()
+    Path("/proc/sys/net/ipv4/conf/all/accept_local").write_text("1")
+    discover = struct.pack(
+        "!4BI2xH16x6s202xI4B", 1, 1, 6, 0, 7, 0x8000, b"\2host!", 0x63825363, 53, 1, 1, 255
+    )
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as host:
+        host.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        host.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lan0-far")
+        host.bind(("", 68))
+        host.settimeout(0.5)
+
+        def offered() -> bytes:
+            host.sendto(discover, ("255.255.255.255", 67))
+            with contextlib.suppress(TimeoutError):
+                return host.recv(2000)
+            return b""
+
+        try:
+            pair = parse_pair_spec({**DUAL, "name_servers": ["10.2.0.53"]})
+            with pytest.raises(InvalidInputError, match="no addresses in fd00:1::/64"):
+                HostService(tmp_path).follow([pair], [("lan0", "10.1.1.7/24")])
+            offer = wait_until(offered, "an offer comes")
+        finally:
+            HostService(tmp_path).follow([])
+    assert bytes([10, 1, 1, 128]) <= offer[16:20] <= bytes([10, 1, 1, 254])
+    assert bytes([3, 4, 10, 1, 1, 7]) in offer, "the router is the address that moves"
+    assert bytes([6, 4, 10, 2, 0, 53]) in offer
+    assert ":0043 " not in Path("/proc/net/udp").read_text()

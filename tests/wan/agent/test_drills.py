@@ -1,0 +1,47 @@
+"""A drill in a real kernel: one link of one site pair, and never for good."""
+
+import time
+
+from apps.wan.agent.drills import TABLE, Drills
+from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.agent.nft_tables import has_table
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.waiting import wait_until
+from tests.wan.agent.specs import GATEWAY, add_lan, add_wan_wires
+from tests.wan.agent.test_packet_copies import datagram, numbers, state_of, wire
+
+WELL = {12: state_of(fiber=("up", 3), dsl=("up", 3))}
+
+
+def drilled(duration_s: int, left_s: int) -> list[PairSpec]:
+    drill = {"link": "fiber", "until_s": time.time() + left_s, "duration_s": duration_s}
+    return [parse_pair_spec({**GATEWAY, "drill": drill}, 12, "b1")]
+
+
+def passing() -> list[int]:
+    """Return which arrive: 1 from the other site by the fibre, 2 from a stranger by it, 3 by the other link."""
+    with wire("lan0") as lan:
+        for number, (name, source) in enumerate(
+            (("wan1", "10.2.0.7"), ("wan1", "10.3.0.7"), ("wan2", "10.2.0.7")), 1
+        ):
+            with wire(name) as end:
+                end.send(datagram(name, source, "10.1.1.10", 9, number))
+        return numbers(lan)
+
+
+@in_namespace
+def test_a_drill_ends_with_the_last_other_link_or_by_itself() -> None:
+    add_lan()
+    add_wan_wires()
+    ip("neighbour replace 10.1.1.10 lladdr 02:00:00:00:00:02 dev lan0")
+    drills, pairs = Drills(), drilled(600, 600)
+    drills.follow(pairs, WELL)
+    wait_until(lambda: passing() == [2, 3], "the link is cut")
+    drills.follow(pairs, {12: state_of(fiber=("down", 3), dsl=("unknown", 3))})
+    drills.follow(pairs, WELL)
+    assert passing() == [1, 2, 3]
+    drills.follow(drilled(600, -1), WELL)
+    assert not has_table(TABLE), "one that was heard of too late"
+    drills.follow(drilled(1, 86_400), WELL)  # a wrong clock, and then the agent dies
+    assert has_table(TABLE)
+    wait_until(lambda: passing() == [1, 2, 3], "the kernel has ended it")

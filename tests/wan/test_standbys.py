@@ -1,0 +1,110 @@
+"""Two gateways at one site, as the portal sees them."""
+
+from datetime import timedelta
+from typing import Any
+
+import pytest
+from django.utils import timezone
+
+from apps.wan.agent.gateway_spec import parse_twin_spec
+from apps.wan.models import LinkState, SitePair, Standby
+from apps.wan.selectors import pair_data, pair_list, site_addresses
+from apps.wan.services.standbys import standby_add, standby_delete, standby_save
+from apps.wan.specs import gateway_spec
+from apps.wan.tasks import reconcile_state, record_failover
+from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device, DeviceMark
+from nfvportal.lib.errors import InvalidInputError
+from tests.support.demo import failed_event
+from tests.wan.test_alarms import _lasting
+
+pytestmark = pytest.mark.django_db
+KEYS = {"gw-a": "a" * 59 + "=", "gw-a2": "b" * 59 + "="}
+
+
+@pytest.fixture
+def standby(pair: SitePair) -> Standby:
+    standby_add(
+        standby=Standby(gateway=pair.gateway_a, addresses=site_addresses(pair.gateway_a)), actor="ada"
+    )
+    return Standby.objects.get()
+
+
+def tell(name: str, is_active: bool, ago_s: int = 0) -> None:
+    event = Event.objects.create(
+        type="wan.gateway.state",
+        device_id=Device.objects.get(name=name).pk,
+        at=timezone.now() - timedelta(seconds=ago_s),
+        data={"pairs": [], "twin": {"is_active": is_active, "public_key": KEYS[name]}},
+    )
+    reconcile_state(event.pk)
+
+
+def spec_of(name: str) -> Any:
+    return gateway_spec(Device.objects.get(name=name))
+
+
+def test_both_get_the_same_pairs_and_each_other_s_key(standby: Standby) -> None:
+    tell("gw-a", True)
+    assert spec_of("gw-a")["pairs"] == spec_of("gw-a2")["pairs"]
+    first, second = (parse_twin_spec(spec_of(name)["twin"]) for name in KEYS)
+    assert (first.is_first, first.peer_key, second.is_first, second.peer_key) == (
+        True,
+        "",
+        False,
+        KEYS["gw-a"],
+    )
+    assert first.addresses[0] == ("lan0", "10.1.1.1/24")
+    assert ("wan-lte", "192.0.2.9/30") in first.addresses
+
+
+def test_who_takes_over_speaks_for_the_site(standby: Standby) -> None:
+    tell("gw-a", True)
+    tell("gw-a2", True)
+    tell("gw-a2", False, ago_s=5)  # overtaken on its way
+    assert pair_data(pair_list().get())["a"]["gateway"] == "gw-a2"
+    assert Event.objects.get(type="wan.gateway_took_over").subject == "gw-a2"
+    DeviceMark.objects.all().delete()
+    event = failed_event("dsl")
+    Event.objects.filter(pk=event.pk).update(device_id=standby.device_id)
+    record_failover(event.pk)
+    assert LinkState.objects.get(state="down").device == standby.gateway
+    assert standby.device_id in DeviceMark.objects.values_list("device_id", flat=True), "it gets the new map"
+
+
+def test_two_that_both_work_are_an_alarm_but_not_one_that_died_at_work(standby: Standby) -> None:
+    Device.objects.update(status="online")
+    for name in KEYS:
+        tell(name, True)
+    assert "wan.both_active" in _lasting()
+    Device.objects.filter(name="gw-a").update(status="offline")
+    assert "wan.both_active" not in _lasting()
+
+
+def test_the_second_one_goes_first_and_its_key_with_it(standby: Standby) -> None:
+    tell("gw-a2", False)
+    with pytest.raises(InvalidInputError, match="take gw-a2 away first"):
+        standby_delete(standby=standby, actor="ada")
+    standby.device = None
+    standby_save(standby=standby, actor="ada")
+    assert (spec_of("gw-a2"), spec_of("gw-a")["twin"]["peer_key"]) == (None, "")
+    standby_delete(standby=standby, actor="ada")
+    assert "twin" not in spec_of("gw-a")
+
+
+def test_what_cannot_work_is_refused(standby: Standby) -> None:
+    for addresses in (
+        [],
+        ["10.1.1.1/24"],
+        ["lan0=fd00::1/64"],
+        ["lan0\n}=10.1.1.1/24"],
+        ["lan0=10.1.1.1/33"],
+        5,
+    ):
+        standby.addresses = addresses
+        with pytest.raises(InvalidInputError, match=r"^addresses"):
+            standby_save(standby=standby, actor="ada")
+    for name in ("gw-a", "gw-b", "branch-host"):
+        standby.device = Device.objects.get(name=name)
+        with pytest.raises(InvalidInputError, match=r"^device"):
+            standby_save(standby=standby, actor="ada")
