@@ -27,6 +27,7 @@ from tests.benchmarks.wan_cellular import cellular_rows
 from tests.benchmarks.wan_classes import classes_rows
 from tests.benchmarks.wan_proxy import proxy_rows
 from tests.benchmarks.wan_replay import replay_rows
+from tests.benchmarks.wan_troubles import takeover_rows, trouble_rows
 from tests.benchmarks.wan_tunnels import tunnel_rows
 
 NAME = "wan"
@@ -47,6 +48,7 @@ TCP_SHARE = 1448 / 1514
 MPTCP_SHARE = 1428 / 1514
 
 LOST_GOAL_MS, LOST_GOAL_ORDINARY_MS = 60.0, 120.0
+STALL_GOAL_MS = 100.0
 IMPROVEMENT_GOAL = 5.0
 UDP_GAP_GOAL_MS = 45.0
 AGGREGATE_GOAL = 0.9
@@ -267,7 +269,8 @@ def _cost_rows(trials: Mapping[str, Sequence[Trial]], options: BenchOptions) -> 
     goal_ms = LOST_GOAL_MS if can_schedule_realtime() else LOST_GOAL_ORDINARY_MS
     rows = []
     for figure, own in trials.items():
-        rows.append(_row(f"{figure}_stall", [trial.stall_ms for trial in own], "ms", None, options))
+        stall_goal_ms = STALL_GOAL_MS if figure == "mptcp_reroute" else None
+        rows.append(_row(f"{figure}_stall", [trial.stall_ms for trial in own], "ms", stall_goal_ms, options))
         lost_goal_ms = goal_ms if figure == "mptcp_reroute" else None
         lost_ms = [trial.lost_ms for trial in own]
         detail = {"cut": [trial.link for trial in own], "lost_ms": lost_ms}
@@ -331,6 +334,8 @@ PARTS = {
     "replay": replay_rows,
     "cellular": cellular_rows,
     "tunnels": tunnel_rows,
+    "troubles": trouble_rows,
+    "takeover": takeover_rows,
 }
 
 

@@ -27,6 +27,7 @@ PAGES = {
     "/alarms/silences/": "Maintenance",
     "/audit/": "Audit log",
     "/wan/report/": "WAN report",
+    "/wan/gateways/gw-a/": "Gateways of Branch office",
     "/mptcp/upload/": "Upload a capture",
     "/mptcp/accuracy/": "Accuracy",
 }

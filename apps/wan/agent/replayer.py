@@ -1,7 +1,7 @@
 """After a failover, sends again what was under way on the failed link: over the links its virtual subnets moved to.
 
-The peer's probes echo ours: what left before the last echoed probe has arrived, but for what waited in the link's
-queue, which probes overtake. Everything younger is sent again, oldest first, at half the rate of the new link. Only
+What nobody acknowledged over that link is sent again, oldest first, at half the rate of the new link. Where no
+acknowledgement tells, the peer's probes do: they echo ours, and what left before the last echoed one has arrived. Only
 TCP: it sorts out what arrives twice; to other protocols a duplicate may mean something.
 
 Source: the project's brief on WAN-aware MPTCP, which proposes a ring of the frames sent per link. Deviation: the kernel

@@ -210,3 +210,14 @@ def test_an_application_gets_its_own_queue_by_one_switch_and_shows_where_it_ride
         expect(calls.locator("td").nth(2)).to_contain_text("kbit/s")
     calls.get_by_role("button", name="Switch off: Voice").click()
     expect(calls.locator("td").nth(1)).to_have_text("–")
+
+
+def test_a_drill_is_begun_and_called_off_by_keyboard(wan_page: Page) -> None:
+    wan_page.get_by_label("Link to cut").select_option("lte")
+    wan_page.get_by_label("For seconds").fill("600")
+    wan_page.keyboard.press("Enter")
+    expect(rows(wan_page, "lte").first).to_contain_text("(drill)")
+    wan_page.get_by_role("button", name="Call it off").press("Enter")
+    expect(wan_page.locator("#drills")).to_contain_text("stopped by")
+    expect(wan_page.get_by_label("Link to cut")).to_be_focused()
+    expect(card(wan_page, "lte")).not_to_have_attribute("data-state", "down")

@@ -13,6 +13,7 @@ from apps.wan.agent.replayer import QUEUE_S, Replayer, neighbours
 from apps.wan.engine.map_planner import Move
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
+from tests.wan.engine.test_unacknowledged import segment
 
 TCP, UDP = 6, 17
 RATE_BPS = 20_000_000
@@ -93,6 +94,17 @@ def test_a_ring_keeps_tcp_that_left_and_nothing_else() -> None:
     assert started_s <= packets[0].at_s <= packets[-1].at_s <= time.time()
     assert held(ring, packets[3].at_s) == [3, 4]
     ring.close()
+
+
+@in_namespace
+def test_acknowledgements_say_what_is_missing_whenever_it_left() -> None:
+    add_wire("w1", "192.0.2")
+    ring, ethernet = ReplayRing("w1", RATE_BPS), bytes(12) + b"\x08\x00"
+    first, second = segment(4, 1, 2, 0, 100), segment(4, 1, 2, 100, 100)
+    for name, packet in (("w1", first), ("w1", second), ("w1far", segment(4, 2, 1, 100))):
+        Wire(name).send(ethernet + packet)
+    wait_until(lambda: [packet.data for packet in ring.sent(0)] == [second], "the first has arrived")
+    assert [packet.data for packet in ring.sent(time.time())] == [second]
 
 
 @in_namespace

@@ -1,0 +1,80 @@
+"""Parts of suite ``wan``: a link that loses packets, links that misbehave otherwise, gateways that fail."""
+
+import time
+from itertools import pairwise
+from statistics import median
+
+from nfvportal.bench.rows import BenchOptions, Row
+from tests.benchmarks.wan_bed import HOST, WanBed, wan_bed
+from tests.sites.network import cut_off
+from tests.sites.site_operator import entered_sites, traffic, wait_answered
+
+SERVER = "10.20.0.10"
+WARM_S, SETTLED_S, MEASURED_S = 3.0, 10.0, 5.0
+REPETITIONS = 3
+# TABLE: trouble -> faults (link, kind, value, seconds), .3 s after each other.
+TROUBLES: dict[str, list[tuple[str, str, float | None, float]]] = {
+    "flapping": [("fiber", "flap", 0.5, 4)],
+    "delay_of_400_ms": [("fiber", "delay", 400, 3)],
+    "one_way": [("fiber", "blackhole_ab", None, 3)],
+    "three_links_in_turn": [(link, "blackhole", None, 0.5) for link in ("fiber", "dsl", "lte")],
+}
+
+
+def trouble_rows(options: BenchOptions) -> list[Row]:
+    """Return what a transfer keeps of two links when one loses 2 %, and a call's longest silence in other troubles."""
+    shares = []
+    for _ in range(1 if options.quick else options.repetitions or REPETITIONS):
+        with wan_bed() as bed:
+            bed.lab.fault("lte", "blackhole")
+            shares.append(
+                _goodput_bps(bed, "loss", 0.02, SETTLED_S) / _goodput_bps(bed, "blackhole", None, 1)
+            )
+    spread = min(shares), max(shares)
+    rows = [Row("brown_out_of_healthy_link", median(shares), "ratio", 1.0, "higher", len(shares), spread)]
+    for name, faults in TROUBLES.items():
+        with wan_bed() as bed:  # gateways remember how links behaved
+            with bed.flow("voice", "udp", "branch-legacy", 7, interval_ms=10) as call:
+                time.sleep(1.5)
+                for fault in faults:
+                    bed.lab.fault(*fault)
+                    time.sleep(0.3)
+                time.sleep(4)
+                over_s = time.time()
+            gap_s = max(
+                later - earlier for earlier, later in pairwise(sorted([*call.arrivals().times_s, over_s]))
+            )
+            told = sorted({event["data"]["link"] for event in bed.failures(0)})
+            rows.append(Row(f"gap_{name}", 1000 * gap_s, "ms", detail={"told_as_failed": told}))
+    return rows
+
+
+def _goodput_bps(bed: WanBed, kind: str, value: float | None, after_s: float) -> float:
+    """Return what one connection delivers some time after the DSL link got a fault."""
+    with bed.flow(
+        "bulk", "mptcp", "branch-host", WARM_S + after_s + MEASURED_S + 1, local_address=HOST
+    ) as flow:
+        time.sleep(WARM_S)
+        from_s = bed.lab.fault("dsl", kind, value)["at_s"] + after_s
+    return (
+        8 * sum(size for at_s, size in flow.arrivals().bins if 0 <= at_s - from_s < MEASURED_S) / MEASURED_S
+    )
+
+
+def takeover_rows(options: BenchOptions) -> list[Row]:
+    """Return a call's silence when the gateway at work loses all its cables; the call's links are tunnels."""
+    rows = []
+    with entered_sites() as operator:
+        for name, site in (("branch", "b2"), ("headquarters", "hq")):
+            operator.add_second_gateway(site)
+            gaps_ms = []
+            for _ in range(1 if options.quick else options.repetitions or REPETITIONS):
+                at_work = operator.wait_standing_by(site)
+                wait_answered("b2-host", SERVER)
+                call = traffic("b2-host", "gap", SERVER, "10")
+                time.sleep(2)
+                with cut_off(at_work):
+                    gaps_ms.append(int(call.communicate()[0]))
+            spread = min(gaps_ms), max(gaps_ms)
+            rows.append(Row(f"takeover_at_{name}", median(gaps_ms), "ms", n=len(gaps_ms), spread=spread))
+    return rows
