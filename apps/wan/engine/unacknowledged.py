@@ -41,7 +41,7 @@ class Acknowledged:
         up_to = self._up_to.get((packet[source], packet[target], source_port, target_port))
         if up_to is None or size <= 0 or flags & _SYN_FIN_RST:
             return None
-        return (up_to - first - size) % _WRAP < _WRAP // 2
+        return int(up_to - first - size) % _WRAP < _WRAP // 2
 
 
 def _is_plain(packet: bytes) -> bool:

@@ -73,7 +73,8 @@ def limits_compare(pairs: Iterable[SitePair]) -> None:
 def _shortfalls(
     pair: SitePair, quality: Mapping[int, Mapping[str, Any]], used_bytes: Counter[tuple[int, str]]
 ) -> dict[str, str]:
-    limits, found = [parse_limit("class_limits", text) for text in pair.class_limits], {}
+    limits = [parse_limit("class_limits", text) for text in pair.class_limits]
+    found: dict[str, str] = {}
     for name in {limit.name for limit in limits}:
         figures = {
             f"{name}={row.link.name}": {
