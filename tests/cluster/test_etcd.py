@@ -251,12 +251,21 @@ def test_learners_answer_and_new_members_are_waited_for() -> None:
         own = next(one["peerURLs"][0] for one in listed if one.get("name") == "a")
         url = f"http://127.0.0.9:{free_port('127.0.0.9')}"
         cluster = f"a={own},new={peers[0]}"
-        with member_run("new", url, peers[0], cluster, "--initial-cluster-state", "existing"):
+        with ExitStack() as stack:
+            started: list[Etcd] = []
 
             def learner() -> MemberReading:
                 return next(one for one in cluster_read([member.url], Access()).members if one.is_learner)
 
-            wait_until(lambda: not learner().problem, "the learner answers", every_s=0.2)
+            def answers() -> bool:
+                # A member that cannot join at once gives up; its service manager would start it again.
+                if not started or started[-1].process.poll() is not None:
+                    run = member_run("new", url, peers[0], cluster, "--initial-cluster-state", "existing")
+                    started.append(stack.enter_context(run))
+                print(f"start {len(started)}: {(problem := learner().problem)}")
+                return not problem
+
+            wait_until(answers, "the learner answers", every_s=0.2)
             assert learner().leader_id
             assert "enter the addresses of all members" in _why(url)
 

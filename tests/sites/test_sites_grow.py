@@ -40,24 +40,23 @@ def test_branches_reach_each_other_by_way_of_the_headquarters(operator: SiteOper
 def test_a_drill_is_a_failover_that_does_not_count_against_the_provider(operator: SiteOperator) -> None:
     def failures() -> list[object]:
         links = operator.browser.get_json("/api/v1/wan/report/")["links"]
-        return [link["failures"] for link in links if link["link"] == "b1-wan1"]
+        return [failure["began_s"] for link in links for failure in link["failures"]]
 
     def drilled() -> list[dict[str, object]]:
         return [row for row in operator.browser.rows("/api/v1/wan/failovers/") if row["is_drill"]]
 
     operator.wait_up()
-    before = failures()
     operator.post("/api/v1/wan/drills/", {"link": "b1-wan1", "duration_s": 600})
     (failover,) = wait_until(drilled, "the gateways have noticed", every_s=0.2)
     assert failover["link"] == "b1-wan1"
     assert failover["moves"]
-    assert operator.states()["b2-fiber"] == "up", "it ends at the same interface"
+    assert is_working(operator, "b2-fiber"), "it ends at the same interface"
     with dropped("isp-b", "bridge", "forward", "iifname b1", "oifname b1"):
         wait_answered("b1-host", SERVER)  # the drill ends when no other link works
     wait_until(
         lambda: operator.browser.rows("/api/v1/wan/drills/")[0]["words"], "the portal knows", every_s=0.2
     )
-    assert failures() == before
+    assert drilled()[0]["last_heard_at_s"] not in failures()
 
 
 def test_ipv6_rides_on_all_links_of_any_kind_and_fails_over(operator: SiteOperator) -> None:

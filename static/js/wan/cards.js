@@ -82,6 +82,7 @@ function showRiding(card, link) {
 function showControls(card, link) {
   const button = find("[data-fault]", card);
   if (!button) return;
+  button.hidden = link.isDrilled && !link.fault; // the lab cannot end a drill
   // A fault put in behind the portal’s back is unknown here: what is down can always be restored.
   const does = link.fault || link.state === "down" ? "restore" : "blackhole";
   if (button.dataset.does !== does) {

@@ -26,7 +26,7 @@ def passing() -> list[int]:
         ):
             with wire(name) as end:
                 end.send(datagram(name, source, "10.1.1.10", 9, number))
-        return numbers(lan)
+        return sorted(numbers(lan))
 
 
 @in_namespace
