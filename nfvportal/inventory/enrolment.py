@@ -59,7 +59,7 @@ class ReportedInterface(TypedDict):
 
 def enrolment_open(*, device: Device, actor: Actor) -> str:
     """Return a code with which a machine can become this device, once and within a day; earlier codes end."""
-    code = secrets.token_urlsafe(24)
+    code = secrets.token_hex(16)  # it becomes an argument of a command: a hyphen would make it an option
     with transaction.atomic():
         Device.objects.filter(pk=device.pk).update(
             enrol_hash=token_hash(code), enrol_until=timezone.now() + CODE_LIFE

@@ -121,7 +121,10 @@ class SiteOperator:
             "$(command -v sudo) sh", f"NFV_AGENT_FOLDER={self._folder}/{device} sh -s -- --foreground"
         )
         said = self.start(device, "sh", "-c", command)
-        wait_until(lambda: "has joined" in said.read_text(), f"{device} joins: {said.read_text()}")
+        try:
+            wait_until(lambda: "has joined" in said.read_text(), f"{device} joins")
+        except AssertionError as error:
+            raise AssertionError(f"{error}: {said.read_text()}") from None
 
     def add_second_gateway(self, site: str) -> None:
         """Give a site another gateway, with the addresses that the page proposes; wait until it stands by."""

@@ -6,8 +6,9 @@ import pytest
 from django.test import Client
 
 from apps.wan.models import SitePair
+from apps.wan.services.branches import site_add
 from apps.wan.specs import described_pairs, pair_problem
-from nfvportal.inventory.enrolment import device_enrol
+from nfvportal.inventory.enrolment import device_enrol, enrolment_open
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from tests.support.people import session_client
 
@@ -152,3 +153,8 @@ def test_programs_add_branches_too(admin: Client, branch: dict[str, str]) -> Non
     again = admin.post("/api/v1/wan/branches/", rows, "application/json")
     assert (again.status_code, SitePair.objects.count()) == (400, 2)
     assert "branch lyon" in again.json()["errors"][0]["field"]
+
+
+def test_a_code_to_join_with_is_never_taken_for_an_option_of_a_command() -> None:
+    gateway, _ = site_add(name="lyon", actor="ada")
+    assert all(enrolment_open(device=gateway, actor="ada").isalnum() for _ in range(20))
