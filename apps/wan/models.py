@@ -11,6 +11,7 @@ from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 from django.db.models.functions import Now
 
+from apps.wan.agent.gateway_spec import MAX_NAME_SERVERS
 from apps.wan.engine.class_limits import parse_limit
 from apps.wan.engine.traffic_classes import CLASSES, SWITCHES, parse_match
 from nfvportal.inventory.models import Device, Link, Site
@@ -20,8 +21,6 @@ MAX_REMOTE_PREFIXES = 256
 MAX_BYPASSED = 256
 MAX_PORT = 65_535
 MAX_MATCHES = 64
-MAX_NAME_SERVERS = 6
-MAX_DRILL_S = 600
 
 
 def validate_prefix(value: object) -> None:

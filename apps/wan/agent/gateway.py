@@ -185,7 +185,9 @@ class Gateway:
             InvalidInputError: it cannot, or only over some of its links.
         """
         if item.error is not None:
-            raise item.error
+            raise item.error.with_traceback(
+                None
+            )  # it is raised at every look, and would keep the frames of all
         if item.spec is None:
             return
         assert self._replayer is not None

@@ -4,9 +4,9 @@ from typing import Any, cast
 
 from rest_framework import serializers
 
+from apps.wan.agent.gateway_spec import MAX_DRILL_S
 from apps.wan.events import LINK_STATES
 from apps.wan.models import (
-    MAX_DRILL_S,
     Drill,
     FailoverEvent,
     MapEpoch,

@@ -1,12 +1,12 @@
 """Sites with two gateways. Everywhere else in the portal, what the second one tells counts as told by the first."""
 
-import re
 from collections.abc import Collection
 from typing import Any, Final
 
 from django.db import transaction
 from django.db.models import Q
 
+from apps.wan.agent.gateway_spec import TWIN_KEY
 from apps.wan.engine.addresses import parse_shared
 from apps.wan.models import SitePair, Standby
 from apps.wan.services.announcements import announce_pair
@@ -27,7 +27,7 @@ TWIN: Final = Batch(
     "twin",
     {
         "is_active": lambda value: isinstance(value, bool),
-        "public_key": text(re.compile("[A-Za-z0-9+/]{59}=|")),
+        "public_key": text(TWIN_KEY),
     },
     {},
 )
