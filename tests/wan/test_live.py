@@ -186,9 +186,9 @@ async def test_snapshot_and_events_of_all_pairs_equal_a_fresh_snapshot(
 
 async def test_state_that_a_sample_mends_is_an_event(server: WebServer, token: str) -> None:
     def act() -> None:
-        now_s = time.time()
-        ingest_gateway_samples(device_id("gw-b"), gateway_columns(now_s))
-        ingest_gateway_samples(device_id("gw-b"), gateway_columns(now_s + 4, state=["up", "down", "up"]))
+        ingest_gateway_samples(device_id("gw-b"), gateway_columns())
+        later_s = time.time() + 4  # patience counts from when the state was stored
+        ingest_gateway_samples(device_id("gw-b"), gateway_columns(later_s, state=["up", "down", "up"]))
 
     state = await assert_stream_consistent(server, token, TOPIC, lambda: in_database(act), fold)
     states = {link["name"]: link["state"] for link in state["links"]}
