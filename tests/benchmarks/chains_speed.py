@@ -30,7 +30,6 @@ from tests.benchmarks.steal import StealMeter
 from tests.support.foreign import missing_tool
 from tests.support.proof_cases import FOREIGN, NORTH_SOUTH, Case
 from tests.support.rack import SERVERS, Rack, Run, rack
-from tests.support.waiting import wait_until
 
 # Bytes of a frame without its checksum -> packets per second that we want.
 SIZES = {60: 200_000.0, 1400: 150_000.0}
@@ -116,7 +115,6 @@ def _footprint_rows(running: Rack) -> list[Row]:
     run, server = Run(Chain("ten", tuple(nfs), 1000.0), row_of(10), timeout_us=1_000_000), SERVERS[0]
     running.withdraw(server, "chains.server")
     find = ["pgrep", "-f", f"apps.chains.agent.forwarder server {server}"]
-    wait_until(lambda: running.lab.exec(server, find)["exit_code"] == 1, "the role has ended")
     began_s = time.monotonic()
     running.want(server, "chains.server", running.server_spec(server, [run]))
     took_s = time.monotonic() - began_s
@@ -223,8 +221,6 @@ def _awake_latency_us(running: Rack, mac: str, address: str) -> float:
 def _kernel(running: Rack, measures: Sequence[Measure]) -> list[float]:
     """Measure while the kernel of the classifier's node forwards; its agent has nothing to do meanwhile."""
     running.withdraw("dc-classifier", "chains.classifier")
-    forwarder = ["pgrep", "-f", "apps.chains.agent.forwarder classifier"]
-    wait_until(lambda: running.lab.exec("dc-classifier", forwarder)["exit_code"] == 1, "the role has ended")
     _exec(running, "dc-classifier", "sh", "-c", ROUTE)
     mac = str(_link(running, "dc-classifier", "ingress")["address"])
     try:

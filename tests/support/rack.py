@@ -20,7 +20,7 @@ from apps.chains.engine.plane.operators import Operator, OperatorKind, operator_
 from apps.chains.engine.plane.return_path import return_number, return_table
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, wait_until
 
 SERVERS = ("dc-server-1", "dc-server-2", "dc-server-3")
 MACS = {CLASSIFIER: "02:09:00:00:01:00"} | {name: f"02:09:00:00:01:0{i}" for i, name in enumerate(SERVERS, 1)}
@@ -126,11 +126,13 @@ class Rack:
         raise AssertionError(f"{node} did not apply its spec: {log[-5:]}")
 
     def withdraw(self, node: str, role: str) -> None:
-        """Take a role away from a node."""
+        """Take a role away from a node, and wait until the agent has noted that: it writes the same file."""
         self._revision += 1
         wanted = {role: {"revision": self._revision, "spec": None}}
-        (self.directory / node / "desired.json").write_text(json.dumps(wanted))
+        path = self.directory / node / "desired.json"
+        path.write_text(json.dumps(wanted))
         self.lab.agent_reload(node)
+        wait_until(lambda: role not in json.loads(path.read_text()), f"{role} has ended")
 
     def journal(self, node: str) -> list[dict[str, Any]]:
         """Return what a node's agent told so far."""

@@ -132,7 +132,9 @@ class PlaneRole:
         try:
             async with asyncio.timeout(END_WITHIN_S):
                 await self._process.wait()
-        except (TimeoutError, asyncio.CancelledError):
+        except TimeoutError:
+            logger.warning("the forwarder did not end within %g s", END_WITHIN_S)
+        finally:
             with contextlib.suppress(ProcessLookupError):
                 self._process.kill()
             await self._process.wait()
