@@ -5,7 +5,6 @@ which link each rides on.
 """
 
 import asyncio
-import contextlib
 import errno
 import logging
 import socket
@@ -21,10 +20,9 @@ from ipaddress import (
     ip_interface,
     ip_network,
 )
-from pathlib import Path
 from typing import Any
 
-from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, Subflow
+from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, Subflow, switches_set
 from apps.wan.engine.addresses import EVERYWHERE
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import EXISTS, GONE, Address, Netlink, Route, Rule
@@ -43,12 +41,6 @@ SAMPLE_EVERY_S = 1.0
 LOOK_AGAIN_S = 60.0
 MAX_SUBFLOWS = 8
 MAX_SAMPLED = 1000
-# TABLE: kernel switches of the host. A black hole must not switch Multipath TCP off for an hour; and what is not sent
-# yet must stay free to go over any subflow: bound early to the fast one, it would wait there after a failover.
-KERNEL_SWITCHES = {  # path -> (our value, the kernel's own)
-    Path("/proc/sys/net/mptcp/blackhole_timeout"): ("0", "3600"),  # kernels before 6.12 have no such switch
-    Path("/proc/sys/net/ipv4/tcp_notsent_lowat"): ("131072", "4294967295"),
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,9 +176,7 @@ class Host:
         """Set addresses, then routes and rules, then what Multipath TCP needs. Repeating changes nothing."""
         spec, kernel = self._spec, self._kernel
         number = socket.if_nametoindex(spec.interface) if spec.addresses else 0
-        for path, (ours, before) in KERNEL_SWITCHES.items():
-            with contextlib.suppress(FileNotFoundError):
-                path.write_text(before if spec is UNTOUCHED else ours)
+        switches_set(is_wanted=spec is not UNTOUCHED)
         held = {rule for rule in kernel.rules(PROTOCOL) if rule.table in TABLES}
         wanted = {
             Rule(

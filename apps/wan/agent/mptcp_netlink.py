@@ -10,7 +10,9 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address
+from pathlib import Path
 
+from apps.wan.engine.multipath_switches import SWITCHES
 from nfvportal.agent.netlink import (
     NetlinkError,
     family_of,
@@ -64,6 +66,13 @@ class Subflow:
     cwnd: int
     bytes_acked: int
     bytes_received: int
+
+
+def switches_set(*, is_wanted: bool) -> None:
+    """Give those of ``SWITCHES`` that this kernel has our values, or its own again."""
+    for name, (ours, before) in SWITCHES.items():
+        with contextlib.suppress(FileNotFoundError):
+            Path("/proc/sys", *name.split(".")).write_text(ours if is_wanted else before)
 
 
 class MptcpKernel:

@@ -79,23 +79,29 @@ class ReplayRing(PacketRing):
         ):
             self.give_back()
 
-    def sent(self, since_s: float) -> Iterator[SentPacket]:
-        """Yield what may not have arrived, oldest first; packets of the last 5 ms may still be missing.
+    def sent(self, since_s: float) -> list[SentPacket]:
+        """Return what may not have arrived, oldest first; packets of the last 5 ms may still be missing.
+
+        A link keeps the order, so the search goes back only to data that is acknowledged: traffic waits meanwhile.
 
         Args:
             since_s: what left before counts as arrived, where no acknowledgement tells.
         """
-        left, heads = [], []
-        for number in range(self.held()):
-            parts = iter(self.packets(number))
-            for words, data in zip(parts, parts, strict=True):
+        left, acknowledged = [], Acknowledged()
+        for at_s, data, has_left in self._newest_first():
+            if not has_left:
+                acknowledged.add_earlier(data)
+            elif at_s < since_s and acknowledged.covers(data):
+                break
+            else:
+                left.append(SentPacket(at_s, data))
+        fates = ((packet, acknowledged.covers(packet.data)) for packet in reversed(left))
+        return [packet for packet, fate in fates if not (packet.at_s < since_s if fate is None else fate)]
+
+    def _newest_first(self) -> Iterator[tuple[float, bytes, bool]]:
+        """Yield when each packet passed, what is kept of it, and whether it left."""
+        for number in reversed(range(self.held())):
+            parts = reversed(self.packets(number))
+            for data, words in zip(parts, parts, strict=True):
                 seconds, nanoseconds, kept, size = _WORDS.unpack(words)
-                if kept < size:
-                    heads.append(data)
-                else:
-                    left.append((seconds + nanoseconds / 1e9, data))
-        acknowledged = Acknowledged(heads)
-        for at_s, data in left:
-            has_arrived = acknowledged.covers(data)
-            if not (at_s < since_s if has_arrived is None else has_arrived):
-                yield SentPacket(at_s, data)
+                yield seconds + nanoseconds / 1e9, data, kept == size

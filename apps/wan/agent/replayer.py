@@ -1,6 +1,6 @@
 """After a failover, sends again what was under way on the failed link: over the links its virtual subnets moved to.
 
-What nobody acknowledged over that link is sent again, oldest first, at half the rate of the new link. Where no
+What nobody acknowledged over that link is sent again, before its senders notice the loss. Where no
 acknowledgement tells, the peer's probes do: they echo ours, and what left before the last echoed one has arrived. Only
 TCP: it sorts out what arrives twice; to other protocols a duplicate may mean something.
 
@@ -30,8 +30,11 @@ QUEUE_S = 0.01
 # The kernel hands over a block that is not full after RETIRE_MS, by timers of up to 10 ms.
 LATE_BLOCK_S = 0.03
 PACE_S = 0.001
-# The rest of the new link's rate is for those who were there before.
-RATE_SHARE = 0.5
+# Of the new link's rate. At a slower pace senders repeat the same packets, and their repeats are lost beside ours.
+RATE_FACTOR = 3
+# Links mostly fail near the branch. The oldest of its packets had passed that place, only their acknowledgements had
+# not. This share goes last: the new link's queue may have no room for all.
+PASSED_SHARE = 0.25
 FRAME_OVERHEAD_BYTES = 14
 # By version of IP and side that sent a packet: where the address is that tells its virtual subnet.
 BRANCH_ADDRESS = {
@@ -152,7 +155,8 @@ class Replayer(threading.Thread):
             ring.keep()
             packets = [packet for packet in ring.sent(order.since_s) if packet.at_s > done_s]
             due_s = time.monotonic()
-            for packet, target in _sorted(packets, order):
+            passed = int(len(packets) * PASSED_SHARE) if order.side == "a" and not done_s else 0
+            for packet, target in _sorted(packets[passed:] + packets[:passed], order):
                 mac = macs.get((target.peer, target.interface)) if target.has_ethernet else b""
                 if mac is not None and target.interface in rings:
                     rings[target.interface].send(packet.data, mac)
@@ -160,7 +164,7 @@ class Replayer(threading.Thread):
                     due_s += (
                         (len(packet.data) + FRAME_OVERHEAD_BYTES)
                         * 8
-                        / (target.rate_from(order.side) * RATE_SHARE)
+                        / (target.rate_from(order.side) * RATE_FACTOR)
                     )
                     if (early_s := due_s - time.monotonic()) > PACE_S:
                         time.sleep(early_s)

@@ -19,12 +19,11 @@ import sys
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network, collapse_addresses
-from pathlib import Path
 from typing import Any, Final
 
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import PairSpec
-from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel
+from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, switches_set
 from apps.wan.agent.proxy_process import End
 from nfvportal.agent.netlink import NetlinkError
 from nfvportal.agent.role import end_task
@@ -51,9 +50,6 @@ RESTART_PAUSE_S: Final = 1.0
 MAX_PORTS_TOLD: Final = 5
 NOTHING: Final = b"[]\n"
 TELL_AGAIN_S: Final = 10.0
-# For so long a black hole would switch Multipath TCP off. Kernels before 6.12 have no such switch.
-BLACK_HOLE_TIMEOUT: Final = Path("/proc/sys/net/mptcp/blackhole_timeout")
-BLACK_HOLE_BEFORE_S: Final = "3600"
 
 
 class TcpProxy:
@@ -112,8 +108,7 @@ class TcpProxy:
         Returns:
             Interface and port of connections that the device's own firewall kept from us.
         """
-        with contextlib.suppress(FileNotFoundError):
-            BLACK_HOLE_TIMEOUT.write_text("0")
+        switches_set(is_wanted=True)
         _run("ip", "route", "replace", "local", "default", "dev", "lo", "table", MARK, "proto", PROTOCOL)
         if not _rules():
             rule = ("fwmark", MARK, "lookup", MARK, "priority", RULE_PRIORITY, "protocol", PROTOCOL)
@@ -141,8 +136,7 @@ class TcpProxy:
             return  # they come first and go last
         _run("nft", "-f", "-", text=f"table ip {TABLE} {{\n}}\ndelete table ip {TABLE}\n")
         _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
-        with contextlib.suppress(FileNotFoundError):
-            BLACK_HOLE_TIMEOUT.write_text(BLACK_HOLE_BEFORE_S)
+        switches_set(is_wanted=False)
         _run("ip", "route", "flush", "table", MARK)
         _run("ip", "rule", "delete", "fwmark", MARK)
         self._ruled = ""

@@ -23,6 +23,8 @@ from typing import Final, NamedTuple
 MOVE_COST_S: Final = 0.05
 # What it costs to send again what is under way: both links carry it.
 RESEND_COST_S: Final = 1.5
+# By then senders have done it themselves.
+SENDERS_REPEAT_S: Final = 0.25
 
 GROWTH: Final = 1.15
 BUCKET_COUNT: Final = 64
@@ -86,9 +88,12 @@ class SilenceHabit:
 
     def learned(self) -> Learned | None:
         """Return what a successor should know; ``None`` of a link that hardly pauses."""
-        counts = tuple(self._counts)
-        pauses = sum(count for at, count in enumerate(counts) if self._edge_s(at) >= self.patient_s)
-        return Learned(self.interval_s, self._observed_s, counts) if pauses >= LEARNED_COUNT else None
+        if self._pause_count() < LEARNED_COUNT:
+            return None
+        return Learned(self.interval_s, self._observed_s, tuple(self._counts))
+
+    def _pause_count(self) -> float:
+        return sum(count for at, count in enumerate(self._counts) if self._edge_s(at) >= self.patient_s)
 
     def go_on_from(self, learned: Learned) -> None:
         """Know what a predecessor knew, unless it probed at another interval or its figures cannot be true."""
@@ -104,6 +109,8 @@ class SilenceHabit:
             late_s = self.patience_s(MOVE_COST_S, self.patient_s)
             lost_s = self.patience_s(RESEND_COST_S, late_s)
             down_s = max(lost_s, self.rare_s(now_s))
+            if lost_s < SENDERS_REPEAT_S and self._pause_count() < TAIL_COUNT:
+                lost_s = late_s  # a few short pauses are no reason to wait
             # Who has only just met a link sends nothing twice.
             self._patience = Patience(late_s, lost_s if self._observed_s else LONGEST_S, down_s)
         return self._patience

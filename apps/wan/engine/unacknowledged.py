@@ -1,7 +1,6 @@
 """Which TCP segments may have been lost with a link: those that nobody acknowledged before it failed."""
 
 import struct
-from collections.abc import Iterable
 from typing import Final
 
 # By version of IP: length of its header, and where source and destination are.
@@ -15,21 +14,18 @@ HEAD_BYTES: Final = {version: layout[0] + _TCP.size for version, layout in _LAYO
 
 
 class Acknowledged:
-    """How far each connection had come.
+    """How far each connection had come, learned by going back in time. Complexity: O(1) a packet."""
 
-    Args:
-        heads: of the IP packets with TCP that arrived, oldest first.
-
-    Complexity: O(1) a packet.
-    """
-
-    def __init__(self, heads: Iterable[bytes]) -> None:
+    def __init__(self) -> None:
         self._up_to: dict[tuple[bytes, bytes, int, int], int] = {}
-        for head in filter(_is_plain, heads):
+
+    def add_earlier(self, head: bytes) -> None:
+        """Take the head of an IP packet with TCP that arrived before all that are known."""
+        if _is_plain(head):
             at, source, target = _LAYOUTS[head[0] >> 4]
             source_port, target_port, _, number, _, flags = _TCP.unpack_from(head, at)
             if flags & _ACK:
-                self._up_to[head[target], head[source], target_port, source_port] = number
+                self._up_to.setdefault((head[target], head[source], target_port, source_port), number)
 
     def covers(self, packet: bytes) -> bool | None:
         """Whether all data of a packet that left has arrived; ``None``: it has none, or nobody can tell."""

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from apps.wan.engine.addresses import EVERYWHERE, version_of
+from apps.wan.engine.multipath_switches import SWITCHES
 
 TABLE_BASE: Final = 20_000
 # NetworkManager's flags "enabled" and "subflow", since 1.40: it makes the endpoints itself.
@@ -32,24 +33,25 @@ def host_settings(spec: Mapping[str, Any]) -> list[SettingsFile]:
     """
     name, addresses = spec["interface"], spec["addresses"]
     limits = f"subflows {spec['subflow_limit']} add_addr_accepted {spec['add_addr_accepted']}"
-    limits = f"ip mptcp limits set {limits}"
+    switches = " ".join(f"{switch}={ours}" for switch, (ours, _) in SWITCHES.items())
+    kernel = [f"sysctl -e -w {switches}", f"ip mptcp limits set {limits}"]
     endpoints = [f"ip mptcp endpoint add {_ip(one)} dev {name} subflow" for one in addresses]
     unit = "/etc/systemd/system/multipath-tcp.service"
     return [
         SettingsFile(
             "systemd-networkd", f"/etc/systemd/network/10-{name}.network", _networkd(name, addresses)
         ),
-        SettingsFile("systemd-networkd", unit, _unit([limits, *endpoints])),
+        SettingsFile("systemd-networkd", unit, _unit([*kernel, *endpoints])),
         SettingsFile(
             "NetworkManager",
             f"/etc/NetworkManager/system-connections/{name}.nmconnection",
             _keyfile(name, addresses),
         ),
-        SettingsFile("NetworkManager", unit, _unit([limits])),
+        SettingsFile("NetworkManager", unit, _unit(kernel)),
         SettingsFile(
             "Any other Linux",
             "/etc/rc.local",
-            "\n".join([*_commands(name, addresses), limits, *endpoints, ""]),
+            "\n".join([*_commands(name, addresses), *kernel, *endpoints, ""]),
         ),
     ]
 

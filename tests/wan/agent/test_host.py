@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.host import KERNEL_SWITCHES, Host
+from apps.wan.agent.host import Host
+from apps.wan.engine.multipath_switches import SWITCHES
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.web import eventually
@@ -143,7 +144,8 @@ def test_a_smaller_spec_removes_what_we_set_and_nothing_else() -> None:
 
 def whole_kernel() -> list[str]:
     shown = [ip(f"{what} show") for what in ("address", "rule", "route", "mptcp endpoint", "mptcp limits")]
-    return [*shown, *(path.read_text() for path in KERNEL_SWITCHES if path.exists())]
+    paths = [Path("/proc/sys", *name.split(".")) for name in SWITCHES]
+    return [*shown, *(path.read_text() for path in paths if path.exists())]
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])

@@ -105,3 +105,9 @@ def test_any_silence_at_any_time_is_taken(silence_s: float, now_s: float) -> Non
     patience = habit.patience(now_s)
     assert LEAST_S <= patience.late_s <= min(patience.lost_s, patience.down_s)
     assert max(patience) < math.inf
+
+
+@pytest.mark.parametrize(("pause_count", "is_at_once"), [(0, True), (1, True), (4, True), (50, False)])
+def test_a_few_pauses_do_not_delay_what_is_sent_again(pause_count: int, is_at_once: bool) -> None:
+    patience = habit_of([0.04] * pause_count).patience(10.0)
+    assert (patience.lost_s == patience.late_s) is is_at_once
