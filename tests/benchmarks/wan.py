@@ -67,6 +67,7 @@ class Case:
     is_rerouting: bool
     tail_s: float = TAIL_S
     is_proxied: bool = False
+    is_sorted: bool = False
     options: Mapping[str, object] = field(default_factory=dict)
 
 
@@ -77,6 +78,15 @@ CASES = (
     Case("tcp_proxied", "bulk", "tcp", "branch-legacy", True, is_proxied=True),
     Case("mptcp_alone", "bulk", "mptcp", "branch-host", False, options={"local_address": HOST}),
     Case("mptcp_reroute", "bulk", "mptcp", "branch-host", True, options={"local_address": HOST}),
+    Case(
+        "mptcp_reroute_classes",
+        "bulk",
+        "mptcp",
+        "branch-host",
+        True,
+        is_sorted=True,
+        options={"local_address": HOST},
+    ),
     Case("udp", "voice", "udp", "branch-legacy", True, options={"interval_ms": VOICE_INTERVAL_MS}),
 )
 
@@ -141,6 +151,7 @@ def _trial(bed: WanBed, case: Case) -> Trial:
     """Cut the busiest link under one flow and heal it again."""
     bed.reroute(case.is_rerouting)
     bed.proxy(case.is_proxied)
+    bed.sort(case.is_sorted)
     wait_for(lambda: not bed.unhealthy(), "all links up")
     bed.wait_home()
     seconds = WARM_S + 1.0 + BROKEN_S + case.tail_s
@@ -269,9 +280,9 @@ def _cost_rows(trials: Mapping[str, Sequence[Trial]], options: BenchOptions) -> 
     goal_ms = LOST_GOAL_MS if can_schedule_realtime() else LOST_GOAL_ORDINARY_MS
     rows = []
     for figure, own in trials.items():
-        stall_goal_ms = STALL_GOAL_MS if figure == "mptcp_reroute" else None
+        stall_goal_ms = STALL_GOAL_MS if figure.startswith("mptcp_reroute") else None
         rows.append(_row(f"{figure}_stall", [trial.stall_ms for trial in own], "ms", stall_goal_ms, options))
-        lost_goal_ms = goal_ms if figure == "mptcp_reroute" else None
+        lost_goal_ms = goal_ms if figure.startswith("mptcp_reroute") else None
         lost_ms = [trial.lost_ms for trial in own]
         detail = {"cut": [trial.link for trial in own], "lost_ms": lost_ms}
         rows.append(_row(f"{figure}_lost", lost_ms, "ms", lost_goal_ms, options, detail))

@@ -1,118 +1,147 @@
 """Part ``cellular`` of suite ``wan``: a fibre and two recorded phones' links, live, between real gateways.
 
-What ``replay`` computes is measured here: one Multipath TCP connection over all links while our gateways act on what
-links do, and while they only watch. Recordings as in ``wan_replay.py``; without them nothing is measured.
+What ``replay`` computes is measured here. Two labs play the same recordings at the same time: in one the gateways act
+on what links do, in the other they only watch. Recordings as in ``wan_replay.py``; without them nothing is measured.
 """
 
 import os
-import sys
 import tempfile
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from statistics import median
+
+import numpy as np
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.topology import TOPOLOGIES
 from tests.benchmarks.steal import StealMeter
-from tests.benchmarks.wan_bed import HOST, WanBed, wait_for, wan_bed
+from tests.benchmarks.wan_bed import GATEWAYS, HOST, WanBed, wait_for, wan_bed
 from tests.benchmarks.wan_recordings import names_of
+from tests.benchmarks.wan_replay import ALARMS_PER_HOUR, GAP_OF_NOTHING, GOODPUT_OF_NOTHING, ROOT
+from tests.benchmarks.wan_replay_outcome import alarm_count
 
-ROOT = Path(__file__).parents[2]
 STEADY_BPS = 10_000_000
 # Links of topology ``branch`` that play recordings, and their rates there.
 PHONES = {"dsl": "20_000_000", "lte": "10_000_000"}
-WARM_S, MEASURED_S, CUT_S = 4.0, 30.0, 12.0
-REPETITIONS, CUTS = 3, 4
+# The host's address whose virtual subnet is at home on the first phone.
+CALLER = "10.1.2.10"
+WARM_S, TRANSFER_S, CALL_S, CUT_S = 4.0, 90.0, 25.0, 12.0
 PAYLOAD_SHARE = 1428 / 1514
 
-GOODPUT_OF_SINGLE, GOODPUT_OF_NOTHING, ALARMS_PER_HOUR = 1.0, 1.0, 1.0
+
+@dataclass(frozen=True, slots=True)
+class Lived:
+    """What one lab lived through.
+
+    Args:
+        gaps_ms: that one in a hundred of a call's exceeds, by load.
+        told_count, alarm_count: failures that gateways told in ``watched_s`` without any, and alarms that follow.
+        found_ms: of real failures, see ``_found_ms``.
+    """
+
+    goodput_bps: float
+    gaps_ms: dict[str, float]
+    watched_s: float
+    told_count: int
+    alarm_count: int
+    found_ms: list[float | None]
 
 
 def cellular_rows(options: BenchOptions) -> list[Row]:
-    """Return goodput beside the best single link and beside doing nothing, false alarms, and how cuts are found."""
+    """Return goodput and a call's gaps beside doing nothing, false alarms, and how cuts are found, both ways."""
     folder = Path(os.environ.get("TRACES") or ROOT.parent / "shared" / "traces").resolve()
-    recordings = names_of(folder) if folder.is_dir() else []
+    recordings = [folder / name for name in names_of(folder)] if folder.is_dir() else []
     if len(recordings) < len(PHONES):
         return [Row("cellular: not measured", None, "", goal=0.0, detail={"reason": "no recordings found"})]
-    with tempfile.TemporaryDirectory(prefix="nfvcell-") as name:
+    rows, meter = [], StealMeter()
+    with tempfile.TemporaryDirectory(prefix="nfvcell-") as name, ThreadPoolExecutor(2) as pool:
         path = Path(name, "cellular-branch.yml")
-        path.write_text(_topology(folder, recordings))
-        with wan_bed(str(path)) as bed:
-            return _rows(bed, options)
+        for there, back in (("up", "down"), ("down", "up")):
+            path.write_text(_topology(recordings, there, back))
+            live = partial(_live, path, 0.25 if options.quick else 1.0)
+            rows += _rows(f"cellular_{there}", *pool.map(live, (True, False)))
+    return [*rows, Row("cellular_host_steal", meter.facts()["steal_ratio"], "ratio")]
 
 
-def _topology(folder: Path, recordings: Sequence[str]) -> str:
+def _topology(recordings: Sequence[Path], there: str, back: str) -> str:
     """Return topology ``branch`` with a slower fibre, and recordings in place of its other links."""
     text = (TOPOLOGIES / "branch.yml").read_text().replace("queue_bytes: 75_000", "queue_bytes: 250_000")
     for rate, name in zip(PHONES.values(), recordings, strict=False):
-        text = text.replace(
-            f"rate_bps: {rate}", f"trace: {{ab: {folder / name}.up, ba: {folder / name}.down}}"
-        )
+        text = text.replace(f"rate_bps: {rate}", f"trace: {{ab: {name}.{there}, ba: {name}.{back}}}")
     return text.replace("rate_bps: 50_000_000", f"rate_bps: {STEADY_BPS}")
 
 
-def _rows(bed: WanBed, options: BenchOptions) -> list[Row]:
-    meter, watched_s, alarms = StealMeter(), 0.0, []
-    goodputs_bps: dict[bool, list[float]] = {True: [], False: []}
-    for _ in range(1 if options.quick else options.repetitions or REPETITIONS):
-        for is_rerouting, found in goodputs_bps.items():
-            bed.reroute(is_rerouting)
-            began_s = time.time()
-            found.append(_goodput_bps(bed))
-            watched_s += time.time() - began_s
-            alarms += [event["data"]["link"] for event in bed.failures(began_s)]
-            sys.stderr.write(
-                f"cellular, acting {is_rerouting}: {found[-1] / 1e6:.1f} Mbit/s, alarms {alarms}\n"
-            )
-    bed.reroute(True)
-    cuts_ms = [_found_ms(bed, link) for link in [*PHONES] * (1 if options.quick else CUTS // len(PHONES))]
-    ours, nothing = (median(goodputs_bps[is_rerouting]) for is_rerouting in (True, False))
-    mbps = {"acting": goodputs_bps[True], "watching": goodputs_bps[False]}
-    detail = {name: [round(each / 1e6, 2) for each in found] for name, found in mbps.items()} | meter.facts()
-    told_ms = [each for each in cuts_ms if each is not None]
-    count = len(goodputs_bps[True])
-    single = ours / (STEADY_BPS * PAYLOAD_SHARE)
+def _live(path: Path, time_share: float, is_acting: bool) -> Lived:
+    with wan_bed(str(path)) as bed:
+        bed.reroute(is_acting)
+        began_s = time.time()
+        gaps_ms = {
+            name: _gap_ms(bed, CALL_S * time_share, load)
+            for name, load in (("idle", 0), ("half_loaded", 0.5))
+        }
+        goodput_bps = _goodput_bps(bed, TRANSFER_S * time_share)
+        false = (
+            time.time() - began_s,
+            len(bed.failures(began_s)),
+            sum(_alarm_count(bed, link) for link in PHONES),
+        )
+        return Lived(goodput_bps, gaps_ms, *false, [_found_ms(bed, link) for link in PHONES if is_acting])
+
+
+def _rows(name: str, ours: Lived, nothing: Lived) -> list[Row]:
+    mbps = {"acting_mbps": ours.goodput_bps / 1e6, "watching_mbps": nothing.goodput_bps / 1e6}
+    told = {"told": ours.told_count, "seconds": round(ours.watched_s)}
     return [
-        Row("cellular_goodput_of_single", single, "ratio", GOODPUT_OF_SINGLE, "higher", count, detail=detail),
-        Row(
-            "cellular_goodput_of_nothing",
-            ours / nothing,
-            "ratio",
-            GOODPUT_OF_NOTHING,
-            "higher",
-            count,
-            detail=detail,
-        ),
-        Row(
-            "cellular_alarms",
-            3600 * len(alarms) / watched_s,
-            "1/h",
-            ALARMS_PER_HOUR,
-            detail={"links": alarms},
-        ),
-        Row("cellular_cuts_missed", float(cuts_ms.count(None)), "count", 0.0, "lower", len(cuts_ms)),
-        Row(
-            "cellular_found",
-            median(told_ms) if told_ms else None,
-            "ms",
-            n=len(told_ms),
-            detail={"found_ms": told_ms},
-        ),
+        Row(f"{name}_goodput_of_single", ours.goodput_bps / (STEADY_BPS * PAYLOAD_SHARE), "ratio", 1.0, "higher"),
+        Row(f"{name}_goodput_of_nothing", ours.goodput_bps / nothing.goodput_bps, "ratio", GOODPUT_OF_NOTHING,
+            "higher", detail=mbps),
+        *(Row(f"{name}_{load}_udp_gap_of_nothing", gap_ms / nothing.gaps_ms[load], "ratio", GAP_OF_NOTHING,
+            detail={"gap_ms": gap_ms}) for load, gap_ms in ours.gaps_ms.items()),
+        Row(f"{name}_alarms", 3600 * ours.alarm_count / ours.watched_s, "1/h", ALARMS_PER_HOUR, detail=told),
+        Row(f"{name}_cuts_missed", ours.found_ms.count(None), "count", 0.0, detail={"left_ms": ours.found_ms}),
+    ]  # fmt: skip
+
+
+def _alarm_count(bed: WanBed, link: str) -> int:
+    news = [
+        (event["at_s"], number, kind == "wan.link_failed")
+        for number, gateway in enumerate(GATEWAYS)
+        for kind in ("wan.link_failed", "wan.link_restored")
+        for event in bed.events(gateway, kind, 0)
+        if event["data"]["link"] == link
     ]
+    return alarm_count(news, time.time())
 
 
-def _goodput_bps(bed: WanBed) -> float:
+def _gap_ms(bed: WanBed, seconds: float, load: float) -> float:
+    """Return the 99th percentile of a call's gaps, beside a transfer at a share of the phone's slower direction."""
+    shape = bed.topology.link("dsl").shape
+    assert shape is not None
+    rate_bps = int((shape.rate_bps or 0) * load)
+    transfer = bed.flow("bulk", "tcp", "branch-host", seconds, local_address=CALLER, rate_bps=rate_bps)
+    with (
+        transfer if load else nullcontext(),
+        bed.flow("voice", "udp", "branch-host", seconds, local_address=CALLER) as call,
+    ):
+        pass
+    return 1000 * float(np.quantile(np.diff(call.arrivals().times_s), 0.99))
+
+
+def _goodput_bps(bed: WanBed, seconds: float) -> float:
     """Return what one connection delivers in order over all links."""
-    with bed.flow("bulk", "mptcp", "branch-host", WARM_S + MEASURED_S + 1, local_address=HOST) as running:
+    with bed.flow("bulk", "mptcp", "branch-host", WARM_S + seconds + 1, local_address=HOST) as running:
         pass
     bins = [item for item in running.arrivals().bins if item[1]]
     from_s = bins[0][0] + WARM_S
-    return 8 * sum(size for at_s, size in bins if from_s <= at_s < from_s + MEASURED_S) / MEASURED_S
+    return 8 * sum(size for at_s, size in bins if from_s <= at_s < from_s + seconds) / seconds
 
 
 def _found_ms(bed: WanBed, link: str) -> float | None:
-    """Return how long people do not hear of a phone's link that is dead; ``None``: for longer than ``CUT_S``."""
+    """Return when traffic had left a phone's link that is dead; ``None``: people were not told within ``CUT_S``."""
     known = bed.failures(0)  # a failure has the time at which its silence began, which may be before the cut
     cut_s = float(bed.lab.fault(link, "blackhole")["at_s"])
     try:
@@ -121,7 +150,7 @@ def _found_ms(bed: WanBed, link: str) -> float | None:
             link,
             CUT_S,
         )
-        return 1000 * (time.time() - cut_s) if told else None
+        return 1000 * (float(told[0]["data"]["acted_at_s"]) - cut_s)
     except TimeoutError:
         return None
     finally:

@@ -10,7 +10,7 @@ from itertools import pairwise
 
 import numpy as np
 
-from apps.wan.engine.detector import Action, LinkDown, LinkUp
+from apps.wan.engine.detector import LinkDown, LinkUp
 from apps.wan.engine.map_planner import LinkWeight, plan_map
 from nfvportal.alarms.engine import Memory, judge, remember
 from nfvportal.alarms.kinds import KINDS
@@ -101,7 +101,7 @@ def outcome_of(world: World, cut_count: int) -> Outcome:
         goodputs,
         gaps_ms,
         [each for each in found if each],
-        _alarm_count(replay.ends, world),
+        alarm_count(_news(replay.ends), world.duration_ms / 1000),
         len(told),
     )
 
@@ -231,16 +231,25 @@ def _found_ms(
     return max(left_ms), min(max(noticed_ms), told_ms)
 
 
-def _alarm_count(ends: Sequence[End], world: World) -> int:
-    """Return how many alarms the portal opens: by its own rule, from what both gateways tell."""
+def _news(ends: Sequence[End]) -> list[tuple[float, int, bool]]:
+    return [
+        (at_ms / 1000, number, isinstance(action, LinkDown))
+        for number, end in enumerate(ends)
+        for at_ms, action in end.told
+        if isinstance(action, LinkDown | LinkUp)
+    ]
+
+
+def alarm_count(news: Sequence[tuple[float, int, bool]], until_s: float) -> int:
+    """Return how many alarms the portal opens for a link, by its own rule.
+
+    Args:
+        news: when, which gateway, and whether it calls the link down.
+    """
     kind, memory, down = KINDS["wan.link_down"], Memory(), frozenset[int]()
-    told = [(at_ms / 1000, number, action) for number, end in enumerate(ends) for at_ms, action in end.told]
-    news: list[tuple[float, int, Action | None]] = sorted(
-        (each for each in told if isinstance(each[2], LinkDown | LinkUp)), key=lambda each: each[:2]
-    )
     count, is_open = 0, False
-    for (at_s, number, action), (next_s, *_) in pairwise([*news, (world.duration_ms / 1000, 0, None)]):
-        down = down | {number} if isinstance(action, LinkDown) else down - {number}
+    for (at_s, number, is_down), (next_s, *_) in pairwise([*sorted(news), (until_s, 0, False)]):
+        down = down | {number} if is_down else down - {number}
         memory = remember(memory, (at_s, bool(down)), at_s, kind)
         while at_s < next_s:
             verdict = judge(memory, at_s, kind)

@@ -1,5 +1,6 @@
 """Parts of suite ``wan``: a link that loses packets, links that misbehave otherwise, gateways that fail."""
 
+import json
 import time
 from itertools import pairwise
 from statistics import median
@@ -12,6 +13,13 @@ from tests.sites.site_operator import entered_sites, traffic, wait_answered
 SERVER = "10.20.0.10"
 WARM_S, SETTLED_S, MEASURED_S = 3.0, 10.0, 5.0
 REPETITIONS = 3
+# One packet in a hundred takes a slow queue. Not every kernel has netem.
+REORDER = """
+tc qdisc add dev wan-fiber root handle 1: htb
+tc class add dev wan-fiber parent 1: classid 1:1 htb rate 700kbit burst 1 cburst 1
+nft 'add table ip late; add chain ip late out { type filter hook postrouting priority 0; }'
+nft 'add rule ip late out oifname wan-fiber numgen random mod 100 0 meta priority set 1:1'
+"""
 # TABLE: trouble -> faults (link, kind, value, seconds), .3 s after each other.
 TROUBLES: dict[str, list[tuple[str, str, float | None, float]]] = {
     "flapping": [("fiber", "flap", 0.5, 4)],
@@ -46,7 +54,26 @@ def trouble_rows(options: BenchOptions) -> list[Row]:
             )
             told = sorted({event["data"]["link"] for event in bed.failures(0)})
             rows.append(Row(f"gap_{name}", 1000 * gap_s, "ms", detail={"told_as_failed": told}))
-    return rows
+    return [*rows, _reordering_row()]
+
+
+def _reordering_row() -> Row:
+    """Return what a transfer keeps while packets on the fibre, probes too, are overtaken."""
+    with wan_bed() as bed:
+        plain_bps = _goodput_bps(bed, "blackhole", None, 1)
+        answer = bed.lab.exec("gw-a", ["sh", "-ec", REORDER])
+        assert answer["exit_code"] == 0, answer
+        share = _goodput_bps(bed, "blackhole", None, SETTLED_S) / plain_bps
+        told = {event["data"]["link"] for event in bed.failures(0)} - {"dsl"}
+        (queue,) = json.loads(
+            bed.lab.exec("gw-a", ["tc", "-s", "-j", "qdisc", "show", "dev", "wan-fiber", "root"])["stdout"]
+        )
+        detail = {
+            "told_as_failed": sorted(told),
+            "map": bed.mapping(),
+            "held_ratio": queue["overlimits"] / queue["packets"],
+        }
+    return Row("reordered_of_plain", share, "ratio", better="higher", detail=detail)
 
 
 def _goodput_bps(bed: WanBed, kind: str, value: float | None, after_s: float) -> float:

@@ -3,6 +3,7 @@
 An interface to the WAN gets a tree of the kernel's own shaper (HTB): a class for each link that it leads to, with a
 little less than the link's rate, and below it one for each kind of traffic. Which one a packet belongs to, nft says,
 by what it carries and by the gateway it goes to. Probes, and whatever is not between the sites, wait for nobody.
+What is sent again after a failover has a deep queue, next in line to the most urgent kind: it must not be lost twice.
 """
 
 import json
@@ -15,18 +16,20 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from apps.wan.agent.carried_data import ETHERNET_BYTES
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.nft_tables import FAMILIES, has_table, matches_of, place_of, tables_replace
 from nfvportal.agent.netlink import Netlink, QueueCounters
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.probe_codec import HEADER_BYTES, PROBE_BYTES
 
 logger = logging.getLogger(__name__)
 TABLE: Final = "nfvportal_wan_classes"
 HANDLE: Final = "4e46:"
 MAJOR: Final = 0x4E46 << 16
-# Of a link's rate: what waits should wait here.
-RATE_SHARE: Final = 0.97
+# Of the rate that probes leave of a link: what waits should wait here.
+RATE_SHARE: Final = 0.99
 # What a packet needs on the wire besides what an interface to a tunnel counts.
 TUNNEL_BYTES: Final = 94
 # So long may the shaper's timer be late without costing rate.
@@ -34,8 +37,10 @@ BURST_S: Final = 0.002
 FRAME_BYTES: Final = 1514
 # Kernels that cannot tell flows apart: a queue holds what a link carries in a round trip, as TCP needs it.
 QUEUE_MS, LEAST_QUEUE_MS = 30.0, 10.0
-# A link has the class CLASSES_PER_LINK x n, its kinds of traffic the numbers that follow.
+REPLAY_QUEUE_MS: Final = 100.0
+# A link has the class CLASSES_PER_LINK x n, its kinds of traffic the numbers that follow, replay the last one.
 CLASSES_PER_LINK: Final = 16
+REPLAY_CLASS: Final = CLASSES_PER_LINK - 1
 MAX_LINKS: Final = 0xFFFF // CLASSES_PER_LINK - 1
 
 
@@ -58,6 +63,14 @@ class _Lane:
     pair: PairSpec
     link: GatewayLink
     base: int
+
+    @property
+    def rate_bps(self) -> int:
+        """What the shaper lets through. Probes pass beside it; it gives them half of the link at most."""
+        probe_bytes = PROBE_BYTES + HEADER_BYTES + (TUNNEL_BYTES if self.link.tunnel else ETHERNET_BYTES)
+        whole_bps = self.link.rate_from(self.pair.side)
+        probes_bps = min(whole_bps / 2, 8000 * probe_bytes / self.pair.detector.interval_ms)
+        return int((whole_bps - probes_bps) * RATE_SHARE)
 
 
 class ClassQueues:
@@ -86,7 +99,7 @@ class ClassQueues:
             InvalidInputError: the device lacks something, or has queues of its own; says what.
             OSError: a command failed.
         """
-        self._lanes = _lanes(sorted((pair for pair in pairs if pair.classes), key=lambda pair: pair.number))
+        self._lanes = _lanes(pairs)
         roots, names = _roots(), {name for _, name in socket.if_nameindex()}
         for name in roots.keys() - self._lanes.keys():
             if roots[name] == HANDLE:
@@ -150,8 +163,7 @@ class ClassQueues:
 
     def _branch(self, name: str, lane: _Lane) -> Iterator[str]:
         """Yield the lines for ``tc`` that build the queues of a link."""
-        link, node = lane.link, f"{HANDLE}{lane.base:x}"
-        rate_bps = int(link.rate_from(lane.pair.side) * RATE_SHARE)
+        link, node, rate_bps = lane.link, f"{HANDLE}{lane.base:x}", lane.rate_bps
         burst_bytes = max(FRAME_BYTES, int(rate_bps / 8 * BURST_S))
         more = f"ceil {rate_bps}bit burst {burst_bytes} cburst {burst_bytes} quantum {FRAME_BYTES}"
         more += f" overhead {TUNNEL_BYTES}" if link.tunnel else ""
@@ -163,6 +175,9 @@ class ClassQueues:
             least = f"rate {max(8, int(rate_bps * each.share))}bit"
             yield f"class add dev {name} parent {node} classid {own} htb {least} {more} prio {at}"
             yield f"qdisc add dev {name} parent {own} {leaf}"
+        own = f"{HANDLE}{lane.base + REPLAY_CLASS:x}"
+        yield f"class add dev {name} parent {node} classid {own} htb rate {rate_bps // 100}bit {more} prio 1"
+        yield f"qdisc add dev {name} parent {own} bfifo limit {max(limit, int(rate_bps / 8 * REPLAY_QUEUE_MS / 1000))}"
 
     def _rule(self, lanes: Sequence[_Lane]) -> None:
         """Tell nft which packets belong where."""
@@ -173,10 +188,19 @@ class ClassQueues:
         self._rules = rules
 
 
-def _lanes(pairs: Sequence[PairSpec]) -> dict[str, list[_Lane]]:
+def replay_queues(pairs: Collection[PairSpec]) -> dict[tuple[str, str], int]:
+    """Return (interface, peer) -> the shaper's class for what is sent again, of links that have queues."""
+    return {
+        (name, lane.link.peer): MAJOR + lane.base + REPLAY_CLASS
+        for name, lanes in _lanes(pairs).items()
+        for lane in lanes
+    }
+
+
+def _lanes(pairs: Collection[PairSpec]) -> dict[str, list[_Lane]]:
     """Return interface -> the links that it leads to; of links to one gateway, which packets do not tell, the first."""
     lanes: defaultdict[str, dict[str, _Lane]] = defaultdict(dict)
-    for pair in pairs:
+    for pair in sorted((pair for pair in pairs if pair.classes), key=lambda pair: pair.number):
         for link in pair.links:
             own = lanes[link.interface]
             if len(own) < MAX_LINKS:

@@ -4,6 +4,7 @@ When the link fails, what was under way on it is gone. TCP would notice by its o
 again over another link, most of it arrives as if nothing had happened, and what arrives twice TCP sorts out.
 """
 
+import contextlib
 import socket
 import struct
 import time
@@ -18,6 +19,7 @@ KEEP_S = 0.2
 RETIRE_MS = 5
 MIN_BLOCKS, MAX_BLOCKS = 64, 1024
 SPARE_BLOCKS = 8
+_SO_SNDBUFFORCE = 32
 _WORDS = struct.Struct("=4I")
 # All of TCP that leaves; of what arrives, less than the shortest packet has.
 _TCP = assembled(
@@ -70,6 +72,14 @@ class ReplayRing(PacketRing):
 
     def __init__(self, interface: str, rate_bps: int) -> None:
         super().__init__(interface, _TCP, block_count=block_count(rate_bps), retire_ms=RETIRE_MS)
+        # What waits in a queue counts against the socket. Without the right to force it, the kernel's limit holds.
+        for option in (socket.SO_SNDBUF, _SO_SNDBUFFORCE):
+            with contextlib.suppress(PermissionError):
+                self._socket.setsockopt(socket.SOL_SOCKET, option, self.block_count * BLOCK_BYTES)
+
+    def use_queue(self, class_id: int) -> None:
+        """Let what we send wait in a class of the interface's shaper; 0: in none."""
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, class_id)
 
     def keep(self) -> None:
         """Take over what the kernel has filled, give back what is too old; call every few milliseconds."""

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
 
+from apps.wan.agent.class_queues import replay_queues
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.replay_ring import ReplayRing, SentPacket, block_count
 from apps.wan.engine.map_planner import Move
@@ -32,9 +33,6 @@ LATE_BLOCK_S = 0.03
 PACE_S = 0.001
 # Of the new link's rate. At a slower pace senders repeat the same packets, and their repeats are lost beside ours.
 RATE_FACTOR = 3
-# Links mostly fail near the branch. The oldest of its packets had passed that place, only their acknowledgements had
-# not. This share goes last: the new link's queue may have no room for all.
-PASSED_SHARE = 0.25
 FRAME_OVERHEAD_BYTES = 14
 # By version of IP and side that sent a packet: where the address is that tells its virtual subnet.
 BRANCH_ADDRESS = {
@@ -77,6 +75,7 @@ class Replayer(threading.Thread):
         self._orders: queue.SimpleQueue[_Order | _Wanted | None] = queue.SimpleQueue()
         self._rings: dict[tuple[str, int], ReplayRing] = {}
         self._wanted = _Wanted({})
+        self._queues: Mapping[tuple[str, str], int] = {}
 
     def follow(self, pairs: Sequence[PairSpec]) -> None:
         """Keep a ring for every interface over which a pair may have to replay; returns at once."""
@@ -86,6 +85,7 @@ class Replayer(threading.Thread):
             for link in pair.links:
                 if pair.is_rerouting and pair.is_replaying and link.interface in numbers:
                     rates[link.interface, numbers[link.interface]] += link.rate_bps
+        self._queues = replay_queues(pairs)
         self._orders.put(_Wanted(rates))
 
     def replay(self, pair: PairSpec, link_name: str, moves: Sequence[Move], since_s: float) -> None:
@@ -155,10 +155,10 @@ class Replayer(threading.Thread):
             ring.keep()
             packets = [packet for packet in ring.sent(order.since_s) if packet.at_s > done_s]
             due_s = time.monotonic()
-            passed = int(len(packets) * PASSED_SHARE) if order.side == "a" and not done_s else 0
-            for packet, target in _sorted(packets[passed:] + packets[:passed], order):
+            for packet, target in _sorted(packets, order):
                 mac = macs.get((target.peer, target.interface)) if target.has_ethernet else b""
                 if mac is not None and target.interface in rings:
+                    rings[target.interface].use_queue(self._queues.get((target.interface, target.peer), 0))
                     rings[target.interface].send(packet.data, mac)
                     count += 1
                     due_s += (

@@ -7,15 +7,17 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.class_queues import TABLE, ClassQueues
+from apps.wan.agent.class_queues import TABLE, ClassQueues, replay_queues
 from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
 from apps.wan.agent.learned_names import LearnedNames
+from apps.wan.agent.replay_ring import ReplayRing
 from nfvportal.agent.netlink import Netlink
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.wan.agent.specs import CLASSES, GATEWAY, add_wan_wires, changed
 from tests.wan.engine.test_name_book import answer
+from tests.wan.engine.test_unacknowledged import segment
 
 PROBE_PORT = GATEWAY["probe"]["port"]
 
@@ -79,13 +81,13 @@ def test_queues_stay_while_nothing_changes_and_go_without_a_trace() -> None:
 
     queues.follow([sorted_pair()], {})
     first = made()
-    assert len(kernel.queues(number)) == 1 + len(CLASSES)
+    assert len(kernel.queues(number)) == 2 + len(CLASSES)
     queues.follow([sorted_pair()], {"fiber": 29.0})
     assert made() == first, "a little more delay is no reason to lose what waits"
     run("tc", "qdisc", "delete", "dev", "wan1", "root")
     run("nft", "flush", "ruleset")
     queues.follow([sorted_pair()], {})
-    assert len(kernel.queues(number)) == 1 + len(CLASSES)
+    assert len(kernel.queues(number)) == 2 + len(CLASSES)
     assert TABLE in run("nft", "list", "tables")
     ClassQueues().follow([], {})  # of an agent that was killed
     assert run("tc", "qdisc", "show") == before
@@ -128,10 +130,10 @@ def test_many_branches_share_one_interface() -> None:
 
 
 @in_namespace
-def test_each_side_shapes_to_the_rate_of_its_own_direction() -> None:
+def test_each_side_shapes_to_what_probes_leave_of_its_own_direction() -> None:
     add_wan_wires()
     links = changed(GATEWAY, ("links", 0, "upload_bps"), 1_000_000)["links"]
-    for side, ceiling in (("a", "970Kbit"), ("b", "48500Kbit")):
+    for side, ceiling in (("a", "909216bit"), ("b", "49419Kbit")):
         ClassQueues().follow([sorted_pair(side=side, links=links)], {})
         assert f"ceil {ceiling}" in run("tc", "class", "show", "dev", "wan1")
 
@@ -161,3 +163,17 @@ def test_a_class_takes_the_addresses_that_dns_tells_for_its_name(family: int, re
     send(10, "10.2.0.9", 9)
     send(20, "10.2.0.10", 9)
     assert carried(queues) == {("fiber", "voice"): 10, ("fiber", "other"): 20}
+
+
+@in_namespace
+def test_what_is_sent_again_waits_in_a_queue_that_has_room_for_it() -> None:
+    add_wan_wires()
+    ClassQueues().follow([sorted_pair()], {"fiber": 10.0})
+    ring, class_id = ReplayRing("wan1", 50_000_000), replay_queues([sorted_pair()])["wan1", "192.0.2.2"]
+    ring.use_queue(class_id)
+    for number in range(120):  # three times what other queues hold
+        ring.send(segment(4, 1, 2, number, 1448), b"\2" * 6)
+    kernel = Netlink()
+    wait_until(
+        lambda: kernel.queues(ring.interface_index)[class_id].sent_bytes == 120 * 1514, "all have left"
+    )

@@ -155,7 +155,7 @@ def on_two_wires(body: Callable[[Replay, Wire, FarEnd], None]) -> None:
 
 
 @in_namespace
-def test_what_moved_is_sent_again_once_to_the_new_neighbour() -> None:
+def test_what_moved_is_sent_again_in_order_to_the_new_neighbour() -> None:
     def body(replay: Replay, wire: Wire, far: FarEnd) -> None:
         wire.send(frame("10.1.1.10", 1))
         sent_s = time.time()
@@ -166,7 +166,7 @@ def test_what_moved_is_sent_again_once_to_the_new_neighbour() -> None:
         # The last frames are still in the block that the kernel fills.
         replay("one", (Move(1, "one", "two"),), since_s)
         wanted = [number for number in range(10, 30) if number % 2 == 0]
-        wait_until(lambda: sorted(number_of(data[14:]) for data in far.take()) == wanted, "they arrive")
+        wait_until(lambda: [number_of(data[14:]) for data in far.take()] == wanted, "they arrive")
         assert {data[:6].hex(":") for data in far.frames} == {PEER_MAC}
 
     on_two_wires(body)
