@@ -8,7 +8,7 @@ import contextlib
 import socket
 import struct
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from apps.wan.engine.unacknowledged import HEAD_BYTES, Acknowledged
@@ -89,18 +89,21 @@ class ReplayRing(PacketRing):
         ):
             self.give_back()
 
-    def sent(self, since_s: float) -> list[SentPacket]:
+    def sent(self, since_s: float, is_meant: Callable[[bytes], object] = bool) -> list[SentPacket]:
         """Return what may not have arrived, oldest first; packets of the last 5 ms may still be missing.
 
         A link keeps the order, so the search goes back only to data that is acknowledged: traffic waits meanwhile.
 
         Args:
             since_s: what left before counts as arrived, where no acknowledgement tells.
+            is_meant: tells the packets of one link from those of others that share the interface.
         """
         left, acknowledged = [], Acknowledged()
         for at_s, data, has_left in self._newest_first():
             if not has_left:
                 acknowledged.add_earlier(data)
+            elif not is_meant(data):
+                continue
             elif at_s < since_s and acknowledged.covers(data):
                 break
             else:

@@ -14,14 +14,14 @@ import socket
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
 
 from apps.wan.agent.class_queues import replay_queues
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
-from apps.wan.agent.replay_ring import ReplayRing, SentPacket, block_count
+from apps.wan.agent.replay_ring import ReplayRing, block_count
 from apps.wan.engine.map_planner import Move
 
 logger = logging.getLogger(__name__)
@@ -58,6 +58,11 @@ class _Order:
     targets: tuple[tuple[IPv4Network | IPv6Network, GatewayLink], ...]
     since_s: float
     ordered_s: float
+
+    def link_for(self, packet: bytes) -> GatewayLink | None:
+        """Return the link that a packet which left takes now; ``None``: its subnet has not moved."""
+        address = ip_address(packet[BRANCH_ADDRESS[packet[0] >> 4, self.side]])
+        return next((link for network, link in self.targets if address in network), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,9 +158,11 @@ class Replayer(threading.Thread):
         while True:
             is_last = time.monotonic() >= order.ordered_s + LATE_BLOCK_S
             ring.keep()
-            packets = [packet for packet in ring.sent(order.since_s) if packet.at_s > done_s]
+            packets = [packet for packet in ring.sent(order.since_s, order.link_for) if packet.at_s > done_s]
             due_s = time.monotonic()
-            for packet, target in _sorted(packets, order):
+            for packet in packets:
+                target = order.link_for(packet.data)
+                assert target is not None
                 mac = macs.get((target.peer, target.interface)) if target.has_ethernet else b""
                 if mac is not None and target.interface in rings:
                     rings[target.interface].use_queue(self._queues.get((target.interface, target.peer), 0))
@@ -173,16 +180,6 @@ class Replayer(threading.Thread):
             if is_last:
                 return count
             time.sleep(LATE_BLOCK_S / 8)
-
-
-def _sorted(packets: Sequence[SentPacket], order: _Order) -> Iterator[tuple[SentPacket, GatewayLink]]:
-    """Yield the packets of moved subnets with the link each goes to now."""
-    for packet in packets:
-        address = ip_address(packet.data[BRANCH_ADDRESS[packet.data[0] >> 4, order.side]])
-        for network, link in order.targets:
-            if address in network:
-                yield packet, link
-                break
 
 
 def neighbours(table: str) -> Mapping[tuple[str, str], bytes]:

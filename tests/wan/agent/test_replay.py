@@ -7,6 +7,9 @@ from collections.abc import Callable
 from functools import partial
 from ipaddress import IPv4Address
 
+import pytest
+
+from apps.wan.agent import replay_ring, replayer
 from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
 from apps.wan.agent.replay_ring import ReplayRing
 from apps.wan.agent.replayer import QUEUE_S, Replayer, neighbours
@@ -18,6 +21,14 @@ from tests.wan.engine.test_unacknowledged import segment
 TCP, UDP = 6, 17
 RATE_BPS = 20_000_000
 PEER_MAC = "02:00:00:00:00:02"
+
+
+@pytest.fixture(autouse=True)
+def _patient_rings(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A pause of this machine must not make packets too old. Rings stay as small as they can be."""
+    monkeypatch.setattr(replay_ring, "KEEP_S", 600.0)
+    monkeypatch.setattr(replay_ring, "MAX_BLOCKS", replay_ring.MIN_BLOCKS)
+    monkeypatch.setattr(replayer, "LATE_BLOCK_S", 0.5)
 
 
 def add_wire(name: str, net: str) -> None:
@@ -108,16 +119,30 @@ def test_acknowledgements_say_what_is_missing_whenever_it_left() -> None:
 
 
 @in_namespace
+def test_what_another_branch_acknowledges_says_nothing_of_this_one() -> None:
+    add_wire("w1", "192.0.2")
+    ring, ethernet, lost = ReplayRing("w1", RATE_BPS), bytes(12) + b"\x08\x00", segment(4, 1, 2, 0, 100)
+    for packet in (lost, segment(4, 1, 3, 0, 100)):
+        Wire("w1").send(ethernet + packet)
+    for packet in (segment(4, 3, 1, 100), segment(4, 2, 1, 0)):
+        Wire("w1far").send(ethernet + packet)
+    (found,) = wait_until(lambda: ring.sent(time.time(), lambda data: data[19] == 2), "it is missed")
+    assert found.data == lost
+
+
+@in_namespace
 def test_a_ring_forgets_and_goes_on() -> None:
     add_wire("w1", "192.0.2")
     ring, wire = ReplayRing("w1", RATE_BPS), Wire("w1")
     wire.send(frame("10.1.1.10", 1))
     wait_until(lambda: held(ring, 0.0) == [1], "it is kept")
+    replay_ring.KEEP_S = 0.0
     wait_until(lambda: held(ring, 0.0) == [], "it is forgotten")
     # Far more than fits, with nobody looking: the kernel stops when the ring is full, and starts again.
     for number in range(10_000):
         wire.send(frame("10.1.1.10", number, size=1400))
     wait_until(lambda: held(ring, 0.0) == [], "the full ring is given back")
+    replay_ring.KEEP_S = 600.0
     wire.send(frame("10.1.1.10", 7))
     wait_until(lambda: held(ring, 0.0) == [7], "it keeps again")
     ring.close()
