@@ -404,11 +404,11 @@ def test_answer_that_comes_after_the_event_of_the_switch_is_waited_for(fabric: D
 def test_silent_classifier_and_cancel_bring_the_old_epoch_back(
     fabric: Devices, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(apply_job, "SWITCH_WITHIN_S", 0.5)
     chain = runnable()
     plan = plan_of(chain)
     with Agents() as agents:
         assert _run("chains.apply", plan=plan.pk).state == JobState.SUCCEEDED
+        monkeypatch.setattr(apply_job, "SWITCH_WITHIN_S", 0.5)
         agents.tells = False
         silent = _run("chains.apply", plan=plan.pk)
     assert "did not say that it switched" in silent.error

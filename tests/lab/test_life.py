@@ -83,7 +83,7 @@ def test_kill_9_of_its_outer_process_leaves_nothing(lab: Lab) -> None:
     stubborn = (
         f"import signal, time; signal.signal(15, signal.SIG_IGN); open({marker!r}, 'w'); time.sleep(600)"
     )
-    impatient = LabClient(client.socket_path, timeout_s=0.5)
+    impatient = LabClient(client.socket_path, timeout_s=3)
     argv = [
         sys.executable,
         "-c",

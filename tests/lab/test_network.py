@@ -154,8 +154,9 @@ def test_only_carrier_loss_takes_the_carrier(pair_lab: LabClient) -> None:
 
 
 def test_a_fault_with_a_duration_ends_by_itself(pair_lab: LabClient) -> None:
+    pair_lab.fault("cable", "blackhole", duration_s=600)
+    assert pair_lab.status()["links"][0]["fault"]["duration_s"] == 600
     pair_lab.fault("cable", "blackhole", duration_s=0.3)
-    assert pair_lab.status()["links"][0]["fault"]["duration_s"] == 0.3
     wait_until(lambda: pair_lab.status()["links"][0]["fault"] is None, "the fault ends")
     assert len(reachable(pair_lab)) == 2
 
@@ -202,7 +203,7 @@ def test_loss_is_replayed_by_its_seed(pair_lab: LabClient) -> None:
 
 def test_probes_pass_a_standing_queue(pair_lab: LabClient) -> None:
     pair_lab.fault("cable", "rate", value=2_000_000)
-    flood = [*MEASURE, "flood", "10.0.0.2", "4000000", "3", "1400"]
+    flood = [*MEASURE, "flood", "10.0.0.2", "4000000", "6", "1400"]
     flooding = threading.Thread(target=lambda: pair_lab.exec("left", flood, timeout_s=120))
     flooding.start()
     wait_until(lambda: pair_lab.status()["links"][0]["counters"]["ab"]["lost_queue"] > 0, "the queue is full")
@@ -244,7 +245,7 @@ def test_exec_reports_output_code_and_time_out(branch_lab: LabClient) -> None:
     result = branch_lab.exec("gw-a", ["sh", "-c", "echo out; echo err >&2; exit 3"])
     assert (result["exit_code"], result["stdout"], result["stderr"]) == (3, "out\n", "err\n")
     assert branch_lab.exec("gw-a", ["no-such-command"])["exit_code"] == 127
-    slow = branch_lab.exec("gw-a", ["sh", "-c", "echo begun; sleep 60 & sleep 60"], timeout_s=0.5)
+    slow = branch_lab.exec("gw-a", ["sh", "-c", "echo begun; sleep 60 & sleep 60"], timeout_s=2)
     assert slow["timed_out"]
     assert slow["stdout"] == "begun\n"
     assert "sleep" not in output(

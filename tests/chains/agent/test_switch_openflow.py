@@ -152,13 +152,13 @@ async def against(answer: Callable[[bytes], bytes | None]) -> str:
 
 
 def test_a_peer_that_talks_nonsense_or_nothing_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(switch_openflow, "ANSWER_WITHIN_S", 0.2)
     assert "length" in asyncio.run(against(lambda _: bytes(8)))
     assert "closed" in asyncio.run(against(lambda _: None))
-    assert "no answer within" in asyncio.run(against(lambda _: b""))
-    assert "multiples of 8" not in asyncio.run(against(lambda data: data)), "an echo is no switch"
     refusal = bytes.fromhex("0401001c0000000100000000") + b"no thanks, buddy"
     assert "HELLO_FAILED code 0 no thanks" in asyncio.run(against(lambda _: refusal))
+    monkeypatch.setattr(switch_openflow, "ANSWER_WITHIN_S", 0.2)
+    assert "no answer within" in asyncio.run(against(lambda _: b""))
+    assert "multiples of 8" not in asyncio.run(against(lambda data: data)), "an echo is no switch"
 
 
 def test_nobody_there_is_said() -> None:

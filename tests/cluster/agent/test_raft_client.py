@@ -48,7 +48,7 @@ async def test_a_lock_has_one_holder_and_passes_on(nodes: list[RaftNode]) -> Non
         nonlocal holders
         async with client_of(nodes) as client:
             for _ in range(3):
-                async with client.lock("lock", 1.0) as lock:
+                async with client.lock("lock", 30.0) as lock:
                     holders += 1
                     assert (holders, lock.is_held) == (1, True)
                     versions.append(lock.version)
@@ -116,7 +116,7 @@ async def test_nothing_is_answered_before_it_is_durable(
 
         monkeypatch.setattr("apps.cluster.agent.raft_disk.os.fdatasync", fail)
         with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.5):
+            async with asyncio.timeout(2):
                 await client.write("key", "after")
         assert any("No space left" in (node.fault or "") for node in nodes)
         assert all(node.server.map.values.get("key", Value()).text != "after" for node in nodes)

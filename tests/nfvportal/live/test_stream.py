@@ -131,7 +131,7 @@ async def test_telemetry_is_coalesced_to_the_latest(server: WebServer, token: st
         loop = asyncio.get_running_loop()
         started_s = loop.time()
         count, sent, seen = 0, 0, {}
-        while loop.time() - started_s < 1.5:
+        while sent <= 50 or loop.time() - started_s < 1.5:
             sent += 1
             await asyncio.to_thread(publish_latest, "values", "a", {"n": sent})
         await asyncio.to_thread(publish_latest, "values", "end", {})
@@ -141,7 +141,6 @@ async def test_telemetry_is_coalesced_to_the_latest(server: WebServer, token: st
             assert "seq" not in frame
             seen, count = {**seen, **frame["data"]}, count + 1
         assert seen["a"] == {"n": sent}
-        assert sent > 50
         assert count <= 4 * (loop.time() - started_s) + 1
 
 

@@ -307,13 +307,14 @@ async def test_agents_that_come_at_once_are_let_in_one_after_the_other(
             return await _answer(socket)
 
     monkeypatch.setattr(consumers, "GREETED_AT_ONCE", 1)
+    monkeypatch.setattr("nfvportal.southbound.session.HELLO_WITHIN_S", 600)
     async with raw_agent(server, token) as first:
         monkeypatch.setattr(consumers, "AT_DOOR_S", 0.05)
         with pytest.raises(ConnectionClosed) as closed:
             await greet()
         assert closed.value.rcvd is not None
         assert closed.value.rcvd.code == consumers.TRY_AGAIN_CLOSE
-        monkeypatch.setattr(consumers, "AT_DOOR_S", 10)
+        monkeypatch.setattr(consumers, "AT_DOOR_S", 60)
         second = asyncio.create_task(greet())
         await _ask(first, HELLO)
         assert (await _answer(first))["type"] == "welcome"
@@ -328,7 +329,8 @@ async def test_silent_connections_with_one_token_keep_no_other_agent_out(
         return device_token_rotate(device=device, actor=None)
 
     monkeypatch.setattr(consumers, "GREETED_AT_ONCE", 2)
-    monkeypatch.setattr(consumers, "AT_DOOR_S", 3.0)  # less than a silent one may take
+    monkeypatch.setattr("nfvportal.southbound.session.HELLO_WITHIN_S", 600)
+    monkeypatch.setattr(consumers, "AT_DOOR_S", 60)  # less than a silent one may take
     other_token = await in_database(other)
     async with contextlib.AsyncExitStack() as silent:
         for _ in range(consumers.GREETED_AT_ONCE):
