@@ -5,7 +5,6 @@ import json
 import os
 import socket
 import sys
-from functools import partial
 from itertools import combinations
 from pathlib import Path
 from typing import Any
@@ -111,12 +110,13 @@ class Links:
     async def hasten(self) -> None:
         """Have the relays' loop compiled, if it was not, and let them go on with its machine code.
 
-        It takes a while; until then, and where it fails, they run it as Python.
+        It takes a while; until then, and where it fails, they run it as Python. That takes most of a core, so the
+        compiler gives way to nobody.
         """
         if not self._is_slow or not self._relays:
             return
         compiling = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "nfvportal.lab.warming", cwd=CHECKOUT, preexec_fn=partial(os.nice, 10)
+            sys.executable, "-m", "nfvportal.lab.warming", cwd=CHECKOUT
         )
         if await compiling.wait() == 0:
             for relay in self._relays.values():
