@@ -64,12 +64,17 @@ def suite_run(name: str, options: BenchOptions, only: str | None = None) -> dict
     """Run one suite, or one part of it, and return ``{suite, title, machine, seed, quick, rows}``.
 
     Raises:
-        InvalidInputError: no suite or no part of that name.
+        InvalidInputError: no suite or no part of that name, or a package is missing.
     """
     suite = SUITES.get(name)
     if suite is None:
         raise InvalidInputError("suite", f"must be one of {', '.join(SUITES)}, or all")
-    parts: Mapping[str, Part] = import_module(suite.module).PARTS
+    try:
+        parts: Mapping[str, Part] = import_module(suite.module).PARTS
+    except ModuleNotFoundError as error:
+        raise InvalidInputError(
+            "suite", f"needs {error.name}, which make bench or make test installs"
+        ) from error
     if only is not None and only not in parts:
         raise InvalidInputError("only", f"must be a part of {name}: {', '.join(parts)}")
     rows = [row for part in parts if only in {None, part} for row in _part_run(part, parts[part], options)]
