@@ -1,10 +1,12 @@
 """Suite ``wan``: what a black hole of the busiest link costs on topology ``branch``, and whether failovers are true.
 
 Definitions (apps/wan/README.md): *lost* is the capacity of the surviving links not delivered in the two seconds after
-the cut, in milliseconds of those links; *stall* the longest time without in-order bytes. Cases are interleaved.
+the cut, in milliseconds of those links; *stall* the longest time without in-order bytes while the link is broken.
+*Stall healed* is the same afterwards, when links lose packets only because they are full. Cases are interleaved.
 """
 
 import json
+import math
 import statistics
 import sys
 import tempfile
@@ -32,7 +34,6 @@ from tests.benchmarks.wan_tunnels import tunnel_rows
 
 NAME = "wan"
 WARM_S = 4.0
-WINDOW_S = 2.0
 BROKEN_S = 3.0
 # A connection that only its own retransmission timer wakes needs longer than the fault.
 SLOW_TAIL_S = 6.0
@@ -97,6 +98,7 @@ class Trial:
 
     link: str
     stall_ms: float
+    healed_stall_ms: float
     lost_ms: float
     transport_ms: float | None
     detection_ms: list[float]
@@ -170,7 +172,8 @@ def _trial(bed: WanBed, case: Case) -> Trial:
     cost = failover_cost(starts_s, sizes, cut_s, _owed_bps(case, arrivals, cut_s, link, mapping))
     return Trial(
         link=link,
-        stall_ms=_longest_gap_ms(arrivals, cut_s) if case.kind == "voice" else _stall_ms(arrivals, cut_s),
+        stall_ms=_stall_ms(arrivals, cut_s, healed_s),
+        healed_stall_ms=_stall_ms(arrivals, healed_s, math.inf),
         lost_ms=cost.lost_ms,
         transport_ms=cost.transport_ms,
         detection_ms=[event["detection_ms"] for event in told],
@@ -205,16 +208,14 @@ def _owed_bps(case: Case, arrivals: Arrivals, cut_s: float, link: str, mapping: 
     return max(1.0, min(before, surviving))
 
 
-def _stall_ms(arrivals: Arrivals, cut_s: float) -> float:
-    """Return the longest time without bytes after the cut, to the end of the recording."""
-    times_s = [at_s for at_s in arrivals.times_s if at_s >= cut_s - 0.5]
-    return max((later - earlier for earlier, later in pairwise(times_s)), default=float("inf")) * 1000
-
-
-def _longest_gap_ms(arrivals: Arrivals, cut_s: float) -> float:
-    """Return the longest time between datagrams around the cut."""
-    times_s = [at_s for at_s in arrivals.times_s if cut_s - 0.1 <= at_s <= cut_s + WINDOW_S]
-    return max((later - earlier for earlier, later in pairwise(times_s)), default=float("inf")) * 1000
+def _stall_ms(arrivals: Arrivals, from_s: float, until_s: float) -> float:
+    """Return the longest time without bytes that touches a period, in its whole length."""
+    gaps_s = (
+        later - earlier
+        for earlier, later in pairwise(arrivals.times_s)
+        if later > from_s and earlier < until_s
+    )
+    return 1000 * max(gaps_s, default=math.inf)
 
 
 def _restore(bed: WanBed, link: str, healed_s: float) -> float | None:
@@ -282,6 +283,9 @@ def _cost_rows(trials: Mapping[str, Sequence[Trial]], options: BenchOptions) -> 
     for figure, own in trials.items():
         stall_goal_ms = STALL_GOAL_MS if figure.startswith("mptcp_reroute") else None
         rows.append(_row(f"{figure}_stall", [trial.stall_ms for trial in own], "ms", stall_goal_ms, options))
+        rows.append(
+            _row(f"{figure}_stall_healed", [trial.healed_stall_ms for trial in own], "ms", None, options)
+        )
         lost_goal_ms = goal_ms if figure.startswith("mptcp_reroute") else None
         lost_ms = [trial.lost_ms for trial in own]
         detail = {"cut": [trial.link for trial in own], "lost_ms": lost_ms}

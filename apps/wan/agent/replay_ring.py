@@ -10,8 +10,9 @@ import struct
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 
-from apps.wan.engine.unacknowledged import HEAD_BYTES, Acknowledged
+from apps.wan.engine.unacknowledged import Acknowledged
 from nfvportal.plane.packet_filter import Op, Step, assembled
 from nfvportal.plane.packet_ring import BLOCK_BYTES, PacketRing
 
@@ -19,9 +20,10 @@ KEEP_S = 0.2
 RETIRE_MS = 5
 MIN_BLOCKS, MAX_BLOCKS = 64, 1024
 SPARE_BLOCKS = 8
+HEADERS_BYTES = 100
 _SO_SNDBUFFORCE = 32
 _WORDS = struct.Struct("=4I")
-# All of TCP that leaves; of what arrives, less than the shortest packet has.
+# All of TCP that leaves; of what arrives, the headers.
 _TCP = assembled(
     (
         Step(Op.LOAD_BYTE, 0),
@@ -36,7 +38,7 @@ _TCP = assembled(
                 Step(Op.IF_EQUAL, socket.IPPROTO_TCP, "", "none"),
                 Step(Op.LOAD, Op.PACKET_TYPE),
                 Step(Op.IF_EQUAL, Op.OUTGOING, "whole"),
-                Step(Op.RETURN, HEAD_BYTES[version]),
+                Step(Op.RETURN, HEADERS_BYTES),
             )
         ),
         Step(Op.RETURN, 0xFFFF, label="whole"),
@@ -89,21 +91,19 @@ class ReplayRing(PacketRing):
         ):
             self.give_back()
 
-    def sent(self, since_s: float, is_meant: Callable[[bytes], object] = bool) -> list[SentPacket]:
+    def sent(self, since_s: float, is_meant: Callable[[bytes], object]) -> list[SentPacket]:
         """Return what may not have arrived, oldest first; packets of the last 5 ms may still be missing.
 
         A link keeps the order, so the search goes back only to data that is acknowledged: traffic waits meanwhile.
 
         Args:
             since_s: what left before counts as arrived, where no acknowledgement tells.
-            is_meant: tells the packets of one link from those of others that share the interface.
+            is_meant: tells what left by one link from what arrived, and from what others send by the interface.
         """
         left, acknowledged = [], Acknowledged()
-        for at_s, data, has_left in self._newest_first():
-            if not has_left:
+        for at_s, data, is_whole in self._newest_first():
+            if not (is_whole and is_meant(data)):
                 acknowledged.add_earlier(data)
-            elif not is_meant(data):
-                continue
             elif at_s < since_s and acknowledged.covers(data):
                 break
             else:
@@ -111,8 +111,12 @@ class ReplayRing(PacketRing):
         fates = ((packet, acknowledged.covers(packet.data)) for packet in reversed(left))
         return [packet for packet, fate in fates if not (packet.at_s < since_s if fate is None else fate)]
 
+    def newest(self, count: int) -> list[bytes]:
+        """Return at least the headers of the last packets, of both directions."""
+        return [data for _, data, _ in islice(self._newest_first(), count)]
+
     def _newest_first(self) -> Iterator[tuple[float, bytes, bool]]:
-        """Yield when each packet passed, what is kept of it, and whether it left."""
+        """Yield when each packet passed, what is kept of it, and whether that is all."""
         for number in reversed(range(self.held())):
             parts = reversed(self.packets(number))
             for data, words in zip(parts, parts, strict=True):

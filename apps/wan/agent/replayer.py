@@ -23,6 +23,7 @@ from apps.wan.agent.class_queues import replay_queues
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.replay_ring import ReplayRing, block_count
 from apps.wan.engine.map_planner import Move
+from apps.wan.engine.unacknowledged import delivered
 
 logger = logging.getLogger(__name__)
 KEEP_EVERY_S = 0.01
@@ -30,6 +31,8 @@ KEEP_EVERY_S = 0.01
 QUEUE_S = 0.01
 # The kernel hands over a block that is not full after RETIRE_MS, by timers of up to 10 ms.
 LATE_BLOCK_S = 0.03
+# So many packets of each new link are asked what has arrived: enough to hear of the connections that send most.
+HEADS_READ = 64
 PACE_S = 0.001
 # Of the new link's rate. At a slower pace senders repeat the same packets, and their repeats are lost beside ours.
 RATE_FACTOR = 3
@@ -155,14 +158,17 @@ class Replayer(threading.Thread):
         if order.interface not in rings:
             return 0
         ring, count, done_s = rings[order.interface], 0, 0.0
+        others = [rings[name] for name in rings.keys() & {link.interface for _, link in order.targets}]
         while True:
             is_last = time.monotonic() >= order.ordered_s + LATE_BLOCK_S
             ring.keep()
             packets = [packet for packet in ring.sent(order.since_s, order.link_for) if packet.at_s > done_s]
+            heads = (head for other in others for head in other.newest(HEADS_READ))
+            arrived = delivered([packet.data for packet in packets], heads) if packets else ()
             due_s = time.monotonic()
             for packet in packets:
-                target = order.link_for(packet.data)
-                assert target is not None
+                if packet.data in arrived or (target := order.link_for(packet.data)) is None:
+                    continue
                 mac = macs.get((target.peer, target.interface)) if target.has_ethernet else b""
                 if mac is not None and target.interface in rings:
                     rings[target.interface].use_queue(self._queues.get((target.interface, target.peer), 0))

@@ -84,9 +84,13 @@ class FarEnd:
                 self.frames.append(data)
 
 
+def has_left(packet: bytes) -> bool:
+    return str(IPv4Address(packet[12:16])) in ("10.1.1.10", "0.0.0.1")
+
+
 def held(ring: ReplayRing, since_s: float) -> list[int]:
     ring.keep()
-    return [number_of(packet.data) for packet in ring.sent(since_s)]
+    return [number_of(packet.data) for packet in ring.sent(since_s, has_left)]
 
 
 @in_namespace
@@ -100,7 +104,7 @@ def test_a_ring_keeps_tcp_that_left_and_nothing_else() -> None:
     wire.send(frame("10.1.1.10", 98, UDP))
     far.send(frame("10.2.0.10", 99))
     wait_until(lambda: held(ring, started_s) == [0, 1, 2, 3, 4], "the kernel hands over the block")
-    packets = list(ring.sent(started_s))
+    packets = list(ring.sent(started_s, has_left))
     assert [packet.data for packet in packets] == [data[14:] for data in sent]
     assert started_s <= packets[0].at_s <= packets[-1].at_s <= time.time()
     assert held(ring, packets[3].at_s) == [3, 4]
@@ -114,8 +118,10 @@ def test_acknowledgements_say_what_is_missing_whenever_it_left() -> None:
     first, second = segment(4, 1, 2, 0, 100), segment(4, 1, 2, 100, 100)
     for name, packet in (("w1", first), ("w1", second), ("w1far", segment(4, 2, 1, 100))):
         Wire(name).send(ethernet + packet)
-    wait_until(lambda: [packet.data for packet in ring.sent(0)] == [second], "the first has arrived")
-    assert [packet.data for packet in ring.sent(time.time())] == [second]
+    wait_until(
+        lambda: [packet.data for packet in ring.sent(0, has_left)] == [second], "the first has arrived"
+    )
+    assert [packet.data for packet in ring.sent(time.time(), has_left)] == [second]
 
 
 @in_namespace
