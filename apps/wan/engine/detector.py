@@ -24,7 +24,7 @@ Transitions of one link for single-path traffic (``unheard``: the peer says that
 | up | silent (direction rx), unheard (tx), or both | down | LinkDown, once the silence is no habit of the link |
 | down | ``clean_count`` echoing probes in a row, and not unheard | hold_down | none |
 | hold_down | silent, unheard or no echo | down | none (still down for everybody else) |
-| hold_down | the hold-down is over, and the link is heard | up | LinkUp after a LinkDown, else none |
+| hold_down | the hold-down is over (``WatchedLink.is_held``), and the link is heard | up | LinkUp after a LinkDown |
 
 After a LinkDown, a link that goes on pausing as it is used to keeps single-path traffic away for longer than people
 need to hear of: for them it is up after twice the hold-down of a failure (``_forgive``).
@@ -203,7 +203,7 @@ class Detector:
             return ()
         self._hearing.hear(event.at_s, event.echoed_s)
         self._brown_outs.hear(event.link, event.seq, event.rtt_ms)
-        link.is_avoided = event.is_avoided
+        link.is_avoided, link.rtt_ms = event.is_avoided, event.rtt_ms or link.rtt_ms
         self._follow_peer(link, event)
         since_s = self._waiting_since_s(link)
         if link.heard_s is not None and link.queue.excused_until_s <= since_s:
@@ -513,7 +513,7 @@ class Detector:
             link.noticed_s, link.last_heard_s = now_s, link.heard_s
         link.is_lost |= lasted_s >= patience.lost_s
         if link.state in (LinkState.UP, LinkState.UNKNOWN):
-            link.state, link.clean_count = LinkState.DOWN, 0
+            link.state, link.clean_count, link.left_rtt_ms = LinkState.DOWN, 0, link.rtt_ms
             link.left_s = [*self._recent(link.left_s, now_s), now_s]
         if lasted_s < patience.down_s:
             return []
@@ -543,7 +543,7 @@ class Detector:
                 or not link.has_echo
             ):
                 link.state, link.clean_count = LinkState.DOWN, 0
-            elif now_s >= link.hold_until_s and is_heard:
+            elif is_heard and not link.is_held(now_s):
                 link.state = LinkState.UP
         return self._forgive(link, now_s) if link.is_told and link.noticed_s is None else []
 

@@ -8,6 +8,10 @@ from apps.wan.engine.full_queue import FullQueue
 from apps.wan.engine.probe_pace import ProbePace
 from apps.wan.engine.silence_habit import SilenceHabit
 
+# To return to a link that has become so much slower would be a gap of its own. After so long it is taken as it is.
+SLOWER_MS = 100.0
+SLOWER_FOR_S = 60.0
+
 
 class LinkState(StrEnum):
     """Where a link stands. Pausing: too often for single-path traffic. Lossy: all traffic is better off elsewhere."""
@@ -30,6 +34,7 @@ class WatchedLink:
         is_avoided: whether the peer would rather not receive here.
         is_rx_down: whether it is late on its way to us; told to the peer.
         left_s: when single-path traffic left lately.
+        rtt_ms: the newest round trip, ``left_rtt_ms``: the one before that traffic left; infinite: not known.
         unheard_since_s: since when the peer says that it is late on its way there.
         noticed_s: when the silence that goes on was first acted upon; ``None``: subflows may ride.
         last_heard_s: what ``heard_s`` was then.
@@ -53,6 +58,8 @@ class WatchedLink:
     hold_until_s: float = math.inf
     is_rx_down: bool = False
     left_s: list[float] = field(default_factory=list)
+    rtt_ms: float = math.inf
+    left_rtt_ms: float = math.inf
     unheard_since_s: float = math.inf
     noticed_s: float | None = None
     last_heard_s: float | None = None
@@ -71,3 +78,8 @@ class WatchedLink:
         """How long the newest probe took, plus the difference of the clocks, the same for all links."""
         assert self.heard_s is not None
         return self.heard_s - self.sent_s
+
+    def is_held(self, now_s: float) -> bool:
+        """Whether its hold-down goes on: for longer while its round trip is far above what traffic knew of it."""
+        is_slower = self.rtt_ms > self.left_rtt_ms + SLOWER_MS
+        return now_s < self.hold_until_s + (SLOWER_FOR_S if is_slower else 0.0)

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from apps.wan.engine.detector import DetectorConfig, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
+from apps.wan.engine.watched_link import SLOWER_FOR_S
 from tests.support.examples import examples
 from tests.wan.engine.two_gateways import (
     OFFSET_S,
@@ -60,6 +61,17 @@ def test_a_one_way_failure_is_seen_at_both_ends_with_its_direction(
         [(link, expected[0])],
         [(link, expected[1])],
     ]
+
+
+@pytest.mark.parametrize(("direction", "until_s"), [("ab", 3.0), ("ba", 3.0), ("ab", 1000.0)])
+def test_calls_do_not_return_to_a_link_that_has_become_slow(direction: str, until_s: float) -> None:
+    """Its first packet would come 400 ms after the last one of the link that carries it now."""
+    slow = Transfer("fiber", direction, FAULT_S, until_s, queue_s=0.4, grows_s=STEP_S)
+    lives = Lives(World(BRANCH, CONFIG, transfers=[slow], are_looked_at=False))
+    for end in lives.until(2.9):
+        assert end.detector.usable(is_multipath=False) == {"dsl", "lte"}
+    for end in lives.until(min(until_s, SLOWER_FOR_S) + 2):
+        assert end.detector.usable(is_multipath=False) == set(BRANCH)
 
 
 def latest_detection_s(world: World, link: str, receiver: str) -> float:
