@@ -27,6 +27,7 @@ from tests.benchmarks.wan_bed import HOME, HOST, Arrivals, WanBed, wait_for, wan
 from tests.benchmarks.wan_branches import branches_rows
 from tests.benchmarks.wan_cellular import cellular_rows
 from tests.benchmarks.wan_classes import classes_rows
+from tests.benchmarks.wan_probing import probing_rows
 from tests.benchmarks.wan_proxy import proxy_rows
 from tests.benchmarks.wan_replay import replay_rows
 from tests.benchmarks.wan_troubles import takeover_rows, trouble_rows
@@ -346,6 +347,7 @@ PARTS = {
     "quiet": quiet_rows,
     "loaded": loaded_rows,
     "branches": branches_rows,
+    "probing": probing_rows,
     "replay": replay_rows,
     "cellular": cellular_rows,
     "tunnels": tunnel_rows,

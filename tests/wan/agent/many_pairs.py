@@ -1,0 +1,100 @@
+"""A headquarters and any number of branches over two providers; one other process is the gateways of all branches."""
+
+import asyncio
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from apps.wan.agent.gateway import Gateway
+from nfvportal.lab.kernel import CLONE_NEWNET, unshare
+from tests.nfvportal.agent.in_namespace import ip
+from tests.wan.agent.specs import Context
+
+HEADQUARTERS = 65_000
+
+
+@dataclass(frozen=True, slots=True)
+class ManyPairs:
+    """Branch 7 has links ``b7-1`` and ``b7-2``; the second is metered where ``idle_s`` is given."""
+
+    count: int
+    interval_ms: float
+    multiplier: int
+    idle_s: float = 0.0
+
+    def spec(self, side: str) -> dict[str, Any]:
+        """Return the spec of the headquarters (side b), or one that makes a single machine all branches."""
+        return {"pairs": [self._pair(side, number) for number in range(1, self.count + 1)]}
+
+    def _pair(self, side: str, number: int) -> dict[str, Any]:
+        ends = (number, HEADQUARTERS) if side == "a" else (HEADQUARTERS, number)
+        names = [f"b{number}-{wire}" for wire in (1, 2)]
+        links = [
+            {"name": name, "interface": f"wan{wire}", "local": address(wire, ends[0]), "peer": address(wire, ends[1]),
+                "rate_bps": 50_000_000, "idle_s": self.idle_s * (wire - 1)} for wire, name in enumerate(names, 1)
+        ]  # fmt: skip
+        home = dict(zip("12", names, strict=True))
+        probe = {"interval_ms": self.interval_ms, "multiplier": self.multiplier, "port": 4785}
+        return {
+            "number": number, "name": f"b{number}", "side": side, "links": links,
+            "virtual_subnets": [{"index": at, "prefix": f"10.{at}.{number}.0/24"} for at in (1, 2)],
+            "remote_prefixes": ["10.50.0.0/24"] if side == "a" else [], "home": home, "map": home, "epoch": 1,
+            "probe": {**probe, "key": f"{number:064x}"},
+        }  # fmt: skip
+
+    @contextmanager
+    def branches(self) -> Iterator[None]:
+        """Wire this namespace to the branches, and let them work; they end with the block."""
+        (ready, is_ready), (go, end) = os.pipe(), os.pipe()
+        pid = os.fork()
+        if pid == 0:
+            try:
+                os.close(end)
+                unshare(CLONE_NEWNET)
+                os.write(is_ready, b"1")
+                os.read(go, 1)
+                _add_addresses(range(1, self.count + 1))
+                asyncio.run(self._run_until(lambda: os.read(go, 1) == b""))
+            finally:
+                os._exit(0)
+        os.read(ready, 1)
+        for wire in (1, 2):
+            ip(f"link add wan{wire} type veth peer name wan{wire} netns {pid}")
+        os.write(end, b"1")
+        try:
+            _add_addresses(range(HEADQUARTERS, HEADQUARTERS + 1))
+            yield
+        finally:
+            os.close(end)
+            os.waitpid(pid, 0)
+
+    async def _run_until(self, is_over: Callable[[], object]) -> None:
+        gateway = Gateway(Context())
+        await gateway.apply(self.spec("a"))
+        await asyncio.to_thread(is_over)
+        await gateway.close()
+
+
+def address(wire: int, number: int) -> str:
+    """Return the address of a branch, or of ``HEADQUARTERS``, at a provider."""
+    return f"10.{100 + wire}.{number >> 8}.{number & 255}"
+
+
+def states(gateway: Gateway) -> list[str]:
+    """Return what a gateway says of each of its links."""
+    pairs: Any = gateway.snapshot()["pairs"]
+    return [link["state"] for pair in pairs for link in pair["links"]]
+
+
+def failures(context: Context) -> dict[str, Any]:
+    """Return link -> the newest failure that a gateway told of it."""
+    return {str(data["link"]): data for event, data in list(context.events) if event == "wan.link_failed"}
+
+
+def _add_addresses(numbers: range) -> None:
+    for wire in (1, 2):
+        for number in numbers:
+            ip(f"address add {address(wire, number)}/16 dev wan{wire}")
+        ip(f"link set wan{wire} up")
