@@ -18,6 +18,7 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import OperatorKind, OperatorTable, operator_table_to_json
 from apps.chains.engine.plane.return_path import Running, replies_to, return_number, return_table
 from apps.chains.engine.plane.steering import groups_of, switch_groups
+from apps.chains.engine.planning.routes import split_by
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
 from apps.chains.models import Chain, Deployment, NfType, Plan
@@ -223,11 +224,11 @@ def _directions(row: Deployment, types: Mapping[str, str]) -> Iterator[Installed
 
 
 def _split(plan: Plan, chain: EngineChain) -> dict[str, Any]:
-    """Return how the classifier spreads connections over routes; whoever remembers one keeps it."""
-    split = plan.content.get("split")
-    if not split:
-        return {}
+    """Return how the classifier spreads connections; it remembers them on a single route too, for when more follow."""
+    split = plan.content.get("split") or {"buckets": [0], "by": list(split_by(chain))}
     is_remembered = any(nf.profile.remembers for nf in chain.nfs)
+    if not plan.content.get("split") and not (is_remembered and split["by"]):
+        return {}
     return {"split": {"buckets": split["buckets"], "by": split["by"], "is_remembered": is_remembered}}
 
 

@@ -14,7 +14,7 @@ from typing import Final, Generic, TypeVar
 
 from nfvportal.plane.journal import put64
 from nfvportal.plane.loops import compiled, inlined
-from nfvportal.plane.memory import load64
+from nfvportal.plane.memory import load8, load64
 from nfvportal.plane.shared_memory import SharedMemory
 
 Entry = TypeVar("Entry")
@@ -24,6 +24,23 @@ NEXT, NEWER, OLDER, KEY, VALUE = 0, 8, 16, 24, 64
 KEY_BYTES: Final = 40
 VALUE_BYTES: Final = 32
 _FACTOR: Final = -7046029254386353131  # 2^64 / golden ratio
+_CRC_POLYNOMIAL, _CRC_ONES = 0xEDB88320, 0xFFFFFFFF
+
+
+def padded(key: bytes) -> bytes:
+    """Return a key as it lies in memory."""
+    return key.ljust(KEY_BYTES - 1, b"\0") + bytes((len(key),))
+
+
+@inlined
+def key_crc(key: int) -> int:
+    """Return what ``zlib.crc32`` says of a key."""
+    crc = _CRC_ONES
+    for at in range(key, key + load8(key + KEY_BYTES - 1)):
+        crc ^= load8(at)
+        for _ in range(8):
+            crc = crc >> 1 ^ (_CRC_POLYNOMIAL if crc & 1 else 0)
+    return crc ^ _CRC_ONES
 
 
 @inlined
@@ -149,7 +166,7 @@ class SharedFlowTable(Generic[Entry]):
 
     def _key(self, key: bytes) -> int:
         """Put a key where compiled functions read it; return that address."""
-        self._memory.write(self._asked, key.ljust(KEY_BYTES - 1, b"\0") + bytes((len(key),)))
+        self._memory.write(self._asked, padded(key))
         return self.address + self._asked
 
     def _value_of(self, entry: int) -> Entry:
@@ -175,20 +192,10 @@ class SharedFlowTable(Generic[Entry]):
 
     __setitem__ = put
 
-    def clear(self) -> None:
-        """Forget all flows."""
-        buckets = struct.unpack("=q", self._memory.read(MASK, 8))[0] + 1
-        self._memory.write(USED, bytes(MASK - USED))
-        self._memory.write(_HEADER, bytes(8 * buckets))
-
     @property
     def forgotten_count(self) -> int:
         """Flows forgotten for others."""
         return int(struct.unpack("=q", self._memory.read(FORGOTTEN, 8))[0])
-
-    @forgotten_count.setter
-    def forgotten_count(self, count: int) -> None:
-        self._memory.write(FORGOTTEN, struct.pack("=q", count))
 
     def items(self) -> Iterator[tuple[bytes, Entry]]:
         """Yield keys and entries, the one used last at the end."""
@@ -213,3 +220,9 @@ class SharedFlowTable(Generic[Entry]):
 
     def __iter__(self) -> Iterator[bytes]:
         return (key for key, _ in self.items())
+
+
+def number_table(size_max: int, journal: int = 0) -> SharedFlowTable[int]:
+    """Return a table with one whole number for each flow."""
+    word = struct.Struct("=q")
+    return SharedFlowTable(size_max, journal, word.pack, lambda value: word.unpack(value)[0], word.size)

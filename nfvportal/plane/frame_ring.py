@@ -50,7 +50,9 @@ from nfvportal.plane.shared_memory import SharedMemory
 _RX_RING, _COPY_LONG, _VERSION, _RESERVE, _OFFLOADS, _TPACKET_V2 = 5, 7, 10, 12, 15, 1
 # Slots for frames up to ``FRAME_MAX``, or for bundles where the interface takes jumbo frames; blocks fit both.
 SLOT_BYTES, JUMBO_SLOT_BYTES = 2304, 9216
-_BLOCK, _BLOCK_COUNT = 63 * 4096, 24
+# Single frames need more of them: 37 MB hold a tenth of a second at 150 000 frames a second, and a change of plan or
+# a busy machine may keep the reader away for half of that.
+_BLOCK, _BLOCKS_OF_BUNDLES, _BLOCKS_OF_FRAMES = 63 * 4096, 24, 144
 # Before each frame, for headers that loops put there.
 _HEAD_ROOM: Final = 64
 SLOTS, COUNT, NEXT, HELD, HAS_BUNDLES, BYTES, HAS_OFFLOADS, HELD_FRAMES, DONE, FRAMES = range(0, 80, 8)
@@ -95,11 +97,10 @@ class RingSocket(PacketSocket):
         slot_bytes, mtu = SLOT_BYTES, mtu_of(interface)
         if has_bundles and mtu + 14 > FRAME_MAX:
             slot_bytes, self.frame_max = JUMBO_SLOT_BYTES, min(mtu + 14, JUMBO_BYTES)
-        count = _BLOCK // slot_bytes * _BLOCK_COUNT
-        self._socket.setsockopt(
-            SOL_PACKET, _RX_RING, struct.pack("=4I", _BLOCK, _BLOCK_COUNT, slot_bytes, count)
-        )
-        self._slots = mmap.mmap(self._socket.fileno(), _BLOCK * _BLOCK_COUNT)
+        blocks = _BLOCKS_OF_BUNDLES if has_bundles else _BLOCKS_OF_FRAMES
+        count = _BLOCK // slot_bytes * blocks
+        self._socket.setsockopt(SOL_PACKET, _RX_RING, struct.pack("=4I", _BLOCK, blocks, slot_bytes, count))
+        self._slots = mmap.mmap(self._socket.fileno(), _BLOCK * blocks)
         self._record = SharedMemory(RECORD_BYTES)
         self.ring = self._record.address
         slots = ctypes.addressof(ctypes.c_char.from_buffer(self._slots))

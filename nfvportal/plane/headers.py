@@ -2,8 +2,9 @@
 
 Plain is what nearly all packets are: up to two VLAN tags, IPv4 without options or IPv6 without extension headers, but
 for one of authentication; not a fragment, no neighbour discovery, a whole header of TCP, UDP or ICMP (over IPv4 only
-questions and answers, whose identifier stands for the port of who asks), no checksum of 0xFFFF. Whatever else comes is
-for Python, which must read and change plain packets in the same way.
+questions and answers, whose identifier stands for the port of who asks), no checksum of 0xFFFF. Tunnels of IPsec and
+GRE are plain too, and have no ports. Whatever else comes is for Python, which must read and change plain packets in the
+same way.
 
 What was found lies in ``seen``: the flow's key, that of the other direction, then the numbers below.
 """
@@ -26,7 +27,7 @@ from nfvportal.plane.memory import (
     store_net32,
 )
 
-ICMP, TCP, UDP, AH, ICMPV6 = 1, 6, 17, 51, 58
+ICMP, TCP, UDP, GRE, ESP, AH, ICMPV6 = 1, 6, 17, 47, 50, 51, 58
 # Types of ICMPv6 that are to IPv6 what ARP is to IPv4.
 NEIGHBOUR_FIRST, NEIGHBOUR_LAST = 133, 137
 # Types of ICMP over IPv4 with an identifier.
@@ -95,7 +96,7 @@ def read_plain(frame: int, size: int, seen: int) -> int:
             ports = load16(frame + l4 + 4) << 16
         else:
             return 0
-    else:
+    elif proto not in (GRE, ESP) or end < l4:
         return 0
     store64(seen + L3, l3)
     store64(seen + VERSION, version)
@@ -110,8 +111,10 @@ def read_plain(frame: int, size: int, seen: int) -> int:
 @inlined
 def header_bytes(frame: int, seen: int) -> int:
     """Return how long a plain packet is without payload."""
-    l4 = load64(seen + L4)
-    return l4 + ((load8(frame + l4 + 12) >> 4) * 4 if load64(seen + PROTO) == TCP else 8)
+    l4, proto = load64(seen + L4), load64(seen + PROTO)
+    if proto in (GRE, ESP):
+        return l4
+    return l4 + ((load8(frame + l4 + 12) >> 4) * 4 if proto == TCP else 8)
 
 
 @inlined

@@ -30,4 +30,5 @@ memcmp = _call("memcmp", _int, _long, _long, _long)
 # Descriptor of an epoll, events, how many at most, milliseconds.
 epoll_wait = _call("epoll_wait", _int, _int, _long, _int, _int)
 usleep = _call("usleep", _int, _int)
+sched_yield = _call("sched_yield", _int)
 clock_gettime = _call("clock_gettime", _int, _int, _long)

@@ -1,44 +1,50 @@
 """Waiting for descriptors in compiled loops, by an epoll that Python registers them with.
 
     waiter   the epoll's descriptor, until when to wait, rounds without a pause, the time, clocks, when the last round
-             began, how long the last wait took, and the last one after a rest; then what is ready
+             began, how long the last wait took, how often to sleep before it stays awake again, whether it polls;
+             then what is ready
 
 Whatever is ready and not taken is still ready when Python polls. A round costs as much as some packets: after some
 short ones without a pause, frames gather for a moment before each.
 
-To wake a resting processor takes longer than a packet's way through a server. So where the first frame after a rest was
-soon followed by another one last time, as when it comes back from its chain, the loop stays awake for that one: at most
-a sixth of the time. It does not yield meanwhile: on a busy machine it would be back only after milliseconds.
+To wake a resting processor takes longer than a packet's way through a server. So after the first frame that follows a
+rest the loop stays awake for a moment, for that frame to come back from its chain: at most a sixth of the time. It does
+not yield meanwhile: on a busy machine it would be back only after milliseconds. Where nothing came, it tries again only
+much later: who has to answer may have been waiting for this very processor.
+
+A loop that *polls* stays awake for some milliseconds after every frame: with steady traffic it takes a whole processor.
+So it polls only while the machine has a processor for everybody who wants one.
 """
 
+import os
 import platform
 import struct
 import time
+from pathlib import Path
 from typing import Final
 
-from nfvportal.plane.loops import inlined
+from nfvportal.plane.loops import compiled, inlined
 from nfvportal.plane.memory import load32, load64, store64
 from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import clock_gettime, epoll_wait, recv, usleep
+from nfvportal.plane.system_calls import clock_gettime, epoll_wait, recv, sched_yield, usleep
 
-_UNTIL_NS, _ROUNDS, _TIME_US, _CLOCK, _BEGAN_NS, _WAITED_NS, _ANSWER_NS, _READY = (
-    8,
-    16,
-    24,
-    32,
-    48,
-    56,
-    64,
-    72,
-)
+_UNTIL_NS, _ROUNDS, _TIME_US, _CLOCK = range(8, 40, 8)
+_BEGAN_NS, _WAITED_NS, _SLEEPS, _IS_POLLING, _READY = range(48, 88, 8)
 _READY_MAX: Final = 32
 # ``struct epoll_event`` is packed on one kind of machine alone.
 _EVENT_BYTES: Final = 12 if platform.machine() == "x86_64" else 16
 _DESCRIPTOR_AT: Final = _EVENT_BYTES - 8
 _AT_ONCE_NS, _ROUNDS_MAX, _GATHER_US = 20_000, 4, 200
-_REST_NS, _AWAKE_NS = 500_000, 100_000
+_REST_NS, _AWAKE_NS, _SLEEPS_AFTER_MISS = 500_000, 100_000, 200
+_POLL_NS: Final = 10_000_000
+_LOAD: Final = Path("/proc/loadavg")
 _REALTIME, _MONOTONIC = 0, 1
 _PEEK, _DONT_WAIT = 0x02, 0x40
+
+
+def running_count() -> int:
+    """Return how many threads of the machine have or want a processor now, the caller included."""
+    return int(_LOAD.read_text().split()[3].partition("/")[0])
 
 
 class Waiter:
@@ -48,10 +54,19 @@ class Waiter:
         self._memory = SharedMemory(_READY + _READY_MAX * _EVENT_BYTES)
         self.address = self._memory.address
         self._memory.write(0, struct.pack("=q", epoll))
+        self._was_crowded = False
 
     def allow(self, seconds: float) -> None:
         """Let the loop go on for so long."""
         self._memory.write(_UNTIL_NS, struct.pack("=q", time.monotonic_ns() + int(seconds * 1e9)))
+
+    def poll(self, is_wanted: bool) -> None:
+        """Let the loop poll, or not; to be said several times a second. One crowded moment does not end it."""
+        is_crowded = is_wanted and running_count() > (os.cpu_count() or 1)
+        self._memory.write(
+            _IS_POLLING, struct.pack("=q", is_wanted and not (is_crowded and self._was_crowded))
+        )
+        self._was_crowded = is_crowded
 
     def time_us(self) -> int:
         """Return the time, epoch microseconds; it never goes back, in loops neither."""
@@ -76,29 +91,44 @@ def time_us(waiter: int) -> int:
     return load64(waiter + _TIME_US)
 
 
-@inlined
+@compiled
 def wait(waiter: int) -> int:
     """Return how many descriptors are ready; 0 when the time is over."""
     rounds, before_ns = load64(waiter + _ROUNDS), now_ns(waiter + _CLOCK)
     if rounds > _ROUNDS_MAX and before_ns - load64(waiter + _BEGAN_NS) < 1000 * _GATHER_US:
         usleep(_GATHER_US)
         before_ns = now_ns(waiter + _CLOCK)
-    left_ns = load64(waiter + _UNTIL_NS) - before_ns
-    if left_ns <= 0:
+    if before_ns >= load64(waiter + _UNTIL_NS):
         return 0
     ready, has_rested = 0, load64(waiter + _WAITED_NS) > _REST_NS
-    if has_rested and load64(waiter + _ANSWER_NS) < _AWAKE_NS:
-        while not ready and now_ns(waiter + _CLOCK) < before_ns + _AWAKE_NS:
-            ready = epoll_wait(load64(waiter), waiter + _READY, _READY_MAX, 0)
+    if load64(waiter + _IS_POLLING):
+        ready = _stay_awake(waiter, min(load64(waiter + _UNTIL_NS), load64(waiter + _BEGAN_NS) + _POLL_NS))
+    elif has_rested and load64(waiter + _SLEEPS):
+        store64(waiter + _SLEEPS, load64(waiter + _SLEEPS) - 1)
+    elif has_rested:
+        ready = _stay_awake(waiter, before_ns + _AWAKE_NS)
+        store64(waiter + _SLEEPS, 0 if ready else _SLEEPS_AFTER_MISS)
     if not ready:
-        ready = epoll_wait(load64(waiter), waiter + _READY, _READY_MAX, left_ns // 1_000_000 + 1)
+        left_ns = max(0, load64(waiter + _UNTIL_NS) - now_ns(waiter + _CLOCK))
+        ready = epoll_wait(load64(waiter), waiter + _READY, _READY_MAX, -(-left_ns // 1_000_000))
+    if ready <= 0:
+        return 0
     began_ns = now_ns(waiter + _CLOCK)
     store64(waiter + _WAITED_NS, began_ns - before_ns)
-    if has_rested:
-        store64(waiter + _ANSWER_NS, began_ns - before_ns)
     store64(waiter + _BEGAN_NS, began_ns)
     store64(waiter + _ROUNDS, rounds + 1 if began_ns - before_ns < _AT_ONCE_NS else 0)
-    return max(ready, 0)
+    return ready
+
+
+@inlined
+def _stay_awake(waiter: int, until_ns: int) -> int:
+    """Return how many descriptors are ready, as soon as one is; 0 when none was in time."""
+    ready = 0
+    while not ready and now_ns(waiter + _CLOCK) < until_ns:
+        if load64(waiter + _IS_POLLING):
+            sched_yield()  # our own functions' processes may be next in line
+        ready = epoll_wait(load64(waiter), waiter + _READY, _READY_MAX, 0)
+    return ready
 
 
 @inlined

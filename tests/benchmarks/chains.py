@@ -15,6 +15,7 @@ from nfvportal.bench.rows import BenchOptions, Row
 from tests.benchmarks.chains_calibration import calibration_rows
 from tests.benchmarks.chains_differential import differential_rows
 from tests.benchmarks.chains_mirror import mirror_rows
+from tests.benchmarks.chains_operated import operated_rows
 from tests.benchmarks.chains_placement import placement_rows
 from tests.benchmarks.chains_plane import plane_rows
 from tests.benchmarks.chains_planner import planner_rows
@@ -59,6 +60,7 @@ PARTS = {
     "speed": speed_rows,
     "mixed": mixed_rows,
     "calibration": calibration_rows,
+    "operated": operated_rows,
     "split": split_rows,
     "proof": proof_rows,
 }

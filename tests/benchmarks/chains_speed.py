@@ -6,11 +6,10 @@ By itself: ``python -m tests.benchmarks.chains_speed [--quick]``.
 import json
 import os
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -21,7 +20,7 @@ from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
-from nfvportal.agent.realtime import WAKE_LATENCY, Vigil
+from apps.chains.engine.planning.routes import split_by
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
@@ -31,12 +30,16 @@ from tests.support.foreign import missing_tool
 from tests.support.proof_cases import FOREIGN, NORTH_SOUTH, Case
 from tests.support.rack import SERVERS, Rack, Run, rack
 
-# Bytes of a frame without its checksum -> packets per second that we want.
-SIZES = {60: 200_000.0, 1400: 150_000.0}
 SHARE_GOAL = 0.7
 FOREIGN_GOAL_PPS = 100_000.0
 LATENCY_GOAL_US = 60.0
 FLOWS = 1024
+# More than any table remembers: every packet is the first of its flow.
+NEW_FLOWS = 140_000
+# Bytes of a frame without its checksum, flows -> packets per second that we want.
+FLOODS = {(60, FLOWS): 200_000.0, (1400, FLOWS): 150_000.0, (60, NEW_FLOWS): None}
+# A scheduler may take tenths of a second to spread the processes over idle processors.
+FLOOD_S = 3
 MIXED_FRAMES, MIXED_PPS = 10_000_000, 80_000
 FLOOD = [sys.executable, "-m", "tests.support.rack_flood"]
 LATENCY = [sys.executable, "-m", "tests.support.rack_latency"]
@@ -62,16 +65,16 @@ def speed_rows(options: BenchOptions) -> list[Row]:
     with rack() as running:
         _widen_fabric(running)
         steal = StealMeter()
-        measures = [*(partial(_flood, running, size) for size in SIZES), partial(_latency_us, running)]
-        if os.access(WAKE_LATENCY, os.W_OK):
-            measures.append(partial(_awake_latency_us, running))
-        found = _in_turn(running, options, measures)
-        floods, latencies = found[: len(SIZES)], found[len(SIZES) :]
+        measures = [partial(_flood, running, *kind) for kind in FLOODS]
+        measures.append(partial(_latency_us, running))
+        *floods, latency_us = _in_turn(running, options, measures)
+        (awake_us,) = _in_turn(running, options, measures[-1:], keeps_awake=True)
         facts = {"cores": os.cpu_count(), **steal.facts()}
         return [
-            *(row for size, pps in zip(SIZES, floods, strict=True) for row in _rows(size, *pps, facts)),
+            *(row for kind, pps in zip(FLOODS, floods, strict=True) for row in _rows(*kind, *pps, facts)),
             _foreign_row(running, options),
-            *(_latency_row(how, *us) for how, us in zip(("", ", keeps_awake"), latencies, strict=False)),
+            _latency_row("", *latency_us),
+            _latency_row(", keeps_awake", *awake_us),
             *_footprint_rows(running),
         ]
 
@@ -138,19 +141,23 @@ def _widen_fabric(running: Rack) -> None:
         _exec(running, node, "ip", "link", "set", "dev", interface, "mtu", "9000")
 
 
-def _run(case: Case) -> Run:
-    return Run(case.chain, row_of(3), timeout_us=1_000_000, is_checked=False)
+def _run(case: Case, keeps_awake: bool = False) -> Run:
+    """Return a chain as the portal applies it: the classifier remembers its connections."""
+    split = {"buckets": [0], "by": split_by(case.chain)}
+    return Run(
+        case.chain, row_of(3), split=split, timeout_us=1_000_000, is_checked=False, keeps_awake=keeps_awake
+    )
 
 
 def _in_turn(
-    running: Rack, options: BenchOptions, measures: Sequence[Measure]
+    running: Rack, options: BenchOptions, measures: Sequence[Measure], keeps_awake: bool = False
 ) -> list[tuple[list[float], list[float]]]:
     """Return what each measured of the kernel's forwarding and of a chain, a few times."""
     found: list[tuple[list[float], list[float]]] = [([], []) for _ in measures]
     for _ in range(_turns(options)):
         for (kernel, _), value in zip(found, _kernel(running, measures), strict=True):
             kernel.append(value)
-        running.install([_run(NORTH_SOUTH)])
+        running.install([_run(NORTH_SOUTH, keeps_awake)])
         for (_, chain), measure in zip(found, measures, strict=True):
             chain.append(measure(*CHAIN_ENDS))
         running.install([])
@@ -162,19 +169,20 @@ def _turns(options: BenchOptions) -> int:
 
 
 def _rows(
-    size: int, kernel_pps: list[float], chain_pps: list[float], facts: Mapping[str, object]
+    size: int, flow_count: int, kernel_pps: list[float], chain_pps: list[float], facts: Mapping[str, object]
 ) -> list[Row]:
     shares = [chain / kernel for chain, kernel in zip(chain_pps, kernel_pps, strict=True)]
-    name = f"speed: 3 NFs in sequence, {size} bytes"
+    name = f"speed: 3 NFs in sequence, {size} bytes{', each a new flow' if flow_count == NEW_FLOWS else ''}"
+    goal_pps = FLOODS[size, flow_count]
     return [
         Row(
             f"{name}, packets per second", median(chain_pps), "1/s", better="higher",
-            goal=SIZES[size], n=len(chain_pps), spread=(min(chain_pps), max(chain_pps)),
+            goal=goal_pps, n=len(chain_pps), spread=(min(chain_pps), max(chain_pps)),
             detail={"kernel_pps": round(median(kernel_pps)), **facts},
         ),
         Row(
             f"{name}, share of the kernel's forwarding", median(shares), "ratio", better="higher",
-            goal=SHARE_GOAL, n=len(shares), spread=(min(shares), max(shares)),
+            goal=goal_pps and SHARE_GOAL, n=len(shares), spread=(min(shares), max(shares)),
         ),
     ]  # fmt: skip
 
@@ -184,7 +192,7 @@ def _foreign_row(running: Rack, options: BenchOptions) -> Row:
     if reason := missing_tool("nft"):
         return Row(name, None, "1/s", detail={"why": reason})
     running.install([_run(FOREIGN)])
-    found = [_flood(running, 60, *CHAIN_ENDS) for _ in range(_turns(options))]
+    found = [_flood(running, 60, FLOWS, *CHAIN_ENDS) for _ in range(_turns(options))]
     running.install([])
     return Row(
         name, median(found), "1/s", better="higher", goal=FOREIGN_GOAL_PPS,
@@ -208,16 +216,6 @@ def _latency_us(running: Rack, mac: str, address: str) -> float:
         return float(heard.result())
 
 
-def _awake_latency_us(running: Rack, mac: str, address: str) -> float:
-    """We ask for it, not the chain, so that the kernel's forwarding gains from it too."""
-    vigil = Vigil()
-    vigil.keep(True)
-    try:
-        return _latency_us(running, mac, address)
-    finally:
-        vigil.keep(False)
-
-
 def _kernel(running: Rack, measures: Sequence[Measure]) -> list[float]:
     """Measure while the kernel of the classifier's node forwards; its agent has nothing to do meanwhile."""
     running.withdraw("dc-classifier", "chains.classifier")
@@ -229,27 +227,29 @@ def _kernel(running: Rack, measures: Sequence[Measure]) -> list[float]:
         _exec(running, "dc-classifier", "sh", "-c", UNROUTE)
 
 
-def _flood(running: Rack, size: int, mac: str, address: str) -> float:
+def _flood(running: Rack, size: int, flow_count: int, mac: str, address: str) -> float:
     """Send as much as the generator can; return packets per second that reach the sink."""
+    sent = capture_of(running.directory, size, flow_count, mac, address)
+    before = _arrived(running)
+    told = json.loads(_exec(running, "dc-generator", *FLOOD, str(sent), str(FLOOD_S)))
+    return (_arrived(running) - before) / float(told["seconds"])
+
+
+@cache
+def capture_of(folder: Path, size: int, flow_count: int, mac: str, address: str) -> Path:
+    """Return a file with one frame of each flow."""
     dst, eth_dst = bytes(map(int, address.split("."))), bytes.fromhex(mac.replace(":", ""))
-    frames = [
-        build_frame(
-            FrameParts(
-                bytes((10, 1, 128 + (number >> 8), number & 255)), dst, UDP, bytes(size - 42),
-                src_port=1024 + number, dst_port=53, eth_dst=eth_dst,
-            )
+    parts = (
+        FrameParts(
+            (0x0A018000 + number).to_bytes(4), dst, UDP, bytes(size - 42),
+            src_port=1024 + number % FLOWS, dst_port=53, eth_dst=eth_dst,
         )
-        for number in range(FLOWS)
-    ]  # fmt: skip
-    with tempfile.TemporaryDirectory(dir=running.directory) as name:
-        sent = Path(name, "sent.pcap")
-        with sent.open("wb") as file:
-            write_pcap(file, ((0, frame) for frame in frames))
-        _exec(running, "dc-generator", *FLOOD, str(sent), "0.3")  # all flows are known afterwards
-        time.sleep(0.2)
-        before = _arrived(running)
-        told = json.loads(_exec(running, "dc-generator", *FLOOD, str(sent), "1"))
-        return (_arrived(running) - before) / float(told["seconds"])
+        for number in range(flow_count)
+    )  # fmt: skip
+    path = folder / f"{size}-{flow_count}-{address}.pcap"
+    with path.open("wb") as file:
+        write_pcap(file, ((0, build_frame(one)) for one in parts))
+    return path
 
 
 def _exec(running: Rack, node: str, *words: str) -> str:

@@ -5,9 +5,11 @@ from typing import Any
 
 import pytest
 
+from apps.chains.agent.classifying import PathFlow
 from apps.chains.agent.specs import parse_classifier_spec, parse_server_spec
+from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.return_path import return_number
-from apps.chains.mapping import definition_of
+from apps.chains.mapping import definition_of, planned_routes
 from apps.chains.services import deployments
 from apps.chains.services.chains import chain_update
 from apps.chains.services.traces import trace_end, trace_want
@@ -69,6 +71,23 @@ def test_replies_meet_the_same_instances_in_reverse_order_unless_the_chain_is_on
     definition = {**definition_of(row.chain), "is_one_way": True}
     deployed(chain_update(name=row.chain.name, definition=definition, actor=None))
     assert (classifier()["return_rules"], len(classifier()["paths"])) == ([], 1)
+
+
+@pytest.mark.django_db
+def test_connections_of_one_instance_are_known_when_a_second_comes(fabric: Devices) -> None:
+    row = deployed(runnable(types=("monitor", "firewall")))
+    alone, (first,) = parse_classifier_spec(classifier()).paths[0].split, planned_routes(row.plan)
+    definition = {**definition_of(row.chain), "instances": 2}
+    row = deployed(chain_update(name=row.chain.name, definition=definition, actor=None))
+    later = max(parse_classifier_spec(classifier()).paths, key=lambda path: path.epoch).split
+    assert planned_routes(row.plan)[0][0] == first[0], "the first instance stays where it is"
+    flow, frames = (
+        PathFlow(),
+        list(TrafficSource(TrafficMix(flow_count=100_000, zipf_exponent=0), 1).frames(100)),
+    )
+    assert {flow.route_of(alone, frame) for frame in frames[:50]} == {0}
+    assert {flow.route_of(later, frame) for frame in frames[:50]} == {0}
+    assert {flow.route_of(later, frame) for frame in frames[50:]} == {0, 1}
 
 
 @pytest.mark.django_db

@@ -65,9 +65,6 @@ class BridgedTwin:
         """Return that there is none."""
         return {}
 
-    def restore(self, state: Mapping[str, object]) -> None:
-        """Go on as before."""
-
 
 def make_twin(nf: NfInstance) -> NetworkFunction:
     """Return a network function of ours: of a foreign one, the twin of its rules."""

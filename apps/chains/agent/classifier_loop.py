@@ -3,6 +3,7 @@
 Both sides are alike: what comes in at one may take a path, and leaves by the other one.
 """
 
+import select
 import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final
@@ -13,14 +14,16 @@ from apps.chains.agent.fast.exits import TRACED, Desk
 from apps.chains.agent.plane_reports import percentile
 from apps.chains.agent.runs import Device, Emit
 from apps.chains.agent.specs import PlaneSpec, Trace
-from apps.chains.engine.nfs.network_function import FlowTable
 from apps.chains.engine.plane.return_path import direction_of
 from nfvportal.lab.kernel import offloads_off
+from nfvportal.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.plane.frame_ring import RingSocket
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
 from nfvportal.plane.waiting import Waiter
 
 HELD_MAX: Final = 8192
+# While an epoch empties, frames wait in the ring for so long. Only then does Python hold them: it is slow.
+RING_WAIT_US: Final = 50_000
 DEFAULT_TIMEOUT_US: Final = 200_000
 
 
@@ -36,15 +39,13 @@ class ClassifierLoop:
         self._waiter = waiter
         self._flows: dict[int, PathFlow] = {}
         # Of both directions of a chain: connections and their routes.
-        self._known: dict[int, FlowTable[int]] = {}
+        self._known: dict[int, SharedFlowTable[int]] = {}
         self._rules = self._next_rules = (Rules(()), Rules(()))
         self._sides: list[PacketSocket | None] = [None, None]
         self._trace: Trace | None = None
         self._trace_left = 0
         self._overflows = 0
-        self._plane = ClassifierPlane(
-            device, self._flows, lambda side, frame: self._rules[side].path_of(frame), emit
-        )
+        self._plane = ClassifierPlane(device, self._flows, emit)
 
     @property
     def is_busy(self) -> bool:
@@ -79,7 +80,7 @@ class ClassifierLoop:
         self._plane.stepped = spec.stepped
         for path in spec.active.keys() | self._flows.keys():
             if path not in self._flows:
-                known = self._known.setdefault(direction_of(path)[0], FlowTable(KNOWN_MAX))
+                known = self._known.setdefault(direction_of(path)[0], number_table(KNOWN_MAX))
                 self._flows[path] = PathFlow(EGRESS if path in returning else INGRESS, known)
             flow = self._flows[path]
             flow.wanted = spec.active.get(path, 0)
@@ -97,7 +98,7 @@ class ClassifierLoop:
         is_settled = all(flow.epoch == flow.wanted for flow in self._flows.values())
         if is_settled and self._rules != self._next_rules:
             self._rules = self._next_rules
-            self._plane.forget()
+            self._plane.follow(self._rules)
 
     def carry(self) -> bool:
         """Carry packets until the time is over or something else is to be done; return whether loops can, now."""
@@ -114,7 +115,10 @@ class ClassifierLoop:
 
     def _read(self, opened: PacketSocket, side: int) -> None:
         now_us, other = self._waiter.time_us(), self._sides[1 - side]
-        if other is not None:
+        waits = (flow.wait_since_us for flow in self._flows.values() if flow.epoch != flow.wanted)
+        if any(now_us - since_us < RING_WAIT_US for since_us in waits):
+            select.select([self._fabric()], [], [], 0.001)
+        elif other is not None:
             self._plane.traced = self._trace.path if self._trace is not None and self._trace_left else 0
             for frame in self._plane.take_in(side, opened, other, self._fabric(), now_us):
                 self._take_in(side, frame, now_us)

@@ -8,12 +8,14 @@ flight any more; packets that arrive meanwhile wait. So each network function se
 from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from operator import and_
 from typing import TYPE_CHECKING, Final
 from zlib import crc32
 
 from apps.chains.engine.nfs.flow_match import FlowMatch
-from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable, reverse_key
+from apps.chains.engine.nfs.network_function import FlowFunction, reverse_key
 from apps.chains.engine.packets.packet import WITH_PORTS, parse
+from nfvportal.plane.flow_table import SharedFlowTable, number_table
 
 if TYPE_CHECKING:
     from apps.chains.agent.specs import SplitSpec
@@ -22,7 +24,6 @@ if TYPE_CHECKING:
 INGRESS, EGRESS = 0, 1
 BINS: Final = 32
 LATENCIES_MAX: Final = 4000
-# Twice as many as loops know flows: who still sends is asked for again before it is forgotten here.
 KNOWN_MAX: Final = 131_072
 
 
@@ -70,14 +71,14 @@ class PathFlow:
 
     Args:
         side: where its packets come in: ``EGRESS`` for replies.
-        known: connection -> its route; shared with the way back.
+        known: connection -> its route; shared with the way back, and with the loop.
 
     Attributes:
         epoch: epoch that new packets take; 0 for none.
         wanted: epoch that follows once nothing is in flight; equal to ``epoch`` when nothing is to change.
     """
 
-    def __init__(self, side: int = INGRESS, known: FlowTable[int] | None = None) -> None:
+    def __init__(self, side: int = INGRESS, known: SharedFlowTable[int] | None = None) -> None:
         self.side = side
         self.epoch = 0
         self.wanted = 0
@@ -89,7 +90,7 @@ class PathFlow:
         self.wait_since_us = 0
         self.latencies_us: list[float] = []
         self.bins = [0] * BINS
-        self._known: FlowTable[int] = FlowTable(KNOWN_MAX) if known is None else known
+        self.known = number_table(KNOWN_MAX) if known is None else known
         self._ports = FlowFunction()
 
     @property
@@ -107,16 +108,14 @@ class PathFlow:
             return 0
         key, _ = self._ports.flow_of(parse(frame))
         key = reverse_key(key) if self.side == EGRESS else key
-        size = (len(key) - 5) // 2
-        parts = {"src": key[:size], "dst": key[size:-5], "src_port": key[-5:-3], "dst_port": key[-3:-1]}
-        connection = b"".join(parts[word] for word in split.by)
+        connection = bytes(map(and_, key, split.mask((len(key) - 5) // 2)))
         route = split.buckets[crc32(connection) % len(split.buckets)]
         if not split.is_remembered:
             return route
-        known = self._known.touch(connection)
+        known = self.known.touch(connection)
         if known is not None and known < split.route_count:
             return known
-        self._known.put(connection, route)
+        self.known.put(connection, route)
         return route
 
 

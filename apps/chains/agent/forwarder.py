@@ -29,7 +29,7 @@ from apps.chains.agent.specs import NfSpec, PlaneSpec, parse_classifier_spec, pa
 from apps.chains.engine.nfs.foreign import FOREIGN, foreign_check
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.plane.shim import ETHER_TYPE, Malformed, shim_decode
-from nfvportal.agent.realtime import Vigil, use_precedence
+from nfvportal.agent.realtime import use_precedence
 from nfvportal.lab.kernel import die_with_parent, wait_precisely
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.bundles import Neighbours, hello, is_bundle
@@ -69,7 +69,6 @@ class Forwarder:
         self._watched: dict[str, tuple[int, int]] = {}
         self._fabric: PacketSocket | None = None
         self._neighbours = Neighbours()
-        self._vigil = Vigil()
         self._state_nonce = ""
         self._is_running = True
         self._watch(control.fileno(), self._read_control)
@@ -102,6 +101,7 @@ class Forwarder:
         return list(self._server.hosts.values()) if self._server is not None else []
 
     def _tick(self, now_s: float) -> None:
+        self._waiter.poll(any(run.spec.keeps_awake for run in self._device.runs.values()))
         if self._fabric is not None:
             self._plane.tick()
         for host in self._hosts():
@@ -178,11 +178,6 @@ class Forwarder:
         spec = parse_server_spec(raw) if self._classifier is None else parse_classifier_spec(raw)
         for nf in spec.nfs:
             check_nf(nf)
-        try:
-            self._vigil.keep(any(path.keeps_awake for path in spec.paths))
-        except OSError as error:
-            words = f"needs an agent that runs as root, outside a container: {error}"
-            raise InvalidInputError("keeps_awake", words) from error
         self._open_fabric(spec.fabric)
         self._device.install(spec.paths)
         if self._classifier is not None:

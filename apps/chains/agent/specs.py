@@ -43,6 +43,11 @@ class SplitSpec:
     by: tuple[str, ...]
     is_remembered: bool
 
+    def mask(self, address_bytes: int) -> bytes:
+        """Return what of a flow's key counts."""
+        sizes = {"src": address_bytes, "dst": address_bytes, "src_port": 2, "dst_port": 2, "proto": 1}
+        return b"".join((b"\xff" if word in self.by else b"\0") * size for word, size in sizes.items())
+
 
 @dataclass(frozen=True, slots=True)
 class PathSpec:

@@ -29,9 +29,6 @@ class Flag(StrEnum):
     BOTH_WAYS = "both_ways"
 
 
-MERGE_RULE_FLAGS = frozenset({Flag.TTL_DEC, Flag.LEN_CHANGE, Flag.WRITES_CHECKSUM})
-
-
 class StateScope(StrEnum):
     """What a network function remembers: nothing, something per flow, or something all flows share."""
 

@@ -125,7 +125,7 @@ class Path:
         self.egress = run.table.operators[-1].id
         self.flow = PathFlow()
         self.flow.epoch = self.flow.wanted = 1
-        self.plane = ClassifierPlane(device, {7: self.flow}, lambda side, frame: 7, lambda event, data: None)
+        self.plane = ClassifierPlane(device, {7: self.flow}, lambda event, data: None)
         self.ring, self.wire = FakeRing(), Fabric()
         self.wire.ring = self.ring.address
 

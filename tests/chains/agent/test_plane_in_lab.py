@@ -165,15 +165,17 @@ def test_a_new_epoch_takes_over_under_traffic_without_loss(lab: Rack) -> None:
     lab.install([])
 
 
-def test_packets_do_not_overtake_when_a_chain_is_taken_away(lab: Rack) -> None:
+@pytest.mark.parametrize("wait_us", [4000, 8000], ids=["they wait in the ring", "a backlog: they are held"])
+def test_packets_do_not_overtake_when_a_chain_is_taken_away(lab: Rack, wait_us: int) -> None:
     slow = chain_of(
-        ("first", "waiter", {"wait_us": 4000}), ("second", "waiter", {"wait_us": 4000}), name="slow"
+        ("first", "waiter", {"wait_us": wait_us}), ("second", "waiter", {"wait_us": 4000}), name="slow"
     )
     run = Run(slow, in_sequence(slow, ONE), timeout_us=PATIENT_US)
     lab.install([run])
     frames = frames_of(600, seed=8)
+    before = lab.events("dc-classifier", "chains.classifier.state")[-1]["flows"]["7"].get("out", 0)
     with lab.sending(frames, 200) as answer:
-        wait_until(lambda: out_count(lab) > 50, "packets come out")
+        wait_until(lambda: out_count(lab) > before + 50, "packets come out")
         spec = lab.classifier_spec([run])
         lab.want("dc-classifier", "chains.classifier", {**spec, "rules": [], "active": {}})
         wait_until(

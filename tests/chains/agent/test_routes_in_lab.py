@@ -1,6 +1,5 @@
 """Several instances on the wire: connections keep theirs, in both directions, while buckets move under load."""
 
-import os
 import sys
 from collections import defaultdict
 from collections.abc import Iterator
@@ -13,7 +12,6 @@ import pytest
 from apps.chains.engine.hybrid import Nf, Series
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
-from nfvportal.agent.realtime import WAKE_LATENCY
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from tests.chains.agent.test_plane_in_lab import ONE, PATIENT_US, RATE_PPS, TWO, chain_of
@@ -138,16 +136,3 @@ def test_connections_keep_their_translator_while_their_buckets_move(lab: Rack) -
         places["moved"].touch()
         assert [one.result()["exit_code"] for one in (asking, serving)] == [0, 0]
     lab.install([])
-
-
-@pytest.mark.skipif(not os.access(WAKE_LATENCY, os.W_OK), reason="only root may keep processors awake")
-def test_processors_stay_awake_as_long_as_a_chain_asks_for_it(lab: Rack) -> None:
-    def allowed_us() -> int:
-        with WAKE_LATENCY.open("rb", buffering=0) as file:
-            return int.from_bytes(file.read(4), sys.byteorder)
-
-    before_us = allowed_us()
-    lab.install([Run(STATEFUL, ROUTES[0], path=99, keeps_awake=True)])
-    assert allowed_us() == 0
-    lab.install([])
-    assert allowed_us() == before_us

@@ -1,5 +1,10 @@
 """Parameters under which every network function of ours has something to do in the traffic below."""
 
+from ipaddress import ip_address
+
+from hypothesis import strategies as st
+
+from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from tests.chains.engine.nfs.making import error_about
@@ -42,6 +47,21 @@ MIX = TrafficMix(
     server_ports=(80, 443, 53),
     small_ratio=0.9,
 )
+_prefixes = st.sampled_from(
+    ["0.0.0.0/0", "10.1.0.0/17", "10.0.0.0/8", "192.168.0.1/32", "::/0", "2001:db8::/32", "2001:db8::/126"]
+)
+_ports = st.lists(st.sampled_from([0, 53, 80, "81-443", "1024-40000", "0-65535"]), max_size=3)
+# What rules may match, so that parts of the traffic above do.
+matches = st.fixed_dictionaries(
+    {},
+    optional={
+        "src": _prefixes,
+        "dst": _prefixes,
+        "proto": st.sampled_from(["tcp", "udp", "icmp", "esp"]),
+        "src_port": _ports,
+        "dst_port": _ports,
+    },
+)
 
 
 def timed_frames(seed: int, count: int) -> list[tuple[int, bytes]]:
@@ -51,3 +71,13 @@ def timed_frames(seed: int, count: int) -> list[tuple[int, bytes]]:
         if (packet := parse(frames[number - 1][1])).ip_version == 4:
             frames[number] = frames[number][0], bytes(error_about(packet).data)
     return frames
+
+
+def tunnel_frames() -> list[bytes]:
+    """Return packets of GRE and IPsec, from inside the NAT to the load balancer and over IPv6."""
+    return [
+        build_frame(FrameParts(ip_address(src).packed, ip_address(dst).packed, proto, bytes(range(size))))
+        for src, dst in (("10.1.0.1", "192.168.0.1"), ("2001:db8::1", "2001:db8::2"))
+        for proto in (47, 50)
+        for size in (0, 100)
+    ]

@@ -12,7 +12,7 @@ from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.fields import Field
 from apps.chains.engine.hybrid import VerdictKind
-from apps.chains.engine.profiles import MERGE_RULE_FLAGS, ActionProfile, Flag, StateScope
+from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
 
 # NFP's table: shares of six types in percent; its cache is no barrier.
 SHARES = {"firewall": 26, "ids": 20, "media_gateway": 19, "load_balancer": 10, "cache": 10, "vpn": 7}
@@ -176,7 +176,8 @@ def test_a_header_in_front_moves_a_field() -> None:
 
 def test_every_field_and_refusing_flag_has_words() -> None:
     assert set(FIELD_WORDS) == set(Field)
-    assert set(FLAG_WORDS) == frozenset(Flag) - MERGE_RULE_FLAGS - {Flag.BOTH_WAYS}
+    harmless = {Flag.TTL_DEC, Flag.LEN_CHANGE, Flag.WRITES_CHECKSUM, Flag.BOTH_WAYS}
+    assert set(FLAG_WORDS) == frozenset(Flag) - harmless
 
 
 @given(profiles, profiles, fields, st.booleans())

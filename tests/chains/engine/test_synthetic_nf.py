@@ -69,21 +69,6 @@ def test_declared_fields_do_decide() -> None:
         assert one.state() != other.state()
 
 
-def test_state_is_restored_exactly() -> None:
-    profile = ActionProfile(
-        reads=frozenset({Field.IP_SRC}), writes=frozenset({Field.IP_TOS}), drops=True, state=StateScope.FLOW
-    )
-    whole, first, second = (SyntheticNf(profile, 3) for _ in range(3))
-    for at_us, frame in enumerate(FRAMES[:30]):
-        part = first if at_us < 15 else second
-        if at_us == 15:
-            second.restore(first.state())
-        left, right = parse(frame), parse(frame)
-        assert whole.process(left, at_us) == part.process(right, at_us)
-        assert left.data == right.data
-    assert second.state() == whole.state()
-
-
 def test_random_chains_are_varied() -> None:
     rng = random.Random(3)
     profiles = [nf.profile for _ in range(200) for nf in random_chain(rng, 4).nfs]

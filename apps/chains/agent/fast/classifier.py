@@ -1,15 +1,17 @@
 """The classifier's packets by the burst: onto their paths and out again.
 
 Each path has a record: numbers of its packets, counters, and where they go first. Before a burst the record learns
-from the path's ``PathFlow`` what holds now, afterwards that learns what happened. Frames whose path the loop does not
-know, or that are to be traced or held, come back to ``classifier_loop`` one by one, in order.
+from the path's ``PathFlow`` what holds now, afterwards that learns what happened. Rules lead to a path's *fork*, which
+chooses among the records of its routes as ``PathFlow.route_of`` does. Frames that are not plain, or that are to be
+traced or held, come back to ``classifier_loop`` one by one, in order.
 """
 
 import struct
-from collections.abc import Callable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from apps.chains.agent.classifying import BINS, EGRESS, LATENCIES_MAX, PathFlow, RouteFlow
+from apps.chains.agent.classifying import BINS, EGRESS, LATENCIES_MAX, PathFlow, RouteFlow, Rules
 from apps.chains.agent.fast.arrivals import NOT_MINE, FrameTable, record_of
 from apps.chains.agent.fast.exits import (
     DESCRIPTOR,
@@ -29,9 +31,9 @@ from apps.chains.agent.fast.exits import (
     pass_on,
     tell,
 )
+from apps.chains.agent.fast.functions import rule_table
 from apps.chains.agent.fast.lanes import time_of
 from apps.chains.agent.runs import Device, Emit, PathRun, trace_hop
-from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.operators import Hop, OperatorKind
 from apps.chains.engine.plane.shim import (
     DROPPED_BY_UNKNOWN,
@@ -42,7 +44,7 @@ from apps.chains.engine.plane.shim import (
     TIME_AT,
 )
 from nfvportal.plane.bursts import FRAMES_MAX, FREE_BEFORE, Burst, put_frame, send_frames
-from nfvportal.plane.flow_table import VALUE, SharedFlowTable, flow_find
+from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, key_crc, padded
 from nfvportal.plane.frame_ring import (
     DONE,
     FrameList,
@@ -54,10 +56,11 @@ from nfvportal.plane.frame_ring import (
     left_off,
     receive,
 )
-from nfvportal.plane.headers import read_plain
+from nfvportal.plane.headers import ASKED, BACK, VERSION, read_plain
 from nfvportal.plane.loops import compiled, inlined
 from nfvportal.plane.memory import load8, load64, store64, store_net16, store_net32
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
+from nfvportal.plane.rule_table import rule_value
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.waiting import Waiter, ready_at, time_us, wait
 
@@ -73,33 +76,35 @@ BINS_AT = DROPPED_BY + 8 * 256
 LATENCIES_US = BINS_AT + 8 * BINS
 RECORD_BYTES: Final = LATENCIES_US + 8 * LATENCIES_MAX
 _COUNTERS: Final = ("in", "out", "dropped", "late", "lost")
-# What loops tell: whether they stopped at a new flow, frames without a path. Then room for a frame.
-IS_NEW, UNTOUCHED, _FRAME = 0, 8, 128
+# A fork: its routes (0: frames pass by), buckets, known connections, which key counts, its masks for IPv4 and IPv6;
+# then the routes' records, and the route of each bucket.
+ROUTE_COUNT, BUCKET_COUNT, KNOWN, KEY_AT, MASKS = range(0, 40, 8)
+ROUTES: Final = MASKS + 2 * KEY_BYTES
+_FORK_BYTES: Final = 16_384
+# What loops tell: frames without a path. Then room for a frame.
+UNTOUCHED, _FRAME = 0, 128
 _SIDE_BYTES: Final = 32
 assert _FRAME >= 16 + HEADER_BYTES + FREE_BEFORE
 
 
 @compiled
 def classify(
-    desk: int, ring: int, first: int, count: int, known: int, told: int, outer: int, other: int, now_us: int
+    desk: int, ring: int, first: int, count: int, rules: int, told: int, outer: int, other: int, now_us: int
 ) -> int:
     """Send frames onto their paths, or past them; return the number of one that is not covered, or ``count``.
 
     Args:
         desk: what goes to the fabric leaves by it.
-        known: table of flows; its values are records, 0 for flows without a path.
+        rules: their values are forks, 0 for flows without a path.
         outer: burst to send by to ``other``.
     """
-    passed = is_new = 0
-    number = first
+    passed, number = 0, first
     while number < count:
         frame, size = frame_at(ring, number), frame_size(ring, number)
-        is_plain = read_plain(frame, size, desk + SEEN)
-        entry = flow_find(known, desk + SEEN) if is_plain else 0
-        if not entry:
-            is_new = is_plain
+        if not read_plain(frame, size, desk + SEEN):
             break
-        record = load64(entry + VALUE)
+        fork = rule_value(0, rules, desk + SEEN)
+        record = _route(fork, desk + SEEN) if fork and load64(fork + ROUTE_COUNT) else 0
         if not record:
             put_frame(outer, passed, frame, size)
             passed += 1
@@ -109,11 +114,28 @@ def classify(
         else:
             break
         number += 1
-    store64(told + IS_NEW, is_new)
     store64(told + UNTOUCHED, load64(told + UNTOUCHED) + passed)
     flush(desk)
     send_frames(outer, other, passed)
     return number
+
+
+@inlined
+def _route(fork: int, seen: int) -> int:
+    """Return the record of the route that a plain packet takes."""
+    count, known, connection = load64(fork + ROUTE_COUNT), load64(fork + KNOWN), seen + ASKED
+    if not load64(fork + BUCKET_COUNT):
+        return load64(fork + ROUTES)
+    key, mask = seen + load64(fork + KEY_AT), fork + MASKS + (0 if load64(seen + VERSION) == 4 else KEY_BYTES)
+    for at in range(0, KEY_BYTES, 8):
+        store64(connection + at, load64(key + at) & load64(mask + at))
+    entry = flow_get(0, known, connection, 1) if known else 0
+    route = load64(entry + VALUE) if entry else count
+    if route >= count:
+        route = load8(fork + ROUTES + 8 * count + key_crc(connection) % load64(fork + BUCKET_COUNT))
+        if known:
+            store64((entry or flow_add(0, known, connection)) + VALUE, route)
+    return load64(fork + ROUTES + 8 * route)
 
 
 @inlined
@@ -212,7 +234,7 @@ def carry(waiter: int, desk: int, told: int, fabric: int, sides: int, outer: int
 
     Args:
         fabric: descriptor and ring.
-        sides: the same of ingress and egress, each with its table of flows and the descriptor that it sends by.
+        sides: the same of ingress and egress, each with its rules and the descriptor that it sends by.
     """
     ready = wait(waiter)
     while ready:
@@ -291,27 +313,26 @@ class ClassifierPlane:
 
     Args:
         flows: path -> what the classifier knows of it.
-        path_of: returns the path of a frame that comes in at a side, 0 for none.
 
     Attributes:
         traced: path of which packets are to be traced, 0 for none; ``nonce``: who asked for that.
         untouched: frames without a path so far.
     """
 
-    def __init__(
-        self, device: Device, flows: dict[int, PathFlow], path_of: Callable[[int, bytes], int], emit: Emit
-    ) -> None:
+    def __init__(self, device: Device, flows: dict[int, PathFlow], emit: Emit) -> None:
         self.traced, self.nonce = 0, ""
         self.untouched = 0
         self.stepped: Stepped | None = None
-        self._device, self._flows, self._path_of, self._emit = device, flows, path_of, emit
+        self._device, self._flows, self._emit = device, flows, emit
         self.desk, self._outer, self._replies = Desk(), Burst(), Burst()
         self._table, self._cut = FrameTable(), FrameList()
         self.desk.put(TABLE, self._table.address)
         self._told, self._ends = SharedMemory(_FRAME + FRAME_MAX), SharedMemory(16 + 2 * _SIDE_BYTES)
         # By path and route.
         self._paths: dict[tuple[int, int], _Path] = {}
-        self._ways: object = None
+        self._forks: dict[int, SharedMemory] = defaultdict(lambda: SharedMemory(_FORK_BYTES))
+        self._closed = SharedMemory(RECORD_BYTES)
+        self.follow((Rules(()), Rules(())))
         self.hold()
 
     @property
@@ -319,14 +340,15 @@ class ClassifierPlane:
         """Frames that neither side's interface took so far."""
         return self._outer.refused + self._replies.refused
 
-    def forget(self) -> None:
-        """Learn the path of each flow anew. That takes Python a packet per flow, so under load frames may be lost."""
-        encode, decode = struct.Struct("=q").pack, struct.Struct("=q24x").unpack
-        # Of each side: who comes in at one may claim the addresses of the other.
-        self._known = [SharedFlowTable(65_536, 0, encode, lambda data: decode(data)[0]) for _ in range(2)]
+    def follow(self, sides: Sequence[Rules]) -> None:
+        """Let these rules say which path frames take, by the side that they come in at."""
+        self._rules = [
+            rule_table(((match, self._forks[path].address) for path, match in side.rules), 0)
+            for side in sides
+        ]
 
     def hold(self) -> None:
-        """Follow other epochs or addresses; flows stay known unless one of them may have to go another way."""
+        """Follow other epochs or addresses."""
         self.count()
         self.desk.put(OWN_MAC, int.from_bytes(self._device.own_mac, "little"))
         before, self._paths = self._paths, {}
@@ -344,12 +366,22 @@ class ClassifierPlane:
                 if operator.kind is OperatorKind.EGRESS:
                     records[path, operator.id, flow.epoch] = self._paths[path, operator.route].address
         self._table.hold(records)
-        splits = {key: record.run.spec.split for key, record in self._paths.items()}
-        # Connections that are remembered stay on their route, wherever their bucket goes.
-        ways = {key: split.by if split and split.is_remembered else split for key, split in splits.items()}
-        if ways != self._ways:
-            self._ways = ways
-            self.forget()
+        for path, flow in self._flows.items():
+            self._forks[path].write(0, self._fork(path, flow))
+
+    def _fork(self, path: int, flow: PathFlow) -> bytes:
+        """Return the fork of a path; one that lacks its table leads to a record that is never open."""
+        routes = [record for (number, _), record in self._paths.items() if number == path]
+        addresses = [one.address for one in routes]
+        if not routes and (flow.epoch or flow.wanted):
+            addresses = [self._closed.address]
+        split = routes[0].run.spec.split if routes else None
+        head, buckets = struct.pack("=q", len(addresses)).ljust(ROUTES, b"\0"), b""
+        if split is not None:
+            known, buckets = flow.known.address if split.is_remembered else 0, bytes(split.buckets)
+            head = struct.pack("=4q", len(addresses), len(buckets), known, BACK if flow.side == EGRESS else 0)
+            head += padded(split.mask(4)) + padded(split.mask(16))
+        return head + struct.pack(f"={len(addresses)}q", *addresses) + buckets
 
     def count(self) -> None:
         """Bring latencies and reasons of drops up to date."""
@@ -393,8 +425,8 @@ class ClassifierPlane:
     def carry(self, waiter: Waiter, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
         """Carry packets until the time is over or something else is to be done."""
         words = [fabric.fileno(), fabric.ring]
-        for side, known in zip(sides, self._known, strict=True):
-            words += [side.fileno(), side.ring, known.address, side.out]
+        for side, rules in zip(sides, self._rules, strict=True):
+            words += [side.fileno(), side.ring, rules.address, side.out]
         self._ends.write(0, struct.pack("=10q", *words))
         self.desk.put(DESCRIPTOR, fabric.out)
         self._give()
@@ -423,19 +455,15 @@ class ClassifierPlane:
     def _classify(
         self, side: int, opened: PacketSocket, ring: int, count: int, other: PacketSocket, now_us: int
     ) -> Iterator[bytes]:
-        number, told, learned = left_off(ring), self._told, -1
+        number = left_off(ring)
         self._give()
         while number < count:
             number = classify(
-                self.desk.address, ring, number, count, self._known[side].address, told.address,
+                self.desk.address, ring, number, count, self._rules[side].address, self._told.address,
                 self._outer.address, other.out, now_us,
             )  # fmt: skip
             if number < count:
-                (is_new,) = struct.unpack("=q", told.read(IS_NEW, 8))
                 frame = frame_copy(ring, number)
-                if is_new and number != learned and self._learn(side, frame):
-                    learned = number
-                    continue
                 self._take(now_us)
                 if frame:
                     yield frame
@@ -452,19 +480,6 @@ class ClassifierPlane:
                 self._give()
                 number += 1
         self._take(now_us)
-
-    def _learn(self, side: int, frame: bytes) -> bool:
-        """Remember the path of a flow, unless its frames are all looked at; return whether it is known now."""
-        path = self._path_of(side, frame)
-        flow = self._flows.get(path)
-        address = 0
-        if flow is not None and (flow.epoch or flow.wanted):
-            record = self._record(path, frame)
-            if record is None:
-                return False
-            address = record.address
-        self._known[side].put(parse(frame).flow_key(), address)
-        return True
 
     def fabric(
         self, fabric: PacketSocket, ingress: PacketSocket, egress: PacketSocket, now_us: int

@@ -1,34 +1,38 @@
 """What network functions do with nearly all packets, compiled; the twins in ``engine.nfs`` do everything else.
 
 Both work on the same flow tables, so a packet may take either way. An *instance* is a record of words: what it is, its
-tables, then settings. The verdict table of a firewall remembers what its rules say of plain packets. Of functions
-without a compiled form the tables lie in shared memory as well, or the few numbers that are their state: whoever
-follows a dead process goes on with them.
+flows, its rules or backends, then settings. Of functions without a compiled form the tables lie in shared memory as
+well, or the few numbers that are their state: whoever follows a dead process goes on with them.
 """
 
 import marshal
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
+from zlib import crc32
 
 from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.firewall import Firewall
+from apps.chains.engine.nfs.flow_match import FlowMatch
 from apps.chains.engine.nfs.header_enrichment import HeaderEnrichment
-from apps.chains.engine.nfs.load_balancer import LoadBalancer
+from apps.chains.engine.nfs.load_balancer import LoadBalancer, backend_score
 from apps.chains.engine.nfs.monitor import Monitor
 from apps.chains.engine.nfs.nat import Nat
-from apps.chains.engine.nfs.network_function import FLOWS_MAX, FlowFunction
+from apps.chains.engine.nfs.network_function import FlowFunction
 from apps.chains.engine.nfs.registry import make_nf
-from apps.chains.engine.packets.packet import Packet
-from apps.chains.engine.packets.protocols import ICMP
+from apps.chains.engine.packets.protocols import ICMP, TCP, UDP
 from nfvportal.plane.flow_table import (
     KEY_BYTES,
+    OLDEST,
+    SIZE_MAX,
+    USED,
     VALUE,
     VALUE_BYTES,
     SharedFlowTable,
     flow_add,
     flow_find,
     flow_touch,
+    key_crc,
 )
 from nfvportal.plane.headers import (
     ASKED,
@@ -43,16 +47,21 @@ from nfvportal.plane.headers import (
 from nfvportal.plane.journal import put64
 from nfvportal.plane.loops import inlined
 from nfvportal.plane.memory import load8, load16, load32, load64, net16, net32, store8, store32, store64
+from nfvportal.plane.rule_table import Rule, RuleTable, rule_value
 from nfvportal.plane.shared_memory import SharedMemory
 
 _CHECK_EVERY: Final = 16
 DROP, PASS, ASK = range(3)
 UNMARKED: Final = -1
 MONITOR, FIREWALL, BALANCER, ENRICHMENT, NAT, OTHER = range(6)
-KIND, FLOWS, VERDICTS, IS_STATEFUL, VIP_VERSION, VIP_PROTO, VIP_PORT, VIP = range(0, 64, 8)
+KIND, FLOWS, RULES, IS_STATEFUL, VIP_VERSION, VIP_PROTO, VIP_PORT, VIP = range(0, 64, 8)
 NUMBERS: Final = VIP + 16
 INSTANCE_BYTES: Final = NUMBERS + 64
-OWNERS, INSIDE, INSIDE_MASK, PUBLIC = IS_STATEFUL, VIP_VERSION, VIP_PROTO, VIP  # of a NAT
+OWNERS, PORT_LOW, INSIDE, INSIDE_MASK, PUBLIC = RULES, IS_STATEFUL, VIP_VERSION, VIP_PROTO, VIP  # of a NAT
+BACKENDS, BACKEND_COUNT = RULES, IS_STATEFUL  # of a load balancer
+_BACKEND: Final = struct.Struct("=16s2q")  # address, its CRC, weight
+_BACKEND_BYTES: Final = _BACKEND.size
+_score = inlined(backend_score)
 Codec = tuple[Callable[[Any], bytes], Callable[[bytes], Any]]
 # Entries of flow tables as bytes: a monitor's four numbers; one number.
 _COUNTS: Final[Codec] = (
@@ -110,10 +119,7 @@ def _firewall(journal: int, instance: int, seen: int) -> int:
         if entry:
             flow_touch(journal, flows, entry)
             return PASS
-    verdict = flow_find(load64(instance + VERDICTS), seen)
-    if not verdict:
-        return ASK
-    if not load64(verdict + VALUE):
+    if not rule_value(journal, load64(instance + RULES), seen):
         return DROP
     if is_stateful:
         flow_add(journal, flows, seen)
@@ -122,18 +128,16 @@ def _firewall(journal: int, instance: int, seen: int) -> int:
 
 @inlined
 def _enrichment(journal: int, instance: int, frame: int, seen: int) -> int:
-    verdict = flow_find(load64(instance + VERDICTS), seen)
-    if not verdict:
-        return ASK
-    if load64(verdict + VALUE) != UNMARKED:
-        write_dscp(journal, frame, seen, load64(verdict + VALUE))
+    dscp = rule_value(journal, load64(instance + RULES), seen)
+    if dscp != UNMARKED:
+        write_dscp(journal, frame, seen, dscp)
     return PASS
 
 
 @inlined
 def _nat(journal: int, instance: int, frame: int, seen: int) -> int:
     flows, proto, asked = load64(instance + FLOWS), load64(seen + PROTO), seen + ASKED
-    if load64(seen + VERSION) != 4:
+    if load64(seen + VERSION) != 4 or proto not in (TCP, UDP, ICMP):
         return PASS
     mask, network = load64(instance + INSIDE_MASK), load64(instance + INSIDE)
     for at in range(0, KEY_BYTES, 8):
@@ -142,9 +146,9 @@ def _nat(journal: int, instance: int, frame: int, seen: int) -> int:
         # Whose port it is: inside address, port, protocol.
         store64(asked, load32(seen) | load16(seen + 8) << 32 | proto << 48)
         store8(asked + KEY_BYTES - 1, 7)
-        entry = flow_find(flows, asked)
-        if not entry or (proto == ICMP and not load16(seen + 8)):  # answers have no port of their own
+        if proto == ICMP and not load16(seen + 8):  # answers have no port of their own
             return ASK
+        entry = flow_find(flows, asked) or _map(journal, instance, asked)
         flow_touch(journal, flows, entry)
         write_address(journal, frame, seen, 0, instance + PUBLIC)
         write_port(journal, frame, seen, 0, load64(entry + VALUE))
@@ -159,6 +163,36 @@ def _nat(journal: int, instance: int, frame: int, seen: int) -> int:
             write_address(journal, frame, seen, 1, owner + VALUE)
             write_port(journal, frame, seen, 1, net16(owner + VALUE + 4))
     return PASS
+
+
+@inlined
+def _map(journal: int, instance: int, asked: int) -> int:
+    """Hand the next free port, or the one unused for the longest, to the owner at ``asked``; return its entry."""
+    flows, owners, owner = load64(instance + FLOWS), load64(instance + OWNERS), load64(asked)
+    port = load64(instance + PORT_LOW) + load64(flows + USED)
+    if load64(flows + USED) == load64(flows + SIZE_MAX):
+        port = load64(load64(flows + OLDEST) + VALUE)
+    entry = flow_add(journal, flows, asked)
+    put64(journal, entry + VALUE, port)
+    store64(asked, port >> 8 | (port & 0xFF) << 8)
+    store8(asked + KEY_BYTES - 1, 2)
+    put64(journal, (flow_find(owners, asked) or flow_add(journal, owners, asked)) + VALUE, owner)
+    return entry
+
+
+@inlined
+def _choose(journal: int, instance: int, seen: int) -> int:
+    """Give a new flow the backend with the best score; return its entry."""
+    first, flow_crc = load64(instance + BACKENDS), key_crc(seen)
+    best, best_score = first, 0.0
+    for backend in range(first, first + load64(instance + BACKEND_COUNT) * _BACKEND_BYTES, _BACKEND_BYTES):
+        score = _score(flow_crc, load64(backend + 16), load64(backend + 24))
+        if score > best_score:
+            best, best_score = backend, score
+    entry = flow_add(journal, load64(instance + FLOWS), seen)
+    put64(journal, entry + VALUE, load64(best))
+    put64(journal, entry + VALUE + 8, load64(best + 8))
+    return entry
 
 
 @inlined
@@ -178,9 +212,7 @@ def _balancer(journal: int, instance: int, frame: int, seen: int) -> int:
     size = 4 if version == 4 else 16
     ports = seen + 2 * size
     if _is_vip(instance, seen + size) and (port == 0 or port == net16(ports + 2)):
-        entry = flow_find(flows, seen)
-        if not entry:
-            return ASK
+        entry = flow_find(flows, seen) or _choose(journal, instance, seen)
         flow_touch(journal, flows, entry)
         write_address(journal, frame, seen, 1, entry + VALUE)
     elif port == 0 or port == net16(ports):
@@ -203,6 +235,16 @@ def _is_from(backend: int, source: int, size: int) -> int:
     for at in range(0, size, 4):
         is_same &= load32(backend + at) == load32(source + at)
     return is_same
+
+
+def rule_table(rules: Iterable[tuple[FlowMatch, int]], default: int) -> RuleTable:
+    """Return matches with their values as loops read them."""
+    rows = [
+        Rule(*pattern, match.src_port.ranges, match.dst_port.ranges, value)
+        for match, value in rules
+        for pattern in match.patterns()
+    ]
+    return RuleTable(rows, default)
 
 
 class HostedFunction:
@@ -229,29 +271,30 @@ class HostedFunction:
         self._count = 0
         self._memory = SharedMemory(INSTANCE_BYTES)
         self.instance = self._memory.address
-        # What rules say of plain packets: no state, so it may be forgotten at any time.
-        self._verdicts: SharedFlowTable[int] = SharedFlowTable(FLOWS_MAX, journal, *_NUMBER)
         flows, value_bytes = 0, VALUE_BYTES
         settings: tuple[int, ...] = ()
         codec: Codec | None
+        self._rules: RuleTable | SharedMemory
         match self.nf:
             case Monitor():
                 kind, codec = MONITOR, _COUNTS
             case Firewall():
                 kind, codec = FIREWALL, _NUMBER
-                settings = (self.nf.is_stateful,)
+                self._rules = rule_table(((rule.match, rule.is_allowing) for rule in self.nf.rules), False)
+                settings = (self._rules.address, self.nf.is_stateful)
             case HeaderEnrichment():
                 kind, codec = ENRICHMENT, None
+                self._rules = rule_table(((match, dscp) for _, match, dscp in self.nf.rules), UNMARKED)
+                settings = (self._rules.address,)
             case LoadBalancer():
-                vip, proto = self.nf.vip, self.nf.proto
-                kind, codec = BALANCER, (bytes, lambda value: value[: len(vip)])
-                settings = (0, 4 if len(vip) == 4 else 6, -1 if proto is None else proto, self.nf.port)
-                self._memory.write(VIP, vip)
+                size = len(self.nf.vip)
+                kind, codec = BALANCER, (bytes, lambda value: value[:size])
+                settings = self._balance(self.nf)
             case Nat():
                 kind, codec = NAT, _NUMBER
                 owners: Any = SharedFlowTable(self.nf.flows.size_max, journal, bytes, lambda value: value[:7])
                 self.nf.owners = owners
-                settings = (owners.address, self.nf.inside.network, self.nf.inside.mask)
+                settings = (owners.address, self.nf.port_low, self.nf.inside.network, self.nf.inside.mask)
                 self._memory.write(PUBLIC, self.nf.public)
             case FlowFunction():
                 kind, codec, value_bytes = OTHER, _ANY, _ANY_BYTES
@@ -263,9 +306,18 @@ class HostedFunction:
         if codec is not None:
             twin.flows = SharedFlowTable(twin.flows.size_max, journal, *codec, value_bytes)
             flows = twin.flows.address
-        words = (kind, flows, self._verdicts.address, *settings)
+        words = (kind, flows, *settings)
         self._memory.write(0, struct.pack(f"={len(words)}q", *words))
         self._memory.write(NUMBERS, self.numbers())
+
+    def _balance(self, nf: LoadBalancer) -> tuple[int, ...]:
+        """Lay out the addresses of a load balancer; return its settings."""
+        rows = b"".join(map(_BACKEND.pack, nf.backends, map(crc32, nf.backends), nf.weights))
+        self._rules = SharedMemory(len(rows))
+        self._rules.write(0, rows)
+        self._memory.write(VIP, nf.vip)
+        version, proto = 4 if len(nf.vip) == 4 else 6, -1 if nf.proto is None else nf.proto
+        return self._rules.address, len(nf.backends), version, proto, nf.port
 
     def is_checked(self) -> bool:
         """Whether to look at what it does with the next packet."""
@@ -282,18 +334,10 @@ class HostedFunction:
     def come_back(self) -> None:
         """Go on from the numbers that the process before left."""
         if not isinstance(self.nf, FlowFunction):
-            names = self.nf.state()
+            twin: Any = self.nf  # who keeps numbers can ``restore`` them
+            names = twin.state()
             kept = struct.unpack(f"={len(names)}q", self._memory.read(NUMBERS, 8 * len(names)))
-            self.nf.restore(dict(zip(names, kept, strict=True)))
-
-    def learn(self, packet: Packet, is_kept: bool) -> None:
-        """Remember what the twin's rules say of a plain packet that the loop asked about."""
-        match self.nf:
-            case Firewall():
-                self._verdicts.put(packet.flow_key(), int(is_kept))
-            case HeaderEnrichment():
-                dscp = self.nf.dscp_of(packet)
-                self._verdicts.put(packet.flow_key(), UNMARKED if dscp is None else dscp)
+            twin.restore(dict(zip(names, kept, strict=True)))
 
 
 # TABLE: type with a compiled form -> fields that it writes.

@@ -27,7 +27,6 @@ from apps.chains.agent.fast.slots import (
     FRAME,
     HOST_BYTES,
     IS_ALONE,
-    IS_PLAIN,
     JOURNAL,
     KEPT,
     OUT,
@@ -303,12 +302,8 @@ class FunctionHost:
             answer = _DIGEST.pack(*state_digest(row[0].nf.state()))
         else:
             packet = parse(self.memory.read(at + FRAME, size), bool(flags & HEADER_ONLY))
-            is_asked = bool(self.word(IS_PLAIN)) and not self.is_alone
             for number, function in enumerate(row[stage:], stage):
                 is_kept = self._process(function, packet, at_us, end)
-                if is_asked:
-                    function.learn(packet, is_kept)
-                    is_asked = False
                 self.memory.write(at + TIMES + 8 * number, _WORD.pack(time.monotonic_ns()))
                 if not is_kept:
                     self._change(self.address + at + FATE, _WORD.pack(number))

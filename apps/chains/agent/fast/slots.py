@@ -25,7 +25,7 @@ SLOTS: Final = 4096
 # Beyond, packets become nils; those still need room.
 FULL: Final = SLOTS - 512
 TAIL, DONE, ASLEEP, RUNG, OUT = range(0, 320, 64)
-BELL, CLOCK, IS_PLAIN, IS_ALONE, RING_MASK, SEEN = 320, 336, 352, 360, 368, 384
+BELL, CLOCK, IS_ALONE, RING_MASK, SEEN = 320, 336, 352, 360, 384
 JOURNAL: Final = 1024
 assert SEEN + SEEN_BYTES <= JOURNAL
 FIRST_SLOT: Final = JOURNAL + JOURNAL_BYTES
@@ -90,7 +90,6 @@ def work(host: int, slot: int) -> int:
         if is_plain:
             verdict = handle(journal, instance, frame, seen, load64(slot + AT_US))
         if verdict == ASK:
-            store64(host + IS_PLAIN, is_plain)
             put64(journal, slot + STAGE, stage)
             return ASK
         if flags & TIMED:

@@ -1,5 +1,6 @@
 """What a rule over flows matches: prefixes, a protocol, ports."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from apps.chains.engine.nfs.settings import PortSet, Prefix, Settings
@@ -38,6 +39,17 @@ class FlowMatch:
         if self.src is not None and not self.src.has(version, int.from_bytes(key[:size], "big")):
             return False
         return self.dst is None or self.dst.has(version, int.from_bytes(key[size : 2 * size], "big"))
+
+    def patterns(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield for each version of IP that may match: a mask of the key, and what ``has_ends`` wants under it."""
+        proto_mask, proto = (0, 0) if self.proto is None else (0xFF, self.proto)
+        for version, size in ((4, 4), (6, 16)):
+            ends = [end or Prefix(version, 0, 0) for end in (self.src, self.dst)]
+            if all(end.version == version for end in ends):
+                yield (
+                    b"".join(end.mask.to_bytes(size) for end in ends) + proto_mask.to_bytes(5),
+                    b"".join(end.network.to_bytes(size) for end in ends) + proto.to_bytes(5),
+                )
 
 
 ANY = FlowMatch(None, None, None, PortSet(), PortSet())

@@ -34,7 +34,10 @@ class HeaderEnrichment(FlowFunction):
 
     def process(self, packet: Packet, at_us: int) -> bool:
         """Mark the packet."""
-        rule = self._rule_of(packet) if packet.ip_version else None
+        key, has_ports = self.flow_of(packet)
+        rule = next(
+            (rule for rule in self.rules if key and rule[1].has(packet.ip_version, key, has_ports)), None
+        )
         if rule is None:
             self.counters["other"] += 1
             return True
@@ -44,12 +47,3 @@ class HeaderEnrichment(FlowFunction):
         self.counters["marked"] += 1
         self.counters[rule[0]] += 1
         return True
-
-    def dscp_of(self, packet: Packet) -> int | None:
-        """Return the code point that an IP packet gets; ``None`` if it keeps its own."""
-        rule = self._rule_of(packet)
-        return rule and rule[2]
-
-    def _rule_of(self, packet: Packet) -> tuple[str, FlowMatch, int] | None:
-        key, has_ports = self.flow_of(packet)
-        return next((rule for rule in self.rules if rule[1].has(packet.ip_version, key, has_ports)), None)

@@ -7,9 +7,9 @@ hash, so that a changed list of backends moves few flows; known flows keep their
 Source: weighted rendezvous hashing, Schindelhauer and Schomaker (2005), the logarithmic method.
 """
 
-import hashlib
 import math
 from collections.abc import Mapping
+from zlib import crc32
 
 from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.network_function import FLOWS_MAX, FlowFunction, FlowTable, reverse_key
@@ -17,6 +17,14 @@ from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import Packet
 
 BACKENDS_MAX = 256
+
+
+def backend_score(flow_crc: int, backend_crc: int, weight: int) -> float:
+    """Return how well a backend fits a flow: ``weight / -ln(share)`` gives each flows in proportion to its weight."""
+    mixed = flow_crc ^ backend_crc
+    for factor in (0x85EBCA6B, 0xC2B2AE35):  # a CRC is linear: similar flows would rank the backends alike
+        mixed = (mixed ^ mixed >> 16) * factor & 0xFFFFFFFF
+    return -weight / math.log((mixed + 0.5) / (1 << 32))
 
 
 class LoadBalancer(FlowFunction):
@@ -69,15 +77,8 @@ class LoadBalancer(FlowFunction):
         return backend
 
     def _choose(self, key: bytes) -> bytes:
-        best, best_score = b"", -1.0
-        for address, weight in zip(self.backends, self.weights, strict=True):
-            digest = hashlib.blake2b(key + address, digest_size=6).digest()
-            # In (0, 1): a score of weight / -ln(share) gives each backend flows in proportion to its weight.
-            share = (int.from_bytes(digest, "big") + 0.5) / (1 << 48)
-            score = -weight / math.log(share)
-            if score > best_score:
-                best, best_score = address, score
-        return best
+        weighted = zip(self.backends, self.weights, strict=True)
+        return max(weighted, key=lambda one: backend_score(crc32(key), crc32(one[0]), one[1]))[0]
 
     def _is_reply(self, key: bytes) -> bool:
         """Whether the flow that this packet answers went to this backend; keeps that flow known."""

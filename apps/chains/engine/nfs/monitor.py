@@ -38,8 +38,3 @@ class Monitor(FlowFunction):
     def state(self) -> State:
         """Return the tables, and how many flows were exported."""
         return {**super().state(), "exported": self.flows.forgotten_count}
-
-    def restore(self, state: State) -> None:
-        """Go on from ``state``."""
-        super().restore(state)
-        self.flows.forgotten_count = state["exported"]

@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from apps.chains.engine.fields import Field
-from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable, State
+from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import WITH_PORTS, Packet
 from apps.chains.engine.packets.protocols import ICMP
@@ -91,10 +91,3 @@ class Nat(FlowFunction):
             return False
         self.flows.move_to_end(owner)
         return True
-
-    def restore(self, state: State) -> None:
-        """Go on from ``state``."""
-        super().restore(state)
-        self.owners.clear()
-        for owner, port in self.flows.items():
-            self.owners.put(port.to_bytes(2, "big"), owner)

@@ -41,10 +41,6 @@ class NetworkFunction(Protocol):
         """Return all that the future depends on, as JSON values in an order of its own."""
         ...
 
-    def restore(self, state: State) -> None:
-        """Go on from what ``state`` of a network function with the same parameters returned, exactly."""
-        ...
-
 
 def canonical_state(state: Mapping[str, object]) -> bytes:
     """Return the bytes that two states share exactly when they are equal; lists keep their order, keys have none.
@@ -129,14 +125,6 @@ class FlowFunction:
             ]
             for name in self.tables
         }
-
-    def restore(self, state: State) -> None:
-        """Go on from ``state``."""
-        for name in self.tables:
-            table = getattr(self, name)
-            table.clear()
-            for key, entry in state[name]:
-                table.put(bytes.fromhex(key), bytes.fromhex(entry) if isinstance(entry, str) else entry)
 
 
 def reverse_key(key: bytes) -> bytes:

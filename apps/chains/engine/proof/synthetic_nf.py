@@ -96,11 +96,6 @@ class SyntheticNf:
         """Return the memory."""
         return {"memory": dict(sorted(self._memory.items()))}
 
-    def restore(self, state: State) -> None:
-        """Go on from ``state``."""
-        self._memory.clear()
-        self._memory.update(state["memory"])
-
 
 def synthetic_nfs(chain: Chain) -> list[SyntheticNf]:
     """Return a new network function per instance of a chain; those with one ``shared_state`` share their memory."""

@@ -1,18 +1,24 @@
 """A classifier launches packets as the operator table says: every frame, number and counter."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
-from apps.chains.agent.classifying import INGRESS, PathFlow
+from apps.chains.agent.classifying import EGRESS, INGRESS, PathFlow, Rules
 from apps.chains.agent.fast.classifier import ClassifierPlane
 from apps.chains.agent.runs import Device, PathRun
-from apps.chains.agent.specs import parse_server_spec
+from apps.chains.agent.specs import SPLIT_BY, parse_server_spec
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
+from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, read_match
+from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_AT, Shim, ShimFlag, shim_encode
+from tests.chains.engine.nf_cases import MIX, matches, tunnel_frames
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, ONE, TWO, Fabric, mac_of
@@ -22,6 +28,7 @@ WIDE = Series((Parallel((Nf(0, ONE), Nf(1, TWO)), (Copy.SHARED, Copy.FULL), ONE)
 HEADERS = Series(
     (Parallel((Nf(0, ONE), Nf(1, TWO)), (Copy.HEADER, Copy.SHARED), ONE), Nf(2, ONE), Nf(3, ONE))
 )
+ROUTES = [ROW, Series(tuple(Nf(index, TWO) for index in range(4)))]
 GROUP = "03:00:00:07:01:01"
 NOW_US = 1_000_000
 
@@ -65,7 +72,9 @@ def test_packets_are_launched_as_the_table_says(links: list[Fabric], root: Node,
     # Odd packets are launched by hand; of these also the headers travel whole.
     mix = TrafficMix(flow_count=20, odd_ratio=0.0 if root is HEADERS else 0.1)
     frames = [frame for frame in TrafficSource(mix, 5).frames(150) if parse(frame).ip_version]
-    plane = ClassifierPlane(device, {path: flow}, lambda side, frame: path, lambda event, data: None)
+    frames += tunnel_frames()
+    plane = ClassifierPlane(device, {path: flow}, lambda event, data: None)
+    plane.follow([Rules([(path, ANY)])] * 2)
     fabric, wire, egress, _ = links
     ring = FakeRing(has_bundles=False)
     ingress = Fabric()
@@ -96,15 +105,16 @@ def test_packets_are_launched_as_the_table_says(links: list[Fabric], root: Node,
 
 @pytest.mark.parametrize("is_remembered", [True, False])
 def test_flows_stay_known_across_epochs_unless_they_move(links: list[Fabric], is_remembered: bool) -> None:
-    device, flow, asked = Device(CLASSIFIER), PathFlow(), list[bytes]()
-    plane = ClassifierPlane(device, {7: flow}, lambda _, frame: asked.append(frame) or 7, lambda *_: None)
+    device, flow = Device(CLASSIFIER), PathFlow()
+    plane = ClassifierPlane(device, {7: flow}, lambda *_: None)
+    plane.follow([Rules([(7, ANY)])] * 2)
     fabric, wire, egress, ingress = links
     ring, frame = FakeRing(has_bundles=False), TrafficSource(TrafficMix(), 1).frame()
     ingress.ring = ring.address
-    routes, seen = [ROW, Series(tuple(Nf(index, TWO) for index in range(4)))], []
+    seen = []
     for epoch, route in enumerate((0, 0, 1), 1):
         split = {"buckets": [route], "by": ["src"], "is_remembered": is_remembered}
-        paths = [Run(CHAIN, routes, epoch=epoch, split=split).path_spec()]
+        paths = [Run(CHAIN, ROUTES, epoch=epoch, split=split).path_spec()]
         device.install(parse_server_spec({"fabric": "fabric", "paths": paths}).paths)
         flow.epoch = flow.wanted = epoch
         plane.hold()
@@ -112,6 +122,40 @@ def test_flows_stay_known_across_epochs_unless_they_move(links: list[Fabric], is
         assert not list(plane.take_in(INGRESS, ingress, egress, fabric, NOW_US))  # type: ignore[arg-type]
         (sent,) = wire.received()
         assert sent[EPOCH_AT + 1] == epoch
-        seen.append((sent[:6], len(asked)))
-    stays = mac_of(ONE), 1
-    assert seen == [stays, stays, stays if is_remembered else (mac_of(TWO), 2)]
+        seen.append(sent[:6])
+    assert seen == [mac_of(ONE), mac_of(ONE), mac_of(ONE if is_remembered else TWO)]
+
+
+@settings(max_examples=60, deadline=None)
+@given(
+    rules=st.lists(st.tuples(st.sampled_from([7, 8]), matches), max_size=4),
+    by=st.lists(st.sampled_from(SPLIT_BY), min_size=1, unique=True),
+    is_remembered=st.booleans(),
+    side=st.sampled_from([INGRESS, EGRESS]),
+    seed=st.integers(0, 100_000),
+)
+def test_the_loop_gives_new_flows_the_path_and_route_that_python_would(
+    rules: list[tuple[int, dict[str, object]]], by: list[str], is_remembered: bool, side: int, seed: int
+) -> None:
+    """Path 7 has two routes; path 8 is not applied, so its packets pass by."""
+    device, flow, twin = Device(CLASSIFIER), PathFlow(side), PathFlow(side)
+    split = {"buckets": [0, 1, 1], "by": by, "is_remembered": is_remembered}
+    device.install(
+        parse_server_spec({"fabric": "fabric", "paths": [Run(CHAIN, ROUTES, split=split).path_spec()]}).paths
+    )
+    (run,) = device.runs.values()
+    flow.epoch = flow.wanted = run.spec.epoch
+    wanted = Rules([(path, read_match(Settings(match, "", MATCH_FIELDS))) for path, match in rules])
+    plane = ClassifierPlane(device, {7: flow}, lambda *_: None)
+    plane.follow([wanted] * 2)
+    (fabric, wire), (near, far), ring = Fabric.pair(), Fabric.pair(), FakeRing(has_bundles=False)
+    near.ring = ring.address
+    source = TrafficSource(replace(MIX, flow_count=200, odd_ratio=0.0), seed)
+    for frame in [*source.frames(60), *tunnel_frames()]:
+        ring.put(frame)
+        assert not list(plane.take_in(side, near, near, fabric, NOW_US))  # type: ignore[arg-type]
+        found = [sent[:6] for sent in wire.received()], list(far.received())
+        server = (ONE, TWO)[twin.route_of(run.spec.split, frame)]
+        assert found == (([mac_of(server)], []) if wanted.path_of(frame) == 7 else ([], [frame]))
+    for end in (fabric, wire, near, far):
+        end.close()

@@ -2,16 +2,22 @@
 
 import random
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+from ipaddress import ip_address
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from apps.chains.agent.fast.functions import COMPILED
 from apps.chains.agent.specs import NfSpec
+from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.packet import parse
-from tests.chains.engine.nf_cases import PARAMS, timed_frames
+from apps.chains.engine.packets.traffic_mix import TrafficSource
+from nfvportal.plane.rule_table import FEW_RULES
+from tests.chains.engine.nf_cases import MIX, PARAMS, matches, timed_frames, tunnel_frames
 from tests.chains.engine.nfs.making import answer_to, error_about
 from tests.support.slots import SlotBench
 
@@ -53,17 +59,61 @@ def test_a_hosted_function_does_what_its_twin_does(type: str, seed: int, header_
 @settings(max_examples=20, deadline=None)
 @given(seed=st.integers(0, 100_000))
 def test_what_comes_back_to_a_nat_is_translated_as_by_its_twin(seed: int) -> None:
-    bench, twin = HereBench(NfSpec("nat", "nat", PARAMS["nat"], 1, {1: 0})), make_nf("nat", PARAMS["nat"])
-    packets, expected = [], []
-    for at_us, frame in conversation(seed):
+    _, twin = assert_as_twin("nat", PARAMS["nat"], conversation(seed))
+    assert twin.counters["inbound"] > 20
+
+
+@pytest.mark.parametrize("type", COMPILED)
+def test_new_flows_and_tunnels_are_decided_without_the_twin(type: str) -> None:
+    """A twin takes a hundred times as long: a burst of new connections would cost all others their packets."""
+    mix = replace(MIX, flow_count=1000, zipf_exponent=0.0, odd_ratio=0.0)
+    frames = list(TrafficSource(mix, 1).timed(500, 2000.0))
+    frames += [(10**6, frame) for frame in tunnel_frames()]
+    hosted, _ = assert_as_twin(type, PARAMS[type], frames)
+    assert hosted.counters.total() == 0
+
+
+@settings(max_examples=60, deadline=None)
+@given(
+    rules=st.lists(st.tuples(matches, st.integers(0, 63)), max_size=6),
+    idle_count=st.sampled_from([0, FEW_RULES]),
+    seed=st.integers(0, 100_000),
+)
+def test_any_rules_decide_as_for_the_twin(
+    rules: list[tuple[dict[str, object], int]], idle_count: int, seed: int
+) -> None:
+    rules = [({"proto": "sctp"}, 0)] * idle_count + rules
+    frames = timed_frames(seed, 100)
+    assert_as_twin("header_enrichment", {"rules": [match | {"dscp": dscp} for match, dscp in rules]}, frames)
+    actions = [match | {"action": ("allow", "deny")[number % 2]} for match, number in rules]
+    assert_as_twin("firewall", {"rules": actions, "is_stateful": bool(seed % 2)}, frames)
+
+
+@settings(max_examples=20, deadline=None)
+@given(weights=st.lists(st.integers(1, 100), min_size=1, max_size=40), is_ipv6=st.booleans())
+def test_any_backends_are_chosen_as_by_the_twin(weights: list[int], is_ipv6: bool) -> None:
+    mix = replace(MIX, flow_count=1000, servers=1, reply_ratio=0.0, odd_ratio=0.0, ipv6_ratio=is_ipv6)
+    frames = list(TrafficSource(mix, 1).timed(200, 2000.0))
+    vip = ip_address(parse(frames[0][1]).addresses()[16 if is_ipv6 else 4 :])
+    backends = [{"address": str(vip + number), "weight": weight} for number, weight in enumerate(weights, 1)]
+    _, twin = assert_as_twin("load_balancer", {"vip": str(vip), "backends": backends}, frames)
+    assert twin.counters["forward"] == len(frames)
+
+
+def assert_as_twin(
+    type: str, params: Mapping[str, object], frames: Iterable[tuple[int, bytes]]
+) -> tuple[NetworkFunction, NetworkFunction]:
+    """Lead frames through a hosted function and through a twin alone; return the twins of both."""
+    bench, twin = HereBench(NfSpec(type, type, params, 1, {1: 0})), make_nf(type, params)
+    frames, expected = list(frames), []
+    for at_us, frame in frames:
         packet = parse(frame)
         expected.append(bytes(packet.data) if twin.process(packet, at_us) else None)
-        packets.append((at_us, frame))
-    assert twin.counters["inbound"] > 20
-    bench.submit(packets)
+    bench.submit(frames)
     assert bench.finish() == expected
     assert bench.nf.function is not None
     assert bench.nf.function.nf.state() == twin.state()
+    return bench.nf.function.nf, twin
 
 
 def conversation(seed: int) -> Iterator[tuple[int, bytes]]:
