@@ -1,16 +1,16 @@
 """Waiting for descriptors in compiled loops, by an epoll that Python registers them with.
 
     waiter   the epoll's descriptor, until when to wait, rounds without a pause, the time, clocks, when the last round
-             began, how long the last wait took, how often to sleep before it stays awake again, whether it polls;
-             then what is ready
+             began, how long the last wait took, how often to sleep before it stays awake again and after the next
+             miss, whether it polls; then what is ready
 
 Whatever is ready and not taken is still ready when Python polls. A round costs as much as some packets: after some
 short ones without a pause, frames gather for a moment before each.
 
 To wake a resting processor takes longer than a packet's way through a server. So after the first frame that follows a
 rest the loop stays awake for a moment, for that frame to come back from its chain: at most a sixth of the time. It does
-not yield meanwhile: on a busy machine it would be back only after milliseconds. Where nothing came, it tries again only
-much later: who has to answer may have been waiting for this very processor.
+not yield meanwhile: on a busy machine it would be back only after milliseconds. Where nothing came, it tries ever more
+seldom: who has to answer may have been waiting for this very processor.
 
 A loop that *polls* stays awake for some milliseconds after every frame: with steady traffic it takes a whole processor.
 So it polls only while the machine has a processor for everybody who wants one.
@@ -29,13 +29,13 @@ from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import clock_gettime, epoll_wait, recv, sched_yield, usleep
 
 _UNTIL_NS, _ROUNDS, _TIME_US, _CLOCK = range(8, 40, 8)
-_BEGAN_NS, _WAITED_NS, _SLEEPS, _IS_POLLING, _READY = range(48, 88, 8)
+_BEGAN_NS, _WAITED_NS, _SLEEPS, _BACK_OFF, _IS_POLLING, _READY = range(48, 96, 8)
 _READY_MAX: Final = 32
 # ``struct epoll_event`` is packed on one kind of machine alone.
 _EVENT_BYTES: Final = 12 if platform.machine() == "x86_64" else 16
 _DESCRIPTOR_AT: Final = _EVENT_BYTES - 8
 _AT_ONCE_NS, _ROUNDS_MAX, _GATHER_US = 20_000, 4, 200
-_REST_NS, _AWAKE_NS, _SLEEPS_AFTER_MISS = 500_000, 100_000, 200
+_REST_NS, _AWAKE_NS, _BACK_OFF_MAX = 500_000, 100_000, 255
 _POLL_NS: Final = 10_000_000
 _LOAD: Final = Path("/proc/loadavg")
 _REALTIME, _MONOTONIC = 0, 1
@@ -107,7 +107,8 @@ def wait(waiter: int) -> int:
         store64(waiter + _SLEEPS, load64(waiter + _SLEEPS) - 1)
     elif has_rested:
         ready = _stay_awake(waiter, before_ns + _AWAKE_NS)
-        store64(waiter + _SLEEPS, 0 if ready else _SLEEPS_AFTER_MISS)
+        store64(waiter + _SLEEPS, 0 if ready else load64(waiter + _BACK_OFF))
+        store64(waiter + _BACK_OFF, 0 if ready else min(2 * load64(waiter + _BACK_OFF) + 1, _BACK_OFF_MAX))
     if not ready:
         left_ns = max(0, load64(waiter + _UNTIL_NS) - now_ns(waiter + _CLOCK))
         ready = epoll_wait(load64(waiter), waiter + _READY, _READY_MAX, -(-left_ns // 1_000_000))

@@ -16,6 +16,8 @@ from nfvportal.plane.shared_memory import SharedMemory
 from tests.support.flood_loop import put_and_send
 
 INTERFACE = "lan0"
+# What is later is left out: to make up for it would be a burst at full speed, not the rate that was asked for.
+BEHIND_MAX_S = 0.02
 
 
 def flood(path: Path, seconds: float, rate_pps: float = math.inf) -> dict[str, float]:
@@ -29,10 +31,12 @@ def flood(path: Path, seconds: float, rate_pps: float = math.inf) -> dict[str, f
     rows.write(0, b"".join(struct.pack("=2q", *place) for place in places))
     link = PacketSocket(INTERFACE)
     load_all()  # before time counts
-    tried, sent, started_s = 0, 0, time.monotonic()
+    tried = sent = 0
+    due_s = started_s = time.monotonic()
     while (now_s := time.monotonic()) < started_s + seconds:
-        if (early_s := started_s + tried / rate_pps - now_s) > 0:
-            time.sleep(early_s)
+        if due_s > now_s:
+            time.sleep(due_s - now_s)
+        due_s = max(due_s, now_s - BEHIND_MAX_S) + BURST / rate_pps
         sent += BURST - put_and_send(burst.address, link.fileno(), rows.address + tried % count * 16)
         tried += BURST
     return {"sent": sent, "seconds": now_s - started_s}
