@@ -67,7 +67,10 @@ def pair_verdict(
         return Verdict("up", f"{up[0]} is up; there is no second link to fail over to.", _latest(links))
     pausing = [link.name for link in links if link.state == "pausing"]
     count = "Both" if len(links) == 2 else f"All {len(links)}"
-    rest = f"; {_listed(pausing)} at times pauses, so only Multipath TCP rides there" if pausing else ""
+    verb = "pauses" if len(pausing) == 1 else "pause"
+    rest = f"; {_listed(pausing)} at times {verb}, so only Multipath TCP rides there" if pausing else ""
+    if len(pausing) == len(links):
+        rest = ", but each pauses at times: calls will notice. A gateway that is too busy looks the same"
     return Verdict("up", f"{count} links are up{rest}.", _latest(links))
 
 

@@ -73,7 +73,7 @@ function annotations(failovers) {
     y: index,
     xanchor: "left",
     showarrow: false,
-    text: failover.lostMs === null ? " cost not measured" : ` lost ${milliseconds(failover.lostMs)}`,
+    text: failover.lostMs === null ? " cost unknown" : ` lost ${milliseconds(failover.lostMs)}`,
     font: { color: token("--ink") },
   }));
 }
@@ -90,7 +90,7 @@ export function showFailoverChart(holder, failovers) {
   layout.yaxis.ticksuffix = " ";
   Object.assign(layout.xaxis, { title: { text: "ms" }, rangemode: "tozero" });
   const longest = Math.max(...annotations(shown).map((note) => note.x), 1);
-  layout.xaxis.range = [0, longest * (holder.clientWidth < 500 ? 1.7 : 1.25)];
+  layout.xaxis.range = [0, longest * (holder.clientWidth < 500 ? 2 : 1.25)];
   Object.assign(layout.yaxis, { type: "category", showgrid: false });
   layout.annotations = annotations(shown);
   draw(holder, traces(shown), layout);

@@ -24,6 +24,16 @@ CASES = {
         "up",
         "Both links are up; lte at times pauses, so only Multipath TCP rides there.",
     ),
+    "two pause": (
+        [link("fibre"), link("lte", "pausing"), link("sat", "pausing")],
+        "up",
+        "All 3 links are up; lte and sat at times pause, so only",
+    ),
+    "all pause": (
+        [link("lte", "pausing"), link("sat", "pausing")],
+        "up",
+        "Both links are up, but each pauses",
+    ),
     "one loses packets": (
         [link("dsl", "lossy"), link("lte")],
         "degraded",
