@@ -50,9 +50,8 @@ from nfvportal.plane.shared_memory import SharedMemory
 _RX_RING, _COPY_LONG, _VERSION, _RESERVE, _OFFLOADS, _TPACKET_V2 = 5, 7, 10, 12, 15, 1
 # Slots for frames up to ``FRAME_MAX``, or for bundles where the interface takes jumbo frames; blocks fit both.
 SLOT_BYTES, JUMBO_SLOT_BYTES = 2304, 9216
-# Single frames need more of them: 37 MB hold a tenth of a second at 150 000 frames a second, and a change of plan or
-# a busy machine may keep the reader away for half of that.
-_BLOCK, _BLOCKS_OF_BUNDLES, _BLOCKS_OF_FRAMES = 63 * 4096, 24, 144
+# A deep ring's 37 MB hold a tenth of a second at 150 000 frames a second.
+_BLOCK, _BLOCK_COUNT, _DEEP_BLOCK_COUNT = 63 * 4096, 24, 144
 # Before each frame, for headers that loops put there.
 _HEAD_ROOM: Final = 64
 SLOTS, COUNT, NEXT, HELD, HAS_BUNDLES, BYTES, HAS_OFFLOADS, HELD_FRAMES, DONE, FRAMES = range(0, 80, 8)
@@ -74,13 +73,21 @@ class RingSocket(PacketSocket):
     Where it takes frames of all types, checksums that hosts left to their interfaces are written, and long frames are
     told as such.
 
-    Arguments and errors are those of ``PacketSocket``. Frames of a single type may be bundles.
+    Arguments and errors are those of ``PacketSocket``. Frames of a single type may be bundles. ``is_deep``: for frames
+    that keep coming while their reader is away, as during a change of plan or on a busy machine.
 
     Attributes:
         ring: address of the record.
     """
 
-    def __init__(self, interface: str, ether_type: int = ETH_P_ALL, *, is_promiscuous: bool = False) -> None:
+    def __init__(
+        self,
+        interface: str,
+        ether_type: int = ETH_P_ALL,
+        *,
+        is_promiscuous: bool = False,
+        is_deep: bool = False,
+    ) -> None:
         super().__init__(interface, ether_type, is_promiscuous=is_promiscuous)
         for option, value in ((_VERSION, _TPACKET_V2), (_RESERVE, _HEAD_ROOM)):
             self._socket.setsockopt(SOL_PACKET, option, value)
@@ -97,7 +104,7 @@ class RingSocket(PacketSocket):
         slot_bytes, mtu = SLOT_BYTES, mtu_of(interface)
         if has_bundles and mtu + 14 > FRAME_MAX:
             slot_bytes, self.frame_max = JUMBO_SLOT_BYTES, min(mtu + 14, JUMBO_BYTES)
-        blocks = _BLOCKS_OF_BUNDLES if has_bundles else _BLOCKS_OF_FRAMES
+        blocks = _DEEP_BLOCK_COUNT if is_deep else _BLOCK_COUNT
         count = _BLOCK // slot_bytes * blocks
         self._socket.setsockopt(SOL_PACKET, _RX_RING, struct.pack("=4I", _BLOCK, blocks, slot_bytes, count))
         self._slots = mmap.mmap(self._socket.fileno(), _BLOCK * blocks)

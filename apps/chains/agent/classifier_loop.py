@@ -23,7 +23,7 @@ from nfvportal.plane.waiting import Waiter
 
 HELD_MAX: Final = 8192
 # While an epoch empties, frames wait in the ring for so long. Only then does Python hold them: it is slow.
-RING_WAIT_US: Final = 50_000
+RING_WAIT_S: Final = 0.05
 DEFAULT_TIMEOUT_US: Final = 200_000
 
 
@@ -44,7 +44,7 @@ class ClassifierLoop:
         self._sides: list[PacketSocket | None] = [None, None]
         self._trace: Trace | None = None
         self._trace_left = 0
-        self._overflows = 0
+        self._overflows, self._ring_waits_until_s = 0, 0.0
         self._plane = ClassifierPlane(device, self._flows, emit)
 
     @property
@@ -70,7 +70,7 @@ class ClassifierLoop:
                 continue
             # Else it joins what comes in, and packets would have to be cut again.
             offloads_off(wanted)
-            opened = RingSocket(wanted, is_promiscuous=True)
+            opened = RingSocket(wanted, is_promiscuous=True, is_deep=True)
             changes.append((opened, old.fileno() if old is not None else -1))
             self._sides[side] = opened
             if old is not None:
@@ -91,12 +91,16 @@ class ClassifierLoop:
         self._trace = spec.trace
         self._plane.nonce = spec.trace.nonce if spec.trace is not None else ""
         self._plane.hold()
+        self._ring_waits_until_s = time.monotonic() + RING_WAIT_S
         return changes
+
+    @property
+    def _is_settled(self) -> bool:
+        return all(flow.epoch == flow.wanted for flow in self._flows.values())
 
     def _adopt_rules(self) -> None:
         """Follow the newest rules once no path waits: until then its packets must not pass by those under way."""
-        is_settled = all(flow.epoch == flow.wanted for flow in self._flows.values())
-        if is_settled and self._rules != self._next_rules:
+        if self._is_settled and self._rules != self._next_rules:
             self._rules = self._next_rules
             self._plane.follow(self._rules)
 
@@ -115,8 +119,7 @@ class ClassifierLoop:
 
     def _read(self, opened: PacketSocket, side: int) -> None:
         now_us, other = self._waiter.time_us(), self._sides[1 - side]
-        waits = (flow.wait_since_us for flow in self._flows.values() if flow.epoch != flow.wanted)
-        if any(now_us - since_us < RING_WAIT_US for since_us in waits):
+        if time.monotonic() < self._ring_waits_until_s and not self._is_settled:
             select.select([self._fabric()], [], [], 0.001)
         elif other is not None:
             self._plane.traced = self._trace.path if self._trace is not None and self._trace_left else 0
