@@ -19,7 +19,8 @@ from typing import Any
 
 from websockets.sync.client import ClientConnection, connect
 
-REQUEST_TIMEOUT_S = 15.0
+# A first start on a small machine compiles loops while the first password is checked.
+REQUEST_TIMEOUT_S = 120.0
 AGENTS_WITHIN_S = 45.0
 SNAPSHOT_WITHIN_S = 10.0
 FAILOVER_WITHIN_S = 20.0

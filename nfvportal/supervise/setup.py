@@ -329,7 +329,8 @@ def front_end_ensure() -> None:
 
 def engines_ensure() -> None:
     """Compile all loops now: tests and benchmarks want them. A portal lets them be compiled once it runs."""
-    for module in sorted([*CHECKOUT.glob("nfvportal/**/warming.py"), *CHECKOUT.glob("apps/**/warming.py")]):
+    # The lab's first: until then its links take most of a core.
+    for module in [*CHECKOUT.glob("nfvportal/**/warming.py"), *sorted(CHECKOUT.glob("apps/**/warming.py"))]:
         package = ".".join(module.parent.relative_to(CHECKOUT).parts)
         try:
             run(
