@@ -48,22 +48,24 @@ def planned_map(pair: SitePair) -> dict[str, str]:
     if not links:
         return {}
     home, riding = home_of(subnets, links), mapping_from_json(pair.riding or {})
+    worst = {row.link.name: worst_state(row.states.all()) for row in links}
+    words = {name: state.state if state else "unknown" for name, state in worst.items()}
+    pausing = [name for name, word in words.items() if word == "pausing"]
     mapping: dict[int, str] = {}
     for is_default in (True, False):
         indices = [row.index for row in subnets if row.is_default == is_default]
-        usable = _links_usable(links, is_default=is_default)
-        mapping |= plan_map(indices, weights_of(links), usable, home, riding).mapping
+        usable = _links_usable(words, is_default=is_default)
+        mapping |= plan_map(indices, weights_of(links), usable, home, riding, pausing=pausing).mapping
     return mapping_to_json(mapping)
 
 
-def _links_usable(links: Iterable[WanLink], *, is_default: bool) -> set[str]:
+def _links_usable(words: Mapping[str, str], *, is_default: bool) -> set[str]:
     """Return the links that gateways let a virtual subnet ride on; before any word came, all.
 
     Args:
+        words: link -> its state.
         is_default: hosts without Multipath TCP live there, which pauses hurt.
     """
-    states = {row.link.name: worst_state(row.states.all()) for row in links}
-    words = {name: state.state if state else "unknown" for name, state in states.items()}
     good = {"up", "unknown"} if is_default else {"up", "unknown", "pausing"}
     chosen = {name for name, word in words.items() if word in good}
     return chosen or {name for name, word in words.items() if word not in ("down", "hold_down")}

@@ -123,6 +123,7 @@ def test_after_any_words_every_subnet_is_at_home_or_on_a_living_link(
             good = _good(said.items(), is_default=index == "1")
             assert link in good
             assert link == HOME[index] or HOME[index] not in good
+            assert link == HOME[index] or link in _good(said.items(), is_default=True), "a steady refuge"
         assert map_replan(pair_id=pair.pk, reason="test") is None
         transaction.set_rollback(True)
 

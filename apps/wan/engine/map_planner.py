@@ -47,6 +47,7 @@ def plan_map(
     home: Mapping[int, str],
     current: Mapping[int, str],
     advice: Mapping[int, str] | None = None,
+    pausing: Collection[str] = (),
 ) -> MapPlan:
     """Return the link of every virtual subnet.
 
@@ -60,6 +61,7 @@ def plan_map(
         home: index -> link it belongs on when all is well.
         current: index -> link it rides on now; may be empty at the start.
         advice: index -> link the portal would choose; only consulted while the home link is down.
+        pausing: links that fall silent at times. They take in others' subnets only when no steady link is up.
 
     Returns:
         A plan whose ``mapping`` has every index. Complexity: O(subnets x links).
@@ -69,18 +71,18 @@ def plan_map(
     (Move(index=1, from_link='fiber', to_link='dsl'),)
     """
     alive = [link for link in links if link.name in up]
+    refuges = [link for link in alive if link.name not in pausing] or alive
     names = {link.name for link in links}
     mapping: dict[int, str] = {}
     for index in subnets:
-        candidates = (home.get(index), (advice or {}).get(index))
         if not alive:
             kept = current.get(index) or home.get(index)
             mapping[index] = kept if kept in names and kept is not None else _winner(index, links)
             continue
-        chosen = next(
-            (name for name in candidates if name is not None and name in names and name in up), None
-        )
-        mapping[index] = chosen or _winner(index, alive)
+        at_home = [link for link in alive if link.name == home.get(index)]
+        advised = [link for link in refuges if link.name == (advice or {}).get(index)]
+        wanted = at_home or advised
+        mapping[index] = wanted[0].name if wanted else _winner(index, refuges)
     moves = tuple(
         Move(index, current.get(index, ""), name)
         for index, name in mapping.items()

@@ -37,6 +37,7 @@ def twin(
     home: dict[int, str],
     current: dict[int, str],
     advice: dict[int, str],
+    pausing: set[str],
 ) -> str:
     """Return a subnet's link by the sentences of ``plan_map``, one after the other."""
     known = {link.name for link in links}
@@ -46,13 +47,15 @@ def twin(
             if index in choice:
                 return choice[index] if choice[index] in known else rendezvous(index, links)
         return rendezvous(index, links)
-    for choice in (home, advice):
-        if choice.get(index) in up & known:
-            return choice[index]
-    return rendezvous(index, alive)
+    if home.get(index) in up & known:
+        return home[index]
+    refuges = (up & known) - pausing or up & known
+    if advice.get(index) in refuges:
+        return advice[index]
+    return rendezvous(index, [link for link in links if link.name in refuges])
 
 
-@given(links_of, st.sets(names), maps, maps, maps)
+@given(links_of, st.sets(names), maps, maps, maps, st.sets(names))
 @few
 def test_as_the_twin_with_its_own_rendezvous(
     links: list[LinkWeight],
@@ -60,9 +63,11 @@ def test_as_the_twin_with_its_own_rendezvous(
     home: dict[int, str],
     current: dict[int, str],
     advice: dict[int, str],
+    pausing: set[str],
 ) -> None:
-    plan = plan_map(range(1, 9), links, up, home, current, advice)
-    assert plan.mapping == {index: twin(index, links, up, home, current, advice) for index in range(1, 9)}
+    world = (links, up, home, current, advice, pausing)
+    plan = plan_map(range(1, 9), *world)
+    assert plan.mapping == {index: twin(index, *world) for index in range(1, 9)}
     assert plan.is_stranded == (not up & {link.name for link in links})
     assert {(move.index, move.from_link, move.to_link) for move in plan.moves} == {
         (index, current.get(index, ""), plan.mapping[index])
@@ -127,6 +132,14 @@ def test_the_surviving_links_share_by_weight() -> None:
     chosen = list(plan_map(range(4000), links, {"fiber", "dsl", "lte"}, {}, {}).mapping.values())
     for link in links:
         assert chosen.count(link.name) / 4000 == pytest.approx(link.weight / 100, abs=0.03)
+
+
+def test_a_link_that_pauses_keeps_its_own_subnets_and_is_the_last_refuge_of_others() -> None:
+    links = [LinkWeight("fiber", 1), LinkWeight("lte", 10**9), LinkWeight("sat", 1)]
+    home, advice, pausing = {1: "fiber", 2: "lte", 3: "sat"}, {3: "lte"}, {"lte", "sat"}
+    plan = plan_map([1, 2, 3], links, {"fiber", "lte"}, home, home, advice, pausing)
+    assert plan.moves == (Move(3, "sat", "fiber"),)
+    assert set(plan_map([1, 2, 3], links, {"lte"}, home, home, advice, pausing).mapping.values()) == {"lte"}
 
 
 def test_advice_counts_only_while_home_is_down() -> None:
