@@ -38,12 +38,14 @@ class Lived:
     """What one lab lived through.
 
     Args:
+        carried_mbps: by each link meanwhile; next to nothing where a subflow never joined, which Linux does not retry.
         gaps_ms: that one in a hundred of a call's exceeds, by load.
         told_count, alarm_count: failures that gateways told in ``watched_s`` without any, and alarms that follow.
         found_ms: of real failures, see ``_found_ms``.
     """
 
     goodput_bps: float
+    carried_mbps: dict[str, float]
     gaps_ms: dict[str, float]
     watched_s: float
     told_count: int
@@ -83,22 +85,24 @@ def _live(path: Path, time_share: float, is_acting: bool) -> Lived:
             name: _gap_ms(bed, CALL_S * time_share, load)
             for name, load in (("idle", 0), ("half_loaded", 0.5))
         }
-        goodput_bps = _goodput_bps(bed, TRANSFER_S * time_share)
+        goodput_bps, carried_mbps = _transfer(bed, TRANSFER_S * time_share)
         false = (
             time.time() - began_s,
             len(bed.failures(began_s)),
             sum(_alarm_count(bed, link) for link in PHONES),
         )
-        return Lived(goodput_bps, gaps_ms, *false, [_found_ms(bed, link) for link in PHONES if is_acting])
+        found_ms = [_found_ms(bed, link) for link in PHONES if is_acting]
+        return Lived(goodput_bps, carried_mbps, gaps_ms, *false, found_ms)
 
 
 def _rows(name: str, ours: Lived, nothing: Lived) -> list[Row]:
     mbps = {"acting_mbps": ours.goodput_bps / 1e6, "watching_mbps": nothing.goodput_bps / 1e6}
+    carried = {"acting_links_mbps": ours.carried_mbps, "watching_links_mbps": nothing.carried_mbps}
     told = {"told": ours.told_count, "seconds": round(ours.watched_s)}
     return [
         Row(f"{name}_goodput_of_single", ours.goodput_bps / (STEADY_BPS * PAYLOAD_SHARE), "ratio", 1.0, "higher"),
         Row(f"{name}_goodput_of_nothing", ours.goodput_bps / nothing.goodput_bps, "ratio", GOODPUT_OF_NOTHING,
-            "higher", detail=mbps),
+            "higher", detail={**mbps, **carried}),
         *(Row(f"{name}_{load}_udp_gap_of_nothing", gap_ms / nothing.gaps_ms[load], "ratio", GAP_OF_NOTHING,
             detail={"gap_ms": gap_ms}) for load, gap_ms in ours.gaps_ms.items()),
         Row(f"{name}_alarms", 3600 * ours.alarm_count / ours.watched_s, "1/h", ALARMS_PER_HOUR, detail=told),
@@ -131,13 +135,17 @@ def _gap_ms(bed: WanBed, seconds: float, load: float) -> float:
     return 1000 * float(np.quantile(np.diff(call.arrivals().times_s), 0.99))
 
 
-def _goodput_bps(bed: WanBed, seconds: float) -> float:
-    """Return what one connection delivers in order over all links."""
-    with bed.flow("bulk", "mptcp", "branch-host", WARM_S + seconds + 1, local_address=HOST) as running:
+def _transfer(bed: WanBed, seconds: float) -> tuple[float, dict[str, float]]:
+    """Return what one connection delivers in order over all links in bit/s, and what each carries in Mbit/s."""
+    before, whole_s = bed.carried_bytes(), WARM_S + seconds + 1
+    with bed.flow("bulk", "mptcp", "branch-host", whole_s, local_address=HOST) as running:
         pass
+    carried = {
+        link: round(8e-6 * (size - before[link]) / whole_s, 2) for link, size in bed.carried_bytes().items()
+    }
     bins = [item for item in running.arrivals().bins if item[1]]
     from_s = bins[0][0] + WARM_S
-    return 8 * sum(size for at_s, size in bins if from_s <= at_s < from_s + seconds) / seconds
+    return 8 * sum(size for at_s, size in bins if from_s <= at_s < from_s + seconds) / seconds, carried
 
 
 def _found_ms(bed: WanBed, link: str) -> float | None:

@@ -4,7 +4,8 @@ A model in steps of a millisecond and whole packets. Each subflow keeps a window
 most ``SHARED_WINDOWS`` times all windows beyond the first byte that is missing. So a silent link soon stops the others
 too, until after ``REINJECT_MS`` the kernel sends again what is stuck. A subflow that hears nothing tries with one
 packet, first after two round trips, then after timeouts that double. What is answered on another link than the rest was
-sent by proves the rest lost; a silence that ends before costs nothing.
+sent by proves the rest lost; a silence that ends before costs nothing. An answer acknowledges all that has arrived, so
+a try also ends the wait for acknowledgements that are stuck on their way back.
 
 Source: RFC 8985 (tail loss probe, loss by time), RFC 6298 (timeouts). Measured of Linux 6.18, two links of 50 Mbit/s
 and 20 ms, one black hole, in ms of lost capacity: 752 alone; 46 to 60 when the subflow is moved within 60 ms, 76 after
@@ -34,15 +35,15 @@ def delivered_packets(
         delays_ms: [link] one way.
         acks_ms: [subflow, ms] how long an acknowledgement takes that leaves then, the other way.
         routes: [subflow, ms] the link that a subflow rides on.
-        again: [subflow, ms] 1 where a gateway sends again what is under way.
+        again: [subflow, ms] where not 0, a gateway sends again what is under way and at most so many ms old.
         windows: [subflow] packets that it keeps under way.
 
     Complexity: O(ms x links + packets).
     """
     shared = SHARED_WINDOWS * int(windows.sum())
     room = 2 * int(carried.sum()) + 2 * shared
-    places = (7, max(len(routes), len(carried)))
-    shapes = ((len(carried), room), (3, room), places, (RING_MS, len(windows)))
+    places = (9, max(len(routes), len(carried)))
+    shapes = ((len(carried), room), (3, room), places, (RING_MS, len(windows), 2))
     scratch = [np.zeros(shape, np.int64) for shape in shapes]
     return int(_deliver(carried, delays_ms, acks_ms, routes, again, windows, shared, *scratch))
 
@@ -72,21 +73,23 @@ def _repair(
     stuck, acked_ms, rtts, proofs_ms = places[3], places[4], places[5], places[6]
     owner, sent_ms, carrier = packets[0], packets[1], packets[2]
     link = routes[flow, now]
-    target, is_all = link, again[flow, now] == 1
-    if first_missing < following and owner[first_missing] == flow + 1 and not is_all:
-        quiet, timeout = now - acked_ms[flow], rtts[flow] + MIN_TIMEOUT_MS
-        tries = quiet // timeout + 1
-        if now - sent_ms[first_missing] >= REINJECT_MS:
-            is_all, stuck[flow] = True, 1
-            target = routes[(flow + 1) % len(routes), now]
-        elif carrier[first_missing] != link and (
-            quiet == 2 * rtts[flow] or (quiet % timeout == 0 and tries > 1 and tries & (tries - 1) == 0)
-        ):
-            _send(first_missing, now, link, queues, packets, places)
-            proofs_ms[flow] = -first_missing - 1
-    if is_all or proofs_ms[flow] == now:
+    target, oldest_ms = link, again[flow, now]
+    quiet, timeout = now - acked_ms[flow], rtts[flow] + MIN_TIMEOUT_MS
+    tries = quiet // timeout + 1
+    is_trying = quiet == 2 * rtts[flow] or (quiet % timeout == 0 and tries > 1 and tries & (tries - 1) == 0)
+    is_first = first_missing < following and owner[first_missing] == flow + 1
+    if is_first and not oldest_ms and now - sent_ms[first_missing] >= REINJECT_MS:
+        oldest_ms, stuck[flow] = now, 1
+        target = routes[(flow + 1) % len(routes), now]
+    elif is_first and is_trying and carrier[first_missing] != link:
+        _send(first_missing, now, link, queues, packets, places)
+        proofs_ms[flow] = -first_missing - 1
+    elif is_trying and quiet:
+        _send(packets.shape[1] - 1 - flow, now, link, queues, packets, places)
+    if oldest_ms or proofs_ms[flow] == now:
         for packet in range(first_missing, following):
-            if owner[packet] == flow + 1 and (is_all or carrier[packet] != link):
+            is_meant = now - sent_ms[packet] <= oldest_ms if oldest_ms else carrier[packet] != link
+            if owner[packet] == flow + 1 and is_meant:
                 _send(packet, now, target, queues, packets, places)
 
 
@@ -102,16 +105,17 @@ def _arrive(
     acked: Numbers,
 ) -> None:
     """Have a packet arrive that its link carries now, and its acknowledgement return."""
-    rtts, proofs_ms = places[5], places[6]
+    proofs_ms, arrived = places[6], places[7]
     owner, sent_ms, carrier = packets[0], packets[1], packets[2]
     flow = owner[packet] - 1
+    if packet < packets.shape[1] - len(acks_ms):
+        arrived[flow] += 1
+        owner[packet] = -1
     arrives = min(now + delays_ms[link], acks_ms.shape[1] - 1)
     acked_at = now + delays_ms[link] + min(RING_MS - 1 - delays_ms[link], acks_ms[flow, arrives])
-    acked[acked_at % RING_MS, flow] += 1
-    rtts[flow] += (acked_at - sent_ms[packet] - rtts[flow]) // 8
+    acked[acked_at % RING_MS, flow, 0], acked[acked_at % RING_MS, flow, 1] = arrived[flow], sent_ms[packet]
     if proofs_ms[flow] == -packet - 1 and carrier[packet] == link:
         proofs_ms[flow] = acked_at
-    owner[packet] = -1
 
 
 @compiled
@@ -132,19 +136,22 @@ def _deliver(
 
     Args:
         queues: [link, place] packets that wait. This and all that follow are zeros to work with.
-        packets: of each its subflow + 1 (-1: arrived), when it was last sent, and by which link.
-        places: of queues head and tail; of subflows what is under way, whether stuck, when last acknowledged, the round
-            trip, and when the answer to a try arrives.
-        acked: [ms % RING_MS, subflow] how much will be acknowledged then.
+        packets: of each its subflow + 1 (-1: arrived), when it was last sent, and by which link. The last ones are
+            the subflows' tries that bring nothing new.
+        places: of queues head and tail; of subflows how much is acknowledged, whether stuck, when last
+            acknowledged, the round trip, when the answer to a try arrives, how much has arrived, and was sent.
+        acked: [ms % RING_MS, subflow] how much will be acknowledged then in all, and when the last of it was sent.
     """
-    heads, tails, under_way, stuck, acked_ms = places[0], places[1], places[2], places[3], places[4]
-    owner = packets[0]
+    heads, tails, known, stuck, acked_ms = places[0], places[1], places[2], places[3], places[4]
+    owner, rtts, sent = packets[0], places[5], places[8]
     following = first_missing = 0
+    for flow in range(len(windows)):
+        owner[len(owner) - 1 - flow] = flow + 1
     for now in range(carried.shape[1]):
         for flow in range(len(windows)):
-            under_way[flow] -= acked[now % RING_MS, flow]
-            acked_ms[flow] = now if acked[now % RING_MS, flow] else acked_ms[flow]
-            acked[now % RING_MS, flow] = 0
+            if acked[now % RING_MS, flow, 0] > known[flow]:
+                known[flow], acked_ms[flow] = acked[now % RING_MS, flow, 0], now
+                rtts[flow] += (now - acked[now % RING_MS, flow, 1] - rtts[flow]) // 8
             if now and routes[flow, now] != routes[flow, now - 1]:
                 stuck[flow] = 0
             _repair(flow, now, first_missing, following, routes, again, queues, packets, places)
@@ -160,9 +167,10 @@ def _deliver(
         while first_missing < following and owner[first_missing] == -1:
             first_missing += 1
         for flow in range(len(windows)):
-            while not stuck[flow] and under_way[flow] < windows[flow] and following < first_missing + shared:
+            limit = 0 if stuck[flow] else known[flow] + windows[flow]
+            while sent[flow] < limit and following < first_missing + shared:
                 _send(following, now, routes[flow, now], queues, packets, places)
                 owner[following] = flow + 1
-                under_way[flow] += 1
+                sent[flow] += 1
                 following += 1
     return first_missing

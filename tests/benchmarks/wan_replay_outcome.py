@@ -10,6 +10,7 @@ from itertools import pairwise
 
 import numpy as np
 
+from apps.wan.agent.replay_ring import KEEP_S
 from apps.wan.engine.detector import LinkDown, LinkUp
 from apps.wan.engine.map_planner import LinkWeight, plan_map
 from nfvportal.alarms.engine import Memory, judge, remember
@@ -23,12 +24,14 @@ STEADY_BPS, STEADY_DELAY_MS = 10e6, 8
 # A sender keeps so much more under way than a round trip takes, as loss-based congestion control does.
 QUEUED_MS = 200
 CUT_MS = 2000.0
+# A gateway sends again only what it has kept.
+KEPT_MS = round(1000 * KEEP_S)
 HINDSIGHT_MS = (50, 100, 150, 200, 300, 500, 1000)
 LINKS = ("recorded", "steady")
 WEIGHTS = tuple(LinkWeight(name, 1) for name in LINKS)
 OURS, BEFORE, NOTHING = "ours", "before", "nothing"
 
-# By which link traffic rides at each ms (0: recorded, its home, 1: steady), and where it is sent again.
+# By which link traffic rides at each ms (0: recorded, its home, 1: steady), and up to which age it is sent again.
 Plan = tuple[Numbers, Numbers]
 
 
@@ -140,7 +143,8 @@ def _ridden(choices: Sequence[Choice], duration_ms: int, *, is_multipath: bool) 
 def _sent_again(choices: Sequence[Choice], duration_ms: int) -> Numbers:
     again = np.zeros(duration_ms, np.int64)
     for earlier, later in pairwise(choices):
-        again[int(later.at_ms)] |= "recorded" in later.lost - earlier.lost
+        if "recorded" in later.lost - earlier.lost:
+            again[int(later.at_ms)] = KEPT_MS
     return again
 
 
@@ -152,8 +156,8 @@ def _away(spans_ms: Sequence[tuple[float, float]], duration_ms: int) -> Numbers:
 
 
 def _leaving(route: Numbers) -> Numbers:
-    leaving: Numbers = (np.diff(route, prepend=route[:1]) == 1).astype(np.int64)
-    return leaving
+    """Return when all is sent again, however old."""
+    return np.where(np.diff(route, prepend=route[:1]) == 1, len(route), 0)
 
 
 def _acks_ms(arrived_ms: Times, end: int, duration_ms: int) -> Numbers:

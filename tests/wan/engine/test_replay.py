@@ -62,7 +62,7 @@ def lost_ms(left_after_ms: int | None, *, is_sent_again: bool = False) -> float:
     again = np.zeros_like(routes)
     if left_after_ms is not None:
         routes[0, cut_ms + left_after_ms :] = 1
-        again[0, cut_ms + left_after_ms] = is_sent_again
+        again[0, cut_ms + left_after_ms] = end_ms * is_sent_again
     window = int(rate_bps * 0.04 / 8 / PACKET_BYTES)
     acks_ms = np.full((2, end_ms), 10)
     delivered = delivered_packets(
