@@ -5,6 +5,7 @@ import secrets
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from apps.wan.agent.arrival_history import ArrivalHistory
 from apps.wan.agent.carried_data import CarriedData
@@ -58,6 +59,14 @@ class _LinkIo:
     way: PathMtu
     socket: ProbeSocket | None = None
     problem: InvalidInputError | None = None
+
+
+class _Usable(NamedTuple):
+    """The links that subflows and whole connections should ride on, and those that make a poor refuge."""
+
+    multipath: frozenset[str]
+    single_path: frozenset[str]
+    pausing: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,13 +243,16 @@ class SitePair:
         moves = self._replan() if self._usable() != before else ()
         acted_s = time.monotonic()
         for name in self._names:
-            if name in self._riding[0] & self._riding[1]:
+            if name in self._riding.multipath & self._riding.single_path:
                 self._left.pop(name, None)
             else:
                 left_s, earlier = self._left.get(name, (acted_s, ()))
                 newest = {move.index: move for move in (*earlier, *moves) if move.from_link == name}
                 own = tuple(newest.values())
-                self._left[name] = (acted_s if name in before[0] - self._riding[0] else left_s, own)
+                self._left[name] = (
+                    acted_s if name in before.multipath - self._riding.multipath else left_s,
+                    own,
+                )
                 echoed_s = self._exchange.echoed_s(name)
                 if name in lost - self._lost and own and echoed_s is not None:
                     self._surface.replay(self.spec, name, own, _epoch(echoed_s))
@@ -315,9 +327,9 @@ class SitePair:
             self._surface.tell_state()
             logger.info("%s: all links known, moved %d virtual subnets", self.spec.name, len(moves))
 
-    def _usable(self) -> tuple[frozenset[str], frozenset[str]]:
-        """Return the links that subflows and whole connections should ride on."""
-        return self._detector.usable(is_multipath=True), self._detector.usable(is_multipath=False)
+    def _usable(self) -> _Usable:
+        usable = self._detector.usable
+        return _Usable(usable(is_multipath=True), usable(is_multipath=False), self._detector.pausing)
 
     def _replan(self) -> tuple[Move, ...]:
         """Move the subnets that must move, each by what its traffic can bear."""
@@ -327,10 +339,12 @@ class SitePair:
             return ()
         current = self._surface.rerouter.mapping(spec.number)
         moves: list[Move] = []
-        for usable, subnets in zip(
-            self._riding, (spec.subnets.keys() - spec.single_path, spec.single_path), strict=True
+        multipath, single_path, pausing = self._riding
+        for usable, subnets in (
+            (multipath, spec.subnets.keys() - spec.single_path),
+            (single_path, spec.single_path),
         ):
-            plan = plan_map(sorted(subnets), spec.weights, usable, spec.home, current, spec.advice)
+            plan = plan_map(sorted(subnets), spec.weights, usable, spec.home, current, spec.advice, pausing)
             moves.extend(plan.moves)
         if moves and not self._surface.rerouter.flip(spec.number, moves):
             logger.warning("the kernel refused a part of %s; the reconciler will try again", moves)

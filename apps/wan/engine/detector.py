@@ -1,13 +1,14 @@
 """Which links between two gateways work, and what may ride on them, from probes alone. A machine: no clock, no socket.
 
 A silence has a length (``_silence_s``): since the last probe, as far as another link proves that the peer kept sending,
-and no full queue excuses it; or for as long as the peer has said that it does not hear us. Three lengths matter, each
+and no full queue excuses it; or for as long as the peer has said that it does not hear us. Four lengths matter, each
 from the link's own habit (``silence_habit.py``), and none below ``multiplier`` intervals. On a link that never pauses
-all three are the same.
+all four are the same.
 
 | a silence that is | means |
 |---|---|
-| dearer than moving | *late*: traffic leaves. Subflows return with the first probe, the rest after a hold-down |
+| dearer than moving | *late*: single-path traffic leaves, and returns after a hold-down |
+| dearer than packets out of order | *stuck*: subflows leave, and return with the first probe |
 | dearer than sending twice | *lost*: what is under way is sent again where the traffic is now |
 | no habit of this link | *down*: people are told; its traffic is long gone |
 
@@ -307,7 +308,7 @@ class Detector:
             return self._chosen[is_multipath]
         links = self._links.values()
         heard = {
-            link.name for link in links if link.noticed_s is None or (is_multipath and self._is_heard(link))
+            link.name for link in links if link.noticed_s is None or (is_multipath and self._may_wait(link))
         }
         good = {link.name for link in links if link.name in heard and not self._is_lossy(link)}
         calm = {
@@ -319,15 +320,20 @@ class Detector:
         # At the start nothing has been proven broken, but who has a choice rides on what works.
         return self._chosen.setdefault(is_multipath, frozenset(chosen - self.unknown or chosen))
 
-    def _is_heard(self, link: WatchedLink) -> bool:
-        """Whether a link that pauses does so on its way to us only: what we send there still arrives."""
+    def _may_wait(self, link: WatchedLink) -> bool:
+        """Whether subflows sit a pause out: it is a habit, and what we send there still arrives, or soon will."""
         has_habit = link.habit.patience(self._tick_s).down_s > self._least_s
-        return has_habit and not link.is_told and link.unheard_since_s == math.inf
+        return has_habit and not link.is_told and not link.is_stuck
 
     @property
     def up(self) -> frozenset[str]:
         """Links that are not down, as people are told. Unknown ones may work, too."""
         return frozenset(link.name for link in self._links.values() if not link.is_told)
+
+    @property
+    def pausing(self) -> frozenset[str]:
+        """Links that single-path traffic had to leave lately, although they did not fail."""
+        return frozenset(link.name for link in self._links.values() if link.told == LinkState.PAUSING)
 
     @property
     def lost(self) -> frozenset[str]:
@@ -484,9 +490,9 @@ class Detector:
             if link.name in rx_down:
                 link.unheard_since_s = min(link.unheard_since_s, now_s)
             elif link.unheard_since_s < math.inf:
-                unheard_s = self._unheard_s(link, now_s)
+                unheard_s = link.unheard_s(now_s)
                 self._learn(link, unheard_s, unheard_s)
-                link.unheard_since_s = math.inf
+                link.unheard_since_s, link.is_stuck = math.inf, False
 
     def _learn(self, link: WatchedLink, silence_s: float, lasted_s: float) -> None:
         """Count a silence that is over as the link's habit, unless it was a failure: told to people, and no short one.
@@ -497,13 +503,9 @@ class Detector:
         if not link.is_told or lasted_s < FAILURE_S:
             link.habit.add(silence_s)
 
-    def _unheard_s(self, link: WatchedLink, now_s: float) -> float:
-        """Return for how long the peer has not heard a link: it says so when it is late, by the same habit."""
-        return now_s - link.unheard_since_s + link.habit.patience(now_s).late_s
-
     def _leave(self, link: WatchedLink, silence_s: float, now_s: float) -> list[Action]:
         """Have traffic leave a link that is silent for too long, and tell people when that is no habit of it."""
-        lasted_s = max(silence_s, self._unheard_s(link, now_s))
+        lasted_s = max(silence_s, link.unheard_s(now_s))
         patience = link.habit.patience(now_s)
         if self._hearing.direction or lasted_s < patience.late_s:
             return []
@@ -511,6 +513,7 @@ class Detector:
             link.is_rx_down, link.clean_count = True, 0
         if link.noticed_s is None:
             link.noticed_s, link.last_heard_s = now_s, link.heard_s
+        link.is_stuck |= link.unheard_s(now_s) >= patience.stuck_s
         link.is_lost |= lasted_s >= patience.lost_s
         if link.state in (LinkState.UP, LinkState.UNKNOWN):
             link.state, link.clean_count, link.left_rtt_ms = LinkState.DOWN, 0, link.rtt_ms

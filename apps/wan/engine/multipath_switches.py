@@ -8,7 +8,7 @@ SWITCHES: Final = {
     "net.mptcp.blackhole_timeout": ("0", "3600"),
     # What is not sent yet stays free to go over any subflow: bound to one, it would wait there after a failover.
     "net.ipv4.tcp_notsent_lowat": ("131072", "4294967295"),
-    # A connection may hold this much more than its subflows do, so the others go on while a moved one catches up. Only
-    # the first of the three numbers changes. It is also what a socket may keep when the kernel is short of memory.
-    "net.ipv4.tcp_wmem": ("2097152", "4096"),
+    # A connection may hold this much more than its subflows do, so the others go on while one is stuck for seconds.
+    # Only the first of the three numbers changes. It is also what a socket may keep when the kernel is short of memory.
+    "net.ipv4.tcp_wmem": ("8388608", "4096"),
 }

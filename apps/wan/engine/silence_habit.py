@@ -21,9 +21,11 @@ from typing import Final, NamedTuple
 
 # What moving traffic costs, as a silence that is as bad: another delay, another rate, packets out of order.
 MOVE_COST_S: Final = 0.05
+# What moving costs a subflow: new packets overtake those that wait, its sender takes that for loss and slows down.
+OVERTAKING_COST_S: Final = 0.3
 # What it costs to send again what is under way: both links carry it.
 RESEND_COST_S: Final = 1.5
-# By then senders have done it themselves.
+# By then senders do it themselves, and what they send should find a link that works.
 SENDERS_REPEAT_S: Final = 0.25
 
 GROWTH: Final = 1.15
@@ -53,9 +55,10 @@ class Learned(NamedTuple):
 
 
 class Patience(NamedTuple):
-    """After how much silence traffic leaves a link, what is under way is sent again, people are told."""
+    """After how much silence single-path traffic leaves, subflows do, what is under way goes again, people are told."""
 
     late_s: float
+    stuck_s: float
     lost_s: float
     down_s: float
 
@@ -78,10 +81,15 @@ class SilenceHabit:
     _counts: list[float] = field(default_factory=lambda: [0.0] * BUCKET_COUNT)
     _observed_s: float = 0.0
     _patience: Patience | None = None
+    _edges_s: tuple[float, ...] = field(init=False)
+
+    def __post_init__(self) -> None:
+        least_s = LEAST_INTERVALS * self.interval_s
+        self._edges_s = tuple(least_s * GROWTH**at for at in range(BUCKET_COUNT + 1))
 
     def add(self, silence_s: float) -> None:
         """Count a silence that is over, unless it is too short, or was a failure whatever the link is used to."""
-        least_s = self._edge_s(0)
+        least_s = self._edges_s[0]
         if least_s <= silence_s < LONGEST_S:
             self._counts[min(BUCKET_COUNT - 1, int(math.log(silence_s / least_s) / math.log(GROWTH)))] += 1
             self._patience = None
@@ -93,7 +101,7 @@ class SilenceHabit:
         return Learned(self.interval_s, self._observed_s, tuple(self._counts))
 
     def _pause_count(self) -> float:
-        return sum(count for at, count in enumerate(self._counts) if self._edge_s(at) >= self.patient_s)
+        return sum(count for at, count in enumerate(self._counts) if self._edges_s[at] >= self.patient_s)
 
     def go_on_from(self, learned: Learned) -> None:
         """Know what a predecessor knew, unless it probed at another interval or its figures cannot be true."""
@@ -111,8 +119,9 @@ class SilenceHabit:
             down_s = max(lost_s, self.rare_s(now_s))
             if lost_s < SENDERS_REPEAT_S and self._pause_count() < TAIL_COUNT:
                 lost_s = late_s  # a few short pauses are no reason to wait
+            stuck_s = max(late_s, min(self.patience_s(OVERTAKING_COST_S, late_s), lost_s, SENDERS_REPEAT_S))
             # Who has only just met a link sends nothing twice.
-            self._patience = Patience(late_s, lost_s if self._observed_s else LONGEST_S, down_s)
+            self._patience = Patience(late_s, stuck_s, lost_s if self._observed_s else LONGEST_S, down_s)
         return self._patience
 
     def _fade(self, now_s: float) -> None:
@@ -124,10 +133,10 @@ class SilenceHabit:
     def patience_s(self, cost_s: float, least_s: float) -> float:
         """Return after how much silence, at least ``least_s``, another ``cost_s`` of it are to be expected."""
         failures = MEMORY_S / FAILURE_EVERY_S
-        ends_s = [self._edge_s(at + 1) for at in range(BUCKET_COUNT)]
+        ends_s = self._edges_s[1:]
         count, total_s, usual = sum(self._counts), sum(map(mul, self._counts, ends_s)), 0.0
         for at in range(BUCKET_COUNT):
-            edge_s = self._edge_s(at)
+            edge_s = self._edges_s[at]
             if ends_s[at] > self.patient_s:
                 # The longest one known will not stay the longest: so many are due, and last as long again.
                 usual = max(usual / GROWTH**PRIOR_INDEX, min(1.0, count))
@@ -148,13 +157,9 @@ class SilenceHabit:
             logs += count * math.log(GROWTH)
             count += self._counts[at]
             if count > 1 and not repeated_s:
-                repeated_s = self._edge_s(at + 1)
+                repeated_s = self._edges_s[at + 1]
             if count >= TAIL_COUNT:
                 index = (PRIOR_COUNT + count) / (PRIOR_COUNT / PRIOR_INDEX + logs)
                 due = max(1.0, count * RARE_S / observed_s)
-                return min(LONGEST_S, max(repeated_s, self._edge_s(at + 1) * math.pow(due, 1 / index)))
+                return min(LONGEST_S, max(repeated_s, self._edges_s[at + 1] * math.pow(due, 1 / index)))
         return min(LONGEST_S, repeated_s)
-
-    def _edge_s(self, at: int) -> float:
-        """Return where a bucket begins."""
-        return LEAST_INTERVALS * self.interval_s * math.pow(GROWTH, at)

@@ -36,6 +36,7 @@ class WatchedLink:
         left_s: when single-path traffic left lately.
         rtt_ms: the newest round trip, ``left_rtt_ms``: the one before that traffic left; infinite: not known.
         unheard_since_s: since when the peer says that it is late on its way there.
+        is_stuck: whether it has said so for so long that subflows should not wait.
         noticed_s: when the silence that goes on was first acted upon; ``None``: subflows may ride.
         last_heard_s: what ``heard_s`` was then.
         is_lost: whether that silence is so long that nobody should wait for what is under way.
@@ -61,6 +62,7 @@ class WatchedLink:
     rtt_ms: float = math.inf
     left_rtt_ms: float = math.inf
     unheard_since_s: float = math.inf
+    is_stuck: bool = False
     noticed_s: float | None = None
     last_heard_s: float | None = None
     is_lost: bool = False
@@ -78,6 +80,10 @@ class WatchedLink:
         """How long the newest probe took, plus the difference of the clocks, the same for all links."""
         assert self.heard_s is not None
         return self.heard_s - self.sent_s
+
+    def unheard_s(self, now_s: float) -> float:
+        """Return for how long the peer has not heard it: the peer says so when it is late, by the same habit."""
+        return now_s - self.unheard_since_s + self.habit.patience(now_s).late_s
 
     def is_held(self, now_s: float) -> bool:
         """Whether its hold-down goes on: for longer while its round trip is far above what traffic knew of it."""

@@ -36,7 +36,7 @@ if [ -e "$1/10-eth0.network" ]; then
 fi
 sed -n 's/^ExecStart=-//p' "$1/multipath-tcp.service" >"$1/commands" 2>/dev/null || cp "$1/rc.local" "$1/commands"
 sh -e "$1/commands" >&2 || exit 1
-grep -q ^2097152 /proc/sys/net/ipv4/tcp_wmem || { kill $!; exit 1; }
+grep -q ^8388608 /proc/sys/net/ipv4/tcp_wmem || { kill $!; exit 1; }
 for words in "address show eth0" "rule" "route show table 20001" "route show table 20002" "mptcp endpoint"; do
   ip -json $words | tr -d '\\n'; echo
 done
