@@ -75,13 +75,21 @@ class WanBed:
         self._agents = agents
         self._journals = {name: _Journal(agents / name / "journal.jsonl") for name in GATEWAYS}
         self._is_rerouting, self._is_proxied, self._is_sorted = True, False, False
-        self._revision = 1
+        self._revision, self._default = 1, 1
 
     def reroute(self, is_wanted: bool) -> None:
         """Let the gateways act on failures, or only watch them."""
         if is_wanted == self._is_rerouting:
             return
         self._is_rerouting = is_wanted
+        self._start_anew()
+
+    def make_default(self, index: int) -> None:
+        """Say in which virtual subnet the traffic is that knows no Multipath TCP."""
+        self._default = index
+        self._start_anew()
+
+    def _start_anew(self) -> None:
         asked_s = time.time()
         self._tell()
         for name in GATEWAYS:
@@ -114,9 +122,8 @@ class WanBed:
     def _tell(self) -> None:
         self._revision += 1
         for name in GATEWAYS:
-            desired = gateway_desired(
-                name, self.topology, self._revision, self._is_rerouting, self._is_proxied, self._is_sorted
-            )
+            switches = self._is_rerouting, self._is_proxied, self._is_sorted
+            desired = gateway_desired(name, self.topology, self._revision, *switches, self._default)
             write_desired(self._agents, name, desired)
             self.lab.agent_reload(name)
 
@@ -260,6 +267,7 @@ def gateway_desired(
     is_rerouting: bool = True,
     is_proxied: bool = False,
     is_sorted: bool = False,
+    default: int = 1,
 ) -> dict[str, Any]:
     """Return the desired state of a gateway of topology ``branch``, or of one like it."""
     side = GATEWAYS[name]
@@ -275,7 +283,7 @@ def gateway_desired(
         "links": links,
         # On links that pause, subnets of whole connections leave home; the bed's sender has an address in each.
         "virtual_subnets": [
-            {"index": index, "prefix": prefix, "default": index == 1 or topology.name == "branch"}
+            {"index": index, "prefix": prefix, "default": index == default or topology.name == "branch"}
             for index, prefix in SUBNETS.items()
         ],
         "remote_prefixes": ["10.2.0.0/24"] if side == "a" else [],

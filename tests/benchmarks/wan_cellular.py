@@ -27,8 +27,8 @@ from tests.benchmarks.wan_replay_outcome import alarm_count
 STEADY_BPS = 10_000_000
 # Links of topology ``branch`` that play recordings, and their rates there.
 PHONES = {"dsl": "20_000_000", "lte": "10_000_000"}
-# The host's address whose virtual subnet is at home on the first phone.
-CALLER = "10.1.2.10"
+# The virtual subnet at home on the first phone, and the host's address there. Calls come from a site's default subnet.
+CALLER_SUBNET, CALLER = 2, "10.1.2.10"
 WARM_S, TRANSFER_S, CALL_S, CUT_S = 4.0, 90.0, 25.0, 12.0
 PAYLOAD_SHARE = 1428 / 1514
 
@@ -50,7 +50,7 @@ class Lived:
     watched_s: float
     told_count: int
     alarm_count: int
-    found_ms: list[float | None]
+    found_ms: list[tuple[float, float] | None]
 
 
 def cellular_rows(options: BenchOptions) -> list[Row]:
@@ -80,11 +80,13 @@ def _topology(recordings: Sequence[Path], there: str, back: str) -> str:
 def _live(path: Path, time_share: float, is_acting: bool) -> Lived:
     with wan_bed(str(path)) as bed:
         bed.reroute(is_acting)
+        bed.make_default(CALLER_SUBNET)
         began_s = time.time()
         gaps_ms = {
             name: _gap_ms(bed, CALL_S * time_share, load)
             for name, load in (("idle", 0), ("half_loaded", 0.5))
         }
+        bed.make_default(1)
         goodput_bps, carried_mbps = _transfer(bed, TRANSFER_S * time_share)
         false = (
             time.time() - began_s,
@@ -106,7 +108,7 @@ def _rows(name: str, ours: Lived, nothing: Lived) -> list[Row]:
         *(Row(f"{name}_{load}_udp_gap_of_nothing", gap_ms / nothing.gaps_ms[load], "ratio", GAP_OF_NOTHING,
             detail={"gap_ms": gap_ms}) for load, gap_ms in ours.gaps_ms.items()),
         Row(f"{name}_alarms", 3600 * ours.alarm_count / ours.watched_s, "1/h", ALARMS_PER_HOUR, detail=told),
-        Row(f"{name}_cuts_missed", ours.found_ms.count(None), "count", 0.0, detail={"left_ms": ours.found_ms}),
+        Row(f"{name}_cuts_missed", ours.found_ms.count(None), "count", 0.0, detail={"found_left_ms": ours.found_ms}),
     ]  # fmt: skip
 
 
@@ -148,8 +150,11 @@ def _transfer(bed: WanBed, seconds: float) -> tuple[float, dict[str, float]]:
     return 8 * sum(size for at_s, size in bins if from_s <= at_s < from_s + seconds) / seconds, carried
 
 
-def _found_ms(bed: WanBed, link: str) -> float | None:
-    """Return when traffic had left a phone's link that is dead; ``None``: people were not told within ``CUT_S``."""
+def _found_ms(bed: WanBed, link: str) -> tuple[float, float] | None:
+    """Return when a phone's dead link was found, and when all had left it; ``None``: nobody was told within ``CUT_S``.
+
+    The transfer is remembered, so the gateway that sent it lets subflows wait.
+    """
     known = bed.failures(0)  # a failure has the time at which its silence began, which may be before the cut
     cut_s = float(bed.lab.fault(link, "blackhole")["at_s"])
     try:
@@ -158,7 +163,8 @@ def _found_ms(bed: WanBed, link: str) -> float | None:
             link,
             CUT_S,
         )
-        return 1000 * (float(told[0]["data"]["acted_at_s"]) - cut_s)
+        found_ms, left_ms = (1000 * (told[0]["data"][key] - cut_s) for key in ("detected_at_s", "acted_at_s"))
+        return found_ms, left_ms
     except TimeoutError:
         return None
     finally:

@@ -4,9 +4,10 @@ The best are choices that nobody can make before: to leave for good, or for all 
 their first moment to their last, with and without sending again what is under way.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import Literal
 
 import numpy as np
 
@@ -23,7 +24,7 @@ from tests.benchmarks.wan_silence_rule import SilenceRule
 STEADY_BPS, STEADY_DELAY_MS = 10e6, 8
 # A sender keeps so much more under way than a round trip takes, as loss-based congestion control does.
 QUEUED_MS = 200
-CUT_MS = 2000.0
+CUT_MS = 3000.0
 # A gateway sends again only what it has kept.
 KEPT_MS = round(1000 * KEEP_S)
 HINDSIGHT_MS = (50, 100, 150, 200, 300, 500, 1000)
@@ -58,7 +59,8 @@ class Outcome:
     Args:
         goodputs: by direction: choice -> packets of Multipath TCP that arrived in order.
         gaps_ms: by direction: choice -> gap in a call that one in a hundred exceeds.
-        found_ms: of black holes: when all traffic had left, by the gateways and by the rule of before.
+        found_ms: of black holes: when traffic had left, by the gateways and by the rule of before, and when subflows
+            with bulk data had.
         alarm_count: alarms that the portal would have opened.
         told_count: failures that gateways told it.
     """
@@ -66,7 +68,7 @@ class Outcome:
     world: World
     goodputs: list[dict[str, int]]
     gaps_ms: list[dict[str, float]]
-    found_ms: list[tuple[float, float]]
+    found_ms: list[tuple[float, float, float]]
     alarm_count: int
     told_count: int
 
@@ -92,9 +94,11 @@ def outcome_of(world: World, cut_count: int) -> Outcome:
     goodputs, gaps_ms = [], []
     for way, end in enumerate(replay.ends):
         acks_ms = np.stack([_acks_ms(arrivals[name][1 - way], 1 - way, world.duration_ms) for name in LINKS])
-        goodputs.append(_goodputs(world, (world.pair[way], steady_way), acks_ms, plans[way], plans[1 - way]))
+        acks = {name: route for name, (route, _) in plans[1 - way].items()}
+        acks[OURS] = _ridden(replay.ends[1 - way].choices, world.duration_ms, "multipath")
+        goodputs.append(_goodputs(world, (world.pair[way], steady_way), acks_ms, plans[way], acks))
         routes = {name: route for name, (route, _) in plans[way].items()}
-        routes[OURS] = _ridden(end.choices, world.duration_ms, is_multipath=False)
+        routes[OURS] = _ridden(end.choices, world.duration_ms, "single_path")
         call = [arrivals[name][way] for name in LINKS]
         gaps_ms.append({name: _gap_ms(call, way, route) for name, route in routes.items()})
     found = [_found_ms(cut_ms, ends, arrivals["recorded"], before) for cut_ms, ends in cuts]
@@ -114,7 +118,7 @@ def _plans(world: World, end: End, before: Sequence[SilenceRule], arrived_ms: Ti
     duration_ms = world.duration_ms
     never = np.zeros(duration_ms, np.int64)
     away = _away([span for rule in before for span in rule.away_ms], duration_ms)
-    ours = _ridden(end.choices, duration_ms, is_multipath=True), _sent_again(end.choices, duration_ms)
+    ours = _ridden(end.choices, duration_ms, "bulk"), _sent_again(end.choices, duration_ms)
     plans = {
         OURS: ours,
         BEFORE: (away, _leaving(away)),
@@ -130,12 +134,13 @@ def _plans(world: World, end: End, before: Sequence[SilenceRule], arrived_ms: Ti
     return plans
 
 
-def _ridden(choices: Sequence[Choice], duration_ms: int, *, is_multipath: bool) -> Numbers:
+def _ridden(
+    choices: Sequence[Choice], duration_ms: int, kind: Literal["bulk", "multipath", "single_path"]
+) -> Numbers:
     """Return the route that a gateway's planner gives a virtual subnet at home on the recorded link."""
     route = np.zeros(duration_ms, np.int64)
     for choice in choices:
-        usable = choice.multipath if is_multipath else choice.single_path
-        plan = plan_map([1], WEIGHTS, usable, {1: "recorded"}, {1: "recorded"})
+        plan = plan_map([1], WEIGHTS, getattr(choice, kind), {1: "recorded"}, {1: "recorded"})
         route[int(choice.at_ms) :] = LINKS.index(plan.mapping[1])
     return route
 
@@ -174,13 +179,13 @@ def _goodputs(
     ways: tuple[Direction, Direction],
     acks_ms: Numbers,
     plans: Mapping[str, Plan],
-    plans_back: Mapping[str, Plan],
+    routes_back: Mapping[str, Numbers],
 ) -> dict[str, int]:
     """Return what Multipath TCP delivers over both links, one subflow at home on each.
 
     Args:
         acks_ms: [link, ms] how long an acknowledgement takes.
-        plans_back: the other end's choices: the ways of acknowledgements.
+        routes_back: the other end's choices: the ways of acknowledgements.
     """
     # Half loaded: others take every second opportunity.
     taken = (ways[0].carried_ms[:: 2 if world.load else 1], ways[1].carried_ms)
@@ -194,7 +199,7 @@ def _goodputs(
         name: delivered_packets(
             carried,
             delays_ms,
-            np.stack([np.where(plans_back[name][0], acks_ms[1], acks_ms[0]), acks_ms[1]]),
+            np.stack([np.where(routes_back[name], acks_ms[1], acks_ms[0]), acks_ms[1]]),
             np.stack([route, home]),
             np.stack([again, never]),
             windows,
@@ -212,27 +217,22 @@ def _gap_ms(arrivals_ms: Sequence[Times], way: int, route: Numbers) -> float:
 
 def _found_ms(
     cut_ms: float, ends: Sequence[End], arrivals: tuple[Times, Times], before: Sequence[SilenceRule]
-) -> tuple[float, float] | None:
-    """Return how long after a black hole all had left at both ends, ours and before; ``None``: none rode there."""
+) -> tuple[float, float, float] | None:
+    """Return ``Outcome.found_ms`` of one black hole, of the later end; ``None``: nothing rode there."""
     if any("recorded" not in end.choices[0].multipath for end in ends):
         return None
-    left_ms = [
-        next(
-            (
-                each.at_ms - cut_ms
-                for each in end.choices
-                if "recorded" not in each.multipath | each.single_path
-            ),
-            CUT_MS,
-        )
-        for end in ends
-    ]
+
+    def left_ms(ridden: Callable[[Choice], frozenset[str]]) -> float:
+        gone_ms = ((each.at_ms for each in end.choices if "recorded" not in ridden(each)) for end in ends)
+        return max(next(times_ms, cut_ms + CUT_MS) for times_ms in gone_ms) - cut_ms
+
     noticed_ms = [
         times_ms[times_ms < cut_ms].max() + rule.patience_at(cut_ms) - cut_ms
         for rule, times_ms in zip(before, arrivals, strict=True)
     ]
     told_ms = min(noticed_ms) + STEADY_DELAY_MS + INTERVAL_MS / 2
-    return max(left_ms), min(max(noticed_ms), told_ms)
+    ours_ms = left_ms(lambda choice: choice.multipath | choice.single_path)
+    return ours_ms, min(max(noticed_ms), told_ms), left_ms(lambda choice: choice.bulk)
 
 
 def _news(ends: Sequence[End]) -> list[tuple[float, int, bool]]:

@@ -28,9 +28,13 @@ def sent_ms(end: int, duration_ms: float) -> Times:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """What a gateway lets traffic ride on from a time on, and the links it waits for no more; see ``Detector``."""
+    """What a gateway lets traffic ride on from a time on, and the links it waits for no more; see ``Detector``.
+
+    Subflows ride on ``bulk`` where the gateway sends a transfer's data, else on ``multipath``.
+    """
 
     at_ms: float
+    bulk: frozenset[str]
     multipath: frozenset[str]
     single_path: frozenset[str]
     lost: frozenset[str]
@@ -52,7 +56,8 @@ class End:
         self._tell(self.detector.tick(now_s), now_s)
         self.wake_s = self.detector.next_deadline_s(now_s) + 1e-4
         multipath, single_path = (self.detector.usable(is_multipath=each) for each in (True, False))
-        choice = Choice(now_s * 1000, multipath, single_path, self.detector.lost)
+        bulk = self.detector.usable(is_multipath=True, bulk=frozenset(self.detector.habits))
+        choice = Choice(now_s * 1000, bulk, multipath, single_path, self.detector.lost)
         if not self.choices or replace(self.choices[-1], at_ms=choice.at_ms) != choice:
             self.choices.append(choice)
 

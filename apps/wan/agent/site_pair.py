@@ -11,6 +11,7 @@ from apps.wan.agent.arrival_history import ArrivalHistory
 from apps.wan.agent.carried_data import CarriedData
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.rerouter import Rerouter
+from apps.wan.engine.bulk_sending import BulkSending
 from apps.wan.engine.detector import Action as DetectorAction
 from apps.wan.engine.detector import DataReceived, Detector, LinkDown, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
@@ -57,6 +58,7 @@ class _LinkIo:
     link: GatewayLink
     sampled_s: float
     way: PathMtu
+    sending: BulkSending
     socket: ProbeSocket | None = None
     problem: InvalidInputError | None = None
 
@@ -95,7 +97,7 @@ class SitePair:
         now_s = time.monotonic()
         self._interval_s = spec.detector.interval_ms / 1000
         self._links = {
-            link.name: _LinkIo(link, now_s, PathMtu(self._interval_s))
+            link.name: _LinkIo(link, now_s, PathMtu(self._interval_s), BulkSending())
             for link in sorted(spec.links, key=lambda link: link.name)
         }
         self._names = list(self._links)
@@ -108,6 +110,7 @@ class SitePair:
         start = Start(time.time_ns(), secrets.randbits(ORIGIN_BITS), secrets.randbits(16))
         self._exchange = ProbeExchange(spec.probe_key, self._names, self._interval_s, start, now_s)
         self._is_settled = False
+        self._bulk: frozenset[str] = frozenset()
         # What usable links were when the map was last planned; link -> when its traffic left, and which.
         self._riding = self._usable()
         self._mtu_bytes = 0
@@ -197,6 +200,8 @@ class SitePair:
             received, sent = counts
             seen = DataReceived(link.link.name, now_s, received, sent if self.spec.side == "a" else None)
             self._detector.step(seen, now_s)
+            name = {link.link.name}
+            self._bulk = self._bulk | name if link.sending.look(now_s, received, sent) else self._bulk - name
 
     def _send(self, now_s: float) -> None:
         detector = self._detector
@@ -329,7 +334,9 @@ class SitePair:
 
     def _usable(self) -> _Usable:
         usable = self._detector.usable
-        return _Usable(usable(is_multipath=True), usable(is_multipath=False), self._detector.pausing)
+        return _Usable(
+            usable(is_multipath=True, bulk=self._bulk), usable(is_multipath=False), self._detector.pausing
+        )
 
     def _replan(self) -> tuple[Move, ...]:
         """Move the subnets that must move, each by what its traffic can bear."""

@@ -1,18 +1,18 @@
 """Which links between two gateways work, and what may ride on them, from probes alone. A machine: no clock, no socket.
 
 A silence has a length (``_silence_s``): since the last probe, as far as another link proves that the peer kept sending,
-and no full queue excuses it; or for as long as the peer has said that it does not hear us. Four lengths matter, each
+and no full queue excuses it; or for as long as the peer has said that it does not hear us. Three lengths matter, each
 from the link's own habit (``silence_habit.py``), and none below ``multiplier`` intervals. On a link that never pauses
-all four are the same.
+all three are the same.
 
 | a silence that is | means |
 |---|---|
-| dearer than moving | *late*: single-path traffic leaves, and returns after a hold-down |
-| dearer than packets out of order | *stuck*: subflows leave, and return with the first probe |
+| dearer than moving | *late*: traffic leaves. Subflows return with the first probe, the rest after a hold-down |
 | dearer than sending twice | *lost*: what is under way is sent again where the traffic is now |
 | no habit of this link | *down*: people are told; its traffic is long gone |
 
-Of a link that pauses, subflows leave only the way that is silent: what is sent the other way still arrives.
+Of a link that pauses, subflows leave only the way that is silent: what is sent the other way still arrives. Where
+they carry bulk data, they leave only when it is lost (``bulk_sending.py``).
 Links that lose too much are left as well (``brown_out.py``); either end may ask for it.
 
 Transitions of one link for single-path traffic (``unheard``: the peer says that it does not hear us on this link):
@@ -183,7 +183,7 @@ class Detector:
         self._hearing = Hearing(now_s)
         self._brown_outs = BrownOuts(rates_bps, now_s)
         # What ``usable`` said since anything changed.
-        self._chosen: dict[bool, frozenset[str]] = {}
+        self._chosen: dict[tuple[bool, frozenset[str]], frozenset[str]] = {}
 
     def step(
         self, event: ProbeHeard | UnprovenHeard | LateHeard | DataReceived, now_s: float
@@ -298,17 +298,20 @@ class Detector:
             deadline_s = min([deadline_s, *(at_s for at_s in moments_s if at_s > now_s)])
         return deadline_s
 
-    def usable(self, *, is_multipath: bool) -> frozenset[str]:
+    def usable(self, *, is_multipath: bool, bulk: frozenset[str] = frozenset()) -> frozenset[str]:
         """Return the links that traffic should ride on now; where no link is good, the least bad ones.
 
         Args:
             is_multipath: of subflows, whose connections go on over other links. Others stay away for a hold-down.
+            bulk: links by which we send bulk data.
         """
-        if is_multipath in self._chosen:
-            return self._chosen[is_multipath]
+        if (is_multipath, bulk) in self._chosen:
+            return self._chosen[is_multipath, bulk]
         links = self._links.values()
         heard = {
-            link.name for link in links if link.noticed_s is None or (is_multipath and self._may_wait(link))
+            link.name
+            for link in links
+            if link.noticed_s is None or (is_multipath and self._may_wait(link, bulk))
         }
         good = {link.name for link in links if link.name in heard and not self._is_lossy(link)}
         calm = {
@@ -318,12 +321,13 @@ class Detector:
         }
         chosen = (good if is_multipath else calm) or good or heard or self.up
         # At the start nothing has been proven broken, but who has a choice rides on what works.
-        return self._chosen.setdefault(is_multipath, frozenset(chosen - self.unknown or chosen))
+        return self._chosen.setdefault((is_multipath, bulk), frozenset(chosen - self.unknown or chosen))
 
-    def _may_wait(self, link: WatchedLink) -> bool:
-        """Whether subflows sit a pause out: it is a habit, and what we send there still arrives, or soon will."""
+    def _may_wait(self, link: WatchedLink, bulk: frozenset[str]) -> bool:
+        """Whether subflows sit a pause out: it is a habit, and what we send still arrives, or is too much to repeat."""
         has_habit = link.habit.patience(self._tick_s).down_s > self._least_s
-        return has_habit and not link.is_told and not link.is_stuck
+        is_better_left = link.is_stuck if link.name in bulk else link.unheard_since_s < math.inf
+        return has_habit and not link.is_told and not is_better_left
 
     @property
     def up(self) -> frozenset[str]:
@@ -513,7 +517,7 @@ class Detector:
             link.is_rx_down, link.clean_count = True, 0
         if link.noticed_s is None:
             link.noticed_s, link.last_heard_s = now_s, link.heard_s
-        link.is_stuck |= link.unheard_s(now_s) >= patience.stuck_s
+        link.is_stuck |= link.unheard_s(now_s) >= patience.lost_s
         link.is_lost |= lasted_s >= patience.lost_s
         if link.state in (LinkState.UP, LinkState.UNKNOWN):
             link.state, link.clean_count, link.left_rtt_ms = LinkState.DOWN, 0, link.rtt_ms

@@ -21,11 +21,9 @@ from typing import Final, NamedTuple
 
 # What moving traffic costs, as a silence that is as bad: another delay, another rate, packets out of order.
 MOVE_COST_S: Final = 0.05
-# What moving costs a subflow: new packets overtake those that wait, its sender takes that for loss and slows down.
-OVERTAKING_COST_S: Final = 0.3
 # What it costs to send again what is under way: both links carry it.
 RESEND_COST_S: Final = 1.5
-# By then senders do it themselves, and what they send should find a link that works.
+# By then senders have done it themselves.
 SENDERS_REPEAT_S: Final = 0.25
 
 GROWTH: Final = 1.15
@@ -55,10 +53,9 @@ class Learned(NamedTuple):
 
 
 class Patience(NamedTuple):
-    """After how much silence single-path traffic leaves, subflows do, what is under way goes again, people are told."""
+    """After how much silence traffic leaves a link, what is under way is given up, people are told."""
 
     late_s: float
-    stuck_s: float
     lost_s: float
     down_s: float
 
@@ -119,9 +116,8 @@ class SilenceHabit:
             down_s = max(lost_s, self.rare_s(now_s))
             if lost_s < SENDERS_REPEAT_S and self._pause_count() < TAIL_COUNT:
                 lost_s = late_s  # a few short pauses are no reason to wait
-            stuck_s = max(late_s, min(self.patience_s(OVERTAKING_COST_S, late_s), lost_s, SENDERS_REPEAT_S))
             # Who has only just met a link sends nothing twice.
-            self._patience = Patience(late_s, stuck_s, lost_s if self._observed_s else LONGEST_S, down_s)
+            self._patience = Patience(late_s, lost_s if self._observed_s else LONGEST_S, down_s)
         return self._patience
 
     def _fade(self, now_s: float) -> None:

@@ -36,7 +36,7 @@ class WatchedLink:
         left_s: when single-path traffic left lately.
         rtt_ms: the newest round trip, ``left_rtt_ms``: the one before that traffic left; infinite: not known.
         unheard_since_s: since when the peer says that it is late on its way there.
-        is_stuck: whether it has said so for so long that subflows should not wait.
+        is_stuck: whether it has said so for so long that not even bulk data should wait.
         noticed_s: when the silence that goes on was first acted upon; ``None``: subflows may ride.
         last_heard_s: what ``heard_s`` was then.
         is_lost: whether that silence is so long that nobody should wait for what is under way.

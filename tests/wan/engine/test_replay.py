@@ -112,14 +112,16 @@ def test_people_hear_of_no_habit_and_traffic_leaves_long_silences_at_once() -> N
         assert 5900 < back_ms < 5980
 
 
-def test_pauses_that_calls_must_flee_move_no_subflow() -> None:
-    """Measured of Linux: each such move puts packets out of order, and their sender slows down."""
-    replay = replay_of([(at, at + 150) for at in range(300, 9000, 400)], 9000)
+def test_bulk_data_sits_out_the_pauses_that_acknowledgements_flee_and_leaves_a_black_hole() -> None:
+    replay = replay_of([(at, at + 150) for at in range(300, 9000, 400)], 10_000)
     replay.run(9000)
     for end in replay.ends:
-        learned = [choice for choice in end.choices if choice.at_ms > 6000] + end.choices[-1:]
-        assert all("radio" in choice.multipath and "radio" not in choice.single_path for choice in learned)
+        learned = [choice for choice in end.choices if choice.at_ms > 6000]
+        assert all("radio" in choice.bulk for choice in learned)
+        assert sum("radio" not in choice.multipath for choice in learned) >= 7
         assert end.detector.pausing == {"radio"}
+    for end in replay.cut("radio", 500):
+        assert "radio" not in end.choices[-1].bulk
 
 
 def test_a_black_hole_is_found_at_both_ends_and_the_replay_goes_on_without() -> None:

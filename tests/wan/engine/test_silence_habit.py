@@ -16,7 +16,6 @@ from apps.wan.engine.silence_habit import (
     LONGEST_S,
     MEMORY_S,
     RARE_S,
-    SENDERS_REPEAT_S,
     Patience,
     SilenceHabit,
 )
@@ -96,7 +95,7 @@ def test_a_bad_time_is_forgotten() -> None:
     assert habit.patience(1.0).down_s > 0.2
     for now_s in range(2, int(10 * MEMORY_S), 10):
         patience = habit.patience(now_s)
-    assert patience == Patience(LEAST_S, LEAST_S, LEAST_S, LEAST_S)
+    assert patience == Patience(LEAST_S, LEAST_S, LEAST_S)
 
 
 @given(st.floats(0.015, 1e6), st.floats(0, 1e6))
@@ -104,7 +103,7 @@ def test_a_bad_time_is_forgotten() -> None:
 def test_any_silence_at_any_time_is_taken(silence_s: float, now_s: float) -> None:
     habit = habit_of([silence_s])
     patience = habit.patience(now_s)
-    assert LEAST_S <= patience.late_s <= patience.stuck_s <= min(patience.lost_s, patience.down_s)
+    assert LEAST_S <= patience.late_s <= min(patience.lost_s, patience.down_s)
     assert max(patience) < math.inf
 
 
@@ -112,10 +111,3 @@ def test_any_silence_at_any_time_is_taken(silence_s: float, now_s: float) -> Non
 def test_a_few_pauses_do_not_delay_what_is_sent_again(pause_count: int, is_at_once: bool) -> None:
     patience = habit_of([0.04] * pause_count).patience(10.0)
     assert (patience.lost_s == patience.late_s) is is_at_once
-
-
-@pytest.mark.parametrize(("pause_s", "expected_s"), [(0.1, 0.1), (0.26, SENDERS_REPEAT_S), (3.0, LEAST_S)])
-def test_subflows_sit_out_short_pauses_until_their_senders_repeat(pause_s: float, expected_s: float) -> None:
-    patience = habit_of([pause_s] * 100).patience(10.0)
-    assert patience.late_s == LEAST_S
-    assert expected_s <= patience.stuck_s <= min(SENDERS_REPEAT_S, expected_s * GROWTH**2)
