@@ -12,7 +12,7 @@ all three are the same.
 | no habit of this link | *down*: people are told; its traffic is long gone |
 
 Of a link that pauses, subflows leave only the way that is silent: what is sent the other way still arrives. Where
-they carry bulk data, they leave only when it is lost (``bulk_sending.py``).
+they carry bulk data and pauses are frequent, they leave only when it is lost (``bulk_sending.py``).
 Links that lose too much are left as well (``brown_out.py``); either end may ask for it.
 
 Transitions of one link for single-path traffic (``unheard``: the peer says that it does not hear us on this link):
@@ -517,7 +517,8 @@ class Detector:
             link.is_rx_down, link.clean_count = True, 0
         if link.noticed_s is None:
             link.noticed_s, link.last_heard_s = now_s, link.heard_s
-        link.is_stuck |= link.unheard_s(now_s) >= patience.lost_s
+        if (unheard_s := link.unheard_s(now_s)) >= patience.late_s:
+            link.is_stuck |= unheard_s >= patience.lost_s or not link.habit.is_frequent
         link.is_lost |= lasted_s >= patience.lost_s
         if link.state in (LinkState.UP, LinkState.UNKNOWN):
             link.state, link.clean_count, link.left_rtt_ms = LinkState.DOWN, 0, link.rtt_ms

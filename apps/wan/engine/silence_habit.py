@@ -93,9 +93,12 @@ class SilenceHabit:
 
     def learned(self) -> Learned | None:
         """Return what a successor should know; ``None`` of a link that hardly pauses."""
-        if self._pause_count() < LEARNED_COUNT:
-            return None
-        return Learned(self.interval_s, self._observed_s, tuple(self._counts))
+        return Learned(self.interval_s, self._observed_s, tuple(self._counts)) if self.is_frequent else None
+
+    @property
+    def is_frequent(self) -> bool:
+        """Whether the link pauses all the time, and did not just have a bad moment. Complexity: O(buckets)."""
+        return self._pause_count() >= LEARNED_COUNT
 
     def _pause_count(self) -> float:
         return sum(count for at, count in enumerate(self._counts) if self._edges_s[at] >= self.patient_s)

@@ -113,7 +113,7 @@ def test_people_hear_of_no_habit_and_traffic_leaves_long_silences_at_once() -> N
 
 
 def test_bulk_data_sits_out_the_pauses_that_acknowledgements_flee_and_leaves_a_black_hole() -> None:
-    replay = replay_of([(at, at + 150) for at in range(300, 9000, 400)], 10_000)
+    replay = replay_of([(at, at + 150) for at in range(300, 9000, 300)], 10_000)
     replay.run(9000)
     for end in replay.ends:
         learned = [choice for choice in end.choices if choice.at_ms > 6000]
@@ -121,6 +121,13 @@ def test_bulk_data_sits_out_the_pauses_that_acknowledgements_flee_and_leaves_a_b
         assert sum("radio" not in choice.multipath for choice in learned) >= 7
         assert end.detector.pausing == {"radio"}
     for end in replay.cut("radio", 500):
+        assert "radio" not in end.choices[-1].bulk
+
+
+def test_a_bad_moment_does_not_make_bulk_data_wait_at_the_next_failure() -> None:
+    replay = replay_of([(500, 1000), (1500, 2000)], 7000)
+    replay.run(6000)
+    for end in replay.cut("radio", 60):
         assert "radio" not in end.choices[-1].bulk
 
 
