@@ -8,7 +8,7 @@ all three are the same.
 | a silence that is | means |
 |---|---|
 | dearer than moving | *late*: traffic leaves. Subflows return with the first probe, the rest after a hold-down |
-| dearer than sending twice | *lost*: what is under way is sent again where the traffic is now |
+| dearer than sending twice | *lost*: what is under way is sent again where the traffic is now, if still kept |
 | no habit of this link | *down*: people are told; its traffic is long gone |
 
 Of a link that pauses, subflows leave only the way that is silent: what is sent the other way still arrives. Where

@@ -4,11 +4,19 @@ import json
 import sys
 import tempfile
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from apps.wan.agent.kept_habits import KeptHabits
+from apps.wan.engine.silence_habit import SilenceHabit
+from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.client import LabClient
+from nfvportal.lab.isolation import probe_isolation
+from nfvportal.lab.launch import launched_lab
 from tests.support.waiting import wait_until
 
 LINKS = {"fiber": (50_000_000, 1), "dsl": (20_000_000, 5), "lte": (10_000_000, 9)}
@@ -26,7 +34,7 @@ HOST_SPEC = {
 }
 
 
-def gateway_spec(side: str) -> dict[str, Any]:
+def gateway_spec(side: str, multiplier: int = 5) -> dict[str, Any]:
     """Return the spec of one gateway, as the portal would send it."""
     here, there = (0, 1) if side == "a" else (1, 0)
     return {
@@ -48,7 +56,7 @@ def gateway_spec(side: str) -> dict[str, Any]:
         "home": HOME,
         "map": HOME,
         "epoch": 1,
-        "probe": {"interval_ms": 10, "multiplier": 5, "port": 4785, "key": "5a" * 32},
+        "probe": {"interval_ms": 10, "multiplier": multiplier, "port": 4785, "key": "5a" * 32},
         "hold_down": {"clean_count": 20, "base_s": 0.2, "max_s": 1},
         "reroute": True,
     }
@@ -141,6 +149,39 @@ class Branch:
         result = self.lab.exec(node, command.split(), timeout_s=timeout_s)
         assert result["exit_code"] == 0, result
         return str(result["stdout"])
+
+    def link_of(self, index: int, gateway: str = "gw-a") -> str:
+        """Return the link by which a gateway's kernel would send a packet of a virtual subnet."""
+        ends = "10.2.0.10", f"10.1.{index}.10"
+        target, source = ends if gateway == "gw-a" else ends[::-1]
+        (route,) = json.loads(self.output(gateway, f"ip -json route get {target} from {source} iif lan0"))
+        return str(route["dev"]).removeprefix("wan-")
+
+
+@contextmanager
+def running_branch(multiplier: int = 5, habits: Mapping[str, SilenceHabit] | None = None) -> Iterator[Branch]:
+    """Run topology branch, all agents offline on specs of ours; ``habits`` are what gateways know of links already."""
+    if reason := require_tools() or probe_isolation():
+        pytest.skip(f"no lab: {reason}")
+    with tempfile.TemporaryDirectory(prefix="nfvlab-") as name:
+        agents = Path(name) / "agents"
+        specs = {
+            "gw-a": {"wan.gateway": gateway_spec("a", multiplier)},
+            "gw-b": {"wan.gateway": gateway_spec("b", multiplier)},
+            "branch-host": {"wan.host": HOST_SPEC},
+        }
+        for node, roles in specs.items():
+            (agents / node).mkdir(parents=True)
+            desired = {role: {"revision": 1, "spec": spec} for role, spec in roles.items()}
+            (agents / node / "desired.json").write_text(json.dumps(desired))
+        for node in GATEWAYS:
+            (agents / node / "wan.gateway").mkdir()
+            KeptHabits(agents / node / "wan.gateway").save(habits or {})
+        arguments = ["--agents-dir", str(agents), "--portal", "none", "--journal"]
+        with launched_lab(Path(name), "branch", arguments) as client:
+            branch = Branch(client, agents)
+            wait_until(branch.is_well, "all links are up and the map is at home")
+            yield branch
 
 
 class Pings:

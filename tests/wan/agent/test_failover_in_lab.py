@@ -31,12 +31,6 @@ def longest_gap(sent: int, answered: set[int]) -> int:
     return longest
 
 
-def device_of(branch: Branch, index: int) -> str:
-    """Return the interface by which gateway a would send a packet of a virtual subnet."""
-    command = f"ip -json route get 10.2.0.10 from 10.1.{index}.10 iif lan0"
-    return str(json.loads(branch.output("gw-a", command))[0]["dev"])
-
-
 @pytest.mark.parametrize("kind", ["blackhole", "carrier"])
 def test_a_cut_moves_the_map_at_both_ends_and_packets_go_on(branch: Branch, kind: str) -> None:
     pings = Pings(branch, 150)
@@ -53,7 +47,7 @@ def test_a_cut_moves_the_map_at_both_ends_and_packets_go_on(branch: Branch, kind
         assert 0 <= data["action_ms"] < 1000
     maps = [journal.state()[1] for journal in branch.journals.values()]
     assert maps[0] == maps[1], "both ends chose the same link without talking"
-    assert device_of(branch, 1) == f"wan-{maps[0]['1']}"
+    assert branch.link_of(1) == maps[0]["1"]
     sent, answered = pings.finish()
     assert longest_gap(sent, answered) <= LOST_PINGS_MAX
     assert sent in answered, "the last packet arrives while the fiber is still cut"
@@ -63,7 +57,7 @@ def test_a_cut_moves_the_map_at_both_ends_and_packets_go_on(branch: Branch, kind
         data = journal.news("wan.link_restored")[-1]
         assert (data["link"], data["map"]) == ("fiber", HOME)
         assert data["down_s"] > data["hold_down_s"] > 0
-    assert device_of(branch, 1) == "wan-fiber"
+    assert branch.link_of(1) == "fiber"
     assert longest_gap(*Pings(branch, 10).finish()) == 0
 
 
@@ -121,7 +115,7 @@ def test_three_links_fail_within_a_second_and_the_first_that_is_back_carries_all
         time.sleep(0.3)
     branch.wait_both(lambda journal: journal.news("wan.all_silent"), "all is silent")
     branch.lab.clear("lte")
-    wait_until(lambda: {device_of(branch, at) for at in (1, 2, 3)} == {"wan-lte"}, "all rides there")
+    wait_until(lambda: {branch.link_of(at) for at in (1, 2, 3)} == {"lte"}, "all rides there")
     assert longest_gap(*Pings(branch, 50).finish()) <= LOST_PINGS_MAX
 
 
@@ -175,4 +169,4 @@ def test_a_deleted_nexthop_is_back_within_ten_seconds(branch: Branch) -> None:
         return victim in json.loads(branch.output("gw-a", "ip -json nexthop show"))
 
     wait_until(is_back, "the nexthop is back", every_s=0.2)
-    wait_until(lambda: device_of(branch, 2) == "wan-dsl", "its routes are back")
+    wait_until(lambda: branch.link_of(2) == "dsl", "its routes are back")

@@ -1,0 +1,55 @@
+"""Two real gateways that know their fibre and DSL to pause for seconds: from their counters to the kernel's map."""
+
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from apps.wan.engine.bulk_sending import WINDOW_S
+from apps.wan.engine.silence_habit import SilenceHabit
+from tests.support.waiting import wait_until
+from tests.wan.agent.branch import GATEWAYS, Branch, running_branch
+
+pytestmark = pytest.mark.lab
+
+# No busy machine makes the steady link pause for so many probes.
+MULTIPLIER = 25
+TRAFFIC = [sys.executable, "-m", "nfvportal.lab.traffic"]
+FLOW = ["--protocol", "tcp", "--address", "10.2.0.10", "--port", "5001", "--seconds", str(4 * WINDOW_S)]
+
+
+@pytest.fixture(scope="module")
+def whole_branch() -> Iterator[Branch]:
+    habit = SilenceHabit(0.01, 0.01 * MULTIPLIER, time.monotonic() - 600)
+    for pause_cs in range(30, 250):
+        habit.add(pause_cs / 100)
+    assert habit.patience(time.monotonic()).lost_s > 2
+    with running_branch(MULTIPLIER, {"fiber": habit, "dsl": habit}) as branch:
+        yield branch
+
+
+def test_a_steady_link_takes_in_what_leaves_although_a_faster_one_works(branch: Branch) -> None:
+    branch.lab.fault("fiber", "blackhole")
+    branch.wait_both(lambda journal: journal.state()[0]["fiber"] == "pausing", "the fibre pauses")
+    branch.mend()
+    branch.lab.fault("dsl", "blackhole")
+    wait_until(lambda: "dsl" not in {branch.link_of(2, name) for name in GATEWAYS}, "its subnet has left")
+    assert [branch.link_of(2, name) for name in GATEWAYS] == ["lte", "lte"]
+
+
+def test_acknowledgements_leave_a_silent_link_at_once_and_bulk_data_when_it_is_given_up(
+    branch: Branch,
+) -> None:
+    wait_until(lambda: {branch.link_of(2, name) for name in GATEWAYS} == {"dsl"}, "the subnet is at home")
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(branch.lab.exec, "hq-server", [*TRAFFIC, "receive", *FLOW], 60.0)
+        wait_until(lambda: ":5001" in branch.output("hq-server", "ss -tln"), "the receiver listens")
+        branch.lab.exec("branch-host", [*TRAFFIC, "send", *FLOW, "--local-address", "10.1.2.10"], 60.0)
+    branch.lab.fault("dsl", "blackhole")
+    branch.wait_both(lambda journal: journal.news("wan.link_failed"), "the link is called down")
+    sender, receiver = (branch.journals[name].news("wan.link_failed")[0] for name in GATEWAYS)
+    assert [[move["index"] for move in told["moves"]] for told in (sender, receiver)] == [[2], [2]]
+    assert sender["action_ms"] > 1500 > receiver["action_ms"]
+    assert branch.link_of(2) != "dsl"
