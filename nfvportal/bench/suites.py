@@ -6,12 +6,14 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from importlib import import_module
 from typing import Any
 
 from nfvportal.agent.runner import can_schedule_realtime
 from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.bench.steal import has_host, processors_awake
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.lib.errors import InvalidInputError
 
@@ -23,16 +25,22 @@ class Suite:
     """A suite: a module with ``PARTS``, a table name -> function that measures; each ends within 8 minutes.
 
     Only ``quiet`` of ``cluster`` takes 11: it says what is found in ten minutes.
+
+    Args:
+        needs_exact_timers: on a virtual machine its processors are kept awake; ``steal.py`` says why.
     """
 
     module: str
     title: str
+    needs_exact_timers: bool = False
 
 
 SUITES: dict[str, Suite] = {
     "lab": Suite("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),
     "wan": Suite(
-        "tests.benchmarks.wan", "Failover on topology branch: stall, lost milliseconds, aggregation"
+        "tests.benchmarks.wan",
+        "Failover on topology branch: stall, lost milliseconds, aggregation",
+        needs_exact_timers=True,
     ),
     "chains": Suite(
         "tests.benchmarks.chains", "Hybrid chains against sequential: theory, emulation and real processes"
@@ -77,11 +85,15 @@ def suite_run(name: str, options: BenchOptions, only: str | None = None) -> dict
         ) from error
     if only is not None and only not in parts:
         raise InvalidInputError("only", f"must be a part of {name}: {', '.join(parts)}")
-    rows = [row for part in parts if only in {None, part} for row in _part_run(part, parts[part], options)]
+    is_awake = suite.needs_exact_timers and has_host()
+    with processors_awake() if is_awake else nullcontext():
+        rows = [
+            row for part in parts if only in {None, part} for row in _part_run(part, parts[part], options)
+        ]
     return {
         "suite": name,
         "title": suite.title,
-        "machine": machine_facts(),
+        "machine": {**machine_facts(), "kept_awake": is_awake},
         "seed": options.seed,
         "quick": options.quick,
         "rows": rows,

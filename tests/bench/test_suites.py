@@ -1,5 +1,6 @@
 """Suites are run whole or by part."""
 
+import os
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -8,8 +9,10 @@ import pytest
 
 from nfvportal.bench.results import result_read, result_write
 from nfvportal.bench.rows import BenchOptions
+from nfvportal.bench.steal import processors_awake
 from nfvportal.bench.suites import SUITES, suite_run
 from nfvportal.lib.errors import InvalidInputError
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.parametrize("name", SUITES)
@@ -28,3 +31,10 @@ def test_a_part_leaves_the_figures_of_others(tmp_path: Path) -> None:
     assert result_read(tmp_path, "lab") == result(a=1, b=2)
     result_write(tmp_path, result(c=3), is_part=False)
     assert result_read(tmp_path, "lab") == result(c=3)
+
+
+def test_who_keeps_a_processor_awake_gives_way_and_ends_with_the_run() -> None:
+    with processors_awake() as ids:
+        wait_until(lambda: {os.sched_getscheduler(each) for each in ids} == {os.SCHED_IDLE}, "all give way")
+        assert [os.sched_getaffinity(each) for each in ids] == [{each} for each in os.sched_getaffinity(0)]
+    assert not any(Path(f"/proc/{each}").exists() for each in ids)

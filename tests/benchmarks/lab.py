@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.bench.steal import StealMeter
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
 from nfvportal.lab.topology import TOPOLOGIES, LinkShape, load_topology
-from tests.benchmarks.steal import StealMeter
 
 NAME = "lab"
 HEADERS_BYTES = 14 + 20 + 8

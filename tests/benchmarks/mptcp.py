@@ -13,11 +13,11 @@ from pathlib import Path
 import numpy as np
 
 from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.bench.steal import StealMeter
 from tests.benchmarks import mptcp_law
 from tests.benchmarks.mptcp_accuracy import accuracy_rows
 from tests.benchmarks.mptcp_hostile import hostile_rows
 from tests.benchmarks.mptcp_speed import speed_rows
-from tests.benchmarks.steal import StealMeter
 from tests.support.mptcp_packets_file import PacketsFile
 from tests.support.mptcp_score import Truth
 from tests.support.mptcp_traffic import Recording, TrafficPlan, flow_key, record_traffic, why_no_traffic

@@ -147,13 +147,15 @@ class WanBed:
         ]
 
     def unhealthy(self) -> list[str]:
-        """Return the links that some gateway does not trust, by the last that it told of each."""
+        """Return the links that some gateway does not trust, by the last that it told of each; pauses are no reason."""
         untrusted = []
         for name, journal in self._journals.items():
             last: dict[str, bool] = {}
             for event in journal.read():
                 if event["event"] == "wan.gateway.state":
-                    last = {link["name"]: link["state"] == "up" for link in event["data"]["links"]}
+                    last = {
+                        link["name"]: link["state"] in ("up", "pausing") for link in event["data"]["links"]
+                    }
                 elif event["event"] in ("wan.link_failed", "wan.link_restored"):
                     last[event["data"]["link"]] = event["event"] == "wan.link_restored"
             untrusted += [f"{name} {link}" for link, is_up in last.items() if not is_up]

@@ -17,8 +17,8 @@ from pathlib import Path
 import numpy as np
 
 from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.bench.steal import StealMeter
 from nfvportal.lab.topology import TOPOLOGIES
-from tests.benchmarks.steal import StealMeter
 from tests.benchmarks.wan_bed import GATEWAYS, HOST, WanBed, wait_for, wan_bed
 from tests.benchmarks.wan_recordings import names_of
 from tests.benchmarks.wan_replay import ALARMS_PER_HOUR, GAP_OF_NOTHING, GOODPUT_OF_NOTHING, ROOT

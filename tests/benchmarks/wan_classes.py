@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.benchmarks.steal import StealMeter
+from nfvportal.bench.steal import StealMeter
 from tests.benchmarks.wan_bed import HOST, Arrivals, WanBed, wan_bed
 
 INTERVAL_MS = 10

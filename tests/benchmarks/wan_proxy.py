@@ -3,7 +3,7 @@
 import statistics
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.benchmarks.steal import StealMeter
+from nfvportal.bench.steal import StealMeter
 from tests.benchmarks.wan_bed import WanBed, wait_for, wan_bed
 
 GAIN_GOAL = 1.8

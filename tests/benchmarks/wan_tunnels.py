@@ -8,7 +8,7 @@ import time
 from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.benchmarks.steal import StealMeter
+from nfvportal.bench.steal import StealMeter
 from tests.sites.network import dropped
 from tests.sites.site_operator import SiteOperator, entered_sites, traffic
 from tests.support.waiting import wait_until
