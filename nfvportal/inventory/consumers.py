@@ -356,8 +356,9 @@ class AgentConsumer(AsyncWebsocketConsumer):
             sessions.device_online, device_id=self._device.pk, session_id=self._session_id, hello=hello
         )
         await self._greeting.aclose()
-        _fleet.join(self._session_id, self)
         await self.channel_layer.group_send(group, {"type": "agent.replaced", "session": self._session_id})
+        # After all that waits: the fleet sends desired states, and none may overtake the welcome.
+        _fleet.join(self._session_id, self)
         logger.info("agent of %s is here, version %s", self._name, hello.version)
 
     async def _send_desired(self) -> None:

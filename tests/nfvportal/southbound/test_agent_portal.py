@@ -413,6 +413,24 @@ async def test_change_reaches_the_agent_even_when_its_message_is_lost(
         assert (await _applied(5)).applied_ok
 
 
+async def test_nothing_overtakes_the_welcome_when_valkey_is_slow(
+    server: WebServer, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(consumers, "LOOK_EVERY_S", 0.05)
+    layer = get_channel_layer()
+    group_send = layer.group_send
+
+    async def slowly(*arguments: Any) -> None:
+        await asyncio.sleep(0.5)
+        await group_send(*arguments)
+
+    await in_database(lambda: _want({"events": 1}))
+    monkeypatch.setattr(layer, "group_send", slowly)
+    async with raw_agent(server, token) as socket:
+        await _ask(socket, HELLO)
+        assert [(await _answer(socket))["type"] for _ in range(2)] == ["welcome", "desired"]
+
+
 async def test_role_given_while_the_agent_is_connected_is_applied(
     server: WebServer, token: str, tmp_path: Path
 ) -> None:
