@@ -28,6 +28,7 @@ SERVER = "10.2.0.10"
 HOST = "10.1.1.10"
 PEER = "10.2.0.1"
 READY_WITHIN_S = 20.0
+TOLD_STATES = {"wan.link_failed": "down", "wan.link_restored": "up"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,20 +147,25 @@ class WanBed:
             for event in self.events(name, "wan.link_failed", since_s)
         ]
 
+    def states(self, gateway: str, link: str) -> list[tuple[float, str]]:
+        """Return when a gateway told which state of a link. One that starts anew tells all states, and no return."""
+        states = []
+        for event in self._journals[gateway].read():
+            kind, data = event["event"], event["data"]
+            if kind == "wan.gateway.state":
+                states += [(event["at_s"], each["state"]) for each in data["links"] if each["name"] == link]
+            elif kind in TOLD_STATES and data["link"] == link:
+                states.append((event["at_s"], TOLD_STATES[kind]))
+        return states
+
     def unhealthy(self) -> list[str]:
         """Return the links that some gateway does not trust, by the last that it told of each; pauses are no reason."""
-        untrusted = []
-        for name, journal in self._journals.items():
-            last: dict[str, bool] = {}
-            for event in journal.read():
-                if event["event"] == "wan.gateway.state":
-                    last = {
-                        link["name"]: link["state"] in ("up", "pausing") for link in event["data"]["links"]
-                    }
-                elif event["event"] in ("wan.link_failed", "wan.link_restored"):
-                    last[event["data"]["link"]] = event["event"] == "wan.link_restored"
-            untrusted += [f"{name} {link}" for link, is_up in last.items() if not is_up]
-        return untrusted
+        return [
+            f"{name} {link}"
+            for name in GATEWAYS
+            for link in LINK_NETWORKS
+            if self.states(name, link)[-1][1] not in ("up", "pausing")
+        ]
 
     def mapping(self) -> dict[str, str]:
         """Return the link on which gateway A's kernel sends each virtual subnet."""

@@ -114,11 +114,9 @@ def _rows(name: str, ours: Lived, nothing: Lived) -> list[Row]:
 
 def _alarm_count(bed: WanBed, link: str) -> int:
     news = [
-        (event["at_s"], number, kind == "wan.link_failed")
+        (at_s, number, state in ("down", "hold_down"))
         for number, gateway in enumerate(GATEWAYS)
-        for kind in ("wan.link_failed", "wan.link_restored")
-        for event in bed.events(gateway, kind, 0)
-        if event["data"]["link"] == link
+        for at_s, state in bed.states(gateway, link)
     ]
     return alarm_count(news, time.time())
 
