@@ -8,7 +8,7 @@ Whoever changes rows that a function reads calls ``devices_mark`` in the same tr
 ``nfvportal/inventory/desired_states.py`` for who computes, compares, stores and sends.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
 from typing import Any, NamedTuple, cast
@@ -17,10 +17,11 @@ Spec = dict[str, Any]
 
 
 class Duty(NamedTuple):
-    """A row of the table."""
+    """A row of the table. A role that hundreds of devices have names ``specs``: ``(devices) -> spec of each``."""
 
     spec: str
     words: str
+    specs: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +33,9 @@ class Words:
 
 
 SPECS: dict[str, Duty] = {
-    "wan.gateway": Duty("apps.wan.specs:gateway_spec", "apps.wan.specs:gateway_words"),
+    "wan.gateway": Duty(
+        "apps.wan.specs:gateway_spec", "apps.wan.specs:gateway_words", "apps.wan.specs:gateway_specs"
+    ),
     "wan.host": Duty("apps.wan.specs:host_spec", "apps.wan.specs:host_words"),
     "lab.traffic": Duty("apps.wan.specs:traffic_spec", "apps.wan.specs:traffic_words"),
     "chains.classifier": Duty("apps.chains.specs:classifier_spec", "apps.chains.specs:classifier_words"),
@@ -50,6 +53,11 @@ SPECS: dict[str, Duty] = {
 def spec_function(role: str) -> Callable[[Any], Spec | None]:
     """Return the function that says what a device shall do in a role."""
     return cast("Callable[[Any], Spec | None]", _function(SPECS[role].spec))
+
+
+def specs_of(role: str, devices: Sequence[Any]) -> list[Spec | None]:
+    """Return what each of many devices shall do in a role that names ``specs``."""
+    return list(_function(SPECS[role].specs)(devices))
 
 
 def words_function(role: str) -> Callable[[Any, Spec | None], Words]:

@@ -71,39 +71,55 @@ def gateway_spec(device: Device) -> dict[str, Any] | None:
 
     A pair that the database does not describe completely says so in ``problem``; the others are not touched by it.
     A site's second gateway gets the pairs of the first.
-    Complexity: a constant number of queries.
     """
-    standbys = list(Standby.objects.select_related("gateway", "device").filter(_near(device)))
-    standby = next((each for each in standbys if device in (each.gateway, each.device)), None)
-    twin = {"twin": _twin_spec(standby, device)} if standby else {}
-    offset_s, device = round(device.clock_offset_s), standby.gateway if standby else device
-    at_device = Q(gateway_a=device) | Q(gateway_b=device)
-    pairs = list(described_pairs().select_related(None).filter(at_device))
+    return gateway_specs([device])[0]
+
+
+def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
+    """Return ``gateway_spec`` of each device. Complexity: a constant number of queries."""
+    standbys = list(Standby.objects.select_related("gateway", "device").filter(_near(devices)))
+    standby_of = {member: each for each in standbys for member in (each.gateway, each.device)}
+    firsts = [standby_of[device].gateway if device in standby_of else device for device in devices]
+    pairs = list(
+        described_pairs().select_related(None).filter(Q(gateway_a__in=firsts) | Q(gateway_b__in=firsts))
+    )
+    pairs_at: dict[int, list[SitePair]] = defaultdict(list)
+    for pair in pairs:
+        pairs_at[pair.gateway_a_id].append(pair)
+        pairs_at[pair.gateway_b_id].append(pair)
     running = Drill.objects.filter(state=DrillState.RUNNING).select_related("wan_link__link")
     drills = {drill.wan_link.pair_id: drill for drill in running}
-    counts = link_counts({pk for pair in pairs for pk in (pair.gateway_a_id, pair.gateway_b_id)})
-    specs = [_pair_spec(pair, device, counts) for pair in pairs]
-    interfaces = interfaces_of(pairs)
-    for pair, spec in zip(pairs, specs, strict=True):
+    counts, interfaces = link_counts(set(pairs_at)), interfaces_of(pairs)
+    doubled = {each.gateway_id for each in standbys}
+
+    def pair_spec(pair: SitePair, device: Device, first: Device) -> dict[str, Any]:
+        spec = _pair_spec(pair, first, counts)
         if pair.has_tcp_proxy and "problem" not in spec:
             with contextlib.suppress(InvalidInputError):  # an alarm says so; the links work without
                 spec["proxy"] = _proxy_spec(pair, spec["side"], interfaces)
-        if any(each.gateway_id == pair.gateway_b_id != device.pk for each in standbys):
+        if pair.gateway_b_id != first.pk and pair.gateway_b_id in doubled:
             spec["twin_peer"] = True
         if drill := drills.get(pair.pk):
-            until_s = drill.ends_at.timestamp() - offset_s
+            until_s = drill.ends_at.timestamp() - round(device.clock_offset_s)
             spec["drill"] = {
                 "link": drill.wan_link.link.name,
                 "until_s": until_s,
                 "duration_s": drill.duration_s,
             }
-    return {"pairs": specs, **twin} if pairs or twin else None
+        return spec
+
+    def whole_spec(device: Device, first: Device) -> dict[str, Any] | None:
+        specs = [pair_spec(pair, device, first) for pair in pairs_at[first.pk]]
+        twin = {"twin": _twin_spec(standby_of[device], device)} if device in standby_of else {}
+        return {"pairs": specs, **twin} if specs or twin else None
+
+    return list(map(whole_spec, devices, firsts))
 
 
-def _near(device: Device) -> Q:
-    """Return which rows of ``Standby`` concern a gateway: its own, and those of its site's headquarters."""
-    headquarters = SitePair.objects.filter(gateway_a__site=device.site_id).values("gateway_b")
-    return Q(gateway=device) | Q(device=device) | Q(gateway__in=headquarters)
+def _near(devices: Sequence[Device]) -> Q:
+    """Return which rows of ``Standby`` concern gateways: their own, and those of their sites' headquarters."""
+    at_sites = SitePair.objects.filter(gateway_a__site__in={device.site_id for device in devices})
+    return Q(gateway__in=devices) | Q(device__in=devices) | Q(gateway__in=at_sites.values("gateway_b"))
 
 
 def _twin_spec(standby: Standby, device: Device) -> dict[str, Any]:

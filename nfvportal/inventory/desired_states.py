@@ -16,7 +16,7 @@ from django.db import connection, transaction
 from django.utils import timezone
 
 from nfvportal.celery import app
-from nfvportal.desired import SPECS, Spec, spec_function
+from nfvportal.desired import SPECS, Spec, spec_function, specs_of
 from nfvportal.inventory.agent_messages import agent_tell
 from nfvportal.inventory.models import DesiredState, Device, DeviceMark
 from nfvportal.lib.errors import InvalidInputError
@@ -64,7 +64,34 @@ def marked_reconcile(device_ids: Iterable[int] | None = None) -> int:
 
 def devices_reconcile() -> int:
     """Compute every device, for what nobody marked; return how many."""
-    return _each(Device.objects.order_by("pk").values_list("pk", flat=True))
+    current = _current_devices()
+    return len(current) + _each(
+        Device.objects.exclude(pk__in=current).order_by("pk").values_list("pk", flat=True)
+    )
+
+
+def _current_devices() -> set[int]:
+    """Return devices that are known to hold what they should, from roles that compute many at once.
+
+    Nothing is locked or written: a change meanwhile leaves its mark, and whoever seems to differ is computed alone.
+    """
+    marked = DeviceMark.objects.values("device_id")
+    devices = list(Device.objects.exclude(pk__in=marked).prefetch_related("desired_states"))
+    current = set()
+    for role in (role for role, duty in SPECS.items() if duty.specs):
+        alike = [device for device in devices if SPECS.keys() & device.roles == {role}]
+        try:
+            specs = specs_of(role, alike)
+        except Exception:  # one device's trouble; alone, it is told on its page
+            logger.exception("could not compute %s of all devices at once", role)
+            continue
+        for device, spec in zip(alike, specs, strict=True):
+            held = [
+                (row.role, row.spec, row.problem, row.revision > 0) for row in device.desired_states.all()
+            ]
+            if held == [(role, json.loads(spec_text(spec)), "", True)]:
+                current.add(device.pk)
+    return current
 
 
 def _each(device_ids: Iterable[int]) -> int:

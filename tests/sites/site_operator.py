@@ -155,7 +155,13 @@ class SiteOperator:
         """Import CSV into a table and wait until it is there."""
         headers, _ = self.post(f"/api/v1/{table}/import/", {"csv": text})
         ended = ("succeeded", "failed", "cancelled")
-        wait_until(lambda: self._job(headers["location"])["state"] in ended, f"{table} are in")
+        # Hundreds of rows take minutes on a busy machine, and each question takes from its time.
+        wait_until(
+            lambda: self._job(headers["location"])["state"] in ended,
+            f"{table} are in",
+            every_s=0.2,
+            within_s=300,
+        )
         job = self._job(headers["location"])
         assert job["state"] == "succeeded", job["error"]
 

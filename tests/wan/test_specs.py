@@ -10,7 +10,8 @@ from apps.wan.agent.gateway_spec import parse_gateway_spec
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.specs import PROBES_PER_S, gateway_spec, host_spec, probe_interval_ms, traffic_spec
-from nfvportal.inventory.models import Device, Interface, Link
+from nfvportal.inventory.desired_states import devices_reconcile
+from nfvportal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.lib.errors import InvalidInputError
 from tests.wan.branches import branches_make, device_make, headquarters_make
 
@@ -69,6 +70,22 @@ def test_number_of_queries_does_not_grow_with_the_branches() -> None:
     branches_make(range(2, 51), hq)
     assert [_queries(function, device) for function, device in ASKED] == few
     assert max(few) <= 7
+
+
+def test_sweep_asks_as_little_for_many_gateways_and_finds_what_nobody_marked() -> None:
+    branches_make(range(1, 21), headquarters_make())
+    Device.objects.filter(roles=["wan.host"]).delete()
+    devices_reconcile()
+    with CaptureQueriesContext(connection) as queries:
+        assert devices_reconcile() == 21
+    assert len(queries) <= 10
+    Link.objects.filter(name="b2-dsl").update(capacity_bps=1_000_000)
+    DesiredState.objects.filter(device__name="b3-gw").update(problem="of the past")
+    Device.objects.filter(name="b4-gw").update(roles=[])
+    devices_reconcile()
+    changed = DesiredState.objects.filter(revision=2).values_list("device__name", flat=True)
+    assert set(changed) == {"hq-gw", "b2-gw", "b4-gw"}
+    assert not DesiredState.objects.exclude(problem="").exists()
 
 
 ASKED = (

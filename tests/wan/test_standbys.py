@@ -10,7 +10,7 @@ from apps.wan.agent.gateway_spec import parse_twin_spec
 from apps.wan.models import LinkState, SitePair, Standby
 from apps.wan.selectors import pair_data, pair_list, site_addresses
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
-from apps.wan.specs import gateway_spec
+from apps.wan.specs import gateway_spec, gateway_specs
 from apps.wan.tasks import reconcile_state, record_failover
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, DeviceMark
@@ -56,6 +56,14 @@ def test_both_get_the_same_pairs_and_each_other_s_key(standby: Standby) -> None:
     )
     assert first.addresses[0] == ("lan0", "10.1.1.1/24")
     assert ("wan-lte", "192.0.2.9/30") in first.addresses
+
+
+def test_all_gateways_at_once_get_what_each_gets_alone(standby: Standby) -> None:
+    headquarters = SitePair.objects.get().gateway_b
+    standby_add(standby=Standby(gateway=headquarters, addresses=site_addresses(headquarters)), actor="ada")
+    devices = list(Device.objects.all())
+    assert gateway_specs(devices) == [gateway_spec(device) for device in devices]
+    assert sum(spec is not None for spec in gateway_specs(devices)) == 4
 
 
 def test_who_takes_over_speaks_for_the_site(standby: Standby) -> None:
