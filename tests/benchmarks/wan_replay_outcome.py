@@ -148,7 +148,7 @@ def _ridden(
 def _sent_again(choices: Sequence[Choice], duration_ms: int) -> Numbers:
     again = np.zeros(duration_ms, np.int64)
     for earlier, later in pairwise(choices):
-        if "recorded" in later.lost - earlier.lost:
+        if "recorded" in later.lost - earlier.lost - later.bulk:  # only what has moved
             again[int(later.at_ms)] = KEPT_MS
     return again
 
