@@ -58,8 +58,10 @@ def reconcile_state(event_id: int) -> None:
     standbys.turn_take(event=event)
     event = _as_of_gateway(event)
     tunnels.tunnels_take(event=event)
-    for pair_id in failovers.states_reconcile(event=event):
-        _follow(pair_id, "a gateway reported its state")
+    if changed := failovers.states_reconcile(event=event):
+        pairs = list(_pairs_now().filter(pk__in=changed))
+        maps.maps_compare(pairs, reason="a gateway reported its state", task="wan.reconcile_state")
+        alarms.alarms_compare(pairs)
     failovers.sizes_take(event=event)
 
 
@@ -67,7 +69,7 @@ def reconcile_state(event_id: int) -> None:
 def reconcile() -> None:
     """Make up for whatever was missed, and do what is due."""
     pairs = list(_pairs_now())
-    maps.maps_compare(pairs)
+    maps.maps_compare(pairs, reason="periodic comparison", task="wan.reconcile")
     alarms.alarms_compare(pairs)
     classes.limits_compare(pairs)
     standbys.standbys_compare()

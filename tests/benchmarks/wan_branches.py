@@ -136,7 +136,9 @@ def _changes(
         body = json.dumps({"hold_max_s": 20 + number}).encode()
         status, _, answer = browser.request("PATCH", path, body, "application/json", headers["etag"])
         assert status == 200, answer
-        wait_until(lambda held=held: all(revision(end) > held[end] for end in held), "both ends have it")  # type: ignore[misc]
+        wait_until(
+            lambda held=held: all(revision(end) > held[end] for end in held), "both ends have it", every_s=0.1
+        )  # type: ignore[misc]
         took_s.append(time.monotonic() - began_s)
         time.sleep(1)  # for a spec that should not come
         told.append(sum(_specs(process).values()) - sum(before.values()) + revision("hq-gw") - held["hq-gw"])
@@ -156,7 +158,8 @@ def _pages(operator: SiteOperator) -> dict[str, float]:
     with operator.browser.live() as stream:
         began_s = time.monotonic()
         stream.send(json.dumps({"subscribe": ["wan"]}))
-        frame = json.loads(stream.recv(timeout=30))
+        while (frame := json.loads(stream.recv(timeout=30)))["type"] == "ping":
+            pass
         assert frame["type"] == "snapshot", frame
         took_s["live snapshot"] = round(time.monotonic() - began_s, 3)
     return took_s

@@ -9,11 +9,13 @@ from typing import Any
 import pytest
 from celery.exceptions import Retry
 from django.db import connection, transaction
+from django.db.models import F
+from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.models import FailoverEvent, LinkState, MapEpoch, SitePair, WanLink
+from apps.wan.models import FailoverEvent, LinkState, MapEpoch, SitePair, TunnelEnd, WanLink
 from apps.wan.selectors import failover_data, link_state_data, wan_link_list
 from apps.wan.services.failovers import (
     COST_WINDOW_S,
@@ -29,9 +31,10 @@ from apps.wan.tasks import (
     record_restore,
 )
 from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.inventory.models import Device, Link
 from tests.support.demo import failed_event, failover_make, restored_event
 from tests.support.examples import examples
+from tests.wan.branches import branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 NOW_S = 1_790_000_000.0
@@ -292,6 +295,29 @@ def test_a_gateway_tells_of_all_its_pairs_and_of_links_that_one_end_does_not_hea
         ("fiber", "up", ""),
         ("lte", "unknown", "tx"),
     }
+
+
+def test_a_state_that_is_no_news_takes_as_few_queries_of_a_large_headquarters() -> None:
+    def query_count(gateway: Device) -> int:
+        names = WanLink.objects.values_list("link__name", flat=True)
+        tunnel = {"public_key": "a" * 43 + "=", "is_up": True, "endpoint": "", "handshake_at_s": NOW_S}
+        links = [{"name": name, "state": "up", "direction": "", "since_s": NOW_S} for name in names]
+        data = {"pairs": [{"links": links}], "tunnels": [{"link": name, **tunnel} for name in names]}
+        event = Event.objects.create(
+            type="wan.gateway.state", device_id=gateway.pk, at=timezone.now(), data=data
+        )
+        Link.objects.update(tunnel_port=20_000 + F("pk") % 20_000)
+        reconcile_state(event.pk)
+        assert LinkState.objects.count() == TunnelEnd.objects.count() == len(names)
+        with CaptureQueriesContext(connection) as queries:
+            reconcile_state(event.pk)
+        return len(queries)
+
+    headquarters = headquarters_make()
+    branches_make([1], headquarters)
+    few = query_count(headquarters)
+    branches_make(range(2, 8), headquarters)
+    assert query_count(headquarters) == few
 
 
 def test_gateway_that_comes_back_closes_its_open_failover(pair: SitePair) -> None:

@@ -47,6 +47,7 @@ class Prober(threading.Thread):
         self._lock = threading.Lock()
         self._pairs: dict[int, SitePair] = {}
         self._by_socket: dict[int, int] = {}
+        self._interfaces: list[int] = []
         self._due: list[tuple[float, int]] = []
         self._arrivals = select.epoll()
         self._wake = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
@@ -145,10 +146,10 @@ class Prober(threading.Thread):
                 numbers.add(number)
         for number in numbers:
             self._turn(number, self._pairs[number])
-        opened = (link.interface_number for pair in self._pairs.values() for link in pair.sockets)
-        self._arrival_history.look(time.monotonic(), opened)
+        self._arrival_history.look(time.monotonic(), self._interfaces)
         if now_s < self._next_sample_s:
             return []
+        self._interfaces = [link.interface_number for pair in self._pairs.values() for link in pair.sockets]
         self._next_sample_s = max(self._next_sample_s + SAMPLE_EVERY_S, now_s + SAMPLE_EVERY_S / 2)
         return [window for pair in self._pairs.values() for window in pair.sample(now_s)]
 

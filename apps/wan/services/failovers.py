@@ -1,12 +1,12 @@
 """Failovers: what gateways report, merged into one event per failure, with what it cost."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from django.db import transaction
-from django.db.models import Q, QuerySet
+from django.db.models import F, Q, QuerySet
 from django.utils import timezone
 
 from apps.wan.engine.failover_cost import failover_cost
@@ -52,7 +52,7 @@ def failover_record(*, event: Event) -> FailoverEvent | None:
     Returns ``None`` for a link that does not end at this gateway. Recording the same report twice changes nothing.
     """
     data = report_of(FAILED, event)
-    row = links_of(event.device_id).get(data["link"]) if data else None
+    row = links_of(event.device_id, [data["link"]]).get(data["link"]) if data else None
     if data is None or row is None or event.device_id is None:
         return None
     with transaction.atomic():
@@ -127,7 +127,7 @@ def _failover_of_moment(known: QuerySet[FailoverEvent], detected_at: datetime) -
 def restore_record(*, event: Event) -> WanLink | None:
     """Record that a gateway trusts a link again; the failover ends when both do. Return the gateway's link."""
     data = report_of(RESTORED, event)
-    row = links_of(event.device_id).get(data["link"]) if data else None
+    row = links_of(event.device_id, [data["link"]]).get(data["link"]) if data else None
     if data is None or row is None or event.device_id is None:
         return None
     with transaction.atomic():
@@ -166,18 +166,17 @@ def state_set(*, row: WanLink, device_id: int, word: LinkWord) -> bool:
     return True
 
 
-def states_take(*, device_id: int, words: Iterable[tuple[WanLink, LinkWord]]) -> set[int]:
-    """Take over what a gateway says of links whenever it was asked; return the site pairs where anything changed.
+def states_take(*, device_id: int, words: Mapping[str, LinkWord]) -> set[int]:
+    """Take over what a gateway says of links, by name; return the site pairs where anything changed.
 
-    Args:
-        words: rows with their states, as ``links_of`` returns them; what they know already costs no query.
+    Complexity: one query for all that is known already.
     """
+    known = _states_told(device_id)
+    news = [name for name, word in words.items() if name not in known or not word.repeats(known[name])]
     changed: set[int] = set()
-    for row, word in words:
-        if any(state.device_id == device_id and word.repeats(state) for state in row.states.all()):
-            continue
+    for name, row in links_of(device_id, news).items():
         with transaction.atomic():
-            if state_set(row=row, device_id=device_id, word=word):
+            if state_set(row=row, device_id=device_id, word=words[name]):
                 changed.add(row.pair_id)
                 fresh = wan_link_list().get(pk=row.pk)
                 announce_link(fresh, _close_failover(fresh))
@@ -186,23 +185,27 @@ def states_take(*, device_id: int, words: Iterable[tuple[WanLink, LinkWord]]) ->
 
 def states_reconcile(*, event: Event) -> set[int]:
     """Take over a gateway's whole state, as it tells it on every connect; return the site pairs that changed."""
-    links = links_of(event.device_id)
-    words = [
-        (links[told["name"]], LinkWord(told["state"], told["direction"], moment_of(told["since_s"])))
+    words = {
+        told["name"]: LinkWord(told["state"], told["direction"], moment_of(told["since_s"]))
         for told in link_states_of(event)
-        if told["name"] in links
-    ]
+    }
     return states_take(device_id=event.device_id, words=words) if event.device_id else set()
 
 
 def sizes_take(*, event: Event) -> None:
     """Take over how large packets may be on their way from a gateway."""
-    links = links_of(event.device_id)
+    states = _states_told(event.device_id)
     for told in link_states_of(event):
-        known = LinkState.objects.filter(wan_link=links.get(told["name"]), device=event.device_id).first()
+        known = states.get(told["name"])
         if known is not None and known.mtu_bytes != told.get("mtu_bytes"):
             LinkState.objects.filter(pk=known.pk).update(mtu_bytes=told.get("mtu_bytes"))
             announce_link(wan_link_list().get(pk=known.wan_link_id))
+
+
+def _states_told(device_id: int | None) -> dict[str, LinkState]:
+    """Return what a gateway last said of each link, by name."""
+    states = LinkState.objects.filter(device=device_id).annotate(link_name=F("wan_link__link__name"))
+    return {state.link_name: state for state in states}
 
 
 def failover_measure(*, failover_id: int) -> bool:

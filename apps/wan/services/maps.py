@@ -31,18 +31,19 @@ def map_replan(*, pair_id: int, reason: str) -> MapEpoch | None:
         return _epoch_start(pair, mapping, reason=reason, actor=GATEWAYS)
 
 
-def maps_compare(pairs: Iterable[SitePair]) -> None:
+def maps_compare(pairs: Iterable[SitePair], *, reason: str, task: str) -> None:
     """Plan pairs anew. Only those whose map would change are locked and written, each for itself.
 
     Args:
         pairs: of ``described_pairs`` with the links' states.
+        task: that asks; an alarm names it when a pair fails.
     """
 
     def compare(pair: SitePair) -> None:
         if planned_map(pair) != pair.riding:
-            map_replan(pair_id=pair.pk, reason="periodic comparison")
+            map_replan(pair_id=pair.pk, reason=reason)
 
-    for_each(pairs, compare, task="wan.reconcile")
+    for_each(pairs, compare, task=task)
 
 
 def map_set(

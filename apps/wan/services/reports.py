@@ -5,7 +5,7 @@ A report that breaks a limit is logged and passed over.
 
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
@@ -90,10 +90,10 @@ def link_states_of(event: Event) -> list[Mapping[str, Any]]:
     return [link for link in told if link["state"] != "unknown" or link["direction"]]
 
 
-def links_of(device_id: int | None) -> dict[str, WanLink]:
-    """Return the links that end at a gateway, by name: the only ones of which it may say anything."""
+def links_of(device_id: int | None, names: Collection[str]) -> dict[str, WanLink]:
+    """Return those of some links that end at a gateway, by name: the only ones of which it may say anything."""
     at_gateway = Q(pair__gateway_a=device_id) | Q(pair__gateway_b=device_id)
-    return {row.link.name: row for row in wan_link_list().filter(at_gateway)}
+    return {row.link.name: row for row in wan_link_list().filter(at_gateway, link__name__in=names)}
 
 
 class KnownLink(NamedTuple):

@@ -18,7 +18,7 @@ from apps.wan.services.announcements import (
 )
 from apps.wan.services.classes import volumes_add
 from apps.wan.services.failovers import LinkWord, moment_of, states_take
-from apps.wan.services.reports import KnownLink, known_links, links_of
+from apps.wan.services.reports import KnownLink, known_links
 from apps.wan.services.rows import ARRIVALS, CLASSES, GATEWAY, HOST, PROXY, TRAFFIC, Columns, rows_of
 from apps.wan.services.samples import BIN_COLUMNS, LINK_COLUMNS, is_storable, latest_set, samples_copy
 from nfvportal.inventory.models import Device
@@ -51,9 +51,7 @@ def gateway_samples_ingest(*, device_id: int, columns: Columns) -> int:
     _latest_set([(link, row) for link, row in seen if link.is_side_a])
     words = {row["link"]: word for link, row in seen if (word := _word_missed(link, row))}
     if words:
-        known = links_of(device_id)  # one that was deleted meanwhile has nothing to tell
-        told = [(known[name], word) for name, word in words.items() if name in known]
-        states_take(device_id=device_id, words=told)
+        states_take(device_id=device_id, words=words)
     return len(stored)
 
 

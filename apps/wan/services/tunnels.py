@@ -37,7 +37,7 @@ def tunnels_take(*, event: Event) -> None:
     )
     if event.device_id is None or not rows:
         return
-    links = links_of(event.device_id)
+    links = links_of(event.device_id, [row["link"] for row in rows])
     for row in rows:
         link = links.get(row["link"])
         if link is None or link.link.tunnel_port is None:
@@ -48,11 +48,11 @@ def tunnels_take(*, event: Event) -> None:
             "endpoint": row["endpoint"],
             "handshake_at": moment_of(row["handshake_at_s"]) if row["handshake_at_s"] else None,
         }
+        own = (end for end in link.tunnel_ends.all() if end.device_id == event.device_id)
+        before = next(({name: getattr(end, name) for name in values} for end in own), None)
+        if before == values:
+            continue
         with transaction.atomic():
-            known = TunnelEnd.objects.filter(wan_link=link, device_id=event.device_id)
-            before = known.values(*values).first()
-            if before == values:
-                continue
             TunnelEnd.objects.update_or_create(wan_link=link, device_id=event.device_id, defaults=values)
             if before is None or before["public_key"] != row["public_key"]:
                 with_standbys_mark({link.pair.gateway_a_id, link.pair.gateway_b_id} - {event.device_id})
