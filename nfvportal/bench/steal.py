@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from nfvportal.agent.realtime import use_precedence
-from nfvportal.lab.launch import CHECKOUT
+from nfvportal.lab.node_processes import CHECKOUT
 
 LEAST_PRECEDENCE = 19
 

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 from nfvportal.bench.rows import BenchOptions, Row
@@ -125,6 +126,9 @@ def _changes(
         (answer,) = browser.get_json(f"/api/v1/inventory/devices/{ids[name]}/desired-states/")
         return int(answer["revision"]) if answer["word"] == "applied" else 0
 
+    def is_beyond(held: dict[str, int]) -> bool:
+        return all(revision(end) > held[end] for end in held)
+
     pairs = {row["name"]: row["id"] for row in browser.rows("/api/v1/wan/site-pairs/?page_size=500")}
     for number in range(CHANGES):
         name = f"b{3 + number * (count - 3) // CHANGES}"
@@ -136,9 +140,7 @@ def _changes(
         body = json.dumps({"hold_max_s": 20 + number}).encode()
         status, _, answer = browser.request("PATCH", path, body, "application/json", headers["etag"])
         assert status == 200, answer
-        wait_until(
-            lambda held=held: all(revision(end) > held[end] for end in held), "both ends have it", every_s=0.1
-        )  # type: ignore[misc]
+        wait_until(partial(is_beyond, held), "both ends have it", every_s=0.1)
         took_s.append(time.monotonic() - began_s)
         time.sleep(1)  # for a spec that should not come
         told.append(sum(_specs(process).values()) - sum(before.values()) + revision("hq-gw") - held["hq-gw"])
