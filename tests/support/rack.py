@@ -20,6 +20,7 @@ from apps.chains.engine.plane.operators import Operator, OperatorKind, operator_
 from apps.chains.engine.plane.return_path import return_number, return_table
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
+from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
 SERVERS = ("dc-server-1", "dc-server-2", "dc-server-3")
@@ -136,9 +137,7 @@ class Rack:
 
     def journal(self, node: str) -> list[dict[str, Any]]:
         """Return what a node's agent told so far."""
-        path = self.directory / node / "journal.jsonl"
-        lines = path.read_text().splitlines() if path.exists() else []
-        return [json.loads(line) for line in lines]
+        return journal_of(self.directory / node)
 
     def events(self, node: str, name: str) -> list[dict[str, Any]]:
         """Return the data of all events of a name."""

@@ -6,13 +6,13 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import Any
 
 from apps.mptcp.engine.packets.record_batch import columns_to_records
 from nfvportal.lab.node_processes import CHECKOUT
 from tests.mptcp.agent.test_packet_filter import DATA, make_wire, send
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support import mptcp_packets as packets
+from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
 SPEC = {"interface": "right", "sampling_ratio": 1, "observer": 9}
@@ -27,9 +27,7 @@ def start_agent(directory: Path) -> "subprocess.Popen[bytes]":
 
 def sequence_numbers(directory: Path) -> set[int]:
     """Return what the agent's journal holds of sampled packets."""
-    path = directory / "journal.jsonl"
-    lines = path.read_text().splitlines() if path.exists() else []
-    batches: list[dict[str, Any]] = [json.loads(line).get("samples", {}) for line in lines]
+    batches = [line.get("samples", {}) for line in journal_of(directory)]
     return {seq for batch in batches if batch for seq in columns_to_records(batch).seq.tolist()}
 
 

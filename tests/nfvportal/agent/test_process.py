@@ -5,28 +5,22 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.support.waiting import PATIENCE_S
+from tests.support.journal import journal_of
+from tests.support.waiting import PATIENCE_S, wait_until
 
 CHECKOUT = Path(__file__).resolve().parents[3]
 
 
 def _journal(state_dir: Path, count: int) -> list[dict[str, Any]]:
     """Return the journal's lines as soon as there are ``count``."""
-    path = state_dir / "journal.jsonl"
-    deadline_s = time.monotonic() + PATIENCE_S
-    while True:
-        lines = path.read_text().splitlines() if path.exists() else []
-        if len(lines) >= count:
-            return [json.loads(line) for line in lines]
-        assert time.monotonic() < deadline_s, f"{len(lines)} of {count} lines"
-        time.sleep(0.02)
+    wait_until(lambda: len(journal_of(state_dir)) >= count, f"the journal has {count} lines")
+    return journal_of(state_dir)
 
 
 def _want(state_dir: Path, revision: int, spec: dict[str, Any]) -> None:

@@ -17,6 +17,7 @@ from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.launch import launched_lab
+from tests.support.journal import journal_of
 from tests.support.waiting import wait_until
 
 LINKS = {"fiber": (50_000_000, 1), "dsl": (20_000_000, 5), "lte": (10_000_000, 9)}
@@ -65,15 +66,13 @@ def gateway_spec(side: str, multiplier: int = 5) -> dict[str, Any]:
 class GatewayJournal:
     """What one gateway's agent has told so far, folded to its present state."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, state_dir: Path) -> None:
+        self._state_dir = state_dir
         self.mark = 0
 
     def events(self) -> list[dict[str, Any]]:
-        """Return all events, oldest first; an unfinished last line is left for later."""
-        text = self._path.read_text() if self._path.exists() else ""
-        lines = text[: text.rfind("\n") + 1].splitlines()
-        return [event for line in lines if "event" in (event := json.loads(line))]
+        """Return all events, oldest first."""
+        return [line for line in journal_of(self._state_dir) if "event" in line]
 
     def news(self, kind: str) -> list[dict[str, Any]]:
         """Return the data of the events of a type since the mark."""
@@ -114,7 +113,7 @@ class Branch:
     def __init__(self, lab: LabClient, agents: Path) -> None:
         self.lab = lab
         self._agents = agents
-        self.journals = {name: GatewayJournal(agents / name / "journal.jsonl") for name in GATEWAYS}
+        self.journals = {name: GatewayJournal(agents / name) for name in GATEWAYS}
 
     def is_well(self) -> bool:
         """Whether both gateways say that all is well."""
