@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import django.db
 from django.db import connection, transaction
+from django.db.models import prefetch_related_objects
 from django.utils import timezone
 
 from nfvportal.celery import app
@@ -76,11 +77,12 @@ def _current_devices() -> set[int]:
     Nothing is locked or written: a change meanwhile leaves its mark, and whoever seems to differ is computed alone.
     """
     marked = DeviceMark.objects.values("device_id")
-    devices = list(Device.objects.exclude(pk__in=marked).prefetch_related("desired_states"))
+    devices = list(Device.objects.exclude(pk__in=marked))
     current = set()
     for role in (role for role, duty in SPECS.items() if duty.specs):
         alike = [device for device in devices if SPECS.keys() & device.roles == {role}]
         try:
+            prefetch_related_objects(alike, "desired_states")
             specs = specs_of(role, alike)
         except Exception:  # one device's trouble; alone, it is told on its page
             logger.exception("could not compute %s of all devices at once", role)
