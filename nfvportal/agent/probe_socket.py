@@ -52,7 +52,7 @@ class ProbeSocket:
 
     def __init__(self, path: ProbePath, port: int) -> None:
         self._peer = (path.peer, port)
-        self._name = path.interface.encode()
+        self._interface = path.interface
         self._is_connected = False
         self._socket = socket.socket(
             socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
@@ -85,10 +85,9 @@ class ProbeSocket:
     def mtu_bytes(self) -> int:
         """Return the largest packet that the path's interface takes; 0 when it is gone."""
         try:
-            answer = fcntl.ioctl(self._socket, SIOCGIFMTU, _INTERFACE.pack(self._name, 0))
+            return interface_mtu_bytes(self._socket, self._interface)
         except OSError:
             return 0
-        return int(_INTERFACE.unpack(answer)[1])
 
     def send(self, data: bytes) -> None:
         """Send a probe; a link that cannot take it now simply loses it, as it would later."""
@@ -146,6 +145,16 @@ class Arrivals:
         before_s, self._offset_s = self._offset_s, _offset_s()
         offset_s, now_s = max(before_s, self._offset_s), time.monotonic()
         return [(min(at_s + offset_s, now_s), data, sender) for at_s, data, sender in arrived]
+
+
+def interface_mtu_bytes(opened: socket.socket, interface: str) -> int:
+    """Return the largest packet that an interface takes, asked by any socket.
+
+    Raises:
+        OSError: there is no such interface.
+    """
+    answer = fcntl.ioctl(opened, SIOCGIFMTU, _INTERFACE.pack(interface.encode(), 0))
+    return int(_INTERFACE.unpack(answer)[1])
 
 
 def _offset_s() -> float:

@@ -10,6 +10,8 @@ device. That is for the Internet; VXLAN is for providers that one trusts, where 
 
 import json
 import logging
+import math
+import os
 import re
 import socket
 import time
@@ -24,6 +26,7 @@ from apps.wan.agent.gateway_spec import GatewayLink, Tunnel
 from apps.wan.agent.kernel_routes import IPV6, LEAST_MTU_6
 from apps.wan.agent.nft_tables import FAMILIES, tables_replace
 from apps.wan.engine.addresses import version_of
+from nfvportal.agent.probe_socket import interface_mtu_bytes
 from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
@@ -40,6 +43,8 @@ KEEPALIVE_S: Final = "25"
 # Two ends that hear each other shake hands every two minutes.
 FRESH_S: Final = 180.0
 PACKAGES: Final = "wireguard-tools, nftables, and wireguard-go where the kernel has no WireGuard"
+# What wireguard-go carries with one slow processor. Given more than it needs, it takes twice the time for probes alone.
+PROCESSOR_BPS: Final = 100_000_000
 FILTER: Final = "nfvportal_wan_mss"
 RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR = 0x10, 0x100
 
@@ -112,7 +117,7 @@ class Tunnels:
         if tunnel.source:
             _create_vxlan(link.interface, tunnel, is_there=is_there)
         elif not is_there:
-            _create(link.interface)
+            _create(link)
         _run("ip", "address", "replace", f"{link.local}/31", "dev", link.interface)
         mtu = _mtu(tunnel.underlay) - OVERHEAD_BYTES
         _run(
@@ -201,15 +206,16 @@ def address_watch() -> socket.socket:
     return watch
 
 
-def _create(name: str) -> None:
+def _create(link: GatewayLink) -> None:
     """Make an interface, by the kernel if it can."""
+    name, processors = link.interface, min(math.ceil(link.rate_bps / PROCESSOR_BPS), os.cpu_count() or 1)
     try:
         _run("ip", "link", "add", name, "type", "wireguard")
     except OSError:
         try:
-            start_outside(name, "wireguard-go", name, packages=PACKAGES)
+            start_outside(name, "env", f"GOMAXPROCS={processors}", "wireguard-go", name, packages=PACKAGES)
         except OSError as error:
-            words = "need a kernel with WireGuard on this device, or /dev/net/tun for wireguard-go"
+            words = "need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
             raise InvalidInputError("links", words) from error
 
 
@@ -256,8 +262,8 @@ def _way(tunnel: Tunnel) -> str:
 
 
 def _mtu(interface: str) -> int:
-    found: list[dict[str, Any]] = json.loads(_run("ip", "-json", "link", "show", "dev", interface))
-    return int(found[0]["mtu"])
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+        return interface_mtu_bytes(any_socket, interface)
 
 
 def _shown(what: str) -> Mapping[str, str]:
