@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from apps.wan.engine.addresses import version_of
-from apps.wan.engine.map_planner import LinkWeight, plan_home, plan_map
+from apps.wan.engine.map_planner import LinkWeight, Usable, plan_home, plan_pair
 from apps.wan.engine.probe_pace import idle_interval_s
 from apps.wan.models import LinkState, SitePair, VirtualSubnet, WanLink
 from nfvportal.inventory.models import Device, Link
@@ -50,16 +50,16 @@ def planned_map(pair: SitePair) -> dict[str, str]:
     home, riding = home_of(subnets, links), mapping_from_json(pair.riding or {})
     worst = {row.link.name: worst_state(row.states.all()) for row in links}
     words = {name: state.state if state else "unknown" for name, state in worst.items()}
-    pausing = [name for name, word in words.items() if word == "pausing"]
-    mapping: dict[int, str] = {}
-    for is_default in (True, False):
-        indices = [row.index for row in subnets if row.is_default == is_default]
-        usable = _links_usable(words, is_default=is_default)
-        mapping |= plan_map(indices, weights_of(links), usable, home, riding, pausing=pausing).mapping
-    return mapping_to_json(mapping)
+    pausing = frozenset(name for name, word in words.items() if word == "pausing")
+    usable = Usable(_links_usable(words, is_default=False), _links_usable(words, is_default=True), pausing)
+    prefixes, defaults = (
+        {row.index: row.prefix for row in subnets},
+        [row.index for row in subnets if row.is_default],
+    )
+    return mapping_to_json(plan_pair(prefixes, defaults, weights_of(links), usable, home, riding).mapping)
 
 
-def _links_usable(words: Mapping[str, str], *, is_default: bool) -> set[str]:
+def _links_usable(words: Mapping[str, str], *, is_default: bool) -> frozenset[str]:
     """Return the links that gateways let a virtual subnet ride on; before any word came, all.
 
     Args:
@@ -68,7 +68,7 @@ def _links_usable(words: Mapping[str, str], *, is_default: bool) -> set[str]:
     """
     good = {"up", "unknown"} if is_default else {"up", "unknown", "pausing"}
     chosen = {name for name, word in words.items() if word in good}
-    return chosen or {name for name, word in words.items() if word not in ("down", "hold_down")}
+    return frozenset(chosen or (name for name, word in words.items() if word not in ("down", "hold_down")))
 
 
 def worst_state(states: Iterable[LinkState]) -> LinkState | None:

@@ -76,7 +76,7 @@ class WanBed:
         self._agents = agents
         self._journals = {name: _Journal(agents / name / "journal.jsonl") for name in GATEWAYS}
         self._is_rerouting, self._is_proxied, self._is_sorted = True, False, False
-        self._revision, self._default = 1, 1
+        self._revision, self._default = 1, 0
 
     def reroute(self, is_wanted: bool) -> None:
         """Let the gateways act on failures, or only watch them."""
@@ -275,10 +275,15 @@ def gateway_desired(
     is_rerouting: bool = True,
     is_proxied: bool = False,
     is_sorted: bool = False,
-    default: int = 1,
+    default: int = 0,
 ) -> dict[str, Any]:
-    """Return the desired state of a gateway of topology ``branch``, or of one like it."""
+    """Return the desired state of a gateway of topology ``branch``, or of one like it.
+
+    Args:
+        default: the one virtual subnet with hosts that know no Multipath TCP. 0: all of ``branch``, else the first.
+    """
     side = GATEWAYS[name]
+    defaults = list(SUBNETS) if topology.name == "branch" and not default else [default or 1]
     near, far = (1, 2) if side == "a" else (2, 1)
     links = []
     for link, base in LINK_NETWORKS.items():
@@ -291,7 +296,7 @@ def gateway_desired(
         "links": links,
         # On links that pause, subnets of whole connections leave home; the bed's sender has an address in each.
         "virtual_subnets": [
-            {"index": index, "prefix": prefix, "default": index == default or topology.name == "branch"}
+            {"index": index, "prefix": prefix, "default": index in defaults}
             for index, prefix in SUBNETS.items()
         ],
         "remote_prefixes": ["10.2.0.0/24"] if side == "a" else [],

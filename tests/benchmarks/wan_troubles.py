@@ -13,6 +13,7 @@ from tests.sites.site_operator import entered_sites, traffic, wait_answered
 SERVER = "10.20.0.10"
 WARM_S, SETTLED_S, MEASURED_S = 3.0, 10.0, 5.0
 REPETITIONS = 3
+PAUSE_S, PAUSE_EVERY_S, PAUSE_COUNT = 0.06, 2.0, 8
 # One packet in a hundred takes a slow queue. Not every kernel has netem.
 REORDER = """
 tc qdisc add dev wan-fiber root handle 1: htb
@@ -54,7 +55,25 @@ def trouble_rows(options: BenchOptions) -> list[Row]:
             )
             told = sorted({event["data"]["link"] for event in bed.failures(0)})
             rows.append(Row(f"gap_{name}", 1000 * gap_s, "ms", detail={"told_as_failed": told}))
-    return [*rows, _reordering_row()]
+    return [*rows, _reordering_row(), _pausing_row()]
+
+
+def _pausing_row() -> Row:
+    """Return what a transfer keeps while the fibre pauses so often that the default subnet mostly keeps off it."""
+    rates_bps = []
+    with wan_bed() as bed:
+        bed.make_default(1)
+        for count in (0, PAUSE_COUNT):
+            for_s = count * PAUSE_EVERY_S or MEASURED_S
+            with bed.flow("bulk", "mptcp", "branch-host", WARM_S + for_s + 1, local_address=HOST) as flow:
+                time.sleep(WARM_S)
+                from_s = time.time()
+                for _ in range(count):
+                    bed.lab.fault("fiber", "blackhole", None, PAUSE_S)
+                    time.sleep(PAUSE_EVERY_S)
+            sizes = (size for at_s, size in flow.arrivals().bins if 0 <= at_s - from_s < for_s)
+            rates_bps.append(8 * sum(sizes) / for_s)
+    return Row("pausing_home_of_plain", rates_bps[1] / rates_bps[0], "ratio", 0.8, "higher")
 
 
 def _reordering_row() -> Row:

@@ -8,7 +8,7 @@ import pytest
 from django.contrib.auth.models import User
 from django.db import connection, transaction
 from django.utils import timezone
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from apps.wan.models import LinkState, MapEpoch, SitePair, VirtualSubnet, WanLink
@@ -110,6 +110,7 @@ states = st.lists(
     max_examples=examples(25), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )
 @given(states)
+@example([("fiber", "gw-b", "pausing")])
 def test_after_any_words_every_subnet_is_at_home_or_on_a_living_link(
     pair: SitePair, words: list[tuple[str, str, str]]
 ) -> None:
@@ -119,9 +120,15 @@ def test_after_any_words_every_subnet_is_at_home_or_on_a_living_link(
             say(link, state, device)
         newest = map_replan(pair_id=pair.pk, reason="test") or MapEpoch.objects.latest("number")
         said = {(link, device): state for link, device, state in words}
+        fiber = max((word for (link, _), word in said.items() if link == "fiber"), key=RANK.index, default="")
+        traded = [index for index, link in newest.mapping.items() if link == "fiber" != newest.mapping["1"]]
+        if fiber == "pausing" and newest.mapping["1"] != "fiber":
+            assert traded, "subflows use the link that the default subnet keeps off"
         for index, link in newest.mapping.items():
             good = _good(said.items(), is_default=index == "1")
             assert link in good
+            if index in traded:
+                continue
             assert link == HOME[index] or HOME[index] not in good
             assert link == HOME[index] or link in _good(said.items(), is_default=True), "a steady refuge"
         assert map_replan(pair_id=pair.pk, reason="test") is None

@@ -5,7 +5,6 @@ import secrets
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from apps.wan.agent.arrival_history import ArrivalHistory
 from apps.wan.agent.carried_data import CarriedData
@@ -15,7 +14,7 @@ from apps.wan.engine.bulk_sending import BulkSending
 from apps.wan.engine.detector import Action as DetectorAction
 from apps.wan.engine.detector import DataReceived, Detector, LinkDown, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
-from apps.wan.engine.map_planner import Move, plan_map
+from apps.wan.engine.map_planner import Move, Usable, plan_pair
 from apps.wan.engine.path_mtu import PathMtu
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.lib.errors import InvalidInputError
@@ -61,14 +60,6 @@ class _LinkIo:
     sending: BulkSending
     socket: ProbeSocket | None = None
     problem: InvalidInputError | None = None
-
-
-class _Usable(NamedTuple):
-    """The links that subflows and whole connections should ride on, and those that make a poor refuge."""
-
-    multipath: frozenset[str]
-    single_path: frozenset[str]
-    pausing: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -332,11 +323,10 @@ class SitePair:
             self._surface.tell_state()
             logger.info("%s: all links known, moved %d virtual subnets", self.spec.name, len(moves))
 
-    def _usable(self) -> _Usable:
-        usable = self._detector.usable
-        return _Usable(
-            usable(is_multipath=True, bulk=self._bulk), usable(is_multipath=False), self._detector.pausing
-        )
+    def _usable(self) -> Usable:
+        detector = self._detector
+        multipath = detector.usable(is_multipath=True, bulk=self._bulk)
+        return Usable(multipath, detector.usable(is_multipath=False), detector.pausing, detector.silent)
 
     def _replan(self) -> tuple[Move, ...]:
         """Move the subnets that must move, each by what its traffic can bear."""
@@ -345,17 +335,12 @@ class SitePair:
         if not spec.is_rerouting:
             return ()
         current = self._surface.rerouter.mapping(spec.number)
-        moves: list[Move] = []
-        multipath, single_path, pausing = self._riding
-        for usable, subnets in (
-            (multipath, spec.subnets.keys() - spec.single_path),
-            (single_path, spec.single_path),
-        ):
-            plan = plan_map(sorted(subnets), spec.weights, usable, spec.home, current, spec.advice, pausing)
-            moves.extend(plan.moves)
+        moves = plan_pair(
+            spec.subnets, spec.single_path, spec.weights, self._riding, spec.home, current, spec.advice
+        ).moves
         if moves and not self._surface.rerouter.flip(spec.number, moves):
             logger.warning("the kernel refused a part of %s; the reconciler will try again", moves)
-        return tuple(moves)
+        return moves
 
     def _map_facts(self, moves: tuple[Move, ...]) -> dict[str, object]:
         mapping = self._surface.rerouter.mapping(self.spec.number)

@@ -340,6 +340,11 @@ class Detector:
         return frozenset(link.name for link in self._links.values() if link.told == LinkState.PAUSING)
 
     @property
+    def silent(self) -> frozenset[str]:
+        """Links that are late now, either way."""
+        return frozenset(link.name for link in self._links.values() if link.noticed_s is not None)
+
+    @property
     def lost(self) -> frozenset[str]:
         """Links whose silence lasts so long that what is under way there should be sent again."""
         return frozenset(link.name for link in self._links.values() if link.is_lost)

@@ -13,6 +13,8 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
+from apps.wan.engine.addresses import version_of
+
 
 @dataclass(frozen=True, slots=True)
 class LinkWeight:
@@ -38,6 +40,67 @@ class MapPlan:
     mapping: Mapping[int, str]
     moves: tuple[Move, ...]
     is_stranded: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Usable:
+    """Which links may carry what.
+
+    Args:
+        multipath: for subflows, whose connections go on over other links.
+        single_path: for whole connections.
+        pausing: fall silent at times.
+        silent: are in a pause now; subflows that sit it out may stay, none should come.
+    """
+
+    multipath: frozenset[str]
+    single_path: frozenset[str]
+    pausing: frozenset[str] = frozenset()
+    silent: frozenset[str] = frozenset()
+
+
+def plan_pair(
+    prefixes: Mapping[int, str],
+    single_path: Collection[int],
+    links: Sequence[LinkWeight],
+    usable: Usable,
+    home: Mapping[int, str],
+    current: Mapping[int, str],
+    advice: Mapping[int, str] | None = None,
+) -> MapPlan:
+    """Return the link of every virtual subnet of a site pair, each by what its traffic can bear; see ``plan_map``.
+
+    Whole connections keep off a pausing link for up to a minute. So that it does not lie idle meanwhile, a subnet of
+    subflows from the link that took them in trades places with them.
+
+    Args:
+        prefixes: index -> prefix. A connection has subflows of one version of IP, so each version trades for itself.
+        single_path: indices of the subnets whose hosts may know no Multipath TCP.
+
+    Complexity: O(subnets x (links + single-path subnets)).
+
+    >>> links, home = [LinkWeight("dsl", 20), LinkWeight("fiber", 50)], {1: "fiber", 2: "dsl"}
+    >>> usable = Usable(frozenset({"dsl", "fiber"}), frozenset({"dsl"}), pausing=frozenset({"fiber"}))
+    >>> plan_pair({1: "10.1.1.0/24", 2: "10.1.2.0/24"}, {1}, links, usable, home, home).mapping
+    {1: 'dsl', 2: 'fiber'}
+    """
+    whole, subflows = sorted(single_path), sorted(prefixes.keys() - single_path)
+    plans = [
+        plan_map(subnets, links, up, home, current, advice, usable.pausing)
+        for subnets, up in ((whole, usable.single_path), (subflows, usable.multipath))
+    ]
+    mapping = {index: link for plan in plans for index, link in plan.mapping.items()}
+    for index in whole:
+        left = home.get(index, "")
+        if left not in usable.pausing & usable.multipath:
+            continue
+        alike = [other for other in mapping if version_of(prefixes[other]) == version_of(prefixes[index])]
+        beside = [other for other in alike if other in subflows and mapping[other] == mapping[index]]
+        there = [other for other in beside if current.get(other) == left]
+        willing = there if there or left in usable.silent else beside
+        if willing and all(mapping[other] != left for other in alike):
+            mapping[willing[0]] = left
+    return MapPlan(mapping, _moves(current, mapping), all(plan.is_stranded for plan in plans))
 
 
 def plan_map(
@@ -83,12 +146,7 @@ def plan_map(
         advised = [link for link in refuges if link.name == (advice or {}).get(index)]
         wanted = at_home or advised
         mapping[index] = wanted[0].name if wanted else _winner(index, refuges)
-    moves = tuple(
-        Move(index, current.get(index, ""), name)
-        for index, name in mapping.items()
-        if current.get(index) != name
-    )
-    return MapPlan(mapping, moves, is_stranded=not alive)
+    return MapPlan(mapping, _moves(current, mapping), is_stranded=not alive)
 
 
 def plan_home(subnets: Sequence[int], links: Sequence[LinkWeight]) -> dict[int, str]:
@@ -102,6 +160,14 @@ def plan_home(subnets: Sequence[int], links: Sequence[LinkWeight]) -> dict[int, 
     home = {index: link.name for index, link in zip(ordered, strongest, strict=False)}
     home.update({index: _winner(index, links) for index in ordered[len(strongest) :]})
     return home
+
+
+def _moves(current: Mapping[int, str], mapping: Mapping[int, str]) -> tuple[Move, ...]:
+    return tuple(
+        Move(index, current.get(index, ""), name)
+        for index, name in mapping.items()
+        if current.get(index) != name
+    )
 
 
 def _winner(index: int, links: Sequence[LinkWeight]) -> str:

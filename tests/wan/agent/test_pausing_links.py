@@ -39,6 +39,12 @@ def test_a_steady_link_takes_in_what_leaves_although_a_faster_one_works(branch: 
     assert [branch.link_of(2, name) for name in GATEWAYS] == ["lte", "lte"]
 
 
+def test_subflows_use_the_link_that_whole_connections_keep_off(branch: Branch) -> None:
+    branch.lab.fault("fiber", "flap", 0.4)
+    for name in GATEWAYS:
+        wait_until(lambda name=name: "fiber" in {branch.link_of(at, name) for at in (2, 3)}, "they have come")  # type: ignore[misc]
+
+
 def test_acknowledgements_leave_a_silent_link_at_once_and_bulk_data_when_it_is_given_up(
     branch: Branch,
 ) -> None:

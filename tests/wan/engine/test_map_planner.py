@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from apps.wan.engine.map_planner import LinkWeight, MapPlan, Move, plan_home, plan_map
+from apps.wan.engine.map_planner import LinkWeight, MapPlan, Move, Usable, plan_home, plan_map, plan_pair
 
 few = settings(max_examples=30, deadline=None)  # small worlds: more find nothing new
 
@@ -140,6 +140,43 @@ def test_a_link_that_pauses_keeps_its_own_subnets_and_is_the_last_refuge_of_othe
     plan = plan_map([1, 2, 3], links, {"fiber", "lte"}, home, home, advice, pausing)
     assert plan.moves == (Move(3, "sat", "fiber"),)
     assert set(plan_map([1, 2, 3], links, {"lte"}, home, home, advice, pausing).mapping.values()) == {"lte"}
+
+
+def subsets(of: frozenset[str]) -> list[frozenset[str]]:
+    return [frozenset(some) for size in range(len(of) + 1) for some in itertools.combinations(of, size)]
+
+
+def test_in_every_small_world_subflows_use_the_link_that_whole_connections_keep_off() -> None:
+    links, every = [LinkWeight(name, 1) for name in NAMES[:3]], frozenset(NAMES[:3])
+    prefixes, home = {at: f"10.1.{at}.0/24" for at in (1, 2, 3)}, dict(enumerate(NAMES[:3], 1))
+    currents = [dict(enumerate(each, 1)) for each in itertools.product(NAMES[:3], repeat=3)]
+    traded = 0
+    for multipath in subsets(every)[1:]:
+        for single_path, silent in itertools.product(subsets(multipath)[1:], subsets(multipath)):
+            usable = Usable(multipath, single_path, multipath - single_path, silent - single_path)
+            apart = {
+                **plan_map([1], links, single_path, home, home, pausing=usable.pausing).mapping,
+                **plan_map([2, 3], links, multipath, home, home, pausing=usable.pausing).mapping,
+            }
+            for current in currents:
+                mapping = plan_pair(prefixes, {1}, links, usable, home, current).mapping
+                others = [index for index in mapping if mapping[index] != apart[index]]
+                traded += len(others)
+                assert others in ([], [2], [3])
+                assert set(apart.values()) <= set(mapping.values()), "no link falls idle by a trade"
+                assert all(current[at] == mapping[at] or mapping[at] not in usable.silent for at in others)
+                assert usable.silent or set(mapping.values()) == multipath
+                assert plan_pair(prefixes, {1}, links, usable, home, mapping).moves == ()
+    assert traded > 100
+
+
+def test_subnets_trade_places_within_their_version_of_ip_and_not_for_a_link_that_has_failed() -> None:
+    links, both = [LinkWeight("dsl", 20), LinkWeight("fiber", 50)], frozenset({"dsl", "fiber"})
+    prefixes = {1: "fd00:1::/64", 2: "10.1.2.0/24", 3: "10.1.3.0/24", 4: "fd00:4::/64"}
+    home = {1: "fiber", 2: "dsl", 3: "fiber", 4: "dsl"}
+    pausing, failed = (Usable(both, frozenset({"dsl"}), frozenset(names)) for names in (["fiber"], []))
+    assert plan_pair(prefixes, {1}, links, pausing, home, home).mapping == {**home, 1: "dsl", 4: "fiber"}
+    assert plan_pair(prefixes, {1}, links, failed, home, home).mapping == {**home, 1: "dsl"}
 
 
 def test_advice_counts_only_while_home_is_down() -> None:
