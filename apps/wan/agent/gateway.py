@@ -11,6 +11,7 @@ from collections import ChainMap, Counter
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -102,7 +103,7 @@ class Gateway:
         Raises:
             InvalidInputError: names the pairs that could not follow, the field, and what to do.
         """
-        asked = parse_gateway_spec(spec)
+        asked = parse_gateway_spec(spec, self._asked.values())
         twin_spec = parse_twin_spec(spec["twin"]) if "twin" in spec else None
         async with self._busy:
             self._asked, self._twin_spec = {item.number: item for item in asked}, twin_spec
@@ -418,10 +419,8 @@ class Gateway:
 
 def _same_probes(old: PairSpec, new: PairSpec) -> bool:
     """Whether a pair can go on with its sockets and what it knows of its links."""
-    kept = replace(
-        new, links=old.links, detector=old.detector, probe_port=old.probe_port, probe_key=old.probe_key
-    )
-    return kept == new
+    probes = attrgetter("links", "detector", "probe_port", "probe_key")
+    return bool(probes(old) == probes(new))
 
 
 def _all_of(errors: list[tuple[str, InvalidInputError]]) -> InvalidInputError:

@@ -7,7 +7,7 @@ number and name; agents find it on their disk after an update.
 
 import contextlib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 from typing import Any, Final, Literal
@@ -207,6 +207,7 @@ class AskedPair:
     Args:
         problem: why the portal cannot describe the pair.
         error: which limit its description breaks.
+        said: the description from which ``spec`` was read.
     """
 
     number: int
@@ -214,16 +215,21 @@ class AskedPair:
     spec: PairSpec | None = None
     problem: str = ""
     error: InvalidInputError | None = None
+    said: str = field(default="", compare=False, repr=False)
 
 
-def parse_gateway_spec(spec: Mapping[str, Any]) -> tuple[AskedPair, ...]:
+def parse_gateway_spec(spec: Mapping[str, Any], before: Iterable[AskedPair] = ()) -> tuple[AskedPair, ...]:
     """Return what is asked for each pair; a pair that breaks a limit says so itself.
+
+    Args:
+        before: what was asked last time. Pairs that are described as then are not read again, and keep their ``spec``.
 
     Raises:
         InvalidInputError: ``pairs`` is no list, or too long.
     """
+    known = {item.said: item.spec for item in before if item.spec}
     if "pairs" not in spec:
-        return (_asked(UNNUMBERED, "", spec, set()),)
+        return (_asked(UNNUMBERED, "", spec, set(), known),)
     asked = []
     taken: set[object] = set()
     for at, item in enumerate(list_of("pairs", spec.get("pairs"), 0, MAX_PAIRS)):
@@ -235,15 +241,18 @@ def parse_gateway_spec(spec: Mapping[str, Any]) -> tuple[AskedPair, ...]:
         except InvalidInputError as error:
             asked.append(AskedPair(-1 - at, field, error=error))  # nothing of ours has such a number
             continue
-        asked.append(_asked(number, name, item, taken))
+        asked.append(_asked(number, name, item, taken, known))
     return tuple(asked)
 
 
-def _asked(number: int, name: str, item: Mapping[str, Any], taken: set[object]) -> AskedPair:
+def _asked(
+    number: int, name: str, item: Mapping[str, Any], taken: set[object], known: Mapping[str, PairSpec]
+) -> AskedPair:
     if item.get("problem"):
         return AskedPair(number, name, problem=str(item["problem"])[:500])
+    said = repr(item)
     try:
-        pair = parse_pair_spec(item, number, name)
+        pair = known.get(said) or parse_pair_spec(item, number, name)
         for at, link in enumerate(pair.links):
             _take(taken, (link.local, link.peer, pair.probe_port), f"links[{at}].peer")
         for at, prefix in enumerate(pair.subnets.values()):
@@ -251,7 +260,7 @@ def _asked(number: int, name: str, item: Mapping[str, Any], taken: set[object]) 
                 _take(taken, prefix, f"virtual_subnets[{at}].prefix")
     except InvalidInputError as error:
         return AskedPair(number, name, error=error)
-    return AskedPair(number, name, pair)
+    return AskedPair(number, name, pair, said=said)
 
 
 def _take(taken: set[object], value: object, field: str) -> None:

@@ -38,6 +38,7 @@ class _Routed:
     mtu_bytes: int = 0
     nexthops: dict[tuple[int, str], bytes] = field(default_factory=dict)
     routes: dict[int, list[bytes]] = field(default_factory=dict)
+    _wanted: tuple[object, KernelRoutes] | None = None
 
     def __post_init__(self) -> None:
         self.pack(self.around)
@@ -61,8 +62,12 @@ class _Routed:
         }
 
     def wanted(self) -> KernelRoutes:
-        """Return what the kernel should hold for this pair."""
-        return wanted_routes(self.pair, dict(self.mapping), self.around, self.mtu_bytes)
+        """Return what the kernel should hold for this pair; to be read only."""
+        given = dict(self.mapping), self.around, self.mtu_bytes
+        known = self._wanted
+        if known is None or known[0] != given:
+            known = self._wanted = given, wanted_routes(self.pair, *given)
+        return known[1]
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.agent.gateway_spec import parse_pair_spec
+from apps.wan.agent.gateway_spec import parse_gateway_spec, parse_pair_spec
 from apps.wan.agent.host import parse_host_spec
 from nfvportal.lib.errors import InvalidInputError
 from tests.wan.agent.specs import CLASSES, GATEWAY, HOST, PROXY, changed
@@ -129,6 +129,20 @@ def test_what_may_be_left_out(name: str) -> None:
     spec = parse_pair_spec({key: value for key, value in GATEWAY.items() if key != name})
     assert spec.home == {1: "fiber", 2: "dsl"}
     assert spec.is_rerouting
+
+
+def test_only_pairs_that_have_changed_are_read_again_and_all_are_still_checked_against_each_other() -> None:
+    first, second = (
+        {**changed(GATEWAY, ("probe", "port"), port), "number": port, "name": "b"} for port in (1, 2)
+    )
+    before = parse_gateway_spec({"pairs": [first, second]})
+    kept, other = parse_gateway_spec({"pairs": [first, {**second, "epoch": 9}]}, before)
+    assert kept.spec is not None
+    assert kept.spec is before[0].spec
+    assert other.spec is not None
+    assert other.spec.epoch == 9
+    _, clashing = parse_gateway_spec({"pairs": [{**second, "number": 3}, second]}, before)
+    assert "must differ" in str(clashing.error)
 
 
 def test_the_longest_hold_down_is_never_below_the_first() -> None:
