@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -119,11 +120,14 @@ def branches_rows(options: BenchOptions) -> list[Row]:
 def _changes(
     operator: SiteOperator, process: subprocess.Popen[str], ids: dict[str, int], count: int
 ) -> tuple[list[int], list[float]]:
-    """Change one branch after the other; return how many specs each sent, and after how long both ends had it."""
+    """Change one branch after the other; return how many specs each sent, and when the portal knew it applied."""
     browser, told, took_s = operator.browser, [], []
+
+    since_s: dict[str, float] = {}
 
     def revision(name: str) -> int:
         (answer,) = browser.get_json(f"/api/v1/inventory/devices/{ids[name]}/desired-states/")
+        since_s[name] = datetime.fromisoformat(answer["since"]).timestamp()
         return int(answer["revision"]) if answer["word"] == "applied" else 0
 
     def is_beyond(held: dict[str, int]) -> bool:
@@ -136,12 +140,12 @@ def _changes(
         path, before = f"/api/v1/wan/site-pairs/{pairs[f'{name}-hq']}/", _specs(process)
         held = {end: revision(end) for end in ("hq-gw", f"{name}-gw")}
         _, headers, _ = browser.request("GET", path)
-        began_s = time.monotonic()
+        began_s = time.time()
         body = json.dumps({"hold_max_s": 20 + number}).encode()
         status, _, answer = browser.request("PATCH", path, body, "application/json", headers["etag"])
         assert status == 200, answer
         wait_until(partial(is_beyond, held), "both ends have it", every_s=0.1)
-        took_s.append(time.monotonic() - began_s)
+        took_s.append(max(since_s[end] for end in held) - began_s)
         time.sleep(1)  # for a spec that should not come
         told.append(sum(_specs(process).values()) - sum(before.values()) + revision("hq-gw") - held["hq-gw"])
     return told, took_s
