@@ -3,6 +3,7 @@
 import contextlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import lru_cache
 from ipaddress import (
     IPv4Address,
     IPv4Interface,
@@ -382,7 +383,12 @@ def _needed(interface: Interface, version: int) -> list[Address]:
 
 
 def _addresses(interface: Interface) -> list[Address]:
-    return [ip_interface(address) for address in interface.addresses]
+    return list(map(_address, interface.addresses))
+
+
+@lru_cache(maxsize=8192)  # a headquarters' spec is computed anew for each change at a branch
+def _address(text: str) -> Address:
+    return ip_interface(text)
 
 
 def _ipv4(interface: Interface) -> list[IPv4Interface]:

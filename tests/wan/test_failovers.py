@@ -297,8 +297,8 @@ def test_a_gateway_tells_of_all_its_pairs_and_of_links_that_one_end_does_not_hea
     }
 
 
-def test_a_state_that_is_no_news_takes_as_few_queries_of_a_large_headquarters() -> None:
-    def query_count(gateway: Device) -> int:
+def test_a_state_takes_as_few_queries_of_a_large_headquarters_be_it_news_or_not() -> None:
+    def query_counts(gateway: Device) -> tuple[int, int]:
         names = WanLink.objects.values_list("link__name", flat=True)
         tunnel = {"public_key": "a" * 43 + "=", "is_up": True, "endpoint": "", "handshake_at_s": NOW_S}
         links = [{"name": name, "state": "up", "direction": "", "since_s": NOW_S} for name in names]
@@ -307,17 +307,18 @@ def test_a_state_that_is_no_news_takes_as_few_queries_of_a_large_headquarters() 
             type="wan.gateway.state", device_id=gateway.pk, at=timezone.now(), data=data
         )
         Link.objects.update(tunnel_port=20_000 + F("pk") % 20_000)
-        reconcile_state(event.pk)
-        assert LinkState.objects.count() == TunnelEnd.objects.count() == len(names)
-        with CaptureQueriesContext(connection) as queries:
+        with CaptureQueriesContext(connection) as news:
             reconcile_state(event.pk)
-        return len(queries)
+        assert LinkState.objects.count() == TunnelEnd.objects.count() == len(names)
+        with CaptureQueriesContext(connection) as known:
+            reconcile_state(event.pk)
+        return sum('"wan_' in query["sql"] for query in news), len(known)  # alarms are raised one by one
 
     headquarters = headquarters_make()
     branches_make([1], headquarters)
-    few = query_count(headquarters)
+    few = query_counts(headquarters)
     branches_make(range(2, 8), headquarters)
-    assert query_count(headquarters) == few
+    assert query_counts(headquarters) == few
 
 
 def test_gateway_that_comes_back_closes_its_open_failover(pair: SitePair) -> None:

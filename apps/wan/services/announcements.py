@@ -44,15 +44,16 @@ def topic_of(name: str) -> str:
 def announce_failover(row: WanLink, failover: FailoverEvent, mapping: Mapping[str, str] | None) -> None:
     """Tell that a gateway rerouted around a link, and where it moved the subnets."""
     _announce(row.pair, "failover_recorded", _link_change(row, failover, mapping))
-    _announce_state(row.pair_id)
+    _announce_states([row.pair_id])
 
 
-def announce_link(
-    row: WanLink, failover: FailoverEvent | None = None, mapping: Mapping[str, str] | None = None
+def announce_links(
+    ended: Mapping[WanLink, FailoverEvent | None], mapping: Mapping[str, str] | None = None
 ) -> None:
-    """Tell that a link's state changed, which failover that ended, and where the gateway moved the subnets."""
-    _announce(row.pair, "link_changed", _link_change(row, failover, mapping))
-    _announce_state(row.pair_id)
+    """Tell that links changed, which failover that ended for each, and where the gateway moved the subnets."""
+    for row, failover in ended.items():
+        _announce(row.pair, "link_changed", _link_change(row, failover, mapping))
+    _announce_states({row.pair_id for row in ended})
 
 
 def announce_failover_facts(failover: FailoverEvent) -> None:
@@ -64,7 +65,7 @@ def announce_map(epoch: MapEpoch) -> None:
     """Tell that a pair has a new map."""
     subflows = subflow_list(epoch.pair, epoch.mapping)
     _announce(epoch.pair, "map_changed", {"map": map_data(epoch), "subflows": subflows})
-    _announce_state(epoch.pair_id)
+    _announce_states([epoch.pair_id])
 
 
 def announce_fault(row: WanLink) -> None:
@@ -117,7 +118,7 @@ def announce_classes(gateway_id: int, names: Collection[str]) -> None:
 
 def announce_pair(pair: SitePair) -> None:
     """Tell that somebody made or changed a site pair, its links or its virtual subnets."""
-    _announce_state(pair.pk, has_new_parts=True)
+    _announce_states([pair.pk], has_new_parts=True)
 
 
 def announce_removed(name: str) -> None:
@@ -179,20 +180,21 @@ def _announce_device(device: Device, event: str, change_of: Callable[[SitePair],
     transaction.on_commit(tell, robust=True)
 
 
-def _announce_state(pair_id: int, *, has_new_parts: bool = False) -> None:
-    """Tell where a pair stands. Its row is locked from reading to publishing: who reads last tells last."""
+def _announce_states(pair_ids: Collection[int], *, has_new_parts: bool = False) -> None:
+    """Tell where pairs stand. Their rows are locked from reading to publishing: who reads last tells last."""
 
     def tell() -> None:
         with transaction.atomic():
-            locked = SitePair.objects.select_for_update(no_key=True).filter(pk=pair_id).first()
-            topics = followed([LIST_TOPIC, topic_of(locked.name)]) if locked else set()
-            if not topics:
-                return
-            pair = pair_list().get(pk=pair_id)
-            state: WanChange = {"pair": pair_data(pair)}
-            if LIST_TOPIC in topics:
-                publish(LIST_TOPIC, "pair_changed", state)
-            if topic_of(pair.name) in topics:
-                publish(topic_of(pair.name), "pair_changed", pair_parts(pair) if has_new_parts else state)
+            locked = SitePair.objects.select_for_update(no_key=True).filter(pk__in=pair_ids).order_by("pk")
+            names = list(locked.values_list("name", flat=True))
+            topics = followed([LIST_TOPIC, *map(topic_of, names)])
+            read = [name for name in names if LIST_TOPIC in topics or topic_of(name) in topics]
+            for pair in pair_list().filter(name__in=read):
+                state: WanChange = {"pair": pair_data(pair)}
+                if LIST_TOPIC in topics:
+                    publish(LIST_TOPIC, "pair_changed", state)
+                if topic_of(pair.name) in topics:
+                    publish(topic_of(pair.name), "pair_changed", pair_parts(pair) if has_new_parts else state)
 
-    transaction.on_commit(tell, robust=True)
+    if pair_ids:
+        transaction.on_commit(tell, robust=True)

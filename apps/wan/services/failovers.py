@@ -1,12 +1,11 @@
 """Failovers: what gateways report, merged into one event per failure, with what it cost."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import Any, NamedTuple
 
 from django.db import transaction
-from django.db.models import F, Q, QuerySet
+from django.db.models import Q, QuerySet
 from django.utils import timezone
 
 from apps.wan.engine.failover_cost import failover_cost
@@ -14,8 +13,8 @@ from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import merged_direction, worst_state
 from apps.wan.models import FailoverEvent, LinkState, WanLink
 from apps.wan.selectors import ARRIVALS, arrivals_of, failover_list, is_drilled, traffic_bins, wan_link_list
-from apps.wan.services.announcements import announce_failover, announce_failover_facts, announce_link
-from apps.wan.services.reports import FAILED, RESTORED, link_states_of, links_of, report_of
+from apps.wan.services.announcements import announce_failover, announce_failover_facts, announce_links
+from apps.wan.services.reports import FAILED, RESTORED, known_links, link_states_of, links_of, report_of
 from nfvportal.celery import app
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device
@@ -33,17 +32,17 @@ CLOCK_SLACK = timedelta(seconds=1)
 PAYLOAD_SHARE = 1428 / 1514
 
 
-@dataclass(frozen=True, slots=True)
-class LinkWord:
+class LinkWord(NamedTuple):
     """What a gateway says of a link."""
 
     state: str
     direction: str
     since: datetime
 
-    def repeats(self, known: LinkState) -> bool:
-        """Whether it is known already."""
-        return (known.state, known.direction) == (self.state, self.direction)
+    def replaces(self, known: LinkState) -> bool:
+        """Whether it says something else than what is known, and is not older."""
+        is_older = self.since < known.since <= timezone.now()
+        return not is_older and (known.state, known.direction) != (self.state, self.direction)
 
 
 def failover_record(*, event: Event) -> FailoverEvent | None:
@@ -58,7 +57,7 @@ def failover_record(*, event: Event) -> FailoverEvent | None:
     with transaction.atomic():
         detected_at = moment_of(data["detected_at_s"])
         told = LinkWord("down", data["direction"], detected_at)
-        state_set(row=row, device_id=event.device_id, word=told)
+        _states_set(event.device_id, {row.pk: told})
         failover = _failover_with_report(row, event.device_name, data)
         row = wan_link_list().get(pk=row.pk)
         # The restore may have been recorded first: tasks of a busy moment overtake each other.
@@ -131,9 +130,9 @@ def restore_record(*, event: Event) -> WanLink | None:
     if data is None or row is None or event.device_id is None:
         return None
     with transaction.atomic():
-        state_set(row=row, device_id=event.device_id, word=LinkWord("up", "", moment_of(data["up_at_s"])))
+        _states_set(event.device_id, {row.pk: LinkWord("up", "", moment_of(data["up_at_s"]))})
         row = wan_link_list().get(pk=row.pk)
-        announce_link(row, _close_failover(row), data.get("map"))
+        announce_links({row: _close_failover(row)}, data.get("map"))
     return row
 
 
@@ -151,36 +150,47 @@ def _close_failover(row: WanLink) -> FailoverEvent | None:
     return failover
 
 
-def state_set(*, row: WanLink, device_id: int, word: LinkWord) -> bool:
-    """Store what a gateway says of a link, unless it said something newer; return whether anything changed.
+def _states_set(device_id: int, words: Mapping[int, LinkWord]) -> list[int]:
+    """Store what a gateway says of links, by number, unless it said something newer; return those that changed.
 
-    Locks the link's row until the transaction ends: whatever follows from the state is written by one task at a time.
+    Locks the links' rows until the transaction ends: whatever follows from a state is written by one task at a time.
     """
-    if not WanLink.objects.select_for_update().filter(pk=row.pk).exists():
-        return False
-    known = LinkState.objects.filter(wan_link=row, device=device_id).first()
-    if known is not None and (word.since < known.since <= timezone.now() or word.repeats(known)):
-        return False
-    values = {"state": word.state, "direction": word.direction, "since": word.since}
-    LinkState.objects.update_or_create(wan_link=row, device_id=device_id, defaults=values)
-    return True
+    locked = list(
+        WanLink.objects.select_for_update().filter(pk__in=words).order_by("pk").values_list("pk", flat=True)
+    )
+    known = {row.wan_link_id: row for row in LinkState.objects.filter(wan_link__in=locked, device=device_id)}
+    changed = [pk for pk in locked if pk not in known or words[pk].replaces(known[pk])]
+    LinkState.objects.bulk_create(
+        [LinkState(wan_link_id=pk, device_id=device_id, **words[pk]._asdict()) for pk in changed],
+        update_conflicts=True,
+        unique_fields=("wan_link", "device"),
+        update_fields=(*LinkWord._fields, "updated_at"),
+    )
+    return changed
 
 
 def states_take(*, device_id: int, words: Mapping[str, LinkWord]) -> set[int]:
     """Take over what a gateway says of links, by name; return the site pairs where anything changed.
 
-    Complexity: one query for all that is known already.
+    Complexity: a constant number of queries, and two for each failover that is still open.
     """
-    known = _states_told(device_id)
-    news = [name for name, word in words.items() if name not in known or not word.repeats(known[name])]
-    changed: set[int] = set()
-    for name, row in links_of(device_id, news).items():
-        with transaction.atomic():
-            if state_set(row=row, device_id=device_id, word=words[name]):
-                changed.add(row.pair_id)
-                fresh = wan_link_list().get(pk=row.pk)
-                announce_link(fresh, _close_failover(fresh))
-    return changed
+    known = known_links(device_id)
+    news = {
+        link.id: word
+        for name, word in words.items()
+        if (link := known.get(name)) and (link.state, link.direction) != (word.state, word.direction)
+    }
+    if not news:
+        return set()
+    with transaction.atomic():
+        rows = list(wan_link_list().filter(pk__in=_states_set(device_id, news)))
+        failing = set(
+            FailoverEvent.objects.filter(wan_link__in=rows, restored_at=None).values_list(
+                "wan_link", flat=True
+            )
+        )
+        announce_links({row: _close_failover(row) if row.pk in failing else None for row in rows})
+    return {row.pair_id for row in rows}
 
 
 def states_reconcile(*, event: Event) -> set[int]:
@@ -194,18 +204,14 @@ def states_reconcile(*, event: Event) -> set[int]:
 
 def sizes_take(*, event: Event) -> None:
     """Take over how large packets may be on their way from a gateway."""
-    states = _states_told(event.device_id)
-    for told in link_states_of(event):
-        known = states.get(told["name"])
-        if known is not None and known.mtu_bytes != told.get("mtu_bytes"):
-            LinkState.objects.filter(pk=known.pk).update(mtu_bytes=told.get("mtu_bytes"))
-            announce_link(wan_link_list().get(pk=known.wan_link_id))
-
-
-def _states_told(device_id: int | None) -> dict[str, LinkState]:
-    """Return what a gateway last said of each link, by name."""
-    states = LinkState.objects.filter(device=device_id).annotate(link_name=F("wan_link__link__name"))
-    return {state.link_name: state for state in states}
+    sizes = {told["name"]: told.get("mtu_bytes") for told in link_states_of(event)}
+    states = LinkState.objects.filter(device=event.device_id)
+    changed = []
+    for link_id, name, mtu_bytes in states.values_list("wan_link", "wan_link__link__name", "mtu_bytes"):
+        if sizes.get(name, mtu_bytes) != mtu_bytes:
+            states.filter(wan_link=link_id).update(mtu_bytes=sizes[name])
+            changed.append(link_id)
+    announce_links(dict.fromkeys(wan_link_list().filter(pk__in=changed)))
 
 
 def failover_measure(*, failover_id: int) -> bool:
