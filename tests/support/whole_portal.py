@@ -83,6 +83,8 @@ class WholePortal:
     @contextlib.contextmanager
     def full_disk(self) -> Iterator[None]:
         """Leave no byte free on the disk of the state directory, until the block ends."""
+        # PostgreSQL starts anew when a checkpoint or a new file of its log finds no room: neither is due for minutes.
+        self.ask("SELECT pg_switch_wal(); CHECKPOINT; SELECT 1")
         # Refused when more was written since we looked.
         while not self._resize_disk(shutil.disk_usage(self.paths.state).used):
             pass
