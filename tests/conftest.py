@@ -1,5 +1,6 @@
 """Fixtures for all tests. The servers start earlier, in ``tests/support/services.py``."""
 
+import gc
 import os
 import re
 from collections.abc import Generator
@@ -7,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from django.contrib.auth.hashers import PBKDF2PasswordHasher
 from django.test import TransactionTestCase
 from hypothesis import settings
 from pytest_django import DjangoDbBlocker
@@ -43,7 +45,7 @@ ALONE = (
 # Browsers, devices and servers: they need their turn soon, but no stopwatch. All else waits as long as it must.
 BUSY = re.compile(
     r"tests/(browser|lab|supervise)/|tests/cluster/(?!engine/)|/agent/|/notices/"
-    r"|/test_(celery|collectors|real_traffic|live_association)\.py"
+    r"|/test_(celery|collectors|real_traffic|live_association)\.py|/live/test_stream\.py"
 )
 # Among those, what only computes.
 COMPUTING = (
@@ -80,6 +82,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: (not item.nodeid.startswith(FIRST), item.get_closest_marker("lab") is None))
 
 
+def pytest_collection_finish() -> None:
+    """Spare the garbage collector all that is loaded by now: it took a twentieth of the tests' time."""
+    gc.freeze()
+
+
+# A real hash takes most of a second. Whole portals, which are other processes, keep theirs.
+PBKDF2PasswordHasher.iterations = 100
 TransactionTestCase._fixture_teardown = empty_patiently  # type: ignore[method-assign]
 
 

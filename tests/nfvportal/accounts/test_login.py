@@ -17,8 +17,7 @@ PASSWORD = "a long enough secret"
 
 
 @pytest.fixture(autouse=True)
-def _person(settings: Any) -> User:
-    settings.PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
+def _person() -> User:
     return User.objects.create_superuser("person", password=PASSWORD)
 
 

@@ -44,7 +44,6 @@ def _portal(provider: str, settings: Any) -> None:
     app["settings"] = {"server_url": provider}  # type: ignore[assignment]
     settings.SOCIALACCOUNT_PROVIDERS = {"openid_connect": {"OAUTH_PKCE_ENABLED": True, "APPS": [app]}}
     settings.OIDC_URL, settings.OIDC_NAME = provider, "Example login"
-    settings.PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 
 
 def _person(provider: str, name: str = "ann", **claims: Any) -> None:
