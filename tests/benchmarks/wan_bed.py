@@ -70,12 +70,12 @@ class _Journal:
 class WanBed:
     """A running bed. Times are epoch seconds."""
 
-    def __init__(self, lab: LabClient, agents: Path, topology: Topology) -> None:
+    def __init__(self, lab: LabClient, agents: Path, topology: Topology, is_rerouting: bool) -> None:
         self.lab = lab
         self.topology = topology
         self._agents = agents
         self._journals = {name: _Journal(agents / name / "journal.jsonl") for name in GATEWAYS}
-        self._is_rerouting, self._is_proxied, self._is_sorted = True, False, False
+        self._is_rerouting, self._is_proxied, self._is_sorted = is_rerouting, False, False
         self._revision, self._default = 1, 0
 
     def reroute(self, is_wanted: bool) -> None:
@@ -343,11 +343,12 @@ def write_desired(agents: Path, name: str, desired: Mapping[str, Any]) -> None:
 
 
 @contextlib.contextmanager
-def wan_bed(name: str = "branch") -> Iterator[WanBed]:
+def wan_bed(name: str = "branch", *, is_rerouting: bool = True) -> Iterator[WanBed]:
     """Run the bed: all links known at both gateways, the home map in the kernel, three subflows per connection.
 
     Args:
         name: of a topology, or the path of one whose links differ from those of ``branch``.
+        is_rerouting: gateways that only watch from the start keep the home map; told later, the one they have then.
 
     Raises:
         LabForbidden: this machine does not allow the lab.
@@ -356,12 +357,12 @@ def wan_bed(name: str = "branch") -> Iterator[WanBed]:
     with tempfile.TemporaryDirectory(prefix="nfvwan-") as folder:
         directory, agents = Path(folder), Path(folder) / "agents"
         for gateway in GATEWAYS:
-            write_desired(agents, gateway, gateway_desired(gateway, topology))
+            write_desired(agents, gateway, gateway_desired(gateway, topology, 1, is_rerouting))
         write_desired(agents, "branch-host", host_desired())
         arguments = ("--agents-dir", str(agents), "--portal", "none", "--journal")
         started_s = time.time()
         with launched_lab(directory, name, arguments) as lab:
-            bed = WanBed(lab, agents, topology)
+            bed = WanBed(lab, agents, topology, is_rerouting)
             for gateway in GATEWAYS:
                 bed.wait_event(gateway, "wan.gateway.state", started_s)
             if name == "branch":

@@ -38,7 +38,7 @@ class Lived:
     """What one lab lived through.
 
     Args:
-        carried_mbps: by each link meanwhile; next to nothing where a subflow never joined, which Linux does not retry.
+        carried_mbps: by each link meanwhile.
         gaps_ms: that one in a hundred of a call's exceeds, by load.
         told_count, alarm_count: failures that gateways told in ``watched_s`` without any, and alarms that follow.
         found_ms: of real failures, see ``_found_ms``.
@@ -78,8 +78,7 @@ def _topology(recordings: Sequence[Path], there: str, back: str) -> str:
 
 
 def _live(path: Path, time_share: float, is_acting: bool) -> Lived:
-    with wan_bed(str(path)) as bed:
-        bed.reroute(is_acting)
+    with wan_bed(str(path), is_rerouting=is_acting) as bed:
         bed.make_default(CALLER_SUBNET)
         began_s = time.time()
         gaps_ms = {
