@@ -52,10 +52,8 @@ def planned_map(pair: SitePair) -> dict[str, str]:
     words = {name: state.state if state else "unknown" for name, state in worst.items()}
     pausing = frozenset(name for name, word in words.items() if word == "pausing")
     usable = Usable(_links_usable(words, is_default=False), _links_usable(words, is_default=True), pausing)
-    prefixes, defaults = (
-        {row.index: row.prefix for row in subnets},
-        [row.index for row in subnets if row.is_default],
-    )
+    prefixes = {row.index: row.prefix for row in subnets}
+    defaults = [row.index for row in subnets if row.is_default]
     return mapping_to_json(plan_pair(prefixes, defaults, weights_of(links), usable, home, riding).mapping)
 
 

@@ -32,7 +32,7 @@ def replace_json(path: Path, content: object) -> None:
     temporary.unlink(missing_ok=True)
     temporary.touch(mode=0o600)
     with temporary.open("w") as file:
-        file.write(json.dumps(content))  # five times as fast as json.dump
+        file.write(json.dumps(content))  # json.dump would encode in Python, piece by piece
         file.flush()
         os.fsync(file.fileno())
     temporary.replace(path)

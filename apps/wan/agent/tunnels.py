@@ -43,7 +43,7 @@ KEEPALIVE_S: Final = "25"
 # Two ends that hear each other shake hands every two minutes.
 FRESH_S: Final = 180.0
 PACKAGES: Final = "wireguard-tools, nftables, and wireguard-go where the kernel has no WireGuard"
-# What wireguard-go carries with one slow processor. Given more than it needs, it takes twice the time for probes alone.
+# An estimate of what wireguard-go carries with one processor. With two, probes alone take it twice the time.
 PROCESSOR_BPS: Final = 100_000_000
 FILTER: Final = "nfvportal_wan_mss"
 RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR = 0x10, 0x100
