@@ -429,11 +429,11 @@ def host_files(device: Device) -> list[SettingsFile]:
     """Return the files that let a host use all links without our agent.
 
     Raises:
-        InvalidInputError: it has no address in a virtual subnet, or none is needed.
+        InvalidInputError: it has no address in a virtual subnet of its site, or that site is in no site pair.
     """
     spec = host_spec(device)
-    if spec is None or not spec["addresses"]:
-        raise InvalidInputError(f"device {device.name}", "must be at a site with virtual subnets")
+    if spec is None:
+        raise InvalidInputError(f"device {device.name}", "must be at a site of a site pair")
     return host_settings(spec)
 
 
@@ -443,11 +443,11 @@ def host_words(device: Device, spec: Spec | None) -> Words:
         return Words("Nothing yet: its site is in no site pair")
     pages = _pages(pairs_of_device(device).values_list("name", flat=True))
     text = f"Host of {len(pages)} site pair{pluralize(pages)}"
+    pages["the same without an agent"] = f"/wan/hosts/{device.name}/"
     if not spec["addresses"]:
         return Words(f"{text}, accepts the subflows that hosts of other sites open", pages)
     addresses = [one["address"].partition("/")[0] for one in spec["addresses"]]
     count = f"{len(addresses)} address{pluralize(addresses, 'es')}"
-    pages["the same without an agent"] = f"/wan/hosts/{device.name}/"
     return Words(f"{text}, with {count} for Multipath TCP ({', '.join(addresses)})", pages)
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
+from apps.wan.engine.multipath_switches import HOST_SWITCHES
 from apps.wan.engine.traffic_classes import CLASSES, VOICE
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
@@ -363,6 +364,9 @@ def wan_bed(name: str = "branch", *, is_rerouting: bool = True) -> Iterator[WanB
         started_s = time.time()
         with launched_lab(directory, name, arguments) as lab:
             bed = WanBed(lab, agents, topology, is_rerouting)
+            # The server has no agent; it has taken its settings from the portal.
+            for switch, (ours, _) in HOST_SWITCHES.items():
+                lab.exec("hq-server", ["sh", "-c", f"echo {ours} >/proc/sys/{switch.replace('.', '/')}"])
             for gateway in GATEWAYS:
                 bed.wait_event(gateway, "wan.gateway.state", started_s)
             if name == "branch":

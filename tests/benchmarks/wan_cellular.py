@@ -1,16 +1,17 @@
 """Part ``cellular`` of suite ``wan``: a fibre and two recorded phones' links, live, between real gateways.
 
 What ``replay`` computes is measured here. Two labs play the same recordings at the same time: in one the gateways act
-on what links do, in the other they only watch. Recordings as in ``wan_replay.py``; without them nothing is measured.
+on what links do, in the other they only watch. Transfers and cuts begin at the same point of the recordings in both.
+Recordings as in ``wan_replay.py``; without them nothing is measured.
 """
 
 import os
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
 
@@ -19,7 +20,7 @@ import numpy as np
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.bench.steal import StealMeter
 from nfvportal.lab.topology import TOPOLOGIES
-from tests.benchmarks.wan_bed import GATEWAYS, HOST, WanBed, wait_for, wan_bed
+from tests.benchmarks.wan_bed import GATEWAYS, HOST, WanBed, wan_bed
 from tests.benchmarks.wan_recordings import names_of
 from tests.benchmarks.wan_replay import ALARMS_PER_HOUR, GAP_OF_NOTHING, GOODPUT_OF_NOTHING, ROOT
 from tests.benchmarks.wan_replay_outcome import alarm_count
@@ -29,8 +30,19 @@ STEADY_BPS = 10_000_000
 PHONES = {"dsl": "20_000_000", "lte": "10_000_000"}
 # The virtual subnet at home on the first phone, and the host's address there. Calls come from a site's default subnet.
 CALLER_SUBNET, CALLER = 2, "10.1.2.10"
-WARM_S, TRANSFER_S, CALL_S, CUT_S = 4.0, 90.0, 25.0, 12.0
+WARM_S, TRANSFER_S, CALL_S, CUT_S, HEALED_S = 4.0, 90.0, 25.0, 12.0, 4.0
+# What a lab may take to start gateways and programs before a transfer.
+STARTING_S = 10.0
 PAYLOAD_SHARE = 1428 / 1514
+
+
+@dataclass(frozen=True, slots=True)
+class Transfer:
+    """What one connection over all links delivered in order, its longest wait, and what each link carried."""
+
+    goodput_bps: float
+    stall_s: float
+    carried_mbps: dict[str, float]
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,14 +50,14 @@ class Lived:
     """What one lab lived through.
 
     Args:
-        carried_mbps: by each link meanwhile.
+        whole, cut: a transfer while the phones only pause, and one while each dies for ``CUT_S``.
         gaps_ms: that one in a hundred of a call's exceeds, by load.
         told_count, alarm_count: failures that gateways told in ``watched_s`` without any, and alarms that follow.
-        found_ms: of real failures, see ``_found_ms``.
+        found_ms: of those cuts, see ``_found_ms``.
     """
 
-    goodput_bps: float
-    carried_mbps: dict[str, float]
+    whole: Transfer
+    cut: Transfer
     gaps_ms: dict[str, float]
     watched_s: float
     told_count: int
@@ -86,24 +98,37 @@ def _live(path: Path, time_share: float, is_acting: bool) -> Lived:
             for name, load in (("idle", 0), ("half_loaded", 0.5))
         }
         bed.make_default(1)
-        goodput_bps, carried_mbps = _transfer(bed, TRANSFER_S * time_share)
+        at_s, seconds = STARTING_S + 2 * CALL_S * time_share, TRANSFER_S * time_share
+        whole = _transfer(bed, at_s, seconds, lambda: None)
         false = (
             time.time() - began_s,
             len(bed.failures(began_s)),
             sum(_alarm_count(bed, link) for link in PHONES),
         )
-        found_ms = [_found_ms(bed, link) for link in PHONES if is_acting]
-        return Lived(goodput_bps, carried_mbps, gaps_ms, *false, found_ms)
+        found_ms: list[tuple[float, float] | None] = []
+        cut = _transfer(
+            bed,
+            at_s + seconds + STARTING_S,
+            len(PHONES) * (CUT_S + HEALED_S),
+            lambda: found_ms.extend(_found_ms(bed, link) for link in PHONES),
+        )
+        return Lived(whole, cut, gaps_ms, *false, found_ms)
 
 
 def _rows(name: str, ours: Lived, nothing: Lived) -> list[Row]:
-    mbps = {"acting_mbps": ours.goodput_bps / 1e6, "watching_mbps": nothing.goodput_bps / 1e6}
-    carried = {"acting_links_mbps": ours.carried_mbps, "watching_links_mbps": nothing.carried_mbps}
+    def of_nothing(figure: str, acting: Transfer, watching: Transfer) -> Row:
+        detail = {"acting": asdict(acting), "watching": asdict(watching)}
+        ratio = acting.goodput_bps / watching.goodput_bps
+        return Row(
+            f"{figure}_goodput_of_nothing", ratio, "ratio", GOODPUT_OF_NOTHING, "higher", detail=detail
+        )
+
     told = {"told": ours.told_count, "seconds": round(ours.watched_s)}
+    single_bps = STEADY_BPS * PAYLOAD_SHARE
     return [
-        Row(f"{name}_goodput_of_single", ours.goodput_bps / (STEADY_BPS * PAYLOAD_SHARE), "ratio", 1.0, "higher"),
-        Row(f"{name}_goodput_of_nothing", ours.goodput_bps / nothing.goodput_bps, "ratio", GOODPUT_OF_NOTHING,
-            "higher", detail={**mbps, **carried}),
+        Row(f"{name}_goodput_of_single", ours.whole.goodput_bps / single_bps, "ratio", 1.0, "higher"),
+        of_nothing(name, ours.whole, nothing.whole),
+        of_nothing(f"{name}_cut", ours.cut, nothing.cut),
         *(Row(f"{name}_{load}_udp_gap_of_nothing", gap_ms / nothing.gaps_ms[load], "ratio", GAP_OF_NOTHING,
             detail={"gap_ms": gap_ms}) for load, gap_ms in ours.gaps_ms.items()),
         Row(f"{name}_alarms", 3600 * ours.alarm_count / ours.watched_s, "1/h", ALARMS_PER_HOUR, detail=told),
@@ -134,36 +159,39 @@ def _gap_ms(bed: WanBed, seconds: float, load: float) -> float:
     return 1000 * float(np.quantile(np.diff(call.arrivals().times_s), 0.99))
 
 
-def _transfer(bed: WanBed, seconds: float) -> tuple[float, dict[str, float]]:
-    """Return what one connection delivers in order over all links in bit/s, and what each carries in Mbit/s."""
-    before, whole_s = bed.carried_bytes(), WARM_S + seconds + 1
+def _transfer(bed: WanBed, at_s: float, seconds: float, meanwhile: Callable[[], None]) -> Transfer:
+    """Send from a point of the recordings on; ``meanwhile`` begins when the connection has warmed up."""
+    began_s = next(
+        link["counters"]["began_at_s"] for link in bed.lab.status()["links"] if link["name"] in PHONES
+    )
+    from_s, whole_s = began_s + at_s + WARM_S, WARM_S + seconds + 1
+    _sleep_until(began_s + at_s)
+    before = bed.carried_bytes()
     with bed.flow("bulk", "mptcp", "branch-host", whole_s, local_address=HOST) as running:
-        pass
+        _sleep_until(from_s)
+        meanwhile()
     carried = {
         link: round(8e-6 * (size - before[link]) / whole_s, 2) for link, size in bed.carried_bytes().items()
     }
-    bins = [item for item in running.arrivals().bins if item[1]]
-    from_s = bins[0][0] + WARM_S
-    return 8 * sum(size for at_s, size in bins if from_s <= at_s < from_s + seconds) / seconds, carried
+    bins = [
+        (bin_s, size) for bin_s, size in running.arrivals().bins if size and 0 <= bin_s - from_s < seconds
+    ]
+    stall_s = np.diff([from_s, *(bin_s for bin_s, _ in bins), from_s + seconds]).max()
+    return Transfer(round(8 * sum(size for _, size in bins) / seconds), round(float(stall_s), 2), carried)
+
+
+def _sleep_until(at_s: float) -> None:
+    time.sleep(max(0.0, at_s - time.time()))
 
 
 def _found_ms(bed: WanBed, link: str) -> tuple[float, float] | None:
-    """Return when a phone's dead link was found, and when all had left it; ``None``: nobody was told within ``CUT_S``.
-
-    The transfer is remembered, so the gateway that sent it lets subflows wait.
-    """
+    """Cut a phone's link; return when that was found, and when all had left it. ``None``: nobody was told."""
     known = bed.failures(0)  # a failure has the time at which its silence began, which may be before the cut
     cut_s = float(bed.lab.fault(link, "blackhole")["at_s"])
-    try:
-        told = wait_for(
-            lambda: [each for each in bed.failures(0) if each not in known and each["data"]["link"] == link],
-            link,
-            CUT_S,
-        )
-        found_ms, left_ms = (1000 * (told[0]["data"][key] - cut_s) for key in ("detected_at_s", "acted_at_s"))
-        return found_ms, left_ms
-    except TimeoutError:
+    _sleep_until(cut_s + CUT_S)
+    told = [each["data"] for each in bed.failures(0) if each not in known and each["data"]["link"] == link]
+    bed.lab.clear(link)
+    _sleep_until(cut_s + CUT_S + HEALED_S)
+    if not told:
         return None
-    finally:
-        bed.lab.clear(link)
-        time.sleep(3)
+    return 1000 * (told[0]["detected_at_s"] - cut_s), 1000 * (told[0]["acted_at_s"] - cut_s)

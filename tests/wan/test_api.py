@@ -17,7 +17,7 @@ from apps.wan.services.pairs import pair_delete, pair_save
 from apps.wan.specs import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, rollup
 from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Link
+from nfvportal.inventory.models import Device, Link, Site
 from tests.support.demo import failover_make
 from tests.support.devices import device_id
 from tests.support.people import session_client, token_client
@@ -150,7 +150,9 @@ def test_a_host_without_agent_gets_its_settings_as_files(client: Client) -> None
     assert all("10.1.2.10" in file["text"] for file in files if "systemd/system" not in file["path"])
     pages = session_client("viewer")
     assert "From=10.1.2.10" in pages.get("/wan/hosts/branch-host/").content.decode()
-    assert "must be at a site with virtual subnets" in pages.get("/wan/hosts/hq-server/").content.decode()
+    assert "tcp_rmem" in pages.get("/wan/hosts/hq-server/").content.decode()
+    Device.objects.filter(name="hq-server").update(site=Site.objects.create(name="lonely"))
+    assert "must be at a site of a site pair" in pages.get("/wan/hosts/hq-server/").content.decode()
 
 
 UNKNOWN = [

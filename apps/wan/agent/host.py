@@ -24,6 +24,7 @@ from typing import Any
 
 from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, Subflow, switches_set
 from apps.wan.engine.addresses import EVERYWHERE
+from apps.wan.engine.multipath_switches import HOST_SWITCHES
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import EXISTS, GONE, Address, Netlink, Route, Rule
 from nfvportal.agent.role import RoleContext, end_task
@@ -176,7 +177,7 @@ class Host:
         """Set addresses, then routes and rules, then what Multipath TCP needs. Repeating changes nothing."""
         spec, kernel = self._spec, self._kernel
         number = socket.if_nametoindex(spec.interface) if spec.addresses else 0
-        switches_set(is_wanted=spec is not UNTOUCHED)
+        switches_set(HOST_SWITCHES, is_wanted=spec is not UNTOUCHED)
         held = {rule for rule in kernel.rules(PROTOCOL) if rule.table in TABLES}
         wanted = {
             Rule(

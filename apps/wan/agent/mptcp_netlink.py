@@ -7,12 +7,11 @@ import contextlib
 import os
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 
-from apps.wan.engine.multipath_switches import SWITCHES
 from nfvportal.agent.netlink import (
     NetlinkError,
     family_of,
@@ -68,9 +67,9 @@ class Subflow:
     bytes_received: int
 
 
-def switches_set(*, is_wanted: bool) -> None:
-    """Give those of ``SWITCHES`` that this kernel has our values, or its own again."""
-    for name, (ours, before) in SWITCHES.items():
+def switches_set(switches: Mapping[str, tuple[str, str]], *, is_wanted: bool) -> None:
+    """Give those of a table of ``multipath_switches.py`` that this kernel has our values, or its own again."""
+    for name, (ours, before) in switches.items():
         with contextlib.suppress(FileNotFoundError):
             Path("/proc/sys", *name.split(".")).write_text(ours if is_wanted else before)
 

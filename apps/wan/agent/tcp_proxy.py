@@ -25,6 +25,7 @@ from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import PairSpec
 from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, switches_set
 from apps.wan.agent.proxy_process import End
+from apps.wan.engine.multipath_switches import SENDER_SWITCHES
 from nfvportal.agent.netlink import NetlinkError
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
@@ -108,7 +109,7 @@ class TcpProxy:
         Returns:
             Interface and port of connections that the device's own firewall kept from us.
         """
-        switches_set(is_wanted=True)
+        switches_set(SENDER_SWITCHES, is_wanted=True)
         _run("ip", "route", "replace", "local", "default", "dev", "lo", "table", MARK, "proto", PROTOCOL)
         if not _rules():
             rule = ("fwmark", MARK, "lookup", MARK, "priority", RULE_PRIORITY, "protocol", PROTOCOL)
@@ -136,7 +137,7 @@ class TcpProxy:
             return  # they come first and go last
         _run("nft", "-f", "-", text=f"table ip {TABLE} {{\n}}\ndelete table ip {TABLE}\n")
         _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
-        switches_set(is_wanted=False)
+        switches_set(SENDER_SWITCHES, is_wanted=False)
         _run("ip", "route", "flush", "table", MARK)
         _run("ip", "rule", "delete", "fwmark", MARK)
         self._ruled = ""

@@ -12,7 +12,7 @@ all three are the same.
 | no habit of this link | *down*: people are told; its traffic is long gone |
 
 Of a link that pauses, subflows leave only the way that is silent: what is sent the other way still arrives. Where
-they carry bulk data and pauses are frequent, they leave only when it is lost (``bulk_sending.py``).
+they carry bulk data and pauses are frequent, they leave only when it is lost (``bulk_sending.py``), and return later.
 Links that lose too much are left as well (``brown_out.py``); either end may ask for it.
 
 Transitions of one link for single-path traffic (``unheard``: the peer says that it does not hear us on this link):
@@ -65,6 +65,9 @@ CLOCK_JUMP_S = 10.0
 
 # What people were told of and lasted so long was a failure, however often it happens.
 FAILURE_S = 1.0
+
+# After so long a pause a link first delivers its old queue, and often pauses again: bulk data stays away meanwhile.
+DRAIN_S = 0.5
 
 # A link that single-path traffic had to leave is called pausing for so long.
 PAUSING_S = 60.0
@@ -311,7 +314,11 @@ class Detector:
         heard = {
             link.name
             for link in links
-            if link.noticed_s is None or (is_multipath and self._may_wait(link, bulk))
+            if (
+                link.takes_subflows(self._tick_s, link.name in bulk)
+                if is_multipath
+                else link.noticed_s is None
+            )
         }
         good = {link.name for link in links if link.name in heard and not self._is_lossy(link)}
         calm = {
@@ -322,12 +329,6 @@ class Detector:
         chosen = (good if is_multipath else calm) or good or heard or self.up
         # At the start nothing has been proven broken, but who has a choice rides on what works.
         return self._chosen.setdefault((is_multipath, bulk), frozenset(chosen - self.unknown or chosen))
-
-    def _may_wait(self, link: WatchedLink, bulk: frozenset[str]) -> bool:
-        """Whether subflows sit a pause out: it is a habit, and what we send still arrives, or is too much to repeat."""
-        has_habit = link.habit.patience(self._tick_s).down_s > self._least_s
-        is_better_left = link.is_stuck if link.name in bulk else link.unheard_since_s < math.inf
-        return has_habit and not link.is_told and not is_better_left
 
     @property
     def up(self) -> frozenset[str]:
@@ -501,7 +502,9 @@ class Detector:
             elif link.unheard_since_s < math.inf:
                 unheard_s = link.unheard_s(now_s)
                 self._learn(link, unheard_s, unheard_s)
-                link.unheard_since_s, link.is_stuck = math.inf, False
+                if link.is_stuck and unheard_s >= FAILURE_S and link.habit.is_frequent:
+                    link.drained_s = now_s + DRAIN_S
+                link.unheard_since_s = math.inf
 
     def _learn(self, link: WatchedLink, silence_s: float, lasted_s: float) -> None:
         """Count a silence that is over as the link's habit, unless it was a failure: told to people, and no short one.
@@ -544,6 +547,7 @@ class Detector:
     def _return(self, link: WatchedLink, silence_s: float, now_s: float) -> list[Action]:
         """Have traffic come back: subflows at once, the rest after a hold-down."""
         is_heard = not link.is_rx_down and link.unheard_since_s == math.inf and self._is_fresh(link, now_s)
+        link.is_stuck &= link.unheard_since_s < math.inf or now_s < link.drained_s
         if is_heard and link.has_echo:
             link.noticed_s, link.is_lost = None, False
         if link.state == LinkState.DOWN:

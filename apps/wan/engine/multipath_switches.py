@@ -1,9 +1,9 @@
-"""What a kernel that sends with Multipath TCP is told: hosts with our agent or without, gateways with the TCP proxy."""
+"""What a kernel that speaks Multipath TCP is told: hosts with our agent or without, gateways with the TCP proxy."""
 
 from typing import Final
 
 # TABLE: sysctl -> (our value, the kernel's own).
-SWITCHES: Final = {
+SENDER_SWITCHES: Final = {
     # A black hole must not switch Multipath TCP off for an hour. Kernels before 6.12 have no such switch.
     "net.mptcp.blackhole_timeout": ("0", "3600"),
     # What is not sent yet stays free to go over any subflow: bound to one, it would wait there after a failover.
@@ -11,4 +11,11 @@ SWITCHES: Final = {
     # A connection may hold this much more than its subflows do, so the others go on while one is stuck for seconds.
     # Only the first of the three numbers changes. It is also what a socket may keep when the kernel is short of memory.
     "net.ipv4.tcp_wmem": ("8388608", "4096"),
+}
+
+# Not for the proxy: a gateway would hold so much for every host that reads slowly.
+HOST_SWITCHES: Final = SENDER_SWITCHES | {
+    # The window must be wider than what a sender holds. Linux drops what arrives beyond its edge, although the subflow
+    # acknowledges it; the connection then sends it again piece by piece, and delivers nothing for seconds.
+    "net.ipv4.tcp_rmem": ("4096 16777216", "4096 131072"),
 }

@@ -36,7 +36,8 @@ class WatchedLink:
         left_s: when single-path traffic left lately.
         rtt_ms: the newest round trip, ``left_rtt_ms``: the one before that traffic left; infinite: not known.
         unheard_since_s: since when the peer says that it is late on its way there.
-        is_stuck: whether it has said so for so long that not even bulk data should wait.
+        is_stuck: whether it has said so for so long that not even bulk data should wait, or come back yet.
+        drained_s: when the queue is gone that its last long pause left.
         noticed_s: when the silence that goes on was first acted upon; ``None``: subflows may ride.
         last_heard_s: what ``heard_s`` was then.
         is_lost: whether that silence is so long that nobody should wait for what is under way.
@@ -63,6 +64,7 @@ class WatchedLink:
     left_rtt_ms: float = math.inf
     unheard_since_s: float = math.inf
     is_stuck: bool = False
+    drained_s: float = -math.inf
     noticed_s: float | None = None
     last_heard_s: float | None = None
     is_lost: bool = False
@@ -85,7 +87,16 @@ class WatchedLink:
         """Return for how long the peer has not heard it: the peer says so when it is late, by the same habit."""
         return now_s - self.unheard_since_s + self.habit.patience(now_s).late_s
 
+    def takes_subflows(self, now_s: float, is_bulk: bool) -> bool:
+        """Whether subflows may ride. They sit out a usual pause if what we send arrives, or is too much to repeat."""
+        if is_bulk and self.is_stuck:
+            return False
+        if self.noticed_s is None:
+            return True
+        has_habit = self.habit.patience(now_s).down_s > self.habit.patient_s
+        return has_habit and not self.is_told and (is_bulk or self.unheard_since_s == math.inf)
+
     def is_held(self, now_s: float) -> bool:
-        """Whether its hold-down goes on: for longer while its round trip is far above what traffic knew of it."""
+        """Whether its hold-down goes on: for longer while it is stuck, or much slower than traffic knew it."""
         is_slower = self.rtt_ms > self.left_rtt_ms + SLOWER_MS
-        return now_s < self.hold_until_s + (SLOWER_FOR_S if is_slower else 0.0)
+        return self.is_stuck or now_s < self.hold_until_s + (SLOWER_FOR_S if is_slower else 0.0)

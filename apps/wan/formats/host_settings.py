@@ -1,14 +1,15 @@
 """What a host needs to use all links, as files that its own system reads: for hosts without our agent. Pure.
 
 They ask for what ``agent/host.py`` does: an address in each virtual subnet, packets of each address by its own gateway,
-and a subflow of Multipath TCP from each.
+and a subflow of Multipath TCP from each. A host at the headquarters only has to accept them.
 """
 
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from apps.wan.engine.addresses import EVERYWHERE, version_of
-from apps.wan.engine.multipath_switches import SWITCHES
+from apps.wan.engine.multipath_switches import HOST_SWITCHES
 
 TABLE_BASE: Final = 20_000
 # NetworkManager's flags "enabled" and "subflow", since 1.40: it makes the endpoints itself.
@@ -31,12 +32,17 @@ def host_settings(spec: Mapping[str, Any]) -> list[SettingsFile]:
     >>> [file.path for file in host_settings(spec)][0]
     '/etc/systemd/network/10-eth0.network'
     """
-    name, addresses = spec["interface"], spec["addresses"]
     limits = f"subflows {spec['subflow_limit']} add_addr_accepted {spec['add_addr_accepted']}"
-    switches = " ".join(f"{switch}={ours}" for switch, (ours, _) in SWITCHES.items())
+    switches = shlex.join(f"{switch}={ours}" for switch, (ours, _) in HOST_SWITCHES.items())
     kernel = [f"sysctl -e -w {switches}", f"ip mptcp limits set {limits}"]
-    endpoints = [f"ip mptcp endpoint add {_ip(one)} dev {name} subflow" for one in addresses]
     unit = "/etc/systemd/system/multipath-tcp.service"
+    if not spec["addresses"]:
+        return [
+            SettingsFile("systemd", unit, _unit(kernel)),
+            SettingsFile("Any other Linux", "/etc/rc.local", "\n".join([*kernel, ""])),
+        ]
+    name, addresses = spec["interface"], spec["addresses"]
+    endpoints = [f"ip mptcp endpoint add {_ip(one)} dev {name} subflow" for one in addresses]
     return [
         SettingsFile(
             "systemd-networkd", f"/etc/systemd/network/10-{name}.network", _networkd(name, addresses)

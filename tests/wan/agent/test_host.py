@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.host import Host
-from apps.wan.engine.multipath_switches import SWITCHES
+from apps.wan.engine.multipath_switches import HOST_SWITCHES
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.web import eventually
@@ -144,7 +144,7 @@ def test_a_smaller_spec_removes_what_we_set_and_nothing_else() -> None:
 
 def whole_kernel() -> list[str]:
     shown = [ip(f"{what} show") for what in ("address", "rule", "route", "mptcp endpoint", "mptcp limits")]
-    paths = [Path("/proc/sys", *name.split(".")) for name in SWITCHES]
+    paths = [Path("/proc/sys", *name.split(".")) for name in HOST_SWITCHES]
     return [*shown, *(path.read_text() for path in paths if path.exists())]
 
 

@@ -124,6 +124,18 @@ def test_bulk_data_sits_out_the_pauses_that_acknowledgements_flee_and_leaves_a_b
         assert "radio" not in end.choices[-1].bulk
 
 
+def test_after_a_long_pause_bulk_data_stays_away_while_the_old_queue_drains_and_the_link_pauses_again() -> (
+    None
+):
+    usual = [(at, at + 150) for at in range(300, 9000, 300)]
+    replay = replay_of([*usual, (9500, 11_000), (11_300, 11_450)], 12_500)
+    replay.run(12_500)
+    for end in replay.ends:
+        late = [choice for choice in end.choices if choice.at_ms > 10_900]
+        assert next(choice.at_ms for choice in late if "radio" in choice.multipath) < 11_100
+        assert 11_500 < next(choice.at_ms for choice in late if "radio" in choice.bulk) < 11_600
+
+
 def test_a_bad_moment_does_not_make_bulk_data_wait_at_the_next_failure() -> None:
     replay = replay_of([(500, 1000), (1500, 2000)], 7000)
     replay.run(6000)

@@ -36,9 +36,9 @@ if [ -e "$1/10-eth0.network" ]; then
 fi
 sed -n 's/^ExecStart=-//p' "$1/multipath-tcp.service" >"$1/commands" 2>/dev/null || cp "$1/rc.local" "$1/commands"
 sh -e "$1/commands" >&2 || exit 1
-grep -q ^8388608 /proc/sys/net/ipv4/tcp_wmem || { kill $!; exit 1; }
+grep -q ^8388608 /proc/sys/net/ipv4/tcp_wmem && grep -qw 16777216 /proc/sys/net/ipv4/tcp_rmem || { kill $!; exit 1; }
 for words in "address show eth0" "rule" "route show table 20001" "route show table 20002" "mptcp endpoint"; do
-  ip -json $words | tr -d '\\n'; echo
+  said=$(ip -json $words) && echo "$said" | tr -d '\\n'; echo
 done
 kill $! 2>/dev/null
 exit 0
@@ -72,6 +72,16 @@ def test_a_host_without_agent_uses_all_links(system: str, tmp_path: Path) -> Non
     assert [(one["address"], one["subflow"]) for one in endpoints] == [
         (address, True) for address in addresses
     ]
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or bool(probe_isolation()), reason="needs root and network namespaces")
+@pytest.mark.parametrize("system", ["systemd", "Any other Linux"])
+def test_a_host_at_the_headquarters_gets_the_buffers_and_no_address(system: str, tmp_path: Path) -> None:
+    spec = {"addresses": [], "subflow_limit": 8, "add_addr_accepted": 8}
+    (interface,), *_, endpoints = told(
+        [file for file in host_settings(spec) if file.system == system], tmp_path
+    )
+    assert [one for one in interface["addr_info"] if one["family"] == "inet"] == endpoints == []
 
 
 def test_network_manager_gets_the_same() -> None:
