@@ -22,6 +22,8 @@ SPARE_S: Final = 60.0
 CHUNK_BYTES: Final = 1 << 18
 # Bound early to a fast subflow, bytes would wait there after a failover; see agent/host.py.
 UNSENT_BYTES: Final = 131_072
+# A transfer needs a window wider than what its sender holds; see engine/multipath_switches.py.
+TRANSFER_BYTES, WINDOW_BYTES = 2 << 20, 12 << 20
 # Idle connections stand a failure as long as busy ones do: the kernel sends data again for a quarter of an hour.
 ASK_EVERY_S, ASK_COUNT = 60, 15
 # A socket that is closed, or whose process dies, ends by a reset; only after both ends it does not.
@@ -128,11 +130,26 @@ async def connect_as(source: Address, target: Address) -> socket.socket:
 
 
 async def _carry(source: socket.socket, sink: socket.socket) -> None:
-    loop = asyncio.get_running_loop()
+    loop, carried_bytes = asyncio.get_running_loop(), 0
     while data := await loop.sock_recv(source, CHUNK_BYTES):
+        if carried_bytes < TRANSFER_BYTES <= carried_bytes + len(data):
+            _widen(source)
+        carried_bytes += len(data)
         await loop.sock_sendall(sink, data)
         await asyncio.sleep(0)  # a socket that is always ready would never let others have their turn
     sink.shutdown(socket.SHUT_WR)
+
+
+def _widen(source: socket.socket) -> None:
+    """Give a connection from the other gateway room for ``WINDOW_BYTES``, as far as ``tcp_rmem`` allows.
+
+    The kernel makes room for what a reader says it waits for, and leaves it there. Unlike ``SO_RCVBUF`` this needs no
+    privilege, and the buffer can still grow.
+    """
+    if source.getsockopt(socket.SOL_SOCKET, socket.SO_PROTOCOL) == IPPROTO_MPTCP:
+        with contextlib.suppress(OSError):
+            for size_bytes in (WINDOW_BYTES, 1):
+                source.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size_bytes)
 
 
 async def read_exactly(source: socket.socket, size: int) -> bytes:

@@ -13,7 +13,7 @@ SENDER_SWITCHES: Final = {
     "net.ipv4.tcp_wmem": ("8388608", "4096"),
 }
 
-# Not for the proxy: a gateway would hold so much for every host that reads slowly.
+# Not for the proxy, which would hold so much for every connection: it widens the windows of transfers alone.
 HOST_SWITCHES: Final = SENDER_SWITCHES | {
     # The window must be wider than what a sender holds. Linux drops what arrives beyond its edge, although the subflow
     # acknowledges it; the connection then sends it again piece by piece, and delivers nothing for seconds.

@@ -3,11 +3,12 @@
 import asyncio
 import contextlib
 import socket
+from unittest.mock import patch
 
 import pytest
 
 from apps.wan.agent import tcp_relay
-from apps.wan.agent.tcp_relay import Carried, Spare, connect_as
+from apps.wan.agent.tcp_relay import IPPROTO_MPTCP, Carried, Spare, connect_as, open_socket, read_exactly
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
 
@@ -44,6 +45,32 @@ def test_a_fast_connection_leaves_others_their_turn(monkeypatch: pytest.MonkeyPa
             return count
 
     assert asyncio.run(carry()) < 100
+
+
+@pytest.mark.parametrize("protocol", [IPPROTO_MPTCP, socket.IPPROTO_TCP])
+@in_namespace
+def test_only_a_transfer_from_the_other_gateway_gets_a_wide_window(protocol: int) -> None:
+    async def buffers_bytes() -> list[int]:
+        """Return the receive buffer after a few bytes, after a transfer, and after one byte more."""
+        loop, (sink, reader), found = asyncio.get_running_loop(), _ends(), []
+        with sink, reader, open_socket(protocol) as listener, open_socket(protocol) as sender:
+            listener.bind(("127.0.0.1", 5000))
+            listener.listen()
+            await loop.sock_connect(sender, listener.getsockname())
+            with (await loop.sock_accept(listener))[0] as source:
+                way = asyncio.create_task(Carried().relay(1, source, sink))
+                for size in (10, 1000, 1):
+                    await loop.sock_sendall(sender, bytes(size))
+                    async with asyncio.timeout(5):
+                        await read_exactly(reader, size)
+                    found.append(source.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF))
+                way.cancel()
+                await asyncio.gather(way, return_exceptions=True)
+        return found
+
+    with patch.object(tcp_relay, "TRANSFER_BYTES", 1000):  # too few for the kernel to widen anything itself
+        is_wide = [size > 2 << 20 for size in asyncio.run(buffers_bytes())]
+    assert is_wide == [False, *[protocol == IPPROTO_MPTCP] * 2]
 
 
 @in_namespace
