@@ -23,7 +23,7 @@ CHUNK_BYTES: Final = 1 << 18
 # Bound early to a fast subflow, bytes would wait there after a failover; see agent/host.py.
 UNSENT_BYTES: Final = 131_072
 # A transfer needs a window wider than what its sender holds; see engine/multipath_switches.py.
-TRANSFER_BYTES, WINDOW_BYTES = 2 << 20, 12 << 20
+TRANSFER_BYTES, WINDOW_BYTES = 2 << 20, 16 << 20
 # Idle connections stand a failure as long as busy ones do: the kernel sends data again for a quarter of an hour.
 ASK_EVERY_S, ASK_COUNT = 60, 15
 # A socket that is closed, or whose process dies, ends by a reset; only after both ends it does not.
