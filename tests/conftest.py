@@ -4,6 +4,7 @@ import gc
 import os
 import re
 from collections.abc import Generator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from hypothesis import settings
 from pytest_django import DjangoDbBlocker
 from xdist.scheduler import LoadScopeScheduling
 
+from nfvportal.bench.steal import has_host, processors_awake
 from tests.support.tables import empty_patiently, tables_note
 from tests.support.whole_portal import RUNNING
 
@@ -97,6 +99,14 @@ def django_db_setup(django_db_setup: None, django_db_blocker: DjangoDbBlocker) -
     """The test database, with a note of what is in it."""
     with django_db_blocker.unblock():
         tables_note()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
+    """Keep virtual processors awake for the timed tests: a busy host wakes them so late that healthy links pause."""
+    is_timed = any(item.get_closest_marker("machine") for item in session.items)
+    with processors_awake() if is_timed and has_host() else nullcontext():
+        return (yield)
 
 
 @pytest.hookimpl(wrapper=True)
