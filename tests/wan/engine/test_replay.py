@@ -124,9 +124,7 @@ def test_bulk_data_sits_out_the_pauses_that_acknowledgements_flee_and_leaves_a_b
         assert "radio" not in end.choices[-1].bulk
 
 
-def test_after_a_long_pause_bulk_data_stays_away_while_the_old_queue_drains_and_the_link_pauses_again() -> (
-    None
-):
+def test_after_a_long_pause_bulk_data_stays_away_while_the_old_queue_drains() -> None:
     usual = [(at, at + 150) for at in range(300, 9000, 300)]
     replay = replay_of([*usual, (9500, 11_000), (11_300, 11_450)], 12_500)
     replay.run(12_500)
