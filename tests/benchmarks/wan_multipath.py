@@ -5,7 +5,8 @@ most ``SHARED_WINDOWS`` times all windows beyond the first byte that is missing.
 too, until after ``REINJECT_MS`` the kernel sends again what is stuck. A subflow that hears nothing tries with one
 packet, first after two round trips, then after timeouts that double. What is answered on another link than the rest was
 sent by proves the rest lost; a silence that ends before costs nothing. An answer acknowledges all that has arrived, so
-a try also ends the wait for acknowledgements that are stuck on their way back.
+a try also ends the wait for acknowledgements that are stuck on their way back. A gateway may hedge the first
+link: what neither the subflow nor the connection has acknowledged in time takes the second as well, at once.
 
 Source: RFC 8985 (tail loss probe, loss by time), RFC 6298 (timeouts). Measured of Linux 6.18, two links of 50 Mbit/s
 and 20 ms, one black hole, in ms of lost capacity: 752 alone; 46 to 60 when the subflow is moved within 60 ms, 76 after
@@ -26,7 +27,13 @@ Numbers = npt.NDArray[np.int64]
 
 
 def delivered_packets(
-    carried: Numbers, delays_ms: Numbers, acks_ms: Numbers, routes: Numbers, again: Numbers, windows: Numbers
+    carried: Numbers,
+    delays_ms: Numbers,
+    acks_ms: Numbers,
+    routes: Numbers,
+    again: Numbers,
+    patience_ms: Numbers,
+    windows: Numbers,
 ) -> int:
     """Return how many packets arrive in order.
 
@@ -36,6 +43,7 @@ def delivered_packets(
         acks_ms: [subflow, ms] how long an acknowledgement takes that leaves then, the other way.
         routes: [subflow, ms] the link that a subflow rides on.
         again: [subflow, ms] where not 0, a gateway sends again what is under way and at most so many ms old.
+        patience_ms: [ms] where not 0, a gateway copies what the first link has held for so long.
         windows: [subflow] packets that it keeps under way.
 
     Complexity: O(ms x links + packets).
@@ -43,9 +51,9 @@ def delivered_packets(
     shared = SHARED_WINDOWS * int(windows.sum())
     room = 2 * int(carried.sum()) + 2 * shared
     places = (9, max(len(routes), len(carried)))
-    shapes = ((len(carried), room), (3, room), places, (RING_MS, len(windows), 2))
+    shapes = ((len(carried), room), (4, room), places, (RING_MS, len(windows), 2))
     scratch = [np.zeros(shape, np.int64) for shape in shapes]
-    return int(_deliver(carried, delays_ms, acks_ms, routes, again, windows, shared, *scratch))
+    return int(_deliver(carried, delays_ms, acks_ms, routes, again, patience_ms, windows, shared, *scratch))
 
 
 @inlined
@@ -55,6 +63,20 @@ def _send(packet: int, now: int, link: int, queues: Numbers, packets: Numbers, p
     queues[link, tails[link] % queues.shape[1]] = packet
     tails[link] += 1
     sent_ms[packet], carrier[packet] = now, link
+
+
+@inlined
+def _hedge(
+    oldest: int, following: int, now: int, patience: int, queues: Numbers, packets: Numbers, places: Numbers
+) -> int:
+    """Copy what is overdue on the first link, from one packet on; return the first one that is not due yet."""
+    tails, sent_ms, carrier, answered_ms = places[1], packets[1], packets[2], packets[3]
+    while oldest < following and (carrier[oldest] or now - sent_ms[oldest] >= patience):
+        if patience and not carrier[oldest] and not 0 < answered_ms[oldest] <= now:
+            queues[1, tails[1] % queues.shape[1]] = oldest
+            tails[1] += 1
+        oldest += 1
+    return oldest
 
 
 @inlined
@@ -114,6 +136,7 @@ def _arrive(
     arrives = min(now + delays_ms[link], acks_ms.shape[1] - 1)
     acked_at = now + delays_ms[link] + min(RING_MS - 1 - delays_ms[link], acks_ms[flow, arrives])
     acked[acked_at % RING_MS, flow, 0], acked[acked_at % RING_MS, flow, 1] = arrived[flow], sent_ms[packet]
+    packets[3, packet] = acked_at
     if proofs_ms[flow] == -packet - 1 and carrier[packet] == link:
         proofs_ms[flow] = acked_at
 
@@ -125,6 +148,7 @@ def _deliver(
     acks_ms: Numbers,
     routes: Numbers,
     again: Numbers,
+    patience_ms: Numbers,
     windows: Numbers,
     shared: int,
     queues: Numbers,
@@ -136,15 +160,15 @@ def _deliver(
 
     Args:
         queues: [link, place] packets that wait. This and all that follow are zeros to work with.
-        packets: of each its subflow + 1 (-1: arrived), when it was last sent, and by which link. The last ones are
-            the subflows' tries that bring nothing new.
+        packets: of each its subflow + 1 (-1: arrived), when it was last sent, by which link, and when its answer
+            comes. The last ones are the subflows' tries that bring nothing new.
         places: of queues head and tail; of subflows how much is acknowledged, whether stuck, when last
             acknowledged, the round trip, when the answer to a try arrives, how much has arrived, and was sent.
         acked: [ms % RING_MS, subflow] how much will be acknowledged then in all, and when the last of it was sent.
     """
     heads, tails, known, stuck, acked_ms = places[0], places[1], places[2], places[3], places[4]
     owner, rtts, sent = packets[0], places[5], places[8]
-    following = first_missing = 0
+    following = first_missing = unhedged = 0
     for flow in range(len(windows)):
         owner[len(owner) - 1 - flow] = flow + 1
     for now in range(carried.shape[1]):
@@ -155,6 +179,9 @@ def _deliver(
             if now and routes[flow, now] != routes[flow, now - 1]:
                 stuck[flow] = 0
             _repair(flow, now, first_missing, following, routes, again, queues, packets, places)
+        unhedged = _hedge(
+            max(unhedged, first_missing), following, now, patience_ms[now], queues, packets, places
+        )
         for link in range(len(carried)):
             for _ in range(min(carried[link, now], tails[link] - heads[link])):
                 packet = queues[link, heads[link] % queues.shape[1]]

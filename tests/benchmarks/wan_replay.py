@@ -111,7 +111,7 @@ def rows_of(figure: str, outcomes: Sequence[Outcome], options: BenchOptions) -> 
         row("udp_gap_of_nothing", _against(NOTHING, gaps_ms), "ratio", GAP_OF_NOTHING, "lower"),
         row("found_of_before", {label: ours / before for label, (ours, before, _) in found_ms.items()},
             "ratio", FOUND_OF_BEFORE, "lower", found_ms=found_ms),
-        row("bulk_left", {label: bulk for label, (*_, bulk) in found_ms.items()}, "ms", None, "lower"),
+        row("bulk_helped", {label: bulk for label, (*_, bulk) in found_ms.items()}, "ms", None, "lower"),
         row("alarms", alarms, "1/h", ALARMS_PER_HOUR, "lower",
             told={each.world.label: each.told_count for each in outcomes}),
     ]  # fmt: skip

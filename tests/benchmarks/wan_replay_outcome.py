@@ -1,7 +1,8 @@
 """What became of traffic beside a steady link: with our decisions, the rule of before, none, and the best ones.
 
 The best are choices that nobody can make before: to leave for good, or for all silences longer than some length, from
-their first moment to their last, with and without sending again what is under way.
+their first moment to their last, with and without sending again what is under way; or to stay, and to
+copy what has waited for some time.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -13,11 +14,12 @@ import numpy as np
 
 from apps.wan.agent.replay_ring import KEEP_S
 from apps.wan.engine.detector import LinkDown, LinkUp
+from apps.wan.engine.hedging import MOST_PATIENCE_S, patience_s
 from apps.wan.engine.map_planner import LinkWeight, plan_map
 from nfvportal.alarms.engine import Memory, judge, remember
 from nfvportal.alarms.kinds import KINDS
 from tests.benchmarks.wan_multipath import Numbers, delivered_packets
-from tests.benchmarks.wan_recordings import Direction, Times, probe_arrivals_ms, steady
+from tests.benchmarks.wan_recordings import PACKET_BYTES, Direction, Times, probe_arrivals_ms, steady
 from tests.benchmarks.wan_replay_pair import INTERVAL_MS, Choice, End, Replay, sent_ms
 from tests.benchmarks.wan_silence_rule import SilenceRule
 
@@ -32,8 +34,9 @@ LINKS = ("recorded", "steady")
 WEIGHTS = tuple(LinkWeight(name, 1) for name in LINKS)
 OURS, BEFORE, NOTHING = "ours", "before", "nothing"
 
-# By which link traffic rides at each ms (0: recorded, its home, 1: steady), and up to which age it is sent again.
-Plan = tuple[Numbers, Numbers]
+# At each ms: by which link traffic rides (0: recorded, its home, 1: steady), up to which age it is sent again, and
+# after how long it is copied.
+Plan = tuple[Numbers, Numbers, Numbers]
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,8 +62,8 @@ class Outcome:
     Args:
         goodputs: by direction: choice -> packets of Multipath TCP that arrived in order.
         gaps_ms: by direction: choice -> gap in a call that one in a hundred exceeds.
-        found_ms: of black holes: when traffic had left, by the gateways and by the rule of before, and when subflows
-            with bulk data had.
+        found_ms: of black holes: when traffic had left, by the gateways and by the rule of before, and when bulk
+            data had, or its copies began to at the latest.
         alarm_count: alarms that the portal would have opened.
         told_count: failures that gateways told it.
     """
@@ -90,14 +93,16 @@ def outcome_of(world: World, cut_count: int) -> Outcome:
         cuts.append((cut_ms, replay.cut("recorded", CUT_MS)))
     replay.run(world.duration_ms)
     before = [SilenceRule.of(times_ms[times_ms < world.duration_ms]) for times_ms in arrivals["recorded"]]
-    plans = [_plans(world, end, before, arrivals["recorded"][way]) for way, end in enumerate(replay.ends)]
+    plans = [
+        _plans(world, way, end, before, arrivals["recorded"][way]) for way, end in enumerate(replay.ends)
+    ]
     goodputs, gaps_ms = [], []
     for way, end in enumerate(replay.ends):
         acks_ms = np.stack([_acks_ms(arrivals[name][1 - way], 1 - way, world.duration_ms) for name in LINKS])
-        acks = {name: route for name, (route, _) in plans[1 - way].items()}
+        acks = {name: route for name, (route, *_) in plans[1 - way].items()}
         acks[OURS] = _ridden(replay.ends[1 - way].choices, world.duration_ms, "multipath")
         goodputs.append(_goodputs(world, (world.pair[way], steady_way), acks_ms, plans[way], acks))
-        routes = {name: route for name, (route, _) in plans[way].items()}
+        routes = {name: route for name, (route, *_) in plans[way].items()}
         routes[OURS] = _ridden(end.choices, world.duration_ms, "single_path")
         call = [arrivals[name][way] for name in LINKS]
         gaps_ms.append({name: _gap_ms(call, way, route) for name, route in routes.items()})
@@ -113,24 +118,27 @@ def outcome_of(world: World, cut_count: int) -> Outcome:
     )
 
 
-def _plans(world: World, end: End, before: Sequence[SilenceRule], arrived_ms: Times) -> dict[str, Plan]:
+def _plans(
+    world: World, way: int, end: End, before: Sequence[SilenceRule], arrived_ms: Times
+) -> dict[str, Plan]:
     """Return all choices that are compared, for the subflow at home on the recorded link."""
     duration_ms = world.duration_ms
     never = np.zeros(duration_ms, np.int64)
     away = _away([span for rule in before for span in rule.away_ms], duration_ms)
     ours = _ridden(end.choices, duration_ms, "bulk"), _sent_again(end.choices, duration_ms)
     plans = {
-        OURS: ours,
-        BEFORE: (away, _leaving(away)),
-        NOTHING: (never, never),
-        "for good": (never + 1, never),
+        OURS: (*ours, _patience_ms(world, way, end.choices)),
+        BEFORE: (away, _leaving(away), never),
+        NOTHING: (never, never, never),
+        "for good": (never + 1, never, never),
     }
     heard_ms = np.sort(arrived_ms[arrived_ms < duration_ms]) - world.pair[0].delay_ms
     for least_ms in HINDSIGHT_MS:
         long = np.flatnonzero(np.diff(heard_ms) > least_ms)
         route = _away(list(zip(heard_ms[long], heard_ms[long + 1], strict=True)), duration_ms)
-        plans[f"{least_ms} ms"] = route, never
-        plans[f"{least_ms} ms, sent again"] = route, _leaving(route)
+        plans[f"{least_ms} ms"] = route, never, never
+        plans[f"{least_ms} ms, sent again"] = route, _leaving(route), never
+        plans[f"copied after {least_ms} ms"] = never, never, never + least_ms
     return plans
 
 
@@ -151,6 +159,18 @@ def _sent_again(choices: Sequence[Choice], duration_ms: int) -> Numbers:
         if "recorded" in later.lost - earlier.lost - later.bulk:  # only what has moved
             again[int(later.at_ms)] = KEPT_MS
     return again
+
+
+def _patience_ms(world: World, way: int, choices: Sequence[Choice]) -> Numbers:
+    """Return after how long a gateway copies, at each ms; 0: it does not."""
+    waited_ms = round(
+        1000
+        * patience_s(STEADY_BPS + 8000 * PACKET_BYTES * len(world.pair[way].carried_ms) / world.duration_ms)
+    )
+    patience_ms = np.zeros(world.duration_ms, np.int64)
+    for choice in choices:
+        patience_ms[int(choice.at_ms) :] = waited_ms * ("recorded" in choice.hedged)
+    return patience_ms
 
 
 def _away(spans_ms: Sequence[tuple[float, float]], duration_ms: int) -> Numbers:
@@ -202,9 +222,10 @@ def _goodputs(
             np.stack([np.where(routes_back[name], acks_ms[1], acks_ms[0]), acks_ms[1]]),
             np.stack([route, home]),
             np.stack([again, never]),
+            patience_ms,
             windows,
         )
-        for name, (route, again) in plans.items()
+        for name, (route, again, patience_ms) in plans.items()
     }
 
 
@@ -232,7 +253,10 @@ def _found_ms(
     ]
     told_ms = min(noticed_ms) + STEADY_DELAY_MS + INTERVAL_MS / 2
     ours_ms = left_ms(lambda choice: choice.multipath | choice.single_path)
-    return ours_ms, min(max(noticed_ms), told_ms), left_ms(lambda choice: choice.bulk)
+    bulk_ms = left_ms(lambda choice: choice.bulk)
+    if all("recorded" in end.choices[-1].hedged for end in ends):
+        bulk_ms = min(bulk_ms, 1000 * MOST_PATIENCE_S)
+    return ours_ms, min(max(noticed_ms), told_ms), bulk_ms
 
 
 def _news(ends: Sequence[End]) -> list[tuple[float, int, bool]]:

@@ -8,7 +8,9 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import numpy.typing as npt
 
+from apps.wan.agent.site_pair import HEDGE_EVERY_S
 from apps.wan.engine.detector import Action, Detector, DetectorConfig
+from apps.wan.engine.hedging import hedged_links
 from nfvportal.lib.probe_exchange import ProbeHeard
 from tests.benchmarks.wan_recordings import Times
 
@@ -30,7 +32,8 @@ def sent_ms(end: int, duration_ms: float) -> Times:
 class Choice:
     """What a gateway lets traffic ride on from a time on, and the links it waits for no more; see ``Detector``.
 
-    Subflows ride on ``bulk`` where the gateway sends a transfer's data, else on ``multipath``.
+    Subflows ride on ``bulk`` where the gateway sends a transfer's data, else on ``multipath``. What that data
+    has waiting on the links ``hedged`` is copied when overdue.
     """
 
     at_ms: float
@@ -38,6 +41,7 @@ class Choice:
     multipath: frozenset[str]
     single_path: frozenset[str]
     lost: frozenset[str]
+    hedged: frozenset[str]
 
 
 @dataclass(slots=True)
@@ -45,6 +49,9 @@ class End:
     """One gateway, and all that it decided."""
 
     detector: Detector
+    is_hedging: bool
+    hedged: frozenset[str] = frozenset()
+    hedged_s: float = 0.0
     choices: list[Choice] = field(default_factory=list)
     told: list[tuple[float, Action]] = field(default_factory=list)
     wake_s: float = math.inf
@@ -56,8 +63,12 @@ class End:
         self._tell(self.detector.tick(now_s), now_s)
         self.wake_s = self.detector.next_deadline_s(now_s) + 1e-4
         multipath, single_path = (self.detector.usable(is_multipath=each) for each in (True, False))
-        bulk = self.detector.usable(is_multipath=True, bulk=frozenset(self.detector.habits))
-        choice = Choice(now_s * 1000, bulk, multipath, single_path, self.detector.lost)
+        links = frozenset(self.detector.habits)
+        bulk = self.detector.usable(is_multipath=True, bulk=links)
+        if self.is_hedging and now_s - self.hedged_s >= HEDGE_EVERY_S:
+            self.hedged_s, (self.hedged, _) = now_s, hedged_links(self.detector.habits, links, bulk)
+        bulk |= self.hedged & self.detector.pausing
+        choice = Choice(now_s * 1000, bulk, multipath, single_path, self.detector.lost, self.hedged)
         if not self.choices or replace(self.choices[-1], at_ms=choice.at_ms) != choice:
             self.choices.append(choice)
 
@@ -79,10 +90,17 @@ class Replay:
     Complexity: some 10 us a probe.
     """
 
-    def __init__(self, arrivals: Arrivals, duration_ms: float, config: DetectorConfig | None = None) -> None:
+    def __init__(
+        self,
+        arrivals: Arrivals,
+        duration_ms: float,
+        config: DetectorConfig | None = None,
+        *,
+        is_hedging: bool = True,
+    ) -> None:
         self._names = sorted(arrivals)
         config = config or DetectorConfig(interval_ms=INTERVAL_MS)
-        self.ends = tuple(End(Detector(self._names, config, 0.0, {})) for _ in range(2))
+        self.ends = tuple(End(Detector(self._names, config, 0.0, {}), is_hedging) for _ in range(2))
         self._events = _events(arrivals, self._names, duration_ms)
         self._next = 0
 
@@ -93,13 +111,13 @@ class Replay:
     def cut(self, link: str, lasts_ms: float) -> tuple[End, End]:
         """Return both ends as they would be if a link turned into a black hole now; the replay goes on without."""
         a, b = (
-            End(
-                copy.deepcopy(end.detector),
-                [end.choices[-1]],
-                [],
-                end.wake_s,
-                dict(end.heard_s),
-                list(end.said),
+            replace(
+                end,
+                detector=copy.deepcopy(end.detector),
+                choices=end.choices[-1:],
+                told=[],
+                heard_s=dict(end.heard_s),
+                said=list(end.said),
             )
             for end in self.ends
         )

@@ -201,7 +201,7 @@ class Gateway:
             surface = Surface(
                 self._rerouter,
                 self._emit,
-                self._replayer.replay,
+                self._replayer,
                 prober.ask_state,
                 self._data,
                 self._arrivals,

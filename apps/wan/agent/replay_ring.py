@@ -21,6 +21,15 @@ RETIRE_MS = 5
 MIN_BLOCKS, MAX_BLOCKS = 64, 1024
 SPARE_BLOCKS = 8
 HEADERS_BYTES = 100
+# So many packets are asked what has arrived: enough to hear of the connections that send most.
+HEADS_READ = 64
+# By version of IP and side that sent a packet: where the address is that tells its virtual subnet.
+BRANCH_ADDRESS = {
+    (4, "a"): slice(12, 16),
+    (4, "b"): slice(16, 20),
+    (6, "a"): slice(8, 24),
+    (6, "b"): slice(24, 40),
+}
 _SO_SNDBUFFORCE = 32
 _WORDS = struct.Struct("=4I")
 # All of TCP that leaves; of what arrives, the headers.
@@ -74,6 +83,7 @@ class ReplayRing(PacketRing):
 
     def __init__(self, interface: str, rate_bps: int) -> None:
         super().__init__(interface, _TCP, block_count=block_count(rate_bps), retire_ms=RETIRE_MS)
+        self._read_count = 0
         # What waits in a queue counts against the socket. Without the right to force it, the kernel's limit holds.
         for option in (socket.SO_SNDBUF, _SO_SNDBUFFORCE):
             with contextlib.suppress(PermissionError):
@@ -90,6 +100,13 @@ class ReplayRing(PacketRing):
             held > self.block_count - SPARE_BLOCKS or self.newest_at_s() < too_old_s
         ):
             self.give_back()
+            self._read_count = max(0, self._read_count - 1)
+
+    def unread(self) -> Iterator[tuple[float, bytes, bool]]:
+        """Yield the packets that are kept and that no earlier call has, oldest first; see ``_block``."""
+        first, self._read_count = self._read_count, self.held()
+        for number in range(first, self._read_count):
+            yield from self._block(number)
 
     def sent(self, since_s: float, is_meant: Callable[[bytes], object]) -> list[SentPacket]:
         """Return what may not have arrived, oldest first; packets of the last 5 ms may still be missing.
@@ -111,14 +128,19 @@ class ReplayRing(PacketRing):
         fates = ((packet, acknowledged.covers(packet.data)) for packet in reversed(left))
         return [packet for packet, fate in fates if not (packet.at_s < since_s if fate is None else fate)]
 
-    def newest(self, count: int) -> list[bytes]:
+    def newest(self) -> list[bytes]:
         """Return at least the headers of the last packets, of both directions."""
-        return [data for _, data, _ in islice(self._newest_first(), count)]
+        return [data for _, data, _ in islice(self._newest_first(), HEADS_READ)]
 
     def _newest_first(self) -> Iterator[tuple[float, bytes, bool]]:
-        """Yield when each packet passed, what is kept of it, and whether that is all."""
         for number in reversed(range(self.held())):
-            parts = reversed(self.packets(number))
-            for data, words in zip(parts, parts, strict=True):
-                seconds, nanoseconds, kept, size = _WORDS.unpack(words)
-                yield seconds + nanoseconds / 1e9, data, kept == size
+            yield from reversed(self._block(number))
+
+    def _block(self, number: int) -> list[tuple[float, bytes, bool]]:
+        """Return when each packet of a block passed, what is kept of it, and whether that is all."""
+        parts = self.packets(number)
+        facts = zip(map(_WORDS.unpack, parts[::2]), parts[1::2], strict=True)
+        return [
+            (seconds + nanoseconds / 1e9, data, kept == size)
+            for (seconds, nanoseconds, kept, size), data in facts
+        ]

@@ -3,6 +3,7 @@
 What nobody acknowledged over that link is sent again, before its senders notice the loss. Where no
 acknowledgement tells, the peer's probes do: they echo ours, and what left before the last echoed one has arrived. Only
 TCP: it sorts out what arrives twice; to other protocols a duplicate may mean something.
+The same thread and rings serve ``hedger.py``, which copies what is overdue on a link that has not failed.
 
 Source: the project's brief on WAN-aware MPTCP, which proposes a ring of the frames sent per link. Deviation: the kernel
 keeps the ring.
@@ -14,15 +15,19 @@ import socket
 import threading
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
 
 from apps.wan.agent.class_queues import replay_queues
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
-from apps.wan.agent.replay_ring import ReplayRing, block_count
+from apps.wan.agent.hedger import Hedger
+from apps.wan.agent.replay_ring import BRANCH_ADDRESS, ReplayRing, block_count
+from apps.wan.engine.hedging import Hedge
 from apps.wan.engine.map_planner import Move
+from apps.wan.engine.packet_repair import as_on_wire
 from apps.wan.engine.unacknowledged import delivered
 
 logger = logging.getLogger(__name__)
@@ -31,19 +36,10 @@ KEEP_EVERY_S = 0.01
 QUEUE_S = 0.01
 # The kernel hands over a block that is not full after RETIRE_MS, by timers of up to 10 ms.
 LATE_BLOCK_S = 0.03
-# So many packets of each new link are asked what has arrived: enough to hear of the connections that send most.
-HEADS_READ = 64
 PACE_S = 0.001
 # Of the new link's rate. At a slower pace senders repeat the same packets, and their repeats are lost beside ours.
 RATE_FACTOR = 3
 FRAME_OVERHEAD_BYTES = 14
-# By version of IP and side that sent a packet: where the address is that tells its virtual subnet.
-BRANCH_ADDRESS = {
-    (4, "a"): slice(12, 16),
-    (4, "b"): slice(16, 20),
-    (6, "a"): slice(8, 24),
-    (6, "b"): slice(24, 40),
-}
 ARP_TABLE = Path("/proc/net/arp")
 
 
@@ -68,21 +64,15 @@ class _Order:
         return next((link for network, link in self.targets if address in network), None)
 
 
-@dataclass(frozen=True, slots=True)
-class _Wanted:
-    """The interfaces that need a ring: (name, number) -> rate in bit/s."""
-
-    rates_bps: Mapping[tuple[str, int], int]
-
-
 class Replayer(threading.Thread):
     """Keeps a ring per interface, for all site pairs that use it, and replays when told."""
 
     def __init__(self) -> None:
         super().__init__(name="wan-replayer", daemon=True)
-        self._orders: queue.SimpleQueue[_Order | _Wanted | None] = queue.SimpleQueue()
+        self._orders: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._rings: dict[tuple[str, int], ReplayRing] = {}
-        self._wanted = _Wanted({})
+        self._rates_bps: Mapping[tuple[str, int], int] = {}
+        self._hedger = Hedger()
         self._queues: Mapping[tuple[str, str], int] = {}
 
     def follow(self, pairs: Sequence[PairSpec]) -> None:
@@ -94,7 +84,18 @@ class Replayer(threading.Thread):
                 if pair.is_rerouting and pair.is_replaying and link.interface in numbers:
                     rates[link.interface, numbers[link.interface]] += link.rate_bps
         self._queues = replay_queues(pairs)
-        self._orders.put(_Wanted(rates))
+        self._orders.put(partial(self._keep_only, rates))
+        self._orders.put(partial(self._hedger.keep_only, {pair.number for pair in pairs}))
+
+    def hedge(self, pair: PairSpec, hedges: Mapping[tuple[int, str], Hedge[str]]) -> None:
+        """From now on copy what is overdue by these hedges of a site pair; see ``Hedger.follow``. Returns at once."""
+        self._orders.put(partial(self._hedger.follow, pair, hedges))
+
+    def can_hedge(self, pair: PairSpec) -> bool:
+        """Whether it would copy for a site pair now."""
+        kept = {name for name, _ in list(self._rings)}
+        is_asked = pair.is_rerouting and pair.is_replaying
+        return is_asked and not self._hedger.is_resting and all(link.interface in kept for link in pair.links)
 
     def replay(self, pair: PairSpec, link_name: str, moves: Sequence[Move], since_s: float) -> None:
         """Send again what left by a link since a moment (epoch seconds), where its subnets moved; returns at once."""
@@ -108,7 +109,7 @@ class Replayer(threading.Thread):
             order = _Order(
                 links[link_name].interface, pair.side, targets, since_s - QUEUE_S, time.monotonic()
             )
-            self._orders.put(order)
+            self._orders.put(partial(self._carry_out, order))
 
     def stop(self) -> None:
         """End the thread and give the rings back."""
@@ -118,30 +119,50 @@ class Replayer(threading.Thread):
         self._keep_only({})
 
     def run(self) -> None:
-        """Keep the rings, replay when told, until stopped."""
+        """Keep the rings, copy what is overdue, and do what is asked, until stopped."""
         while True:
             try:
                 # Without a ring there is nothing to keep: wait until asked.
                 order = self._orders.get(timeout=KEEP_EVERY_S if self._rings else None)
             except queue.Empty:
-                for ring in self._rings.values():
-                    ring.keep()
-                continue
+                order = self._keep
             if order is None:
                 return
-            if isinstance(order, _Wanted):
-                if order != self._wanted:
-                    self._keep_only(order.rates_bps)
-                    self._wanted = order
-                continue
             try:
-                count = self._carry_out(order)
-                logger.info("sent %d packets of %s again", count, order.interface)
+                order()
             except (OSError, ValueError) as error:
-                logger.warning("could not replay %s: %s", order.interface, error)
+                logger.warning("could not send packets again: %s", error)
+
+    def _keep(self) -> None:
+        rings = {name: ring for (name, _), ring in self._rings.items()}
+        if overdue := list(self._hedger.overdue(rings, time.time())):
+            macs = neighbours(ARP_TABLE.read_text())
+            for packet, refuge in overdue:
+                self._send(packet, refuge, rings, macs)
+        for ring in rings.values():
+            ring.keep()
+
+    def _send(
+        self,
+        packet: bytes,
+        link: GatewayLink,
+        rings: Mapping[str, ReplayRing],
+        macs: Mapping[tuple[str, str], bytes],
+    ) -> bool:
+        """Send a packet to the other end of a link; return whether that is known."""
+        mac = macs.get((link.peer, link.interface)) if link.has_ethernet else b""
+        if mac is None or link.interface not in rings:
+            return False
+        rings[link.interface].use_queue(self._queues.get((link.interface, link.peer), 0))
+        for piece in as_on_wire(packet):
+            rings[link.interface].send(piece, mac)
+        return True
 
     def _keep_only(self, rates_bps: Mapping[tuple[str, int], int]) -> None:
         """Open and close rings until there is one for each interface; one that is large enough stays as it is."""
+        if rates_bps == self._rates_bps:
+            return
+        self._rates_bps = rates_bps
         for key, ring in list(self._rings.items()):
             if key not in rates_bps or ring.block_count < block_count(rates_bps[key]):
                 self._rings.pop(key).close()
@@ -151,28 +172,25 @@ class Replayer(threading.Thread):
             except OSError as error:
                 logger.warning("what is under way on %s cannot be sent again: %s", key[0], error)
 
-    def _carry_out(self, order: _Order) -> int:
-        """Replay what the ring holds, then what the kernel hands over a moment later; return the number of packets."""
+    def _carry_out(self, order: _Order) -> None:
+        """Replay what the ring holds, then what the kernel hands over a moment later."""
         macs = neighbours(ARP_TABLE.read_text())
         rings = {name: ring for (name, _), ring in self._rings.items()}
         if order.interface not in rings:
-            return 0
+            return
         ring, count, done_s = rings[order.interface], 0, 0.0
         others = [rings[name] for name in rings.keys() & {link.interface for _, link in order.targets}]
         while True:
             is_last = time.monotonic() >= order.ordered_s + LATE_BLOCK_S
             ring.keep()
             packets = [packet for packet in ring.sent(order.since_s, order.link_for) if packet.at_s > done_s]
-            heads = (head for other in others for head in other.newest(HEADS_READ))
+            heads = (head for other in others for head in other.newest())
             arrived = delivered([packet.data for packet in packets], heads) if packets else ()
             due_s = time.monotonic()
             for packet in packets:
                 if packet.data in arrived or (target := order.link_for(packet.data)) is None:
                     continue
-                mac = macs.get((target.peer, target.interface)) if target.has_ethernet else b""
-                if mac is not None and target.interface in rings:
-                    rings[target.interface].use_queue(self._queues.get((target.interface, target.peer), 0))
-                    rings[target.interface].send(packet.data, mac)
+                if self._send(packet.data, target, rings, macs):
                     count += 1
                     due_s += (
                         (len(packet.data) + FRAME_OVERHEAD_BYTES)
@@ -184,7 +202,8 @@ class Replayer(threading.Thread):
             if packets:
                 done_s = packets[-1].at_s
             if is_last:
-                return count
+                logger.info("sent %d packets of %s again", count, order.interface)
+                return
             time.sleep(LATE_BLOCK_S / 8)
 
 

@@ -9,11 +9,13 @@ from dataclasses import dataclass
 from apps.wan.agent.arrival_history import ArrivalHistory
 from apps.wan.agent.carried_data import CarriedData
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
+from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Rerouter
 from apps.wan.engine.bulk_sending import BulkSending
 from apps.wan.engine.detector import Action as DetectorAction
 from apps.wan.engine.detector import DataReceived, Detector, LinkDown, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
+from apps.wan.engine.hedging import Hedge, hedged_links, plan_hedges
 from apps.wan.engine.map_planner import Move, Usable, plan_pair
 from apps.wan.engine.path_mtu import PathMtu
 from nfvportal.agent.probe_socket import ProbeSocket
@@ -27,6 +29,7 @@ SAMPLE_INTERVALS = 10
 # Of an idle link, which is probed seldom, one says less rather than nothing for long.
 IDLE_INTERVALS = 2
 ORIGIN_BITS = 60
+HEDGE_EVERY_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +39,7 @@ class Surface:
     Args:
         rerouter: carries out the map.
         emit: reports an event (type, data, at).
-        replay: sends again what was under way on a failed link (pair, link, moves, since); returns at once.
+        replayer: sends again what was under way on a failed link, or is overdue on a pausing one.
         tell_state: asks for the event with the gateway's whole state.
         data: what interfaces have carried.
         arrivals: tells what arrived around a failure.
@@ -44,7 +47,7 @@ class Surface:
 
     rerouter: Rerouter
     emit: Callable[[str, Mapping[str, object], float], None]
-    replay: Callable[[PairSpec, str, tuple[Move, ...], float], None]
+    replayer: Replayer
     tell_state: Callable[[], None]
     data: CarriedData
     arrivals: ArrivalHistory
@@ -102,6 +105,10 @@ class SitePair:
         self._exchange = ProbeExchange(spec.probe_key, self._names, self._interval_s, start, now_s)
         self._is_settled = False
         self._bulk: frozenset[str] = frozenset()
+        # Links whose bulk data is hedged; how, as the replayer was told; when that was last looked at.
+        self._hedged: frozenset[str] = frozenset()
+        self._hedges: Mapping[tuple[int, str], Hedge[str]] | None = None
+        self._hedged_s = now_s
         # What usable links were when the map was last planned; link -> when its traffic left, and which.
         self._riding = self._usable()
         self._mtu_bytes = 0
@@ -152,7 +159,7 @@ class SitePair:
 
     def follow(self, spec: PairSpec) -> None:
         """Take over a spec with the same links and probes but other maps or routes."""
-        self.spec = spec
+        self.spec, self._hedges = spec, None
         if self._mtu_bytes:
             self._surface.rerouter.limit(spec.number, self._mtu_bytes)
         if self._is_settled:
@@ -174,6 +181,9 @@ class SitePair:
         for name in self._detector.late(judged_s):
             self._look(self._links[name], judged_s)
         actions.extend(self._detector.tick(judged_s))
+        if (self._bulk or self._hedged) and judged_s - self._hedged_s >= HEDGE_EVERY_S:
+            self._hedged_s = judged_s
+            self._hedge()
         is_failure = any(isinstance(action, LinkDown) for action in actions)
         moves = self._ride() if self._is_settled or is_failure else ()
         self._act(actions, moves)
@@ -237,21 +247,21 @@ class SitePair:
         if self._usable() == before and lost == self._lost:
             return ()
         moves = self._replan() if self._usable() != before else ()
-        acted_s = time.monotonic()
+        acted_s, mapping = time.monotonic(), self._surface.rerouter.mapping(self.spec.number)
         for name in self._names:
             if name in self._riding.multipath & self._riding.single_path:
                 self._left.pop(name, None)
             else:
                 left_s, earlier = self._left.get(name, (acted_s, ()))
                 newest = {move.index: move for move in (*earlier, *moves) if move.from_link == name}
-                own = tuple(newest.values())
+                own = tuple(move for move in newest.values() if mapping.get(move.index) != name)
                 self._left[name] = (
                     acted_s if name in before.multipath - self._riding.multipath else left_s,
                     own,
                 )
                 echoed_s = self._exchange.echoed_s(name)
                 if name in lost - self._lost and own and echoed_s is not None:
-                    self._surface.replay(self.spec, name, own, _epoch(echoed_s))
+                    self._surface.replayer.replay(self.spec, name, own, _epoch(echoed_s))
         self._lost = lost
         return moves
 
@@ -325,8 +335,10 @@ class SitePair:
 
     def _usable(self) -> Usable:
         detector = self._detector
-        multipath = detector.usable(is_multipath=True, bulk=self._bulk)
-        return Usable(multipath, detector.usable(is_multipath=False), detector.pausing, detector.silent)
+        pausing = detector.pausing
+        # Hedged data sits out every pause: copies carry it until the link is called down.
+        multipath = detector.usable(is_multipath=True, bulk=self._bulk) | self._hedged & pausing
+        return Usable(multipath, detector.usable(is_multipath=False), pausing, detector.silent)
 
     def _replan(self) -> tuple[Move, ...]:
         """Move the subnets that must move, each by what its traffic can bear."""
@@ -340,7 +352,21 @@ class SitePair:
         ).moves
         if moves and not self._surface.rerouter.flip(spec.number, moves):
             logger.warning("the kernel refused a part of %s; the reconciler will try again", moves)
+        self._hedge()
         return moves
+
+    def _hedge(self) -> None:
+        """Have bulk data that is overdue on links that pause copied to steady ones."""
+        spec, replayer = self.spec, self._surface.replayer
+        offered = self._riding.multipath - {link.name for link in spec.links if link.idle_s}
+        bulk = self._bulk if self._bulk and replayer.can_hedge(spec) else ()
+        self._hedged, steady = hedged_links(self.habits, bulk, offered)
+        mapping = self._surface.rerouter.mapping(spec.number)
+        rates_bps = {link.name: link.rate_from(spec.side) for link in spec.links}
+        hedges = plan_hedges(mapping, spec.home, rates_bps, self._hedged, steady)
+        if hedges != self._hedges:
+            self._hedges = hedges
+            replayer.hedge(spec, hedges)
 
     def _map_facts(self, moves: tuple[Move, ...]) -> dict[str, object]:
         mapping = self._surface.rerouter.mapping(self.spec.number)

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+SENDER_BYTES: Final = 8 << 20
+
 # TABLE: sysctl -> (our value, the kernel's own).
 SENDER_SWITCHES: Final = {
     # A black hole must not switch Multipath TCP off for an hour. Kernels before 6.12 have no such switch.
@@ -10,7 +12,7 @@ SENDER_SWITCHES: Final = {
     "net.ipv4.tcp_notsent_lowat": ("131072", "4294967295"),
     # A connection may hold this much more than its subflows do, so the others go on while one is stuck for seconds.
     # Only the first of the three numbers changes. It is also what a socket may keep when the kernel is short of memory.
-    "net.ipv4.tcp_wmem": ("8388608", "4096"),
+    "net.ipv4.tcp_wmem": (str(SENDER_BYTES), "4096"),
 }
 
 # Not for the proxy, which would hold so much for every connection: it widens the windows of transfers alone.

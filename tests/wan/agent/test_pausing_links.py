@@ -1,13 +1,14 @@
 """Two real gateways that know their fibre and DSL to pause for seconds: from their counters to the kernel's map."""
 
+import re
 import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pytest
 
-from apps.wan.engine.bulk_sending import WINDOW_S
 from apps.wan.engine.silence_habit import SilenceHabit
 from tests.support.waiting import wait_until
 from tests.wan.agent.branch import GATEWAYS, Branch, running_branch
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.lab
 # No busy machine makes the steady link pause for so many probes.
 MULTIPLIER = 25
 TRAFFIC = [sys.executable, "-m", "nfvportal.lab.traffic"]
-FLOW = ["--protocol", "tcp", "--address", "10.2.0.10", "--port", "5001", "--seconds", str(4 * WINDOW_S)]
+FLOW = ["--protocol", "tcp", "--address", "10.2.0.10", "--port", "5001", "--seconds"]
 
 
 @pytest.fixture(scope="module")
@@ -45,16 +46,34 @@ def test_subflows_use_the_link_that_whole_connections_keep_off(branch: Branch) -
         wait_until(lambda name=name: "fiber" in {branch.link_of(at, name) for at in (2, 3)}, "they have come")  # type: ignore[misc]
 
 
-def test_acknowledgements_leave_a_silent_link_at_once_and_bulk_data_when_it_is_given_up(
+@contextmanager
+def transfer(branch: Branch, seconds: float) -> Iterator[None]:
+    """Send from the virtual subnet at home on DSL while the body runs."""
+    wait_until(lambda: {branch.link_of(2, name) for name in GATEWAYS} == {"dsl"}, "the subnet is at home")
+    flow = [*FLOW, str(seconds)]
+    with ThreadPoolExecutor(2) as pool:
+        pool.submit(branch.lab.exec, "hq-server", [*TRAFFIC, "receive", *flow], 60.0)
+        wait_until(lambda: ":5001" in branch.output("hq-server", "ss -tln"), "the receiver listens")
+        pool.submit(
+            branch.lab.exec, "branch-host", [*TRAFFIC, "send", *flow, "--local-address", "10.1.2.10"], 60.0
+        )
+        yield
+
+
+def test_acknowledgements_leave_a_silent_link_at_once_while_copies_carry_its_bulk_data(
     branch: Branch,
 ) -> None:
-    wait_until(lambda: {branch.link_of(2, name) for name in GATEWAYS} == {"dsl"}, "the subnet is at home")
-    with ThreadPoolExecutor(1) as pool:
-        pool.submit(branch.lab.exec, "hq-server", [*TRAFFIC, "receive", *FLOW], 60.0)
-        wait_until(lambda: ":5001" in branch.output("hq-server", "ss -tln"), "the receiver listens")
-        branch.lab.exec("branch-host", [*TRAFFIC, "send", *FLOW, "--local-address", "10.1.2.10"], 60.0)
-    branch.lab.fault("dsl", "blackhole")
-    branch.wait_both(lambda journal: journal.news("wan.link_failed"), "the link is called down")
+    def received_bytes() -> int:
+        return sum(map(int, re.findall(r"bytes_received:(\d+)", branch.output("hq-server", "ss -tin"))))
+
+    with transfer(branch, 10.0):
+        wait_until(lambda: received_bytes() > 7_000_000, "the gateway has had time to see the transfer")
+        branch.lab.fault("dsl", "blackhole")
+        wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "acknowledgements have left")
+        before = received_bytes()
+        wait_until(lambda: received_bytes() > before + 100_000, "data arrives all the same")
+        assert branch.link_of(2) == "dsl"
+        branch.wait_both(lambda journal: journal.news("wan.link_failed"), "the link is called down")
     sender, receiver = (branch.journals[name].news("wan.link_failed")[0] for name in GATEWAYS)
     assert [[move["index"] for move in told["moves"]] for told in (sender, receiver)] == [[2], [2]]
     assert sender["action_ms"] > 1500 > receiver["action_ms"]

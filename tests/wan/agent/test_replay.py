@@ -1,21 +1,29 @@
 """What left by a link is kept, and sent again over another one: against a real kernel."""
 
+import random
 import socket
 import struct
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Address
+from typing import Literal
 
 import pytest
 
-from apps.wan.agent import replay_ring, replayer
+from apps.wan.agent import hedger, replay_ring, replayer
 from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.agent.hedger import Hedger
 from apps.wan.agent.replay_ring import ReplayRing
 from apps.wan.agent.replayer import QUEUE_S, Replayer, neighbours
+from apps.wan.engine.hedging import Hedge
 from apps.wan.engine.map_planner import Move
+from apps.wan.engine.packet_repair import as_on_wire
+from apps.wan.engine.unacknowledged import LAYOUTS, data_of
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
+from tests.wan.engine.test_packet_repair import pseudo_header, summed
 from tests.wan.engine.test_unacknowledged import segment
 
 TCP, UDP = 6, 17
@@ -214,6 +222,78 @@ def test_moves_of_other_links_or_to_unknown_ones_replay_nothing() -> None:
         wait_until(lambda: [number_of(data[14:]) for data in far.take()] == [2], "only the asked one arrives")
 
     on_two_wires(body)
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
+@in_namespace
+def test_what_the_kernel_leaves_to_the_network_card_can_be_sent_again(address: str) -> None:
+    ip("link set lo up")
+    ring, payload = ReplayRing("lo", RATE_BPS), random.Random(1).randbytes(9_001)
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with (
+        socket.create_server((address, 5001), family=family),
+        socket.create_connection((address, 5001)) as client,
+    ):
+        client.sendall(payload)
+        (left,) = wait_until(
+            lambda: {data for _, data, is_whole in ring.unread() if is_whole and data_of(data)}, "it is kept"
+        )
+    pieces, at = as_on_wire(left), LAYOUTS[left[0] >> 4][0]
+    assert len(left) > len(payload) > 7 * max(map(len, pieces))
+    assert {summed(pseudo_header(piece) + piece[at:]) for piece in pieces} == {0xFFFF}
+    assert b"".join(piece[len(left) - len(payload) :] for piece in pieces) == payload
+
+
+class Hedged:
+    """Two wires; what virtual subnet 1 sends by the first is hedged by the second, with a second of patience."""
+
+    def __init__(self, side: Literal["a", "b"]) -> None:
+        add_wire("w1", "192.0.2")
+        add_wire("w2", "198.51.100")
+        self.hedger, self._rings = Hedger(), {name: ReplayRing(name, RATE_BPS) for name in ("w1", "w2")}
+        self.hedger.follow(replace(two_links(), side=side), {(1, "one"): Hedge("two", 10**12, 1.0)})
+
+    def cross(self, wire: str, packet: bytes) -> None:
+        Wire(wire).send(bytes(12) + b"\x08\x00" + packet)
+        wait_until(
+            lambda: packet[:40] in [head[:40] for head in self._rings[wire[:2]].newest()], "it is kept"
+        )
+
+    def copies(self, after_s: float = 1.0) -> list[tuple[bytes, str]]:
+        return [
+            (packet, link.name) for packet, link in self.hedger.overdue(self._rings, time.time() + after_s)
+        ]
+
+
+HOST, OTHER_HOST, SERVER = (int(IPv4Address(each)) for each in ("10.1.1.10", "10.1.2.10", "10.2.0.10"))
+
+
+@pytest.mark.parametrize("side", ["a", "b"])
+@in_namespace
+def test_only_a_hedged_subnets_data_is_copied_unless_any_link_acknowledges_it(
+    side: Literal["a", "b"],
+) -> None:
+    bed = Hedged(side)
+    (source, target), others = (
+        ((host, SERVER) if side == "a" else (SERVER, host)) for host in (HOST, OTHER_HOST)
+    )
+    sent = [segment(4, source, target, first, 100) for first in (0, 100, 200)]
+    for packet in (*sent, segment(4, others[0], others[1], 0, 100)):
+        bed.cross("w1", packet)
+    bed.cross("w1far", segment(4, target, source, 100))
+    bed.cross("w2far", segment(4, target, source, 200))
+    assert bed.copies() == [(sent[2], "two")]
+
+
+@in_namespace
+def test_a_gateway_that_has_too_many_packets_to_read_rests_and_goes_on() -> None:
+    hedger.MAX_PACKETS_PER_S = 2
+    bed = Hedged("a")
+    for first in (0, 100, 200):
+        bed.cross("w1", segment(4, HOST, SERVER, first, 100))
+    assert (bed.copies(-hedger.REST_S), bed.hedger.is_resting) == ([], True)
+    bed.cross("w1", later := segment(4, HOST, SERVER, 300, 100))
+    assert (bed.copies(), bed.hedger.is_resting) == ([(later, "two")], False)
 
 
 def test_the_neighbour_table_is_read_and_incomplete_rows_are_left_out() -> None:

@@ -53,7 +53,7 @@ def test_a_recording_begins_anew_at_its_end(tmp_path: Path) -> None:
     assert recorded(path, 25).tolist() == [1, 1, 4, 10, 11, 11, 14, 20, 21, 21, 24]
 
 
-def lost_ms(left_after_ms: int | None, *, is_sent_again: bool = False) -> float:
+def lost_ms(left_after_ms: int | None, *, is_sent_again: bool = False, patience_ms: int = 0) -> float:
     """Return what a black hole of one of two links of 50 Mbit/s costs in the two seconds after it."""
     rate_bps, cut_ms, end_ms = 47e6, 1000, 3000
     healthy = np.bincount(steady(rate_bps, end_ms), minlength=end_ms)
@@ -66,7 +66,13 @@ def lost_ms(left_after_ms: int | None, *, is_sent_again: bool = False) -> float:
     window = int(rate_bps * 0.04 / 8 / PACKET_BYTES)
     acks_ms = np.full((2, end_ms), 10)
     delivered = delivered_packets(
-        np.stack([broken, healthy]), np.array([10, 10]), acks_ms, routes, again, np.array([window] * 2)
+        np.stack([broken, healthy]),
+        np.array([10, 10]),
+        acks_ms,
+        routes,
+        again,
+        np.full(end_ms, patience_ms),
+        np.array([window] * 2),
     )
     # Until the cut both links deliver what they carry, but for what is on its way.
     return end_ms - cut_ms - (delivered - 2 * healthy[:cut_ms].sum()) * PACKET_BYTES * 8 / rate_bps * 1000
@@ -74,15 +80,22 @@ def lost_ms(left_after_ms: int | None, *, is_sent_again: bool = False) -> float:
 
 def test_multipath_tcp_loses_what_was_measured_of_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     """In ms of the healthy link: 752 alone, 46 to 60 when the subflow is moved soon, 76 when after 150 ms."""
-    for name in ("_deliver", "_send", "_repair", "_arrive"):  # not worth compiling for so few packets
+    for name in (
+        "_deliver",
+        "_send",
+        "_hedge",
+        "_repair",
+        "_arrive",
+    ):  # not worth compiling for so few packets
         monkeypatch.setattr(wan_multipath, name, getattr(wan_multipath, name).py_func)
     assert lost_ms(None) == pytest.approx(752, rel=0.1)
     assert lost_ms(60) < 60
     assert lost_ms(150) == pytest.approx(76, rel=0.1)
     assert lost_ms(300, is_sent_again=True) < 120
+    assert lost_ms(None, patience_ms=100) < 120
 
 
-def replay_of(pauses_ms: list[tuple[int, int]], until_ms: int) -> Replay:
+def replay_of(pauses_ms: list[tuple[int, int]], until_ms: int, *, is_hedging: bool = False) -> Replay:
     """Return two gateways with a link that pauses beside a steady one."""
     healthy = Direction(steady(10e6, until_ms), DELAY_MS)
     pausing = healthy
@@ -94,7 +107,7 @@ def replay_of(pauses_ms: list[tuple[int, int]], until_ms: int) -> Replay:
         a, b = (direction.arrivals_ms(times_ms, np.full(len(times_ms), 102.0)) for times_ms in sent)
         return a, b
 
-    return Replay({"radio": ways(pausing), "steady": ways(healthy)}, until_ms)
+    return Replay({"radio": ways(pausing), "steady": ways(healthy)}, until_ms, is_hedging=is_hedging)
 
 
 def test_people_hear_of_no_habit_and_traffic_leaves_long_silences_at_once() -> None:
@@ -122,6 +135,17 @@ def test_bulk_data_sits_out_the_pauses_that_acknowledgements_flee_and_leaves_a_b
         assert end.detector.pausing == {"radio"}
     for end in replay.cut("radio", 500):
         assert "radio" not in end.choices[-1].bulk
+
+
+def test_hedged_data_stays_until_the_link_is_called_down() -> None:
+    pauses_ms = [(at, at + 40 + at % 1100 // 3) for at in range(500, 15_000, 500)]
+    replay = replay_of(pauses_ms, 27_000, is_hedging=True)
+    replay.run(16_000)
+    for end in replay.cut("radio", 10_500):
+        (told_ms,) = (at_ms for at_ms, action in end.told if isinstance(action, LinkDown))
+        assert {choice.hedged for choice in end.choices} == {frozenset({"radio"})}
+        assert next(choice.at_ms for choice in end.choices if "radio" not in choice.bulk) == told_ms
+        assert next(choice.at_ms for choice in end.choices if "radio" in choice.lost) < told_ms
 
 
 def test_after_a_long_pause_bulk_data_stays_away_while_the_old_queue_drains() -> None:

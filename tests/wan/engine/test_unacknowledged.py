@@ -14,7 +14,9 @@ def segment(version: int, source: int, target: int, number: int, size: int = 0, 
     """Return a packet between two hosts with ports of their numbers; it begins at, and acknowledges, ``number``."""
     head = b"\x45" + bytes(8) + b"\6\0\0" if version == 4 else b"\x60" + bytes(5) + b"\6\0"
     ends = b"".join(each.to_bytes(4 if version == 4 else 16) for each in (source, target))
-    tcp = struct.pack("!HHIIBB18x", source, target, number % 2**32, number % 2**32, 8 << 4, flags)
+    tcp = struct.pack(
+        "!HHIIBB18x", source % 2**16, target % 2**16, number % 2**32, number % 2**32, 8 << 4, flags
+    )
     return head + ends + tcp + bytes(size)
 
 
