@@ -67,7 +67,8 @@ class End:
         bulk = self.detector.usable(is_multipath=True, bulk=links)
         if self.is_hedging and now_s - self.hedged_s >= HEDGE_EVERY_S:
             self.hedged_s, (self.hedged, _) = now_s, hedged_links(self.detector.habits, links, bulk)
-        bulk |= self.hedged & self.detector.pausing
+        if self.hedged:
+            bulk |= self.hedged & self.detector.pausing & self.choices[-1].bulk
         choice = Choice(now_s * 1000, bulk, multipath, single_path, self.detector.lost, self.hedged)
         if not self.choices or replace(self.choices[-1], at_ms=choice.at_ms) != choice:
             self.choices.append(choice)

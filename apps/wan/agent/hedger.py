@@ -10,11 +10,12 @@ from typing import Final, NamedTuple
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.replay_ring import BRANCH_ADDRESS, ReplayRing
 from apps.wan.engine.hedging import Hedge, Outstanding
-from apps.wan.engine.packet_repair import as_on_wire
 
 logger = logging.getLogger(__name__)
 # Every packet of a hedged interface is read, in the process that also probes. Who finds more of them takes a rest.
 MAX_PACKETS_PER_S: Final = 20_000
+# Larger packets, which the network card cuts, count as many.
+FRAME_BYTES: Final = 1500
 REST_S: Final = 10.0
 MAX_ADDRESSES: Final = 4096
 
@@ -79,14 +80,13 @@ class Hedger:
 
     def _read(self, interface: str, ring: ReplayRing) -> None:
         for at_s, data, is_whole in () if self.is_resting else ring.unread():
-            self._read_count += 1
+            self._read_count += 1 + len(data) // (FRAME_BYTES + 1)
             if self._read_count > MAX_PACKETS_PER_S:
                 logger.info("too many packets on %s: no copies for %g s", interface, REST_S)
                 self.is_resting, self._outstanding = True, Outstanding()
                 return
             if is_whole and (hedge := self._hedge_of(interface, data)):
-                for packet in as_on_wire(data):
-                    self._outstanding.leave(packet, at_s, hedge)
+                self._outstanding.leave(data, at_s, hedge)
             else:
                 self._outstanding.arrive(data)
 

@@ -130,8 +130,11 @@ class Replayer(threading.Thread):
                 return
             try:
                 order()
-            except (OSError, ValueError) as error:
+            except OSError as error:
                 logger.warning("could not send packets again: %s", error)
+            except Exception:
+                # Site pairs rely on the copies: one strange packet must not end them.
+                logger.exception("could not send packets again")
 
     def _keep(self) -> None:
         rings = {name: ring for (name, _), ring in self._rings.items()}

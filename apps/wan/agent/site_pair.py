@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from apps.wan.agent.arrival_history import ArrivalHistory
 from apps.wan.agent.carried_data import CarriedData
+from apps.wan.agent.class_ways import other_ways
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Rerouter
@@ -105,8 +106,8 @@ class SitePair:
         self._exchange = ProbeExchange(spec.probe_key, self._names, self._interval_s, start, now_s)
         self._is_settled = False
         self._bulk: frozenset[str] = frozenset()
-        # Links whose bulk data is hedged; how, as the replayer was told; when that was last looked at.
-        self._hedged: frozenset[str] = frozenset()
+        # Links whose subflows sit out every pause, since copies carry their data; the hedges; when last looked at.
+        self._staying: frozenset[str] = frozenset()
         self._hedges: Mapping[tuple[int, str], Hedge[str]] | None = None
         self._hedged_s = now_s
         # What usable links were when the map was last planned; link -> when its traffic left, and which.
@@ -181,7 +182,7 @@ class SitePair:
         for name in self._detector.late(judged_s):
             self._look(self._links[name], judged_s)
         actions.extend(self._detector.tick(judged_s))
-        if (self._bulk or self._hedged) and judged_s - self._hedged_s >= HEDGE_EVERY_S:
+        if (self._bulk or self._hedges) and judged_s - self._hedged_s >= HEDGE_EVERY_S:
             self._hedged_s = judged_s
             self._hedge()
         is_failure = any(isinstance(action, LinkDown) for action in actions)
@@ -336,8 +337,11 @@ class SitePair:
     def _usable(self) -> Usable:
         detector = self._detector
         pausing = detector.pausing
-        # Hedged data sits out every pause: copies carry it until the link is called down.
-        multipath = detector.usable(is_multipath=True, bulk=self._bulk) | self._hedged & pausing
+        multipath = detector.usable(is_multipath=True, bulk=self._bulk)
+        if self._staying:
+            multipath |= (
+                self._staying & pausing & self._riding.multipath
+            )  # what has left does not return for this
         return Usable(multipath, detector.usable(is_multipath=False), pausing, detector.silent)
 
     def _replan(self) -> tuple[Move, ...]:
@@ -360,10 +364,14 @@ class SitePair:
         spec, replayer = self.spec, self._surface.replayer
         offered = self._riding.multipath - {link.name for link in spec.links if link.idle_s}
         bulk = self._bulk if self._bulk and replayer.can_hedge(spec) else ()
-        self._hedged, steady = hedged_links(self.habits, bulk, offered)
-        mapping = self._surface.rerouter.mapping(spec.number)
+        hedged, steady = hedged_links(self.habits, bulk, offered)
+        held = self._surface.rerouter.mapping(spec.number)
+        mapping = {index: name for index, name in held.items() if index in spec.subnets}
+        # Classes that are led to a link come from other subnets, and not all of them are TCP: nobody copies those.
+        ways = other_ways(spec, {str(index): name for index, name in mapping.items()}) if hedged else {}
+        self._staying = hedged - {mapping[index] for way in ways.values() for index in way.values()}
         rates_bps = {link.name: link.rate_from(spec.side) for link in spec.links}
-        hedges = plan_hedges(mapping, spec.home, rates_bps, self._hedged, steady)
+        hedges = plan_hedges(mapping, spec.home, rates_bps, hedged, steady)
         if hedges != self._hedges:
             self._hedges = hedges
             replayer.hedge(spec, hedges)

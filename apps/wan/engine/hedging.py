@@ -12,12 +12,12 @@ and its patience comes from their buffers, not from a percentile. Lost copies ar
 import math
 from collections import deque
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, Generic, NamedTuple, TypeVar
 
 from apps.wan.engine.map_planner import LinkWeight, plan_map
 from apps.wan.engine.multipath_switches import SENDER_BYTES
-from apps.wan.engine.packet_repair import stamped, stamps_of
+from apps.wan.engine.packet_repair import as_on_wire, stamped, stamps_of
 from apps.wan.engine.silence_habit import SilenceHabit
 from apps.wan.engine.unacknowledged import (
     Flow,
@@ -40,6 +40,7 @@ BURST_S: Final = 0.01
 # So often we look whether a copy was lost. Its sender would repeat it too, but into the slow link.
 AGAIN_S: Final = 0.1
 MAX_BLOCKS: Final = 64
+WINDOW_BYTES: Final = 4 * SENDER_BYTES
 # What left so long ago is copied no more, and a flow that has sent nothing for so long is forgotten.
 STALE_S: Final = 5.0
 
@@ -155,6 +156,7 @@ class _Segment:
     left_s: float
     due_s: float
     copied_s: float = -math.inf
+    copy_count: int = 0
 
     def has_arrived(self) -> bool:
         return is_reached(self.progress.acknowledged, self.end) or any(
@@ -162,13 +164,17 @@ class _Segment:
             for first, end in self.progress.blocks.items()
         )
 
-    def needs_copy(self) -> bool:
-        """Whether it has had none, or a later one has arrived, or all of its flow waits for it."""
-        return (
-            self.copied_s == -math.inf
-            or self.copied_s < self.progress.proven_s
-            or is_reached(self.progress.acknowledged, self.first)
-        )
+    def needs_copy(self, now_s: float) -> bool:
+        """Whether it has had none, or a later one has arrived, or all of its flow waits for it; ever less often."""
+        if not self.copy_count or self.copied_s < self.progress.proven_s:
+            return True
+        is_first = is_reached(self.progress.acknowledged, self.first)
+        return is_first and now_s >= self.copied_s + AGAIN_S * 2 ** (self.copy_count - 1)
+
+    def pieces(self) -> list["_Segment"]:
+        """Return what the network card makes of it. That is too dear to do for all that leaves."""
+        found = ((piece, data_of(piece)) for piece in as_on_wire(self.packet))
+        return [replace(self, packet=piece, first=data[1], end=data[2]) for piece, data in found if data]
 
 
 @dataclass(slots=True)
@@ -190,7 +196,7 @@ class _Lane:
                     queue.popleft()
                 elif now_s < segment.due_s:
                     break
-                elif segment.needs_copy():
+                elif segment.needs_copy(now_s):
                     return queue if self.free_s <= now_s else None
                 else:  # its copy may still be on its way
                     segment.due_s = now_s + AGAIN_S
@@ -214,7 +220,9 @@ class Outstanding(Generic[Refuge]):
         if (data := data_of(packet)) is None:
             return
         flow, first, end = data
-        if (progress := self._flows.get(flow)) is None:
+        progress = self._flows.get(flow)
+        # Data far from what is acknowledged belongs to a new connection with the same ports.
+        if progress is None or (first - progress.acknowledged + WINDOW_BYTES) % (1 << 32) > 2 * WINDOW_BYTES:
             progress = self._flows[flow] = _Progress(first, at_s)
         progress.sent_s = at_s
         if (lane := self._lanes.get(hedge)) is None:
@@ -242,8 +250,8 @@ class Outstanding(Generic[Refuge]):
         """Yield what to copy now by a hedge that is due, as much as ``RATE_SHARE`` allows.
 
         Args:
-            heads: of the newest packets on all links. Acknowledgements leave a silent link at once; and where they
-                only wait in its queue, other subflows tell that the data has arrived.
+            heads: of the newest packets on all links. Acknowledgements may have left the silent link; where they
+                have not, other subflows tell that the data has arrived.
         """
         for head in heads:
             self.arrive(head)
@@ -253,7 +261,11 @@ class Outstanding(Generic[Refuge]):
             segment = queue.popleft()
             if is_delivered(segment.packet, data_acks):
                 continue
+            if (pieces := segment.pieces())[0].packet != segment.packet:
+                queue.extendleft(reversed(pieces))
+                continue
             segment.copied_s, segment.due_s = now_s, now_s + AGAIN_S
+            segment.copy_count += 1
             lane.copied.append(segment)
             lasts_s = 8 * len(segment.packet) / (RATE_SHARE * hedge.rate_bps)
             lane.free_s = max(lane.free_s, now_s - BURST_S) + lasts_s

@@ -43,13 +43,13 @@ def blocks_of(head: bytes) -> Iterator[tuple[int, int]]:
 
 
 def data_of(packet: bytes) -> tuple[Flow, int, int] | None:
-    """Return the flow of an IP packet with TCP, where its data begins and ends; ``None``: it has none, or more."""
+    """Return the flow of an IP packet with TCP, where its data begins and ends; ``None``: it is not plain data."""
     if not _is_plain(packet):
         return None
     at, source, target = LAYOUTS[packet[0] >> 4]
     source_port, target_port, first, _, words, flags = _TCP.unpack_from(packet, at)
     size = len(packet) - at - 4 * (words >> 4)
-    if size <= 0 or flags & _SYN_FIN_RST:
+    if size <= 0 or words >> 4 < 5 or flags & _SYN_FIN_RST:
         return None
     return (packet[source], packet[target], source_port, target_port), first, (first + size) % _WRAP
 

@@ -59,9 +59,6 @@ def number_of(packet: bytes) -> int:
     return int.from_bytes(packet[20:24])
 
 
-Replay = Callable[[str, tuple[Move, ...], float], None]
-
-
 class Wire:
     """Sends frames out of an interface, as forwarding would."""
 
@@ -180,7 +177,7 @@ def two_links() -> PairSpec:
     return parse_pair_spec(spec)
 
 
-def on_two_wires(body: Callable[[Replay, Wire, FarEnd], None]) -> None:
+def on_two_wires(body: Callable[[Replayer, Wire, FarEnd], None]) -> None:
     add_wire("w1", "192.0.2")
     add_wire("w2", "198.51.100")
     spec, running = two_links(), Replayer()
@@ -188,14 +185,15 @@ def on_two_wires(body: Callable[[Replay, Wire, FarEnd], None]) -> None:
     running.follow([spec])
     wait_until(lambda: len(running._rings) == 2, "the rings are there")
     try:
-        body(partial(running.replay, spec), Wire("w1"), FarEnd("w2"))
+        body(running, Wire("w1"), FarEnd("w2"))
     finally:
         running.stop()
 
 
 @in_namespace
 def test_what_moved_is_sent_again_in_order_to_the_new_neighbour() -> None:
-    def body(replay: Replay, wire: Wire, far: FarEnd) -> None:
+    def body(running: Replayer, wire: Wire, far: FarEnd) -> None:
+        replay = partial(running.replay, two_links())
         wire.send(frame("10.1.1.10", 1))
         sent_s = time.time()
         wait_until(lambda: time.time() - sent_s > 2 * QUEUE_S, "the first frame is old")
@@ -213,7 +211,8 @@ def test_what_moved_is_sent_again_in_order_to_the_new_neighbour() -> None:
 
 @in_namespace
 def test_moves_of_other_links_or_to_unknown_ones_replay_nothing() -> None:
-    def body(replay: Replay, wire: Wire, far: FarEnd) -> None:
+    def body(running: Replayer, wire: Wire, far: FarEnd) -> None:
+        replay = partial(running.replay, two_links())
         since_s = time.time()
         wire.send(frame("10.1.1.10", 1))
         replay("one", (Move(1, "two", "one"), Move(2, "one", "elsewhere")), since_s)
@@ -294,6 +293,18 @@ def test_a_gateway_that_has_too_many_packets_to_read_rests_and_goes_on() -> None
     assert (bed.copies(-hedger.REST_S), bed.hedger.is_resting) == ([], True)
     bed.cross("w1", later := segment(4, HOST, SERVER, 300, 100))
     assert (bed.copies(), bed.hedger.is_resting) == ([(later, "two")], False)
+
+
+@in_namespace
+def test_an_order_that_fails_does_not_end_the_replays() -> None:
+    def body(running: Replayer, wire: Wire, far: FarEnd) -> None:
+        running.hedge(two_links(), {(9, "one"): Hedge("two", RATE_BPS, 1.0)})
+        since_s = time.time()
+        wire.send(frame("10.1.1.10", 1))
+        running.replay(two_links(), "one", (Move(1, "one", "two"),), since_s)
+        wait_until(far.take, "it arrives")
+
+    on_two_wires(body)
 
 
 def test_the_neighbour_table_is_read_and_incomplete_rows_are_left_out() -> None:

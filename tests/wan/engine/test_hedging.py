@@ -5,13 +5,14 @@ from collections.abc import Sequence
 from itertools import product
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from apps.wan.engine.hedging import AGAIN_S, BURST_S, RATE_SHARE, STALE_S, Hedge, Outstanding, hedged_links
-from apps.wan.engine.packet_repair import stamps_of
+from apps.wan.engine.packet_repair import PIECE_BYTES, as_on_wire, stamps_of
 from apps.wan.engine.silence_habit import LEARNED_COUNT, SilenceHabit
-from tests.wan.engine.test_packet_repair import with_stamps
+from apps.wan.engine.unacknowledged import LAYOUTS
+from tests.wan.engine.test_packet_repair import left_to_the_card, with_stamps
 from tests.wan.engine.test_unacknowledged import data_ack, segment, with_options
 
 FAST = Hedge("fiber", 10**15, 1.0)
@@ -80,6 +81,42 @@ def test_what_another_subflow_calls_delivered_needs_no_copy() -> None:
         outstanding.leave(packet, 0.0, FAST)
     heads = [data_ack(begin + 1000 + SIZE - 1), data_ack(begin + (1 << 40))]
     assert list(outstanding.take(FAST, 1.0, heads)) == sent[1:]
+
+
+def test_a_flow_that_nobody_answers_is_asked_ever_less_often() -> None:
+    outstanding = having_sent(2)
+    sent = [packet for tick in range(100, 500) for packet in copies(outstanding, tick / 100)]
+    assert sent == [data(0), data(1), *[data(0)] * 5]
+
+
+def test_a_new_connection_with_the_same_ports_is_not_taken_for_acknowledged() -> None:
+    outstanding = having_sent(1)
+    outstanding.arrive(acknowledgement(1))
+    outstanding.leave(new := data(0, origin=-(1 << 30)), 0.0, FAST)
+    assert copies(outstanding, 1.0) == [new]
+
+
+def test_of_a_packet_for_the_network_card_only_the_missing_pieces_are_copied() -> None:
+    outstanding, whole = Outstanding[str](), left_to_the_card(4, 0, bytes(5000))
+    outstanding.leave(whole, 0.0, FAST)
+    outstanding.arrive(segment(4, 2, 1, 2500))
+    assert copies(outstanding, 1.0) == as_on_wire(whole)[2:]
+
+
+@given(st.sampled_from([4, 6]), st.integers(0, 255), st.integers(0, 1300), st.binary(max_size=40))
+@example(4, 0, 1149, b"")
+def test_no_header_is_too_strange(version: int, words: int, size_bytes: int, options: bytes) -> None:
+    def strange(packet: bytes) -> bytes:
+        at = LAYOUTS[version][0]
+        return (packet[: at + 12] + bytes([words]) + packet[at + 13 : at + 20] + options).ljust(
+            len(packet), b"\0"
+        )[: len(packet)]
+
+    outstanding = Outstanding[str]()
+    outstanding.leave(strange(left_to_the_card(version, 0, bytes(size_bytes))), 0.0, FAST)
+    heads = [strange(segment(version, 2, 1, 0))]
+    for hedge in outstanding.due(1.0):
+        assert all(len(piece) <= PIECE_BYTES for piece in outstanding.take(hedge, 1.0, heads))
 
 
 def test_a_copy_is_not_older_than_what_its_receiver_has_taken() -> None:
