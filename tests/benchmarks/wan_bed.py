@@ -83,6 +83,8 @@ class WanBed:
         """Let the gateways act on failures, or only watch them."""
         if is_wanted == self._is_rerouting:
             return
+        if not is_wanted:
+            self.wait_home()  # gateways that only watch keep the map that they find
         self._is_rerouting = is_wanted
         self._start_anew()
 

@@ -120,12 +120,14 @@ class _Progress:
 
     Args:
         acknowledged: up to which sequence number all has arrived; ``blocks``: from where to where more has.
+        copied: where the furthest copy ends.
         sent_s: when it last sent.
         echoed: the newest timestamp that its receiver has taken.
         proven_s: when the last copy left whose data has arrived.
     """
 
     acknowledged: int
+    copied: int
     sent_s: float
     blocks: dict[int, int] = field(default_factory=dict)
     echoed: int | None = None
@@ -179,7 +181,7 @@ class _Segment:
 
 @dataclass(slots=True)
 class _Lane:
-    """The segments of one hedge before and after their first copy, each by ``due_s``; when the next copy may leave."""
+    """One hedge: its segments before and after they were first due, by ``due_s``; when the next copy may leave."""
 
     waiting: deque[_Segment] = field(default_factory=deque)
     copied: deque[_Segment] = field(default_factory=deque)
@@ -223,7 +225,7 @@ class Outstanding(Generic[Refuge]):
         progress = self._flows.get(flow)
         # Data far from what is acknowledged belongs to a new connection with the same ports.
         if progress is None or (first - progress.acknowledged + WINDOW_BYTES) % (1 << 32) > 2 * WINDOW_BYTES:
-            progress = self._flows[flow] = _Progress(first, at_s)
+            progress = self._flows[flow] = _Progress(first, first, at_s)
         progress.sent_s = at_s
         if (lane := self._lanes.get(hedge)) is None:
             lane = self._lanes[hedge] = _Lane()
@@ -259,15 +261,21 @@ class Outstanding(Generic[Refuge]):
         lane = self._lanes[hedge]
         while queue := lane.next_due(now_s):
             segment = queue.popleft()
-            if is_delivered(segment.packet, data_acks):
+            progress = segment.progress
+            # The connection may have it from another subflow. Then this one still lacks it, before all later data.
+            if not is_reached(progress.copied, segment.end) and is_delivered(segment.packet, data_acks):
+                segment.due_s = now_s + AGAIN_S
+                lane.copied.append(segment)
                 continue
             if (pieces := segment.pieces())[0].packet != segment.packet:
                 queue.extendleft(reversed(pieces))
                 continue
             segment.copied_s, segment.due_s = now_s, now_s + AGAIN_S
             segment.copy_count += 1
+            if is_reached(segment.end, progress.copied):
+                progress.copied = segment.end
             lane.copied.append(segment)
             lasts_s = 8 * len(segment.packet) / (RATE_SHARE * hedge.rate_bps)
             lane.free_s = max(lane.free_s, now_s - BURST_S) + lasts_s
             # A sender's own repeat may have arrived meanwhile: the receiver takes nothing older than that.
-            yield stamped(segment.packet, segment.progress.echoed)
+            yield stamped(segment.packet, progress.echoed)

@@ -69,7 +69,7 @@ def test_what_has_arrived_out_of_order_needs_no_copy(origin: int) -> None:
     assert copies(outstanding, 1.0) == [data(number, origin=origin) for number in (0, 3, 5)]
 
 
-def test_what_another_subflow_calls_delivered_needs_no_copy() -> None:
+def test_what_another_subflow_calls_delivered_needs_no_copy_unless_later_data_waits_behind_it() -> None:
     outstanding, begin = Outstanding[str](), 5 << 40
     sent = [
         with_options(
@@ -80,7 +80,9 @@ def test_what_another_subflow_calls_delivered_needs_no_copy() -> None:
     for packet in sent:
         outstanding.leave(packet, 0.0, FAST)
     heads = [data_ack(begin + 1000 + SIZE - 1), data_ack(begin + (1 << 40))]
-    assert list(outstanding.take(FAST, 1.0, heads)) == sent[1:]
+    assert list(outstanding.take(FAST, 1.0, [data_ack(begin + 3000)])) == []
+    assert list(outstanding.take(FAST, 1.0 + 1.1 * AGAIN_S, heads)) == sent[1:]
+    assert list(outstanding.take(FAST, 1.0 + 2.2 * AGAIN_S, heads)) == sent[:1]
 
 
 def test_a_flow_that_nobody_answers_is_asked_ever_less_often() -> None:
