@@ -16,6 +16,7 @@ and 20 ms, one black hole, in ms of lost capacity: 752 alone; 46 to 60 when the 
 import numpy as np
 import numpy.typing as npt
 
+from apps.wan.engine.hedging import HURRIED_SHARE
 from nfvportal.plane.compiling import compiled, inlined
 
 SHARED_WINDOWS = 3
@@ -50,7 +51,7 @@ def delivered_packets(
     """
     shared = SHARED_WINDOWS * int(windows.sum())
     room = 2 * int(carried.sum()) + 2 * shared
-    places = (9, max(len(routes), len(carried)))
+    places = (10, max(len(routes), len(carried)))
     shapes = ((len(carried), room), (4, room), places, (RING_MS, len(windows), 2))
     scratch = [np.zeros(shape, np.int64) for shape in shapes]
     return int(_deliver(carried, delays_ms, acks_ms, routes, again, patience_ms, windows, shared, *scratch))
@@ -71,8 +72,11 @@ def _hedge(
 ) -> int:
     """Copy what is overdue on the first link, from one packet on; return the first one that is not due yet."""
     tails, sent_ms, carrier, answered_ms = places[1], packets[1], packets[2], packets[3]
-    while oldest < following and (carrier[oldest] or now - sent_ms[oldest] >= patience):
+    hurried_until = places[9]
+    waited = int(HURRIED_SHARE * patience) if now < hurried_until[0] else patience
+    while oldest < following and (carrier[oldest] or now - sent_ms[oldest] >= waited):
         if patience and not carrier[oldest] and not 0 < answered_ms[oldest] <= now:
+            hurried_until[0] = now + patience
             queues[1, tails[1] % queues.shape[1]] = oldest
             tails[1] += 1
         oldest += 1
@@ -163,7 +167,8 @@ def _deliver(
         packets: of each its subflow + 1 (-1: arrived), when it was last sent, by which link, and when its answer
             comes. The last ones are the subflows' tries that bring nothing new.
         places: of queues head and tail; of subflows how much is acknowledged, whether stuck, when last
-            acknowledged, the round trip, when the answer to a try arrives, how much has arrived, and was sent.
+            acknowledged, the round trip, when the answer to a try arrives, how much has arrived, and was sent;
+            until when a hedge is in a hurry.
         acked: [ms % RING_MS, subflow] how much will be acknowledged then in all, and when the last of it was sent.
     """
     heads, tails, known, stuck, acked_ms = places[0], places[1], places[2], places[3], places[4]

@@ -34,6 +34,9 @@ PATIENCE_SHARE: Final = 0.3
 # Sooner, all that an ordinary queue holds would travel twice.
 LEAST_PATIENCE_S: Final = 0.25
 MOST_PATIENCE_S: Final = 1.5
+# Of the patience, for a patience after each overdue segment. A subflow on a link that crawls sends one window per
+# patience, and may have been given several.
+HURRIED_SHARE: Final = 0.5
 # Of the steady link's rate, for copies. Its queue is nearly full: a burst would be lost there.
 RATE_SHARE: Final = 0.5
 BURST_S: Final = 0.01
@@ -181,22 +184,31 @@ class _Segment:
 
 @dataclass(slots=True)
 class _Lane:
-    """One hedge: its segments before and after they were first due, by ``due_s``; when the next copy may leave."""
+    """The segments of one hedge before and after they were first due, each by ``due_s``.
 
+    Args:
+        free_s: when the next copy may leave.
+        overdue_s: when a segment last had its first copy.
+    """
+
+    patience_s: float
     waiting: deque[_Segment] = field(default_factory=deque)
     copied: deque[_Segment] = field(default_factory=deque)
     free_s: float = -math.inf
+    overdue_s: float = -math.inf
 
     def next_due(self, now_s: float) -> deque[_Segment] | None:
         """Return the queue whose first segment should be copied now; forget those that need no copy any more."""
-        for queue in (self.copied, self.waiting):
+        is_hurried = 0 <= now_s - self.overdue_s < self.patience_s
+        sooner_s = (1 - HURRIED_SHARE) * self.patience_s * is_hurried
+        for queue, until_s in ((self.copied, now_s), (self.waiting, now_s + sooner_s)):
             while queue:
                 segment = queue[0]
                 if segment.has_arrived():
                     segment.progress.proven_s = max(segment.progress.proven_s, queue.popleft().copied_s)
                 elif abs(now_s - segment.left_s) >= STALE_S:
                     queue.popleft()
-                elif now_s < segment.due_s:
+                elif until_s < segment.due_s:
                     break
                 elif segment.needs_copy(now_s):
                     return queue if self.free_s <= now_s else None
@@ -228,7 +240,7 @@ class Outstanding(Generic[Refuge]):
             progress = self._flows[flow] = _Progress(first, first, at_s)
         progress.sent_s = at_s
         if (lane := self._lanes.get(hedge)) is None:
-            lane = self._lanes[hedge] = _Lane()
+            lane = self._lanes[hedge] = _Lane(hedge.patience_s)
         lane.waiting.append(_Segment(packet, first, end, progress, at_s, at_s + hedge.patience_s))
 
     def arrive(self, head: bytes) -> None:
@@ -271,6 +283,8 @@ class Outstanding(Generic[Refuge]):
                 queue.extendleft(reversed(pieces))
                 continue
             segment.copied_s, segment.due_s = now_s, now_s + AGAIN_S
+            if not segment.copy_count:
+                lane.overdue_s = now_s
             segment.copy_count += 1
             if is_reached(segment.end, progress.copied):
                 progress.copied = segment.end

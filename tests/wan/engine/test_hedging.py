@@ -85,6 +85,14 @@ def test_what_another_subflow_calls_delivered_needs_no_copy_unless_later_data_wa
     assert list(outstanding.take(FAST, 1.0 + 2.2 * AGAIN_S, heads)) == sent[:1]
 
 
+def test_after_an_overdue_segment_the_next_ones_wait_half_as_long_for_a_while() -> None:
+    outstanding = Outstanding[str]()
+    for number, (left_s, due_s) in enumerate(((0.0, 1.0), (1.0, 1.5), (1.75, 2.25), (3.0, 4.0))):
+        outstanding.leave(data(number), left_s, FAST)
+        assert (copies(outstanding, due_s - 0.01), copies(outstanding, due_s)) == ([], [data(number)])
+        outstanding.arrive(acknowledgement(number + 1))
+
+
 def test_a_flow_that_nobody_answers_is_asked_ever_less_often() -> None:
     outstanding = having_sent(2)
     sent = [packet for tick in range(100, 500) for packet in copies(outstanding, tick / 100)]
@@ -170,18 +178,16 @@ def first_copies(ticks: Sequence[Sequence[Event]], origin: int) -> dict[tuple[in
 
 
 def twin(ticks: Sequence[Sequence[Event]]) -> dict[tuple[int, int], int]:
-    """Look, for each segment, through all that came until two ticks after it."""
-    return {
-        (flow, number): tick + 2
-        for tick, events in enumerate(ticks)
-        for kind, flow, number in events
-        if kind == "leaves"
-        and not any(
-            other[:2] == ("acknowledges", flow) and other[2] > number
-            for earlier in ticks[: tick + 3]
-            for other in earlier
-        )
-    }
+    """Look at each tick, for each segment, through all that came before."""
+    found: dict[tuple[int, int], int] = {}
+    for tick in range(len(ticks) + 2):
+        before = [(at, *event) for at, events in enumerate(ticks[: tick + 1]) for event in events]
+        for at, kind, flow, number in before:
+            is_hurried = any(tick - copied < 2 for copied in found.values())
+            is_missing = not any(each[1:3] == ("acknowledges", flow) and each[3] > number for each in before)
+            if kind == "leaves" and is_missing and tick - at >= (1 if is_hurried else 2):
+                found.setdefault((flow, number), tick)
+    return found
 
 
 def world(steps: Sequence[tuple[int, int | None]]) -> list[list[Event]]:
