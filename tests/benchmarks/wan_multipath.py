@@ -76,7 +76,8 @@ def _hedge(
     waited = int(HURRIED_SHARE * patience) if now < hurried_until[0] else patience
     while oldest < following and (carrier[oldest] or now - sent_ms[oldest] >= waited):
         if patience and not carrier[oldest] and not 0 < answered_ms[oldest] <= now:
-            hurried_until[0] = now + patience
+            if now - sent_ms[oldest] >= patience:
+                hurried_until[0] = now + patience
             queues[1, tails[1] % queues.shape[1]] = oldest
             tails[1] += 1
         oldest += 1

@@ -34,7 +34,7 @@ PATIENCE_SHARE: Final = 0.3
 # Sooner, all that an ordinary queue holds would travel twice.
 LEAST_PATIENCE_S: Final = 0.25
 MOST_PATIENCE_S: Final = 1.5
-# Of the patience, for a patience after each overdue segment. A subflow on a link that crawls sends one window per
+# Of the patience, for a patience after a segment has used it up. A subflow on a link that crawls sends one window per
 # patience, and may have been given several.
 HURRIED_SHARE: Final = 0.5
 # Of the steady link's rate, for copies. Its queue is nearly full: a burst would be lost there.
@@ -188,7 +188,7 @@ class _Lane:
 
     Args:
         free_s: when the next copy may leave.
-        overdue_s: when a segment last had its first copy.
+        overdue_s: when a segment was last copied that had waited for the whole patience.
     """
 
     patience_s: float
@@ -283,7 +283,7 @@ class Outstanding(Generic[Refuge]):
                 queue.extendleft(reversed(pieces))
                 continue
             segment.copied_s, segment.due_s = now_s, now_s + AGAIN_S
-            if not segment.copy_count:
+            if not segment.copy_count and now_s >= segment.left_s + hedge.patience_s:
                 lane.overdue_s = now_s
             segment.copy_count += 1
             if is_reached(segment.end, progress.copied):

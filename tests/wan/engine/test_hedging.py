@@ -87,7 +87,7 @@ def test_what_another_subflow_calls_delivered_needs_no_copy_unless_later_data_wa
 
 def test_after_an_overdue_segment_the_next_ones_wait_half_as_long_for_a_while() -> None:
     outstanding = Outstanding[str]()
-    for number, (left_s, due_s) in enumerate(((0.0, 1.0), (1.0, 1.5), (1.75, 2.25), (3.0, 4.0))):
+    for number, (left_s, due_s) in enumerate(((0.0, 1.0), (1.0, 1.5), (1.75, 2.75), (3.0, 3.5))):
         outstanding.leave(data(number), left_s, FAST)
         assert (copies(outstanding, due_s - 0.01), copies(outstanding, due_s)) == ([], [data(number)])
         outstanding.arrive(acknowledgement(number + 1))
@@ -180,12 +180,14 @@ def first_copies(ticks: Sequence[Sequence[Event]], origin: int) -> dict[tuple[in
 def twin(ticks: Sequence[Sequence[Event]]) -> dict[tuple[int, int], int]:
     """Look at each tick, for each segment, through all that came before."""
     found: dict[tuple[int, int], int] = {}
+    overdue: list[int] = []
     for tick in range(len(ticks) + 2):
         before = [(at, *event) for at, events in enumerate(ticks[: tick + 1]) for event in events]
         for at, kind, flow, number in before:
-            is_hurried = any(tick - copied < 2 for copied in found.values())
+            is_hurried = any(tick - copied < 2 for copied in overdue)
             is_missing = not any(each[1:3] == ("acknowledges", flow) and each[3] > number for each in before)
             if kind == "leaves" and is_missing and tick - at >= (1 if is_hurried else 2):
+                overdue += [tick] if (flow, number) not in found and tick - at >= 2 else []
                 found.setdefault((flow, number), tick)
     return found
 
