@@ -16,7 +16,7 @@ import numpy as np
 
 from nfvportal.bench.rows import BenchOptions, Better, Row
 from tests.benchmarks.wan_recordings import HALF, Direction, names_of, recorded, steady
-from tests.benchmarks.wan_replay_outcome import BEFORE, NOTHING, OURS, Outcome, World, outcome_of
+from tests.benchmarks.wan_replay_outcome import BEFORE, CUT_MS, NOTHING, OURS, Outcome, World, outcome_of
 
 ROOT = Path(__file__).parents[2]
 MINUTES = 4
@@ -111,7 +111,8 @@ def rows_of(figure: str, outcomes: Sequence[Outcome], options: BenchOptions) -> 
         row("udp_gap_of_nothing", _against(NOTHING, gaps_ms), "ratio", GAP_OF_NOTHING, "lower"),
         row("found_of_before", {label: ours / before for label, (ours, before, _) in found_ms.items()},
             "ratio", FOUND_OF_BEFORE, "lower", found_ms=found_ms),
-        row("bulk_helped", {label: bulk for label, (*_, bulk) in found_ms.items()}, "ms", None, "lower"),
+        row("bulk_left", {label: bulk for label, (*_, bulk) in found_ms.items()}, "ms", None, "lower",
+            watched_for_ms=CUT_MS),
         row("alarms", alarms, "1/h", ALARMS_PER_HOUR, "lower",
             told={each.world.label: each.told_count for each in outcomes}),
     ]  # fmt: skip

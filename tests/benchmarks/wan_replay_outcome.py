@@ -14,7 +14,7 @@ import numpy as np
 
 from apps.wan.agent.replay_ring import KEEP_S
 from apps.wan.engine.detector import LinkDown, LinkUp
-from apps.wan.engine.hedging import MOST_PATIENCE_S, patience_s
+from apps.wan.engine.hedging import patience_s
 from apps.wan.engine.map_planner import LinkWeight, plan_map
 from nfvportal.alarms.engine import Memory, judge, remember
 from nfvportal.alarms.kinds import KINDS
@@ -63,7 +63,7 @@ class Outcome:
         goodputs: by direction: choice -> packets of Multipath TCP that arrived in order.
         gaps_ms: by direction: choice -> gap in a call that one in a hundred exceeds.
         found_ms: of black holes: when traffic had left, by the gateways and by the rule of before, and when bulk
-            data had, or its copies began to at the latest.
+            data had, at most ``CUT_MS``, where the cut ends: hedged data stays for longer.
         alarm_count: alarms that the portal would have opened.
         told_count: failures that gateways told it.
     """
@@ -253,10 +253,7 @@ def _found_ms(
     ]
     told_ms = min(noticed_ms) + STEADY_DELAY_MS + INTERVAL_MS / 2
     ours_ms = left_ms(lambda choice: choice.multipath | choice.single_path)
-    bulk_ms = left_ms(lambda choice: choice.bulk)
-    if all("recorded" in end.choices[-1].hedged for end in ends):
-        bulk_ms = min(bulk_ms, 1000 * MOST_PATIENCE_S)
-    return ours_ms, min(max(noticed_ms), told_ms), bulk_ms
+    return ours_ms, min(max(noticed_ms), told_ms), left_ms(lambda choice: choice.bulk)
 
 
 def _news(ends: Sequence[End]) -> list[tuple[float, int, bool]]:
