@@ -29,7 +29,7 @@ TABLE: Final = "nfvportal_wan_classes"
 HANDLE: Final = "4e46:"
 MAJOR: Final = 0x4E46 << 16
 # Of the rate that probes leave of a link: what waits should wait here.
-RATE_SHARE: Final = 0.99
+RATE_SHARE: Final = 0.995
 # What a packet needs on the wire besides what an interface to a tunnel counts.
 TUNNEL_BYTES: Final = 94
 # So long may the shaper's timer be late without costing rate.

@@ -133,7 +133,7 @@ def test_many_branches_share_one_interface() -> None:
 def test_each_side_shapes_to_what_probes_leave_of_its_own_direction() -> None:
     add_wan_wires()
     links = changed(GATEWAY, ("links", 0, "upload_bps"), 1_000_000)["links"]
-    for side, ceiling in (("a", "909216bit"), ("b", "49419Kbit")):
+    for side, ceiling in (("a", "913808bit"), ("b", "49668Kbit")):
         ClassQueues().follow([sorted_pair(side=side, links=links)], {})
         assert f"ceil {ceiling}" in run("tc", "class", "show", "dev", "wan1")
 
