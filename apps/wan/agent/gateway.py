@@ -30,7 +30,7 @@ from apps.wan.agent.gateway_spec import (
 )
 from apps.wan.agent.host_service import HostService
 from apps.wan.agent.kept_habits import KeptHabits
-from apps.wan.agent.kernel_routes import forward_ipv6
+from apps.wan.agent.kernel_routes import forward_ipv6, loosen_filters
 from apps.wan.agent.learned_names import LearnedNames
 from apps.wan.agent.packet_copies import PacketCopies
 from apps.wan.agent.prober import Prober
@@ -383,6 +383,7 @@ class Gateway:
             self._refused = outcome.refused
             if any(link.peer6 for pair in pairs.values() for link in pair.spec.links):
                 forward_ipv6()
+            loosen_filters({link.interface for pair in pairs.values() for link in pair.spec.links})
             self._is_reconciled = True
         except OSError as error:
             self._is_reconciled = False

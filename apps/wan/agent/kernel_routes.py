@@ -14,6 +14,7 @@ sorts by destination: PREFIX_v over N_pv in the main table. Two more kinds of ro
   would take the gateway away from its own LAN.
 """
 
+import contextlib
 import socket
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
@@ -50,7 +51,7 @@ BLACK_HOLE_METRIC = 1 << 31
 PRIORITY_BASE = 10_000
 LEAST_MTU_6 = 1280
 # Settings by interface; not there on a device without IPv6.
-IPV6 = Path("/proc/sys/net/ipv6/conf")
+IPV4, IPV6 = Path("/proc/sys/net/ipv4/conf"), Path("/proc/sys/net/ipv6/conf")
 # Tables of earlier versions, which knew one pair and called it 0 as we do.
 EARLIER_TABLES = range(10_001, 10_256)
 
@@ -172,6 +173,19 @@ def forward_ipv6() -> None:
             if path.read_text().strip() == "1":
                 path.write_text("2")
         (IPV6 / "all/forwarding").write_text("1")
+
+
+def loosen_filters(interfaces: Iterable[str]) -> None:
+    """Let packets come by these interfaces although their answers take another, where a strict filter forbids that.
+
+    The two gateways of a pair do not always use the same link, and copies come by a second one. Of an interface's
+    ``rp_filter`` and that of ``all`` the larger counts: 1 is strict, 2 loose (RFC 3704).
+    """
+    of_all = int((IPV4 / "all/rp_filter").read_text())
+    for path in (IPV4 / name / "rp_filter" for name in interfaces):
+        with contextlib.suppress(FileNotFoundError):  # the interface is not there now
+            if max(of_all, int(path.read_text())) == 1:
+                path.write_text("2")
 
 
 def look_around(kernel: Netlink) -> Surroundings:

@@ -8,6 +8,7 @@ import pytest
 
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.gateway_spec import parse_pair_spec
+from apps.wan.agent.kernel_routes import IPV4
 from apps.wan.agent.rerouter import Rerouter
 from apps.wan.engine.map_planner import Move
 from nfvportal.lib.errors import InvalidInputError
@@ -73,6 +74,21 @@ def test_every_pair_has_its_own_way_and_one_that_goes_leaves_the_others() -> Non
         await gateway.apply({"pairs": [pair(1), pair(3)]})
         assert ip("-4 route show table all").splitlines() == others
         assert [item["name"] for item in gateway.snapshot()["pairs"]] == ["b1-hq", "b3-hq"]  # type: ignore[attr-defined]
+
+    at_headquarters(body)
+
+
+@pytest.mark.parametrize("strict", ["all", "wan2"])
+@in_namespace
+def test_a_strict_reverse_path_filter_lets_a_subnet_come_by_another_link_than_it_is_sent_by(
+    strict: str,
+) -> None:
+    async def body(gateway: Gateway, _: Context) -> None:
+        (IPV4 / strict / "rp_filter").write_text("1")
+        await gateway.apply({"pairs": [pair(1)]})
+        assert leaves_by("10.1.1.10", "10.21.1.10") == "wan1"
+        assert "dev lan0" in ip("route get 10.1.1.10 from 10.21.1.10 iif wan2")
+        assert (IPV4 / "lan0/rp_filter").read_text() == "0\n"
 
     at_headquarters(body)
 
