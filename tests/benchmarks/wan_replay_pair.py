@@ -17,7 +17,6 @@ from tests.benchmarks.wan_recordings import Times
 INTERVAL_MS = 10.0
 PHASE_MS = 3.5
 """How much later gateway b starts to send."""
-MIN_RATE_BPS = 1.0
 
 # Link -> when the probes that gateway a sent arrive at b, and those of b at a; infinite: lost.
 Arrivals = Mapping[str, tuple[Times, Times]]

@@ -338,10 +338,8 @@ class SitePair:
         detector = self._detector
         pausing = detector.pausing
         multipath = detector.usable(is_multipath=True, bulk=self._bulk)
-        if self._staying:
-            multipath |= (
-                self._staying & pausing & self._riding.multipath
-            )  # what has left does not return for this
+        if self._staying:  # what has left a link does not return only to stay there
+            multipath |= self._staying & pausing & self._riding.multipath
         return Usable(multipath, detector.usable(is_multipath=False), pausing, detector.silent)
 
     def _replan(self) -> tuple[Move, ...]:
