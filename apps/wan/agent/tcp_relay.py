@@ -22,6 +22,8 @@ SPARE_S: Final = 60.0
 CHUNK_BYTES: Final = 1 << 18
 # Bound early to a fast subflow, bytes would wait there after a failover; see agent/host.py.
 UNSENT_BYTES: Final = 131_072
+# Whatever the machine's default. With BBR, a failover left a transfer a fraction of the other links for seconds.
+CONGESTION_CONTROL: Final = b"cubic"
 # A transfer needs a window wider than what its sender holds; see engine/multipath_switches.py.
 TRANSFER_BYTES, WINDOW_BYTES = 2 << 20, 16 << 20
 # Idle connections stand a failure as long as busy ones do: the kernel sends data again for a quarter of an hour.
@@ -104,6 +106,8 @@ def open_socket(protocol: int) -> socket.socket:
     made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     if protocol == IPPROTO_MPTCP:
         made.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, UNSENT_BYTES)
+        with contextlib.suppress(OSError):  # a kernel without it keeps its own
+            made.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, CONGESTION_CONTROL)
     for option, value in (
         (socket.TCP_NODELAY, 1),
         (socket.TCP_KEEPIDLE, ASK_EVERY_S),

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import socket
+from pathlib import Path
 from unittest.mock import patch
 
 import pytest
@@ -123,3 +124,11 @@ def test_no_way_waits_for_ever_and_they_do_not_end_together(monkeypatch: pytest.
     assert spare.take() is young[0]
     for end in (*young, *(far for _, far in old)):
         end.close()
+
+
+@in_namespace
+def test_subflows_between_gateways_use_cubic_and_connections_to_hosts_the_machines_default() -> None:
+    Path("/proc/sys/net/ipv4/tcp_congestion_control").write_text("reno")
+    for protocol, name in ((IPPROTO_MPTCP, b"cubic"), (socket.IPPROTO_TCP, b"reno")):
+        with open_socket(protocol) as made:
+            assert made.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0") == name
