@@ -215,6 +215,7 @@ def _create(link: GatewayLink) -> None:
         try:
             start_outside(name, "env", f"GOMAXPROCS={processors}", "wireguard-go", name, packages=PACKAGES)
         except OSError as error:
+            logger.warning("%s has no tunnel: %s", link.name, error)
             words = "need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
             raise InvalidInputError("links", words) from error
 
