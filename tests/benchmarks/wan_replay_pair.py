@@ -9,6 +9,7 @@ import numpy as np
 import numpy.typing as npt
 
 from apps.wan.agent.site_pair import HEDGE_EVERY_S
+from apps.wan.engine.bulk_sending import Bulk
 from apps.wan.engine.detector import Action, Detector, DetectorConfig
 from apps.wan.engine.hedging import hedged_links
 from nfvportal.lib.probe_exchange import ProbeHeard
@@ -31,8 +32,8 @@ def sent_ms(end: int, duration_ms: float) -> Times:
 class Choice:
     """What a gateway lets traffic ride on from a time on, and the links it waits for no more; see ``Detector``.
 
-    Subflows ride on ``bulk`` where the gateway sends a transfer's data, else on ``multipath``. What that data
-    has waiting on the links ``hedged`` is copied when overdue.
+    Subflows ride on ``bulk`` where the gateway sends a transfer's data, on ``multipath`` where it receives one.
+    What that data has waiting on the links ``hedged`` is copied when overdue.
     """
 
     at_ms: float
@@ -61,9 +62,10 @@ class End:
         """Do what a gateway does at the end of its turn."""
         self._tell(self.detector.tick(now_s), now_s)
         self.wake_s = self.detector.next_deadline_s(now_s) + 1e-4
-        multipath, single_path = (self.detector.usable(is_multipath=each) for each in (True, False))
         links = frozenset(self.detector.habits)
-        bulk = self.detector.usable(is_multipath=True, bulk=links)
+        bulk = self.detector.usable(is_multipath=True, bulk=Bulk(sent=links))
+        multipath = self.detector.usable(is_multipath=True, bulk=Bulk(received=links))
+        single_path = self.detector.usable(is_multipath=False)
         if self.is_hedging and now_s - self.hedged_s >= HEDGE_EVERY_S:
             self.hedged_s, (self.hedged, _) = now_s, hedged_links(self.detector.habits, links, bulk)
         if self.hedged:

@@ -223,9 +223,9 @@ class SiteOperator:
         except AssertionError as error:
             raise AssertionError(f"{error}: {last}") from None
 
-    def failover_count(self) -> int:
-        """Return how many failovers there were."""
-        return len(self.browser.rows("/api/v1/wan/failovers/"))
+    def failovers(self) -> dict[int, str]:
+        """Return the link of every failover, by its number."""
+        return {row["id"]: row["link"] for row in self.browser.rows("/api/v1/wan/failovers/")}
 
 
 @contextmanager

@@ -60,7 +60,7 @@ def test_a_failed_link_costs_a_moment(operator: SiteOperator, site: str, fault: 
 
 def test_one_connection_fills_both_links_and_none_is_taken_for_failed(operator: SiteOperator) -> None:
     operator.wait_up()
-    before = operator.failover_count()
+    before = operator.failovers()
 
     def rates() -> list[int]:
         return [int(line) for line in operator.sink_path.read_text().split()]
@@ -74,7 +74,7 @@ def test_one_connection_fills_both_links_and_none_is_taken_for_failed(operator: 
     queues_set("50ms")
     wait_until(lambda: len(rates()) == 3, "all transfers ended")
     time.sleep(3)  # for reports that are on their way
-    assert operator.failover_count() == before
+    assert operator.failovers() == before
 
 
 def test_the_gateways_tell_what_a_failover_cost(operator: SiteOperator) -> None:

@@ -4,7 +4,7 @@ import logging
 import secrets
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from apps.wan.agent.arrival_history import ArrivalHistory
 from apps.wan.agent.carried_data import CarriedData
@@ -12,7 +12,7 @@ from apps.wan.agent.class_ways import other_ways
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Rerouter
-from apps.wan.engine.bulk_sending import BulkSending
+from apps.wan.engine.bulk_sending import NO_BULK, Bulk, BulkSending
 from apps.wan.engine.detector import Action as DetectorAction
 from apps.wan.engine.detector import DataReceived, Detector, LinkDown, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
@@ -61,7 +61,8 @@ class _LinkIo:
     link: GatewayLink
     sampled_s: float
     way: PathMtu
-    sending: BulkSending
+    sending: BulkSending = field(default_factory=BulkSending)
+    receiving: BulkSending = field(default_factory=BulkSending)
     socket: ProbeSocket | None = None
     problem: InvalidInputError | None = None
 
@@ -92,7 +93,7 @@ class SitePair:
         now_s = time.monotonic()
         self._interval_s = spec.detector.interval_ms / 1000
         self._links = {
-            link.name: _LinkIo(link, now_s, PathMtu(self._interval_s), BulkSending())
+            link.name: _LinkIo(link, now_s, PathMtu(self._interval_s))
             for link in sorted(spec.links, key=lambda link: link.name)
         }
         self._names = list(self._links)
@@ -105,7 +106,7 @@ class SitePair:
         start = Start(time.time_ns(), secrets.randbits(ORIGIN_BITS), secrets.randbits(16))
         self._exchange = ProbeExchange(spec.probe_key, self._names, self._interval_s, start, now_s)
         self._is_settled = False
-        self._bulk: frozenset[str] = frozenset()
+        self._bulk = NO_BULK
         # Links whose subflows sit out every pause, since copies carry their data; the hedges; when last looked at.
         self._staying: frozenset[str] = frozenset()
         self._hedges: Mapping[tuple[int, str], Hedge[str]] | None = None
@@ -182,7 +183,7 @@ class SitePair:
         for name in self._detector.late(judged_s):
             self._look(self._links[name], judged_s)
         actions.extend(self._detector.tick(judged_s))
-        if (self._bulk or self._hedges) and judged_s - self._hedged_s >= HEDGE_EVERY_S:
+        if (self._bulk.sent or self._hedges) and judged_s - self._hedged_s >= HEDGE_EVERY_S:
             self._hedged_s = judged_s
             self._hedge()
         is_failure = any(isinstance(action, LinkDown) for action in actions)
@@ -202,8 +203,11 @@ class SitePair:
             received, sent = counts
             seen = DataReceived(link.link.name, now_s, received, sent if self.spec.side == "a" else None)
             self._detector.step(seen, now_s)
-            name = {link.link.name}
-            self._bulk = self._bulk | name if link.sending.look(now_s, received, sent) else self._bulk - name
+            name, (out, back) = {link.link.name}, self._bulk
+            self._bulk = Bulk(
+                out | name if link.sending.look(now_s, received, sent) else out - name,
+                back | name if link.receiving.look(now_s, sent, received) else back - name,
+            )
 
     def _send(self, now_s: float) -> None:
         detector = self._detector
@@ -361,7 +365,7 @@ class SitePair:
         """Have bulk data that is overdue on links that pause copied to steady ones."""
         spec, replayer = self.spec, self._surface.replayer
         offered = self._riding.multipath - {link.name for link in spec.links if link.idle_s}
-        bulk = self._bulk if self._bulk and replayer.can_hedge(spec) else ()
+        bulk = self._bulk.sent if self._bulk.sent and replayer.can_hedge(spec) else ()
         hedged, steady = hedged_links(self.habits, bulk, offered)
         held = self._surface.rerouter.mapping(spec.number)
         mapping = {index: name for index, name in held.items() if index in spec.subnets}

@@ -8,7 +8,7 @@ Source: measured of Linux 7.3 over recorded cellular links (``bench wan --only c
 
 import math
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 BULK_BPS: Final = 500_000
 # Of what we receive, our acknowledgements are at most so much.
@@ -18,9 +18,22 @@ WINDOW_S: Final = 0.5
 MEMORY_S: Final = 30.0
 
 
+class Bulk(NamedTuple):
+    """The links by which we send bulk data, and those by which we receive some."""
+
+    sent: frozenset[str] = frozenset()
+    received: frozenset[str] = frozenset()
+
+
+NO_BULK: Final = Bulk()
+
+
 @dataclass(slots=True)
 class BulkSending:
-    """Follows the counters of one link's interface. Where site pairs share it, the data of all of them counts."""
+    """Follows the counters of one link's interface; with the two swapped, it tells what the peer sends.
+
+    Where site pairs share the interface, the data of all of them counts.
+    """
 
     _look: tuple[float, float] = (-math.inf, 0.0)
     _until_s: float = -math.inf

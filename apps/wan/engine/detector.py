@@ -13,6 +13,7 @@ all three are the same.
 
 Of a link that pauses, subflows leave only the way that is silent: what is sent the other way still arrives. Where
 they carry bulk data and pauses are frequent, they leave only when it is lost (``bulk_sending.py``), and return later.
+Just after a long pause, the acknowledgements of such data stay too.
 Links that lose too much are left as well (``brown_out.py``); either end may ask for it.
 
 Transitions of one link for single-path traffic (``unheard``: the peer says that it does not hear us on this link):
@@ -34,13 +35,8 @@ While one end hears nothing of the other on any link (``hearing.py``), no link f
 those that were up are shown as unknown. That rule is also why a link is only called silent when another one vouches:
 it carried a probe that the peer sent at least as much later than the last one heard on the silent link, less an
 interval, and it is not late itself (when all links are cut at once, slow ones lose what is on its way, and a fast one
-would vouch with its last word). A peer that pauses is silent everywhere at once and vouches for nothing; when it goes
-on, each link has its own delay to bring the first probe (arrival minus departure compares links whatever the clocks'
-origins), and only then does patience begin.
-
-Our own pauses do not count as silence: arrival times come from the kernel, all that arrived is fed before ``tick``, and
-after ``tick`` came late by more than half an interval, patience starts anew (whatever paused us, a busy host or its
-hypervisor, has often paused the links as well).
+would vouch with its last word). A pause of ours, of the peer or of all links is no link's silence
+(``shared_pauses.py``): arrival times come from the kernel, and all that arrived is fed before ``tick``.
 
 Source: RFC 5880 section 6.8.4 (detection time); what a silence costs, hold-down with doubling: our own design
 (apps/wan/README.md). Deviation from RFC 5880: remote state is carried over the other links, so that a one-way failure
@@ -53,21 +49,22 @@ from dataclasses import dataclass
 from types import MappingProxyType
 
 from apps.wan.engine.brown_out import BrownOuts
+from apps.wan.engine.bulk_sending import NO_BULK, Bulk
 from apps.wan.engine.full_queue import FullQueue
 from apps.wan.engine.hearing import AllSilent, Hearing, HearingAgain
 from apps.wan.engine.probe_pace import ProbePace
+from apps.wan.engine.shared_pauses import LATE_INTERVALS, SharedPauses
 from apps.wan.engine.silence_habit import SilenceHabit
 from apps.wan.engine.watched_link import LinkState, WatchedLink
 from nfvportal.lib.probe_exchange import LateHeard, ProbeHeard, UnprovenHeard
-
-LATE_INTERVALS = 1.5
-CLOCK_JUMP_S = 10.0
 
 # What people were told of and lasted so long was a failure, however often it happens.
 FAILURE_S = 1.0
 
 # After so long a pause a link first delivers its old queue, and often pauses again: bulk data stays away meanwhile.
 DRAIN_S = 0.5
+# It may crawl for so long. Acknowledgements that flee then would have more data sent into it, which all links wait for.
+CRAWL_S = 2.0
 
 # A link that single-path traffic had to leave is called pausing for so long.
 PAUSING_S = 60.0
@@ -176,17 +173,11 @@ class Detector:
         self.habits = {name: link.habit for name, link in self._links.items()}
         self._metered = [link for link in self._links.values() if link.pace.idle_s]
         self._least_idle_s = min(link.pace.idle_s for link in self._links.values())
-        self._tick_s = now_s
-        self._pause_end_s = -math.inf
-        self._report_sent_s = -math.inf
-        self._last: WatchedLink | None = None
-        self._newest_sent_s = -math.inf
-        self._resumed_sent_s = -math.inf
-        self._resumed_at_s = now_s
+        self._pauses = SharedPauses(self._links.values(), self._interval_s, config.multiplier, now_s)
         self._hearing = Hearing(now_s)
         self._brown_outs = BrownOuts(rates_bps, now_s)
         # What ``usable`` said since anything changed.
-        self._chosen: dict[tuple[bool, frozenset[str]], frozenset[str]] = {}
+        self._chosen: dict[tuple[bool, Bulk], frozenset[str]] = {}
 
     def step(
         self, event: ProbeHeard | UnprovenHeard | LateHeard | DataReceived, now_s: float
@@ -200,7 +191,7 @@ class Detector:
             return ()
         link = self._links[event.link]
         if isinstance(event, DataReceived):
-            link.queue.look(event.at_s, event.received_bytes, self._waiting_since_s(link))
+            link.queue.look(event.at_s, event.received_bytes, self._pauses.waiting_since_s(link))
             self._brown_outs.look(event.link, event.at_s, event.received_bytes)
             if event.sent_bytes is not None:
                 link.pace.look(event.at_s, event.received_bytes + event.sent_bytes)
@@ -208,10 +199,12 @@ class Detector:
         self._hearing.hear(event.at_s, event.echoed_s)
         self._brown_outs.hear(event.link, event.seq, event.rtt_ms)
         link.is_avoided, link.rtt_ms = event.is_avoided, event.rtt_ms or link.rtt_ms
-        self._follow_peer(link, event)
-        since_s = self._waiting_since_s(link)
-        if link.heard_s is not None and link.queue.excused_until_s <= since_s:
+        self._pauses.hear(link, event)
+        since_s = self._pauses.waiting_since_s(link)
+        if link.heard_s is not None and link.excused_until_s <= since_s:
             self._learn(link, event.at_s - since_s, event.at_s - link.heard_s)
+            if event.at_s - since_s >= FAILURE_S and link.habit.is_frequent:
+                link.crawled_s = event.at_s + CRAWL_S
         link.pace.hear(event.at_s - (link.heard_s or -math.inf), self._interval_s, is_calm=event.is_calm)
         link.heard_s = max(event.at_s, link.heard_s or -math.inf)
         link.sent_s = event.sent_s
@@ -219,8 +212,7 @@ class Detector:
         link.clean_count = link.clean_count + 1 if link.has_echo else 0
         if link.has_echo:
             link.is_rx_down = False
-        if event.sent_s >= self._report_sent_s:
-            self._report_sent_s = event.sent_s
+        if event.sent_s >= self._pauses.newest_sent_s:
             self._take_report(event.rx_down, now_s)
         actions = [action for each in self._unheard() for action in self._leave(each, 0.0, now_s)]
         if link.state == LinkState.UNKNOWN and link.unheard_since_s == math.inf:
@@ -232,9 +224,7 @@ class Detector:
 
     def tick(self, now_s: float) -> tuple[Action, ...]:
         """Judge silence and hold-downs; call at ``next_deadline_s`` and at least once per interval."""
-        if now_s - self._tick_s > LATE_INTERVALS * self._interval_s:
-            self._pause_end_s = now_s
-        self._tick_s = now_s
+        self._pauses.tick(now_s)
         if self._brown_outs.is_due(now_s):
             self._brown_outs.weigh(
                 {link.name for link in self._links.values() if link.noticed_s is None}, now_s
@@ -252,7 +242,7 @@ class Detector:
             2 * max(patience.late_s for patience in known),
             min(patience.down_s for patience in known),
         )
-        resumed_s = max(self._pause_end_s, self._resumed_at_s)
+        resumed_s = max(self._pauses.own_end_s, self._pauses.resumed_at_s)
         actions: list[Action] = [*self._hearing.judge(now_s, quiet_s, resumed_s)]
         for link in self._links.values():
             actions.extend(self._leave(link, silences_s[link.name], now_s))
@@ -264,7 +254,7 @@ class Detector:
         """Whether all is well at this moment: the usual case, told at a fraction of the cost of judging."""
         recent_s = now_s - LATE_INTERVALS * self._interval_s
         return self._hearing.is_sure(now_s, self._config.quiet_s) and all(
-            link.state == LinkState.UP and link.noticed_s is None and self._owed_s(link) > recent_s
+            link.state == LinkState.UP and link.noticed_s is None and link.owed_s > recent_s
             for link in self._links.values()
         )
 
@@ -277,7 +267,7 @@ class Detector:
             for link in self._links.values()
             if link.state == LinkState.UP
             and not link.is_rx_down
-            and now_s >= self._late_s(link, self._waiting_since_s(link))
+            and now_s >= self._late_s(link, self._pauses.waiting_since_s(link))
             and link.queue.is_look_due(now_s)
         )
 
@@ -285,7 +275,7 @@ class Detector:
         """Return when ``tick`` could next decide something: a silence that becomes too long, or a hold-down's end."""
         deadline_s = math.inf
         for link in self._links.values():
-            since_s = self._waiting_since_s(link)
+            since_s = self._pauses.waiting_since_s(link)
             look_s = self._late_s(link, since_s)
             if link.state == LinkState.UP and link.noticed_s is None and now_s < look_s < math.inf:
                 deadline_s = min(deadline_s, look_s)  # the usual case: nothing can be decided before
@@ -295,18 +285,18 @@ class Detector:
                 moments_s.append(self._forgiven_s(link, now_s))
             elif link.heard_s is not None:
                 patience = link.habit.patience(now_s)
-                moments_s.append(link.queue.excused_until_s)
+                moments_s.append(link.excused_until_s)
                 for began_s in (since_s, link.unheard_since_s - patience.late_s):
                     moments_s += [began_s + each_s for each_s in patience]
             deadline_s = min([deadline_s, *(at_s for at_s in moments_s if at_s > now_s)])
         return deadline_s
 
-    def usable(self, *, is_multipath: bool, bulk: frozenset[str] = frozenset()) -> frozenset[str]:
+    def usable(self, *, is_multipath: bool, bulk: Bulk = NO_BULK) -> frozenset[str]:
         """Return the links that traffic should ride on now; where no link is good, the least bad ones.
 
         Args:
             is_multipath: of subflows, whose connections go on over other links. Others stay away for a hold-down.
-            bulk: links by which we send bulk data.
+            bulk: links that carry bulk data.
         """
         if (is_multipath, bulk) in self._chosen:
             return self._chosen[is_multipath, bulk]
@@ -314,11 +304,7 @@ class Detector:
         heard = {
             link.name
             for link in links
-            if (
-                link.takes_subflows(self._tick_s, link.name in bulk)
-                if is_multipath
-                else link.noticed_s is None
-            )
+            if (link.takes_subflows(self._pauses.tick_s, bulk) if is_multipath else link.noticed_s is None)
         }
         good = {link.name for link in links if link.name in heard and not self._is_lossy(link)}
         calm = {
@@ -398,7 +384,9 @@ class Detector:
         if link.noticed_s is not None:
             return now_s - link.noticed_s < DOUBTFUL_S
         since_s = (
-            (link.heard_s or now_s) + link.pace.idle_s if link.pace.idle_s else self._waiting_since_s(link)
+            (link.heard_s or now_s) + link.pace.idle_s
+            if link.pace.idle_s
+            else self._pauses.waiting_since_s(link)
         )
         return now_s - since_s >= DOUBTFUL_SHARE * link.habit.patience(now_s).late_s
 
@@ -413,7 +401,7 @@ class Detector:
             since_s = max(since_s, self._hearing.since_s)
             if self._hearing.direction:
                 state, direction = LinkState.UNKNOWN, self._hearing.direction
-        patience = link.habit.patience(self._tick_s)
+        patience = link.habit.patience(self._pauses.tick_s)
         return {
             "state": state.value,
             "direction": direction,
@@ -427,17 +415,12 @@ class Detector:
     def _silence_s(self, link: WatchedLink, now_s: float) -> float:
         """Return for how long a link has been silent while another one proves that the peer kept sending."""
         if link.state == LinkState.UNKNOWN and link.heard_s is None:
-            waited_s = now_s - max(
-                link.since_s, self._resumed_at_s
-            )  # a peer that was not there proves nothing
+            # A peer that was not there proves nothing.
+            waited_s = now_s - max(link.since_s, self._pauses.resumed_at_s)
             is_proven = any(self._is_fresh(other, now_s) for other in self._links.values())
             return math.inf if is_proven and waited_s >= self._config.startup_s else 0.0
-        waited_s = now_s - self._waiting_since_s(link)
-        if (
-            link.heard_s is None
-            or waited_s < self._least_s - 1e-9
-            or now_s < link.queue.excused_until_s - 1e-9
-        ):
+        waited_s = now_s - self._pauses.waiting_since_s(link)
+        if link.heard_s is None or waited_s < self._least_s - 1e-9 or now_s < link.excused_until_s - 1e-9:
             return 0.0
         vouched_s = [
             other.sent_s
@@ -445,45 +428,15 @@ class Detector:
             if other is not link and self._is_vouching(other, now_s)
         ]
         # Tick phases of the two ends differ by up to an interval: a fifth of one is allowed for rounding.
-        proven_s = max(vouched_s, default=-math.inf) - max(link.sent_s, self._resumed_sent_s)
+        proven_s = max(vouched_s, default=-math.inf) - max(link.sent_s, self._pauses.resumed_sent_s)
         return min(waited_s, proven_s + 1.2 * self._interval_s) + 1e-9
 
     def _late_s(self, link: WatchedLink, since_s: float) -> float:
         """Return when somebody should look whether the link is full; never, where nobody can."""
         return since_s + LATE_INTERVALS * self._interval_s if link.queue.is_known else math.inf
 
-    def _waiting_since_s(self, link: WatchedLink) -> float:
-        """Return since when silence counts: the last probe, the end of our own last pause, or of the peer's."""
-        if link.heard_s is None:
-            return self._pause_end_s
-        return max(self._owed_s(link), self._pause_end_s, self._resumed_sent_s + link.transit_s)
-
-    def _owed_s(self, link: WatchedLink) -> float:
-        return link.pace.owed_s(link.heard_s) if link.heard_s is not None else -math.inf
-
-    def _follow_peer(self, link: WatchedLink, event: ProbeHeard) -> None:
-        """Note when the peer starts to send, again after a pause, or with another clock after its machine restarted."""
-        transit_s = event.at_s - event.sent_s
-        if self._last is not None and abs(transit_s - self._last.transit_s) > CLOCK_JUMP_S:
-            known = self._last if link.heard_s is None else link
-            self._shift_peer_clock(transit_s - known.transit_s)
-            # Until its new start was proven, its probes arrived on all links and did not count.
-            self._pause_end_s = event.at_s
-        self._last = link
-        if event.sent_s - self._newest_sent_s > (self._config.multiplier - 0.5) * self._interval_s:
-            self._resumed_sent_s, self._resumed_at_s = event.sent_s, event.at_s
-        self._newest_sent_s = max(self._newest_sent_s, event.sent_s)
-
-    def _shift_peer_clock(self, shift_s: float) -> None:
-        """Say all earlier departures in the peer's new clock, so that they compare with later ones."""
-        for link in self._links.values():
-            link.sent_s -= shift_s
-        self._newest_sent_s -= shift_s
-        self._resumed_sent_s -= shift_s
-        self._report_sent_s -= shift_s
-
     def _is_fresh(self, link: WatchedLink, now_s: float) -> bool:
-        return now_s - self._owed_s(link) < link.habit.patience(now_s).late_s
+        return now_s - link.owed_s < link.habit.patience(now_s).late_s
 
     def _is_vouching(self, link: WatchedLink, now_s: float) -> bool:
         """Whether the link works at this moment: one that is late itself may have been cut together with the other."""

@@ -4,6 +4,7 @@ import math
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from apps.wan.engine.bulk_sending import Bulk
 from apps.wan.engine.full_queue import FullQueue
 from apps.wan.engine.probe_pace import ProbePace
 from apps.wan.engine.silence_habit import SilenceHabit
@@ -32,12 +33,14 @@ class WatchedLink:
         state: of single-path traffic: unknown, up, down or hold_down.
         told: the state as people see it, since ``since_s``.
         is_avoided: whether the peer would rather not receive here.
+        stalled_until_s: until when its silence may be the rest of one that all links had.
         is_rx_down: whether it is late on its way to us; told to the peer.
         left_s: when single-path traffic left lately.
         rtt_ms: the newest round trip, ``left_rtt_ms``: the one before that traffic left; infinite: not known.
         unheard_since_s: since when the peer says that it is late on its way there.
         is_stuck: whether it has said so for so long that not even bulk data should wait, or come back yet.
         drained_s: when the queue is gone that its last long pause left.
+        crawled_s: until when it may be slow after its last long pause on the way to us.
         noticed_s: when the silence that goes on was first acted upon; ``None``: subflows may ride.
         last_heard_s: what ``heard_s`` was then.
         is_lost: whether that silence is so long that nobody should wait for what is under way.
@@ -55,6 +58,7 @@ class WatchedLink:
     is_avoided: bool = False
     heard_s: float | None = None
     sent_s: float = -math.inf
+    stalled_until_s: float = -math.inf
     clean_count: int = 0
     has_echo: bool = False
     hold_until_s: float = math.inf
@@ -65,6 +69,7 @@ class WatchedLink:
     unheard_since_s: float = math.inf
     is_stuck: bool = False
     drained_s: float = -math.inf
+    crawled_s: float = -math.inf
     noticed_s: float | None = None
     last_heard_s: float | None = None
     is_lost: bool = False
@@ -78,6 +83,16 @@ class WatchedLink:
         return self.told in (LinkState.DOWN, LinkState.HOLD_DOWN)
 
     @property
+    def owed_s(self) -> float:
+        """Since when the peer owes us a probe here: since the last one, or later where it sends them seldom."""
+        return self.pace.owed_s(self.heard_s) if self.heard_s is not None else -math.inf
+
+    @property
+    def excused_until_s(self) -> float:
+        """Until when its silence has another reason than a failure."""
+        return max(self.queue.excused_until_s, self.stalled_until_s)
+
+    @property
     def transit_s(self) -> float:
         """How long the newest probe took, plus the difference of the clocks, the same for all links."""
         assert self.heard_s is not None
@@ -87,14 +102,18 @@ class WatchedLink:
         """Return for how long the peer has not heard it: the peer says so when it is late, by the same habit."""
         return now_s - self.unheard_since_s + self.habit.patience(now_s).late_s
 
-    def takes_subflows(self, now_s: float, is_bulk: bool) -> bool:
-        """Whether subflows may ride. They sit out a usual pause if what we send arrives, or is too much to repeat."""
-        if is_bulk and self.is_stuck:
+    def takes_subflows(self, now_s: float, bulk: Bulk) -> bool:
+        """Whether subflows may ride.
+
+        They sit out a usual pause if what we send arrives, is too much to repeat, or asks for data while it crawls.
+        """
+        if self.name in bulk.sent and self.is_stuck:
             return False
         if self.noticed_s is None:
             return True
         has_habit = self.habit.patience(now_s).down_s > self.habit.patient_s
-        return has_habit and not self.is_told and (is_bulk or self.unheard_since_s == math.inf)
+        is_waiting = self.name in bulk.sent or (self.name in bulk.received and now_s < self.crawled_s)
+        return has_habit and not self.is_told and (is_waiting or self.unheard_since_s == math.inf)
 
     def is_held(self, now_s: float) -> bool:
         """Whether its hold-down goes on: for longer while it is stuck, or much slower than traffic knew it."""

@@ -19,6 +19,7 @@ from tests.wan.engine.two_gateways import (
     Lives,
     Pause,
     Restart,
+    Stall,
     Transfer,
     World,
     simulate,
@@ -120,6 +121,38 @@ def test_pauses_of_both_ends_are_no_failure(
 ) -> None:
     pauses = [Pause("a", FAULT_S, FAULT_S + first_s), Pause("b", FAULT_S + 0.05, FAULT_S + 0.05 + second_s)]
     assert no_failure(simulate(World(network, CONFIG, pauses=pauses), 1.2))
+
+
+def stalls_of(lasts_s: float, later_s: dict[str, float]) -> list[Stall]:
+    return [Stall(name, FAULT_S, FAULT_S + lasts_s + later_s.get(name, 0.0)) for name in BRANCH]
+
+
+@given(
+    networks,
+    st.floats(0.016, 0.15),
+    st.dictionaries(st.sampled_from(sorted(BRANCH)), st.floats(0, 0.025)),
+    phases,
+)
+@example(dict.fromkeys(BRANCH, (0.0, 0.0)), 0.016, {"dsl": 0.012}, 0.0)  # as seen on a virtual machine
+@few
+def test_links_that_stall_together_and_return_one_by_one_have_not_failed(
+    network: dict[str, tuple[float, float]], lasts_s: float, later_s: dict[str, float], phase_s: float
+) -> None:
+    world = World(network, CONFIG, stalls=stalls_of(lasts_s, later_s), phase_s=phase_s)
+    for end in simulate(world, 1.0):
+        assert end.detector.usable(is_multipath=False) == set(BRANCH)
+        assert end.downs() == []
+
+
+@pytest.mark.parametrize("count", [1, 20])
+def test_a_link_that_dies_while_the_others_stall_is_found_one_stall_later(count: int) -> None:
+    """However often they stall again."""
+    starts_s = [FAULT_S + 0.03 * at for at in range(count)]
+    stalls = [Stall(name, at_s, at_s + 0.02) for name in ("dsl", "lte") for at_s in starts_s]
+    for end in simulate(World(BRANCH, CONFIG, [Cut("fiber", BOTH, FAULT_S)], stalls=stalls), 1.2):
+        ((at_s, name, _),) = end.downs()
+        assert name == "fiber"
+        assert at_s <= FAULT_S + 0.02 + PATIENCE_S + 2 * STEP_S
 
 
 def test_probes_that_overtake_each_other_are_not_lost() -> None:
@@ -244,6 +277,12 @@ transfers = st.builds(full, st.just("fiber"), st.sampled_from(BOTH), st.floats(0
 def test_a_full_queue_is_no_failure(one: Transfer, other: Transfer, phase_s: float, seed: int) -> None:
     both = [one, replace(other, link="dsl")]
     assert no_failure(simulate(World(BRANCH, CONFIG, transfers=both, phase_s=phase_s, seed=seed), 2.0))
+
+
+def test_a_full_link_may_stall_with_the_others_while_its_probes_are_late() -> None:
+    filled = [replace(full("fiber", "ab", 0.4, 0.02, 0.0), from_s=FAULT_S - 0.1)]
+    world = World(BRANCH, CONFIG, transfers=filled, stalls=stalls_of(0.025, {"fiber": 0.015}))
+    assert no_failure(simulate(world, 1.0))
 
 
 def test_without_a_look_at_the_interface_a_queue_would_be_called_a_failure() -> None:

@@ -158,6 +158,17 @@ def test_after_a_long_pause_bulk_data_stays_away_while_the_old_queue_drains() ->
         assert 11_500 < next(choice.at_ms for choice in late if "radio" in choice.bulk) < 11_600
 
 
+def test_just_after_a_long_pause_only_the_acknowledgements_of_bulk_data_sit_out_the_next_one() -> None:
+    usual = [(at, at + 40 + at % 1100 // 3) for at in range(500, 15_000, 500)]
+    replay = replay_of([*usual, (15_500, 16_700), (17_500, 17_800), (19_500, 19_800)], 20_000)
+    replay.run(17_750)
+    for end in replay.ends:
+        assert "radio" in end.choices[-1].multipath
+        assert "radio" not in end.detector.usable(is_multipath=True)
+    replay.run(19_750)
+    assert not any("radio" in end.choices[-1].multipath for end in replay.ends)
+
+
 def test_a_bad_moment_does_not_make_bulk_data_wait_at_the_next_failure() -> None:
     replay = replay_of([(500, 1000), (1500, 2000)], 7000)
     replay.run(6000)

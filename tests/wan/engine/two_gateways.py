@@ -36,6 +36,15 @@ class Pause:
 
 
 @dataclass(frozen=True, slots=True)
+class Stall:
+    """A link that holds back what would arrive at either end for a time, and then delivers it."""
+
+    link: str
+    from_s: float
+    to_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class Restart:
     """An end that starts anew, with a clock that may have another origin."""
 
@@ -96,6 +105,7 @@ class World:
     late_share: Mapping[str, float] = field(default_factory=dict)
     idle_s: Mapping[str, float] = field(default_factory=dict)
     used_s: Mapping[str, float] = field(default_factory=dict)
+    stalls: Sequence[Stall] = ()
 
 
 @dataclass(slots=True)
@@ -213,6 +223,9 @@ class _Network:
             queued_s = sum(transfer.delay_s(now_s) for transfer in transfers)
             jitter_s = self._rng.random() * self.world.jitter_s
             arrival_s = now_s + delays_s[direction == "ba"] + queued_s + jitter_s
+            for stall in self.world.stalls:
+                if stall.link == link and stall.from_s <= arrival_s < stall.to_s:
+                    arrival_s = stall.to_s
             arrival_s = self._last_s[link, direction] = max(
                 arrival_s, self._last_s.get((link, direction), 0.0)
             )
@@ -248,6 +261,10 @@ class _Network:
                     cut.from_s for cut in self.world.cuts if cut.link == link and direction in cut.directions
                 ]
                 until_s = min([now_s, transfer.to_s + transfer.queue_s + way_s, *cuts_s])
+                stalls = (stall for stall in self.world.stalls if stall.link == link)
+                until_s = next(
+                    (each.from_s for each in stalls if each.from_s <= until_s < each.to_s), until_s
+                )
                 seconds += max(0.0, until_s - transfer.from_s - way_s)
         return int(seconds * RATE_BPS / 8)
 
