@@ -10,6 +10,7 @@ Each provider is one bridge, and so is each LAN. Agents reach the portal over a 
 import contextlib
 import fcntl
 import os
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -27,6 +28,9 @@ LANS: Final = {
     "b1": ("10.11.1.1/24", "10.11.2.1/24"),
     "b2": ("10.12.1.1/24", "10.12.2.1/24"),
 }
+# wireguard-go refuses a tunnel whose name has a socket here, and a site's two gateways use the same names.
+SOCKETS: Final = "/run/wireguard"
+WITH_OWN_SOCKETS: Final = f'mkdir -p "$0" && mount --bind "$0" {SOCKETS} && exec "$@"'
 
 
 def run(*command: str, may_fail: bool = False) -> str:
@@ -38,7 +42,8 @@ def run(*command: str, may_fail: bool = False) -> str:
 
 def inside(name: str, *command: str) -> tuple[str, ...]:
     """Return the command that runs another one on a device or at a provider."""
-    return ("ip", "netns", "exec", f"{PREFIX}{name}", *command)
+    apart = ("sh", "-c", WITH_OWN_SOCKETS, f"{SOCKETS}/{PREFIX}{name}") if "-gw" in name else ()
+    return ("ip", "netns", "exec", f"{PREFIX}{name}", *apart, *command)
 
 
 def _ip(name: str, words: str) -> None:
@@ -137,6 +142,7 @@ def _remove() -> None:
         for process in run("ip", "netns", "pids", f"{PREFIX}{name}", may_fail=True).split():
             run("kill", "-KILL", process, may_fail=True)
         run("ip", "netns", "delete", f"{PREFIX}{name}", may_fail=True)
+        shutil.rmtree(f"{SOCKETS}/{PREFIX}{name}", ignore_errors=True)
     for name in (MANAGEMENT, *PORTS.values()):
         run("ip", "link", "delete", name, may_fail=True)
 

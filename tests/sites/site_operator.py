@@ -23,8 +23,6 @@ from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
 
 RATES_BPS = {"fiber": 50_000_000, "dsl": 20_000_000}
 TRAFFIC = Path(__file__).with_name("traffic.py")
-# wireguard-go refuses a tunnel whose name has a socket in this folder, and a site's two gateways use the same names.
-OWN_SOCKETS = 'mkdir -p "$0" /run/wireguard && mount --bind "$0" /run/wireguard && exec "$@"'
 
 
 def inventory() -> dict[str, str]:
@@ -198,7 +196,7 @@ class SiteOperator:
         path = self._folder / f"{device}-{len(list(self._folder.iterdir()))}.out"
         with path.open("wb") as output:
             process = subprocess.Popen(
-                inside(device, "sh", "-c", OWN_SOCKETS, f"{self._folder}/{device}.wireguard", *command),
+                inside(device, *command),
                 cwd=CHECKOUT, stdout=output, stderr=subprocess.STDOUT, start_new_session=True,
             )  # fmt: skip
         self._processes.callback(process.wait, 30)
