@@ -201,7 +201,8 @@ class Detector:
         link.is_avoided, link.rtt_ms = event.is_avoided, event.rtt_ms or link.rtt_ms
         self._pauses.hear(link, event)
         since_s = self._pauses.waiting_since_s(link)
-        if link.heard_s is not None and link.excused_until_s <= since_s:
+        is_excused = link.queue.excused_until_s > since_s or event.at_s <= link.stalled_until_s
+        if link.heard_s is not None and not is_excused:
             self._learn(link, event.at_s - since_s, event.at_s - link.heard_s)
             if event.at_s - since_s >= FAILURE_S and link.habit.is_frequent:
                 link.crawled_s = event.at_s + CRAWL_S

@@ -1,13 +1,14 @@
 """Silences that are not a link's own: a pause of ours, of the peer, or of something that all links pass. Pure.
 
-Patience with a link begins anew after each of them.
-
-- *We* paused if ``tick`` came late by more than half an interval. What paused us has often paused the links as well.
-- *The peer* paused if its probes left with a gap. Each link has its own delay to bring the first new one: arrival minus
-  departure compares links, whatever the clocks' origins.
-- *The way* paused if a link that has no such habit fell silent together with the others. That is usual where gateways
-  are virtual machines: their host takes a processor away for some 20 ms, and with it the tunnels, while the threads
-  that probe go on. Links then return a few milliseconds apart, and the first would vouch against the others.
+- *We* paused if ``tick`` came late by more than half an interval. What paused us has often paused the links as well:
+  patience begins anew.
+- *The peer* paused if its probes left with a gap. Patience begins when a link can bring the first new one: arrival
+  minus departure compares links, whatever the clocks' origins.
+- *The way* stalled if a link that seldom pauses fell silent together with others. That is usual where gateways are
+  virtual machines: their host takes a processor away for some 20 ms, and with it the tunnels, while the threads that
+  probe go on. Links then return a few milliseconds apart, and the first would vouch against the others. So these are
+  not judged for another ``multiplier`` intervals. *Together* goes by arrival where our side stalled, by departure
+  where the peer's did.
 """
 
 import math
@@ -47,7 +48,9 @@ class SharedPauses:
         self._least_s = multiplier * interval_s
         self._peer_pause_s = (multiplier - 0.5) * interval_s
         self._last: WatchedLink | None = None
-        self._newest_at_s = now_s
+        # The newest stall: who told of it, when the probe before it left, and how long it lasted.
+        self._stalled: WatchedLink | None = None
+        self._stall_sent_s, self._stall_s = -math.inf, 0.0
         self.tick_s = self.resumed_at_s = now_s
         self.own_end_s = self.newest_sent_s = self.resumed_sent_s = -math.inf
 
@@ -69,9 +72,15 @@ class SharedPauses:
         if event.sent_s - self.newest_sent_s > self._peer_pause_s:
             self.resumed_sent_s, self.resumed_at_s = event.sent_s, event.at_s
         self.newest_sent_s = max(self.newest_sent_s, event.sent_s)
-        if event.at_s - self._newest_at_s > self._late_s:
-            self._excuse_others(link, event.at_s)
-        self._newest_at_s = max(self._newest_at_s, event.at_s)
+        if (
+            link.heard_s is not None
+            and event.at_s - link.owed_s > self._late_s
+            and not link.habit.is_frequent
+        ):
+            self._excuse_others(link, link.heard_s, event.at_s)
+        elif abs(event.sent_s - self._stall_sent_s) < self._late_s and link is not self._stalled:
+            # On a slower link the same stall is yet to come.
+            link.stalled_until_s = event.at_s + self._stall_s + self._least_s
 
     def waiting_since_s(self, link: WatchedLink) -> float:
         """Return since when a link's silence counts: its last probe, or the end of a pause that was not its own."""
@@ -79,18 +88,18 @@ class SharedPauses:
             return self.own_end_s
         return max(link.owed_s, self.own_end_s, self.resumed_sent_s + link.transit_s)
 
-    def _excuse_others(self, first: WatchedLink, at_s: float) -> None:
-        """After a silence of all links, give those time that fell silent together with the first to return.
+    def _excuse_others(self, first: WatchedLink, heard_s: float, at_s: float) -> None:
+        """Give those links time that fell silent together with one that was not heard from ``heard_s`` to ``at_s``.
 
-        Only a sign of life earns that, so a link that has failed is found later by one gap of ``first`` at most.
+        Only a sign of life earns that, so stalls that go on cannot hide a failure.
         """
-        heard_s = first.heard_s
-        if heard_s is None or first.owed_s > heard_s or first.habit.is_frequent:
-            return
+        self._stalled, self._stall_sent_s, self._stall_s = first, first.sent_s, at_s - heard_s
         for link in self._links:
-            is_together = link.heard_s is not None and abs(link.heard_s - heard_s) < self._late_s
+            if link is first or link.heard_s is None:
+                continue
+            is_together = min(abs(link.heard_s - heard_s), abs(link.sent_s - first.sent_s)) < self._late_s
             was_full = link.queue.excused_until_s > heard_s  # its probes were late before, but its data came
-            if link is not first and (is_together or was_full):
+            if is_together or was_full:
                 link.stalled_until_s = at_s + self._least_s
 
     def _shift_peer_clock(self, shift_s: float) -> None:

@@ -112,7 +112,8 @@ class WatchedLink:
         if self.noticed_s is None:
             return True
         has_habit = self.habit.patience(now_s).down_s > self.habit.patient_s
-        is_waiting = self.name in bulk.sent or (self.name in bulk.received and now_s < self.crawled_s)
+        is_crawling = now_s < self.crawled_s and not self.is_lost
+        is_waiting = self.name in bulk.sent or (self.name in bulk.received and is_crawling)
         return has_habit and not self.is_told and (is_waiting or self.unheard_since_s == math.inf)
 
     def is_held(self, now_s: float) -> bool:

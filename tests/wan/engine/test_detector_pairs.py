@@ -144,15 +144,28 @@ def test_links_that_stall_together_and_return_one_by_one_have_not_failed(
         assert end.downs() == []
 
 
+@pytest.mark.parametrize("last", BRANCH)
+def test_a_stall_at_the_sender_is_no_failure_although_links_bring_it_at_different_times(last: str) -> None:
+    stalls = [replace(stall, is_at_sender=True) for stall in stalls_of(0.02, {last: 0.015})]
+    assert no_failure(simulate(World(BRANCH, CONFIG, stalls=stalls), 0.8))
+
+
+def test_a_link_that_always_stalls_for_much_longer_than_the_others_soon_has_that_habit() -> None:
+    lasts_s = {"fiber": 0.02, "dsl": 0.09, "lte": 0.02}
+    stalls = [Stall(name, at / 2, at / 2 + lasts_s[name], ("ba",)) for name in BRANCH for at in range(1, 9)]
+    a, _ = simulate(World(BRANCH, CONFIG, stalls=stalls), 4.5)
+    assert 1 <= len(a.downs()) <= 2
+
+
 @pytest.mark.parametrize("count", [1, 20])
 def test_a_link_that_dies_while_the_others_stall_is_found_one_stall_later(count: int) -> None:
-    """However often they stall again."""
+    """However often they stall again; the slowest link may tell of the stall last."""
     starts_s = [FAULT_S + 0.03 * at for at in range(count)]
     stalls = [Stall(name, at_s, at_s + 0.02) for name in ("dsl", "lte") for at_s in starts_s]
     for end in simulate(World(BRANCH, CONFIG, [Cut("fiber", BOTH, FAULT_S)], stalls=stalls), 1.2):
         ((at_s, name, _),) = end.downs()
         assert name == "fiber"
-        assert at_s <= FAULT_S + 0.02 + PATIENCE_S + 2 * STEP_S
+        assert at_s <= FAULT_S + max(BRANCH["lte"]) + 0.02 + PATIENCE_S + 2 * STEP_S
 
 
 def test_probes_that_overtake_each_other_are_not_lost() -> None:

@@ -165,6 +165,9 @@ def test_just_after_a_long_pause_only_the_acknowledgements_of_bulk_data_sit_out_
     for end in replay.ends:
         assert "radio" in end.choices[-1].multipath
         assert "radio" not in end.detector.usable(is_multipath=True)
+    for end in replay.cut("radio", 2000):
+        lost = next(choice for choice in end.choices if "radio" in choice.lost)
+        assert "radio" not in lost.multipath, "what was under way is sent again only where it has left"
     replay.run(19_750)
     assert not any("radio" in end.choices[-1].multipath for end in replay.ends)
 

@@ -37,11 +37,13 @@ class Pause:
 
 @dataclass(frozen=True, slots=True)
 class Stall:
-    """A link that holds back what would arrive at either end for a time, and then delivers it."""
+    """A link that holds back what arrives in some directions, or what leaves, and then delivers it."""
 
     link: str
     from_s: float
     to_s: float
+    directions: tuple[str, ...] = ("ab", "ba")
+    is_at_sender: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,8 +226,13 @@ class _Network:
             jitter_s = self._rng.random() * self.world.jitter_s
             arrival_s = now_s + delays_s[direction == "ba"] + queued_s + jitter_s
             for stall in self.world.stalls:
-                if stall.link == link and stall.from_s <= arrival_s < stall.to_s:
-                    arrival_s = stall.to_s
+                passes_s = now_s if stall.is_at_sender else arrival_s
+                if (
+                    stall.link == link
+                    and direction in stall.directions
+                    and stall.from_s <= passes_s < stall.to_s
+                ):
+                    arrival_s += stall.to_s - passes_s
             arrival_s = self._last_s[link, direction] = max(
                 arrival_s, self._last_s.get((link, direction), 0.0)
             )
