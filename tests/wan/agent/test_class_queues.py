@@ -1,6 +1,7 @@
 """Queues by class of traffic in a real kernel: packets wait where they belong, and nobody else's queue is touched."""
 
 import asyncio
+import re
 import socket
 import subprocess
 from typing import Any
@@ -77,7 +78,8 @@ def test_queues_stay_while_nothing_changes_and_go_without_a_trace() -> None:
     before = run("tc", "qdisc", "show")
 
     def made() -> str:
-        return run("tc", "qdisc", "show", "dev", "wan1")
+        """Return the queues without their count of packets: the kernel sends some of its own at any time."""
+        return re.sub(r"direct_packets_stat \d+", "", run("tc", "qdisc", "show", "dev", "wan1"))
 
     queues.follow([sorted_pair()], {})
     first = made()
