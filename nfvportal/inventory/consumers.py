@@ -8,7 +8,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
@@ -160,7 +160,7 @@ class AgentConsumer(AsyncWebsocketConsumer):
         self._storing = asyncio.Lock()
         self._has_skipped = False
         try:
-            await super().__call__(scope, receive, send)
+            await super().__call__(scope, receive, partial(self._send_unless_gone, send))
         except (django.db.Error, redis.RedisError, OSError) as error:
             logger.warning("agent session of %s ended: %s", self._name, error)
             self._session.closed()
@@ -170,6 +170,14 @@ class AgentConsumer(AsyncWebsocketConsumer):
             await self._greeting.aclose()
             _fleet.leave(self._session_id)
             self._stop_ticker()
+
+    async def _send_unless_gone(self, send: Any, message: dict[str, Any]) -> None:
+        """Drop what is for an agent that has hung up: its session must live to ``disconnect``, which marks it offline."""
+        try:
+            await send(message)
+        except OSError:
+            if not self._is_online:
+                raise
 
     async def connect(self) -> None:
         """Accept, so that a refusal can say why, and look whose token it is. When all come at once, they queue."""

@@ -170,6 +170,26 @@ async def test_from_hello_to_applied_and_reported(server: WebServer, token: str,
     assert kinds == ["inventory.device_offline", "inventory.device_online"]
 
 
+@pytest.mark.parametrize(
+    "last",
+    [
+        {"type": "ping", "at_s": 1},
+        {"type": "event", "id": 1, "boot_id": "b1", "role": "test.echo", "event": "test.x", "at_s": 1, "data": {}},
+        "nonsense",
+    ],
+    ids=["pong", "ack", "refusal"],
+)  # fmt: skip
+async def test_an_agent_that_hangs_up_before_our_answer_is_offline(
+    server: WebServer, token: str, last: Any
+) -> None:
+    async with raw_agent(server, token) as socket:
+        await _ask(socket, HELLO)
+        await _answer(socket)
+        await _ask(socket, last)
+        socket.transport.close()
+        await _status("offline")
+
+
 async def test_agent_remembers_events_and_state_while_the_portal_is_gone(token: str, tmp_path: Path) -> None:
     async with web_serve(tmp_path) as server:
         await in_database(_want, {"events": 1})
