@@ -13,6 +13,7 @@ import pytest
 
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.kernel import CLONE_NEWNET, CLONE_NEWUSER, unshare
+from tests.support.waiting import wait_until
 
 P = ParamSpec("P")
 # What the child says when the body found that this machine cannot run it.
@@ -82,8 +83,21 @@ def ip_json(command: str) -> list[dict[str, Any]]:
 
 
 def add_wire(name: str, address: str) -> None:
-    """Make an interface with an address and a carrier."""
+    """Make an interface with an address and a carrier, of which the kernel changes nothing later on.
+
+    It notices a carrier up to a second late, and a link-local address that it makes itself is tentative for longer.
+    """
+    ends = (name, f"{name}-far")
     ip(f"link add {name} type veth peer name {name}-far")
     ip(f"address add {address} dev {name}")
-    ip(f"link set {name} up")
-    ip(f"link set {name}-far up")
+    for number, end in enumerate(ends, start=1):
+        if Path("/proc/sys/net/ipv6").exists():
+            ip(f"link set {end} addrgenmode none")
+            ip(f"address add fe80::f:{number}/64 dev {end} nodad")
+        ip(f"link set {end} up")
+    wait_until(lambda: all(_is_settled(end) for end in ends), f"{name} is up")
+
+
+def _is_settled(name: str) -> bool:
+    (shown,) = ip_json(f"address show {name}")
+    return shown["operstate"] == "UP" and not any(info.get("tentative") for info in shown["addr_info"])

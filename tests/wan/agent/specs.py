@@ -95,14 +95,8 @@ def add_wan_wires(length: int = 30) -> None:
 
 def add_lan() -> None:
     """Make the gateway's own network, with an address in each virtual subnet."""
-    for command in (
-        "link add lan0 type veth peer name lan0-far",
-        "address add 10.1.1.1/24 dev lan0",
-        "address add 10.1.2.1/24 dev lan0",
-        "link set lan0 up",
-        "link set lan0-far up",
-    ):
-        ip(command)
+    add_wire("lan0", "10.1.1.1/24")
+    ip("address add 10.1.2.1/24 dev lan0")
     ipv4 = Path("/proc/sys/net/ipv4")
     for name in ("all", "default", "lan0"):
         (ipv4 / "conf" / name / "rp_filter").write_text("0")

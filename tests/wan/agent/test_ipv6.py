@@ -44,7 +44,6 @@ def left_by(wires: socket.socket) -> str:
 def test_a_subnet_of_ipv6_has_all_that_one_of_ipv4_has(side: str) -> None:
     add_wan_wires()
     add_wire("lan0", "fd00:2::1/64" if side == "a" else "fd00:9::1/64")
-    wait_until(lambda: ip("-6 address").count("fe80::") == 6, "both ends of all wires are ready")
     pair = parse_pair_spec({**DUAL, "side": side, "classes": [*CLASSES[:2], BACKUP]}, 12, "b1")
     for link in pair.links:
         for peer in (link.peer, link.peer6):
