@@ -10,7 +10,6 @@ device. That is for the Internet; VXLAN is for providers that one trusts, where 
 
 import json
 import logging
-import math
 import os
 import re
 import socket
@@ -43,8 +42,9 @@ KEEPALIVE_S: Final = "25"
 # Two ends that hear each other shake hands every two minutes.
 FRESH_S: Final = 180.0
 PACKAGES: Final = "wireguard-tools, nftables, and wireguard-go where the kernel has no WireGuard"
-# An estimate of what wireguard-go carries with one processor. With two, probes alone take it twice the time.
-PROCESSOR_BPS: Final = 100_000_000
+# Threads of wireguard-go that may run at once, also on fewer processors. One that waits for its socket keeps its turn
+# for up to 20 ms, and a full tunnel has such a reader and such a writer. With no turn left, it looks like a failed link.
+LEAST_THREADS: Final = 4
 FILTER: Final = "nfvportal_wan_mss"
 RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR = 0x10, 0x100
 
@@ -117,7 +117,7 @@ class Tunnels:
         if tunnel.source:
             _create_vxlan(link.interface, tunnel, is_there=is_there)
         elif not is_there:
-            _create(link)
+            _create(link.interface)
         _run("ip", "address", "replace", f"{link.local}/31", "dev", link.interface)
         mtu = _mtu(tunnel.underlay) - OVERHEAD_BYTES
         _run(
@@ -206,14 +206,14 @@ def address_watch() -> socket.socket:
     return watch
 
 
-def _create(link: GatewayLink) -> None:
+def _create(name: str) -> None:
     """Make an interface, by the kernel if it can."""
-    name, processors = link.interface, min(math.ceil(link.rate_bps / PROCESSOR_BPS), os.cpu_count() or 1)
     try:
         _run("ip", "link", "add", name, "type", "wireguard")
     except OSError:
+        threads = max(LEAST_THREADS, len(os.sched_getaffinity(0)))
         try:
-            start_outside(name, "env", f"GOMAXPROCS={processors}", "wireguard-go", name, packages=PACKAGES)
+            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, packages=PACKAGES)
         except OSError as error:
             logger.warning("%s has no tunnel: %s", link.name, error)
             words = "need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
