@@ -9,7 +9,7 @@ from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.bench.steal import StealMeter
-from tests.sites.network import dropped
+from tests.sites.network import dropped, queues_set
 from tests.sites.site_operator import SiteOperator, entered_sites, traffic
 from tests.support.waiting import wait_until
 
@@ -17,15 +17,19 @@ SERVER = "10.20.0.10"
 SITES = {"plain": "b1", "tunnel": "b2"}
 FILL_S, BROKEN_S, AROUND_S = 10, 3.0, 3
 REPETITIONS = 5
+# A link is most often taken for failed when a transfer starts.
+STARTS, START_S = 40, 2.5
 RATE_GOAL, GAP_GOAL_MS = 0.9, 25.0
 
 
 def tunnel_rows(options: BenchOptions) -> list[Row]:
-    """Return what tunnels cost in goodput of one connection over both links, and in silence when one fails."""
+    """Return what tunnels cost: goodput of one connection over both links, silence when one fails, false alarms."""
     meter = StealMeter()
     rates_mbps: dict[str, list[int]] = {kind: [] for kind in SITES}
     gaps_ms: dict[str, list[int]] = {kind: [] for kind in SITES}
+    starts = 2 if options.quick else STARTS
     with entered_sites() as operator:
+        false_count = _false_failovers(operator, starts)
         for _ in range(1 if options.quick else options.repetitions or REPETITIONS):
             for kind, site in SITES.items():
                 operator.wait_up()
@@ -49,7 +53,20 @@ def tunnel_rows(options: BenchOptions) -> list[Row]:
         Row(
             "tunnel_failover_later", later_ms, "ms", GAP_GOAL_MS, n=count, detail={"gap_ms": gaps_ms} | facts
         ),
+        Row("false_failovers_full_tunnels", float(false_count), "count", 0.0, n=starts, detail=facts),
     ]
+
+
+def _false_failovers(operator: SiteOperator, starts: int) -> int:
+    """Return the failures reported while transfers fill the tunnels. Call it first: links learn their pauses."""
+    before = len(operator.failovers())
+    queues_set("200ms")
+    for _ in range(starts):
+        traffic(f"{SITES['tunnel']}-host", "fill", SERVER, str(START_S)).wait()
+        time.sleep(1)
+    queues_set("50ms")
+    time.sleep(AROUND_S)  # for reports that are on their way
+    return len(operator.failovers()) - before
 
 
 def _rate_mbps(operator: SiteOperator, site: str) -> int:

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from apps.wan.engine.detector import CRAWL_S, FAILURE_S
 from apps.wan.engine.silence_habit import SilenceHabit
 from tests.support.waiting import wait_until
 from tests.wan.agent.branch import GATEWAYS, Branch, running_branch
@@ -46,6 +47,10 @@ def test_subflows_use_the_link_that_whole_connections_keep_off(branch: Branch) -
         wait_until(lambda name=name: "fiber" in {branch.link_of(at, name) for at in (2, 3)}, "they have come")  # type: ignore[misc]
 
 
+def received_bytes(branch: Branch) -> int:
+    return sum(map(int, re.findall(r"bytes_received:(\d+)", branch.output("hq-server", "ss -tin"))))
+
+
 @contextmanager
 def transfer(branch: Branch, seconds: float) -> Iterator[None]:
     """Send from the virtual subnet at home on DSL while the body runs."""
@@ -57,24 +62,38 @@ def transfer(branch: Branch, seconds: float) -> Iterator[None]:
         pool.submit(
             branch.lab.exec, "branch-host", [*TRAFFIC, "send", *flow, "--local-address", "10.1.2.10"], 60.0
         )
+        wait_until(
+            lambda: received_bytes(branch) > 7_000_000, "the gateways have had time to see the transfer"
+        )
         yield
 
 
 def test_acknowledgements_leave_a_silent_link_at_once_while_copies_carry_its_bulk_data(
     branch: Branch,
 ) -> None:
-    def received_bytes() -> int:
-        return sum(map(int, re.findall(r"bytes_received:(\d+)", branch.output("hq-server", "ss -tin"))))
-
     with transfer(branch, 10.0):
-        wait_until(lambda: received_bytes() > 7_000_000, "the gateway has had time to see the transfer")
         branch.lab.fault("dsl", "blackhole")
         wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "acknowledgements have left")
-        before = received_bytes()
-        wait_until(lambda: received_bytes() > before + 100_000, "data arrives all the same")
+        before = received_bytes(branch)
+        wait_until(lambda: received_bytes(branch) > before + 100_000, "data arrives all the same")
         assert branch.link_of(2) == "dsl"
         branch.wait_both(lambda journal: journal.news("wan.link_failed"), "the link is called down")
     sender, receiver = (branch.journals[name].news("wan.link_failed")[0] for name in GATEWAYS)
     assert [[move["index"] for move in told["moves"]] for told in (sender, receiver)] == [[2], [2]]
     assert sender["action_ms"] > 1500 > receiver["action_ms"]
     assert branch.link_of(2) != "dsl"
+
+
+def test_acknowledgements_stay_on_a_link_that_pauses_again_just_after_a_long_pause(branch: Branch) -> None:
+    with transfer(branch, 7.0):
+        branch.lab.fault("dsl", "blackhole")
+        wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "acknowledgements have left")
+        time.sleep(FAILURE_S)
+        branch.lab.clear("dsl")
+        wait_until(lambda: branch.link_of(2, "gw-b") == "dsl", "they are back")
+        cut_s = time.monotonic()
+        branch.lab.fault("dsl", "blackhole")
+        wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "they have left after all")
+        waited_s = time.monotonic() - cut_s
+        branch.lab.clear("dsl")
+    assert waited_s > CRAWL_S / 2
