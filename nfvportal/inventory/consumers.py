@@ -172,7 +172,7 @@ class AgentConsumer(AsyncWebsocketConsumer):
             self._stop_ticker()
 
     async def _send_unless_gone(self, send: Any, message: dict[str, Any]) -> None:
-        """Drop what is for an agent that has hung up: its session must live to ``disconnect``, which marks it offline."""
+        """Drop what is for an agent that has hung up: its session must reach ``disconnect``, which marks it offline."""
         try:
             await send(message)
         except OSError:

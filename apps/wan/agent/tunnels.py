@@ -43,7 +43,7 @@ KEEPALIVE_S: Final = "25"
 FRESH_S: Final = 180.0
 PACKAGES: Final = "wireguard-tools, nftables, and wireguard-go where the kernel has no WireGuard"
 # Threads of wireguard-go that may run at once, also on fewer processors. One that waits for its socket keeps its turn
-# for up to 20 ms, and a full tunnel has such a reader and such a writer. With no turn left, it looks like a failed link.
+# for up to 20 ms, and a full tunnel has such a reader and such a writer. With no turn left, its link seems to fail.
 LEAST_THREADS: Final = 4
 FILTER: Final = "nfvportal_wan_mss"
 RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR = 0x10, 0x100
@@ -215,7 +215,7 @@ def _create(name: str) -> None:
         try:
             start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, packages=PACKAGES)
         except OSError as error:
-            logger.warning("%s has no tunnel: %s", link.name, error)
+            logger.warning("cannot make %s: %s", name, error)
             words = "need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
             raise InvalidInputError("links", words) from error
 
