@@ -85,7 +85,7 @@ def test_acknowledgements_leave_a_silent_link_at_once_while_copies_carry_its_bul
 
 
 def test_acknowledgements_stay_on_a_link_that_pauses_again_just_after_a_long_pause(branch: Branch) -> None:
-    with transfer(branch, 7.0):
+    with transfer(branch, 10.0):
         branch.lab.fault("dsl", "blackhole")
         wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "acknowledgements have left")
         time.sleep(FAILURE_S)
