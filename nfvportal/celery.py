@@ -12,8 +12,9 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
 from django.conf import settings
 from django.db import InterfaceError, OperationalError, close_old_connections
 
+from nfvportal.django_apps import active_configs
+from nfvportal.plugins.registry import registry
 from nfvportal.queues import QUEUES
-from nfvportal.schedule import SCHEDULE, beat_entries
 
 # Left alone, Celery closes the connection to the database before and after every task: under the telemetry of the demo
 # twenty new ones a second. This many tasks may share one; Django says when it is too old or broken.
@@ -71,7 +72,14 @@ def celery_make(**options: Any) -> Celery:
         worker_hijack_root_logger=False,
         worker_send_task_events=False,
         timezone="UTC",
-        beat_schedule=beat_entries(SCHEDULE),
+        beat_schedule={
+            row.task: {
+                "task": row.task,
+                "schedule": row.every_s,
+                "options": {"queue": row.queue, "expires": max(row.every_s, 2)},
+            }
+            for row in registry().schedule
+        },
         # The schedule is code: nothing to remember between starts, no file to leave behind.
         beat_scheduler="celery.beat:Scheduler",
         beat_max_loop_interval=1,
@@ -80,4 +88,4 @@ def celery_make(**options: Any) -> Celery:
 
 
 app = celery_make()
-app.autodiscover_tasks()
+app.autodiscover_tasks(lambda: [config.name for config in active_configs()])

@@ -1,11 +1,11 @@
 """TABLES: the queues of Celery, who works them off, and what belongs where.
 
-A task's queue stands beside the task: in ``schedule.py``, or where it is sent.
+A task's queue stands beside the task: in the manifest's ``schedule``, or where it is sent.
 """
 
 from typing import Final
 
-# Worker -> tasks at a time. Three jobs: two long ones still leave room for a fault in the lab or a change of a chain.
+# Worker -> tasks at a time. Three jobs: two long ones still leave room for a fault in the lab or a short change.
 WORKERS: Final = {"worker-control": 2, "worker-engine": 2, "worker-jobs": 3, "worker-notices": 8}
 # What only waits for others' servers does so in threads of one process.
 THREADED: Final = frozenset({"worker-notices"})
@@ -13,8 +13,8 @@ THREADED: Final = frozenset({"worker-notices"})
 # Queue -> worker. Only ``jobs`` may hold what takes longer than seconds: it waits for nobody, and nobody waits for it.
 QUEUES: Final = {
     "control": "worker-control",  # reactions to events, desired states, sweeps
-    "engine": "worker-engine",  # association of subflows, plans made again
+    "engine": "worker-engine",  # computations that take up to seconds
     "telemetry": "worker-engine",  # samples, roll-ups, retention
-    "jobs": "worker-jobs",  # everything that a person starts and watches, see jobs/kinds.py
+    "jobs": "worker-jobs",  # everything that a person starts and watches, see JobKind
     "notices": "worker-notices",  # messages to people and webhooks: a flood of samples must not hold up an alarm
 }

@@ -1,12 +1,5 @@
-"""Settings, read from the environment.
+"""Django's settings; ``configuration.py`` says where their values come from."""
 
-What the environment leaves out is taken from the files of this checkout's portal, so that every ``manage.py`` command
-finds it: ``instance.json`` (what ``manage.py up`` runs now), ``settings.json`` (written by ``manage.py install``) and
-``secrets.json`` (its keys).
-"""
-
-import json
-import os
 from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
@@ -14,33 +7,14 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from django.core.exceptions import ImproperlyConfigured
 
-from nfvportal import __version__
-from nfvportal.supervise.paths import Paths
+from nfvportal import __version__, configuration
+from nfvportal.configuration import flag, setting
+from nfvportal.layout import IMPORT_ROOT, RESOURCE_DIR
+from nfvportal.plugins import Setting
+from nfvportal.plugins.registry import registry
 
-BASE_DIR = Path(__file__).resolve().parent.parent
-PATHS = Paths.from_env(os.environ, BASE_DIR)
-
-
-def _read_json(path: Path) -> dict[str, Any]:
-    try:
-        content = json.loads(path.read_text())
-    except (OSError, ValueError):
-        return {}
-    return content if isinstance(content, dict) else {}
-
-
-_instance = _read_json(PATHS.run / "instance.json")
-_stored = _read_json(PATHS.secrets) | _read_json(PATHS.settings)
-
-
-def _setting(name: str, default: str = "") -> str:
-    """Return a setting: the environment first, then the running instance, then what is stored, then the default."""
-    key = name.lower()
-    return os.environ.get(name) or str(_instance.get(key) or _stored.get(key) or default)
-
-
-def _flag(name: str, default: bool) -> bool:
-    return _setting(name, "1" if default else "0").lower() in {"1", "true", "yes", "on"}
+BASE_DIR = IMPORT_ROOT
+PATHS = configuration.PATHS
 
 
 def _database(url: str) -> dict[str, Any]:
@@ -63,14 +37,14 @@ def _database(url: str) -> dict[str, Any]:
     }
 
 
-PROFILE = _setting("NFV_PROFILE", "development")
+PROFILE = setting("NFV_PROFILE", "development")
 if PROFILE not in {"development", "test", "production"}:
     raise ImproperlyConfigured("NFV_PROFILE must be development, test or production")
 PRODUCTION = PROFILE == "production"
-DEBUG = _flag("DEBUG", default=False)
+DEBUG = flag("DEBUG", default=False)
 
-SECRET_KEY = _setting("SECRET_KEY")
-FIELD_KEYS = [key for key in _setting("FIELD_KEYS").split(",") if key]
+SECRET_KEY = setting("SECRET_KEY")
+FIELD_KEYS = [key for key in setting("FIELD_KEYS").split(",") if key]
 # Commands that need no secret (up, install, lab, bench) run before the first start has written one.
 # In production Django refuses to work with none.
 if not (PRODUCTION or SECRET_KEY):
@@ -78,19 +52,19 @@ if not (PRODUCTION or SECRET_KEY):
 if not (PRODUCTION or FIELD_KEYS):
     FIELD_KEYS = ["MDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDA="]
 
-PORT = int(_setting("PORT", "8000"))
-ALLOWED_HOSTS = _setting("ALLOWED_HOSTS", "localhost,127.0.0.1,[::1],nfvportal").split(",")
-PORTAL_ORIGINS = [origin for origin in _setting("PORTAL_ORIGINS").split(",") if origin]
+PORT = int(setting("PORT", "8000"))
+ALLOWED_HOSTS = setting("ALLOWED_HOSTS", "localhost,127.0.0.1,[::1],nfvportal").split(",")
+PORTAL_ORIGINS = [origin for origin in setting("PORTAL_ORIGINS").split(",") if origin]
 CSRF_TRUSTED_ORIGINS = PORTAL_ORIGINS
 # What messages to people link to.
-PORTAL_URL = _setting(
+PORTAL_URL = setting(
     "PORTAL_URL", f"https://{ALLOWED_HOSTS[0]}" if PRODUCTION else f"http://{ALLOWED_HOSTS[0]}:{PORT}"
 ).rstrip("/")
 # Internal networks that webhooks may go to, e.g. 10.1.2.0/24,192.0.2.7; the public internet they may always.
-WEBHOOK_NETWORKS = [ip_network(text) for text in _setting("WEBHOOK_NETWORKS").split(",") if text]
-LAB_ENABLED = _flag("LAB_ENABLED", default=False)
-LAB_TOPOLOGY = _setting("LAB_TOPOLOGY", "branch+datacenter")
-LAB_SOCKET = Path(_setting("LAB_SOCKET", str(PATHS.run / "lab.sock")))
+WEBHOOK_NETWORKS = [ip_network(text) for text in setting("WEBHOOK_NETWORKS").split(",") if text]
+LAB_ENABLED = flag("LAB_ENABLED", default=False)
+LAB_TOPOLOGY = setting("LAB_TOPOLOGY", "branch+datacenter")
+LAB_SOCKET = Path(setting("LAB_SOCKET", str(PATHS.run / "lab.sock")))
 AGENTS_DIR = PATHS.state / "agents"
 
 INSTALLED_APPS = [
@@ -124,10 +98,7 @@ INSTALLED_APPS = [
     "nfvportal.testbed",
     "nfvportal.overview",
     "nfvportal.bench",
-    "apps.chains",
-    "apps.mptcp",
-    "apps.cluster",
-    "apps.wan",
+    *(app.django_app for app in (*registry().apps.values(), *registry().dormant) if app.django_app),
 ]
 
 MIDDLEWARE = [
@@ -164,7 +135,7 @@ ASGI_APPLICATION = "nfvportal.asgi.application"
 TEMPLATES = [
     {
         "BACKEND": "django.template.backends.django.DjangoTemplates",
-        "DIRS": [BASE_DIR / "templates"],
+        "DIRS": [RESOURCE_DIR / "templates"],
         "APP_DIRS": True,
         "OPTIONS": {
             "context_processors": [
@@ -179,8 +150,8 @@ TEMPLATES = [
     },
 ]
 
-DATABASE_URL = _setting("DATABASE_URL", f"postgresql://nfvportal@/nfvportal?host={PATHS.run}")
-VALKEY_URL = _setting("VALKEY_URL", f"unix://{PATHS.run}/valkey.sock")
+DATABASE_URL = setting("DATABASE_URL", f"postgresql://nfvportal@/nfvportal?host={PATHS.run}")
+VALKEY_URL = setting("VALKEY_URL", f"unix://{PATHS.run}/valkey.sock")
 DATABASES = {"default": _database(DATABASE_URL)}
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 
@@ -205,11 +176,11 @@ LOGIN_REDIRECT_URL = "overview"
 LOGOUT_REDIRECT_URL = "login"
 
 # Single sign-on by OpenID Connect: off without OIDC_URL. INSTALL.md says what each means.
-OIDC_URL = _setting("OIDC_URL")
-OIDC_NAME = _setting("OIDC_NAME", "single sign-on")
-OIDC_ROLE_CLAIM = _setting("OIDC_ROLE_CLAIM")
-OIDC_ROLES = _setting("OIDC_ROLES", "viewer=viewer,operator=operator,admin=admin")
-OIDC_DEFAULT_ROLE = _setting("OIDC_DEFAULT_ROLE")
+OIDC_URL = setting("OIDC_URL")
+OIDC_NAME = setting("OIDC_NAME", "single sign-on")
+OIDC_ROLE_CLAIM = setting("OIDC_ROLE_CLAIM")
+OIDC_ROLES = setting("OIDC_ROLES", "viewer=viewer,operator=operator,admin=admin")
+OIDC_DEFAULT_ROLE = setting("OIDC_DEFAULT_ROLE")
 _roles = [pair.rpartition("=")[2].strip() for pair in [*OIDC_ROLES.split(","), OIDC_DEFAULT_ROLE or "viewer"]]
 if not {"viewer", "operator", "admin"}.issuperset(_roles):
     raise ImproperlyConfigured(
@@ -222,8 +193,8 @@ SOCIALACCOUNT_PROVIDERS = {
             {
                 "provider_id": "sso",
                 "name": OIDC_NAME,
-                "client_id": _setting("OIDC_CLIENT_ID"),
-                "secret": _setting("OIDC_CLIENT_SECRET"),
+                "client_id": setting("OIDC_CLIENT_ID"),
+                "secret": setting("OIDC_CLIENT_SECRET"),
                 "settings": {"server_url": OIDC_URL},
             }
         ]
@@ -247,7 +218,7 @@ USE_I18N = False
 USE_TZ = True
 
 STATIC_URL = "/static/"
-STATICFILES_DIRS = [BASE_DIR / "static", ("vendor", BASE_DIR / "node_modules")]
+STATICFILES_DIRS = [RESOURCE_DIR / "static", ("vendor", BASE_DIR / "node_modules")]
 STORAGES = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage"},
     "staticfiles": {"BACKEND": "django.contrib.staticfiles.storage.StaticFilesStorage"},
@@ -274,7 +245,7 @@ REST_FRAMEWORK = {
 }
 SPECTACULAR_SETTINGS = {
     "TITLE": "nfvportal",
-    "DESCRIPTION": "Automate the network: inventory, WAN links, failovers, jobs and the lab.",
+    "DESCRIPTION": "Automate the network: inventory, alarms, jobs, the lab and the enabled apps.",
     "VERSION": __version__,
     "SCHEMA_PATH_PREFIX": "/api/v1",
     "SERVE_INCLUDE_SCHEMA": False,
@@ -282,28 +253,11 @@ SPECTACULAR_SETTINGS = {
     "SWAGGER_UI_FAVICON_HREF": "SIDECAR",
     "REDOC_DIST": "SIDECAR",
     "COMPONENT_SPLIT_REQUEST": True,
-    # Several things have a ``state``: what each enumeration of them is called in generated clients.
-    "ENUM_NAME_OVERRIDES": {
-        "JobStateEnum": "nfvportal.jobs.models.JobState.values",
-        "TokenStateEnum": "nfvportal.accounts.selectors.TOKEN_STATES",
-        "WanLinkStateEnum": "apps.wan.events.LINK_STATES",
-        "ChainStatusEnum": "apps.chains.events.CHAIN_STATUSES",
-        "PlanKindEnum": "apps.chains.events.PLAN_KINDS",
-        "PlacementKindEnum": "apps.chains.events.PLACEMENT_KINDS",
-        "DeploymentStatusEnum": "apps.chains.models.DeploymentStatus.values",
-        "ConnectionStateEnum": "apps.mptcp.models.ConnectionState.values",
-        "CaptureStateEnum": "apps.mptcp.models.CaptureState.values",
-        "SubflowStateEnum": "apps.mptcp.models.SUBFLOW_STATES",
-        "EvidenceKindEnum": "apps.mptcp.models.EVIDENCE_KINDS",
-        "ChangeKindEnum": "apps.mptcp.models.CHANGE_KINDS",
-        "PacketFieldEnum": "apps.chains.events.PACKET_FIELDS",
-    },
+    "ENUM_NAME_OVERRIDES": registry().api_enums,
 }
 
 MAX_UPLOAD_BYTES = 10 * 1024 * 1024
 DATA_UPLOAD_MAX_MEMORY_SIZE = MAX_UPLOAD_BYTES
-# Captures go straight to disk, see apps/mptcp/services/uploads.py.
-MAX_CAPTURE_BYTES = int(_setting("MAX_CAPTURE_BYTES", str(2 * 1024**3)))
 
 SECURE_CONTENT_TYPE_NOSNIFF = True
 SECURE_REFERRER_POLICY = "same-origin"
@@ -328,7 +282,7 @@ LOGGING = {
     "formatters": {"line": {"format": "%(asctime)s %(levelname)s %(name)s %(message)s"}},
     "filters": {"outages": {"()": "nfvportal.health.outages.OutageFilter"}},
     "handlers": {"console": {"class": "logging.StreamHandler", "formatter": "line", "filters": ["outages"]}},
-    "root": {"handlers": ["console"], "level": _setting("LOG_LEVEL", "INFO")},
+    "root": {"handlers": ["console"], "level": setting("LOG_LEVEL", "INFO")},
     "loggers": {
         "django.request": {"level": "ERROR"},
         # A line per task would bury everything else: telemetry alone is tens of tasks a second.
@@ -336,3 +290,18 @@ LOGGING = {
         "celery.app.trace": {"level": "WARNING"},
     },
 }
+
+
+def _app_setting(name: str, declared: Setting) -> object:
+    if name in globals():
+        raise ImproperlyConfigured(f"An app declares the setting {name}, which belongs to the portal")
+    if isinstance(declared.default, bool):
+        return flag(name, declared.default)
+    text = setting(name, str(declared.default))
+    try:
+        return type(declared.default)(text)
+    except ValueError:
+        raise ImproperlyConfigured(f"{name} must be a number like {declared.default}, not {text!r}") from None
+
+
+globals().update({name: _app_setting(name, declared) for name, declared in registry().settings.items()})

@@ -6,6 +6,7 @@ from django.views.generic import RedirectView
 
 from nfvportal.accounts.views import admin_login
 from nfvportal.inventory.views import agent_archive_file, join_script
+from nfvportal.plugins.registry import registry
 
 api_v1 = [
     path("", include("nfvportal.accounts.api.urls")),
@@ -16,10 +17,7 @@ api_v1 = [
     path("inventory/", include("nfvportal.inventory.api.urls")),
     path("notices/", include("nfvportal.notices.api.urls")),
     path("lab/", include("nfvportal.testbed.api.urls")),
-    path("chains/", include("apps.chains.api.urls")),
-    path("mptcp/", include("apps.mptcp.api.urls")),
-    path("cluster/", include("apps.cluster.api.urls")),
-    path("wan/", include("apps.wan.api.urls")),
+    *(path(f"{app.name}/", include(app.api)) for app in registry().apps.values() if app.api),
     path("", include("nfvportal.rest.urls")),
 ]
 
@@ -36,10 +34,7 @@ urlpatterns = [
     path("join/agent.zip", agent_archive_file),
     path("join/<str:code>", join_script),
     path("jobs/", include("nfvportal.jobs.urls")),
-    path("wan/", include("apps.wan.urls")),
-    path("chains/", include("apps.chains.urls")),
-    path("mptcp/", include("apps.mptcp.urls")),
-    path("cluster/", include("apps.cluster.urls")),
+    *(path(f"{app.name}/", include(app.pages)) for app in registry().apps.values() if app.pages),
     path("admin/login/", admin_login),
     path("admin/password_change/", RedirectView.as_view(pattern_name="password")),
     path("admin/", admin.site.urls),

@@ -5,7 +5,6 @@ Django's groups hold who has which role. Who is limited to some sites is refused
 """
 
 from collections.abc import Callable
-from enum import StrEnum
 from functools import wraps
 from typing import Concatenate, ParamSpec, TypeVar
 
@@ -17,19 +16,14 @@ from django.db.models import Model, Q, QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
 
+from nfvportal.plugins import UserRole
+
 P = ParamSpec("P")
 M = TypeVar("M", bound=Model)
 AnyUser = AbstractBaseUser | AnonymousUser
 
 
-class Role(StrEnum):
-    """What a person may do; each role may do all that the ones before it may."""
-
-    VIEWER = "viewer"
-    OPERATOR = "operator"
-    ADMIN = "admin"
-
-
+Role = UserRole
 RANK = {Role.VIEWER: 1, Role.OPERATOR: 2, Role.ADMIN: 3}
 
 

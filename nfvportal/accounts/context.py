@@ -7,6 +7,7 @@ from django.http import HttpRequest
 
 from nfvportal import __version__
 from nfvportal.accounts.access import Role, has_role, role_of, sites_of
+from nfvportal.plugins.registry import registry
 
 
 def portal(request: HttpRequest) -> dict[str, Any]:
@@ -24,5 +25,8 @@ def portal(request: HttpRequest) -> dict[str, Any]:
             "can_administer": has_role(user, Role.ADMIN),
             "sso_name": sso_name,
             "lab_enabled": settings.LAB_ENABLED,
+            "apps": list(registry().apps.values()),
+            "navigation": [item for item in registry().navigation if item.by_site or sites_of(user) is None],
+            "first_steps": registry().first_steps,
         }
     }

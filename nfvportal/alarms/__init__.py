@@ -1,17 +1,17 @@
 """Alarms: one per cause, from every app, for people.
 
-An app reports that a cause lasts and clears it when it is over; when that becomes an alarm, and for how long, is a row
-of ``kinds.py``. Calls go through ``services.py``, inside the transaction that changes the app's own rows::
+An app reports that a cause lasts and clears it when it is over; when that becomes an alarm, and for how long, is an
+``AlarmKind`` in its manifest. Calls go through ``services.py``, inside the transaction that changes the app's rows::
 
     alarm_report(
-        kind="wan.link_down",
-        key=f"site_pair:{pair.pk}/link:{link.pk}",
+        kind="myapp.link_down",
+        key=f"router:{router.pk}/link:{link.pk}",
         subject=str(link),
         words="The link is down; the site's traffic takes the others. Ask the provider.",
         at=event.at,
     )
-    alarm_clear(kind="wan.link_down", key=f"site_pair:{pair.pk}/link:{link.pk}", at=event.at)
-    alarms_clear_where(about=f"site_pair:{pair.pk}")  # when the pair is deleted
+    alarm_clear(kind="myapp.link_down", key=f"router:{router.pk}/link:{link.pk}", at=event.at)
+    alarms_clear_where(about=f"router:{router.pk}")  # when the router is deleted
 
 - ``key`` tells causes of one kind apart by ids, never by names. It begins with the thing whose page shows the alarm
   (``thing:id``); what belongs to that thing follows after slashes.

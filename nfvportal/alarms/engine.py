@@ -18,7 +18,7 @@ from functools import reduce
 from math import inf
 from typing import Final
 
-from nfvportal.alarms.kinds import Kind
+from nfvportal.plugins import AlarmKind
 
 WINDOW_S: Final = 3600.0
 LATE_S: Final = 600.0
@@ -42,7 +42,7 @@ class Course:
     ended_s: float = 0.0
     opens_s: float = 0.0
 
-    def closes_s(self, kind: Kind) -> float:
+    def closes_s(self, kind: AlarmKind) -> float:
         """Return when the alarm closes: infinity while the cause lasts, 0 when it was too short to be an alarm."""
         if self.ended_s <= self.opens_s:
             return 0.0
@@ -53,10 +53,10 @@ class Course:
         )
         return self.ended_s + quiet_s
 
-    def _is_flapping(self, kind: Kind) -> bool:
+    def _is_flapping(self, kind: AlarmKind) -> bool:
         return 0 < kind.flaps <= len(self.begins_s) and self.begins_s[-1] - self.begins_s[0] < WINDOW_S
 
-    def after(self, message: Message, kind: Kind) -> "Course":
+    def after(self, message: Message, kind: AlarmKind) -> "Course":
         """Return the course after its next message, which is not older than those before."""
         at_s, lasts = message
         if not lasts:
@@ -101,7 +101,7 @@ class Verdict:
     due_s: float
 
 
-def remember(memory: Memory, message: Message, now_s: float, kind: Kind) -> Memory:
+def remember(memory: Memory, message: Message, now_s: float, kind: AlarmKind) -> Memory:
     """Return the memory with one more message.
 
     Clocks of devices say anything: what is not of the last ten minutes counts as of their nearer end.
@@ -114,7 +114,7 @@ def remember(memory: Memory, message: Message, now_s: float, kind: Kind) -> Memo
     return Memory(_course(memory.course, messages[:settled], kind), tuple(messages[settled:]))
 
 
-def judge(memory: Memory, now_s: float, kind: Kind) -> Verdict:
+def judge(memory: Memory, now_s: float, kind: AlarmKind) -> Verdict:
     """Return what a cause is at ``now_s``, which is not before any of its messages."""
     course = _course(memory.course, memory.messages, kind)
     closes_s = course.closes_s(kind)
@@ -128,5 +128,5 @@ def judge(memory: Memory, now_s: float, kind: Kind) -> Verdict:
     )
 
 
-def _course(course: Course, messages: Iterable[Message], kind: Kind) -> Course:
+def _course(course: Course, messages: Iterable[Message], kind: AlarmKind) -> Course:
     return reduce(lambda before, message: before.after(message, kind), messages, course)

@@ -65,7 +65,7 @@ def incidents_sweep() -> None:
         with connection.cursor() as cursor:
             cursor.execute("SELECT pg_advisory_xact_lock(%s)", [LOCK])
         groups = {row.pk: Group(row) for row in Incident.objects.filter(closed_at=None)}
-        for alarm in Alarm.objects.filter(incident__in=groups):
+        for alarm in Alarm.objects.filter(incident__in=groups, kind__in=KINDS):
             groups[alarm.incident_id or 0].add(alarm)
         is_new = Q(incident=None) | Q(incident__closed_at__isnull=False)
         opened = Alarm.objects.filter(is_new, kind__in=KINDS, closed_at=None, opened_at__isnull=False)

@@ -8,9 +8,10 @@ from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db.models import Case, Q, QuerySet, Value, When
 
 from nfvportal.accounts.access import within_sites
-from nfvportal.alarms.kinds import KINDS, SeverityName
+from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
 from nfvportal.lib.time_axis import Span
+from nfvportal.plugins.manifest import AlarmSeverity
 
 OPEN_SHOWN = 200
 CLOSED_SHOWN = 50
@@ -35,7 +36,7 @@ class AlarmData(TypedDict):
     version: int
     kind: str
     title: str
-    severity: SeverityName
+    severity: AlarmSeverity
     state: StateName
     key: str
     subject: str
@@ -97,7 +98,7 @@ def alarm_list(*, state: str = "", severity: str = "", kind: str = "", about: st
     """Return what is or was an alarm, newest first; filters that are empty do not count.
 
     Args:
-        about: the thing at the beginning of the key, e.g. ``chain:12``.
+        about: the thing at the beginning of the key, e.g. ``device:12``.
     """
     kinds = [name for name, row in KINDS.items() if severity in ("", row.severity) and kind in ("", name)]
     rows = Alarm.objects.filter(kind__in=kinds, opened_at__isnull=False)
@@ -107,7 +108,7 @@ def alarm_list(*, state: str = "", severity: str = "", kind: str = "", about: st
 
 
 def about_filter(about: str) -> Q:
-    """Return the condition that an alarm is about a thing, e.g. ``chain:12``, or about what belongs to it."""
+    """Return the condition that an alarm is about a thing, e.g. ``device:12``, or about what belongs to it."""
     return Q(key=about) | Q(key__startswith=f"{about}/")
 
 

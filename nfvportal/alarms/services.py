@@ -19,6 +19,7 @@ from nfvportal.alarms.selectors import about_filter, alarm_data
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
 from nfvportal.live.publish import publish
+from nfvportal.plugins.registry import registry
 
 KEEP: Final = timedelta(days=90)
 KEEP_COUNT: Final = 10_000
@@ -89,7 +90,7 @@ def alarm_clear(*, kind: str, key: str, at: datetime | None = None) -> None:
 def alarms_clear_where(
     *, about: str = "", kind: str = "", device_id: int | None = None, site_id: int | None = None
 ) -> int:
-    """Close at once all alarms about a thing that is no more, e.g. ``chain:12``; return how many causes ended.
+    """Close at once all alarms about a thing that is no more, e.g. ``device:12``; return how many causes ended.
 
     Reports from before that come later open nothing.
     """
@@ -152,7 +153,10 @@ def alarms_retain(*, keep: timedelta = KEEP, keep_count: int = KEEP_COUNT) -> in
     if beyond is not None:
         doomed |= Q(closed_at__lte=beyond)
     doomed |= Q(opened_at=None, lasts=False, changed_at__lt=now - timedelta(seconds=WINDOW_S))
-    return Alarm.objects.filter(doomed | ~Q(kind__in=KINDS)).delete()[0]
+    # A kind that its app no longer declares is obsolete. The alarms of a disabled app stay until it is enabled again.
+    owners = {kind.partition(".")[0] for kind in KINDS} | registry().apps.keys()
+    enabled = Alarm.objects.filter(kind__regex=rf"^({'|'.join(owners)})\.")
+    return enabled.filter(doomed | ~Q(kind__in=KINDS)).delete()[0]
 
 
 def _locked(kind: str, key: str) -> Alarm:

@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from nfvportal.agent.realtime import use_precedence
-from nfvportal.lab.node_processes import CHECKOUT
+from nfvportal.layout import IMPORT_ROOT
 
 LEAST_PRECEDENCE = 19
 
@@ -41,7 +41,7 @@ def processors_awake() -> Iterator[list[int]]:
         ids = []
         for processor in os.sched_getaffinity(0):
             argv = [sys.executable, "-m", __name__, str(processor), str(os.getpid())]
-            process = stack.enter_context(subprocess.Popen(argv, cwd=CHECKOUT, start_new_session=True))
+            process = stack.enter_context(subprocess.Popen(argv, cwd=IMPORT_ROOT, start_new_session=True))
             stack.callback(process.kill)
             ids.append(process.pid)
         yield ids

@@ -1,4 +1,4 @@
-"""TABLE: benchmark suites, and how one runs."""
+"""Runs the benchmark suites that the manifests declare."""
 
 import os
 import platform
@@ -7,7 +7,6 @@ import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass
 from importlib import import_module
 from typing import Any
 
@@ -16,45 +15,13 @@ from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.bench.steal import has_host, processors_awake
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins.registry import registry
 
 Part = Callable[[BenchOptions], Sequence[Row]]
 
 
-@dataclass(frozen=True, slots=True)
-class Suite:
-    """A suite: a module with ``PARTS``, a table name -> function that measures; each ends within 8 minutes.
-
-    Only ``quiet`` of ``cluster`` takes 11: it says what is found in ten minutes.
-
-    Args:
-        needs_exact_timers: on a virtual machine its processors are kept awake; ``steal.py`` says why.
-    """
-
-    module: str
-    title: str
-    needs_exact_timers: bool = False
-
-
-SUITES: dict[str, Suite] = {
-    "lab": Suite("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),
-    "wan": Suite(
-        "tests.benchmarks.wan",
-        "Failover on topology branch: stall, lost milliseconds, aggregation",
-        needs_exact_timers=True,
-    ),
-    "chains": Suite(
-        "tests.benchmarks.chains", "Hybrid chains against sequential: theory, emulation and real processes"
-    ),
-    "mptcp": Suite(
-        "tests.benchmarks.mptcp", "Subflows associated on real traffic, sampled and partial, beside tshark"
-    ),
-    "cluster": Suite(
-        "tests.benchmarks.cluster",
-        "Faults of a real etcd cluster named in time; Raft and routes under every failure",
-    ),
-    "live": Suite("tests.benchmarks.live", "From publish to a hundred browsers"),
-    "paint": Suite("tests.benchmarks.paint", "From a fault to the change painted in Chromium"),
-}
+SUITES = registry().benchmarks
+NEEDS_CHECKOUT = "{0} needs a git checkout of nfvportal, which has the benchmarks. There, run `make {0}`."
 
 
 def machine_facts() -> dict[str, Any]:

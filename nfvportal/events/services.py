@@ -11,9 +11,9 @@ from django.utils import timezone
 from nfvportal.celery import app
 from nfvportal.events.models import Event
 from nfvportal.events.selectors import event_data
-from nfvportal.events.severities import SeverityName
 from nfvportal.live.publish import publish
-from nfvportal.reactions import REACTIONS
+from nfvportal.plugins.manifest import EventSeverity
+from nfvportal.plugins.registry import registry
 
 logger = logging.getLogger(__name__)
 DISPATCH_TIMEOUT = timedelta(seconds=2)
@@ -24,7 +24,7 @@ def event_publish(
     *,
     type: str,
     at_s: float,
-    severity: SeverityName,
+    severity: EventSeverity,
     subject: str,
     data: Mapping[str, Any],
     device_id: int | None = None,
@@ -51,7 +51,7 @@ def event_publish(
         device_name=device_name,
         data=dict(data),
         source_key=source_key,
-        dispatched_at=None if type in REACTIONS else now,
+        dispatched_at=None if type in registry().reactions else now,
     )
     try:
         with transaction.atomic():
@@ -83,7 +83,7 @@ def events_sweep() -> int:
 def event_dispatch(event: Event) -> bool:
     """Hand the event to its reactions and remember that; ``False`` when the broker is away."""
     try:
-        for task in REACTIONS.get(event.type, ()):
+        for task in registry().reactions.get(event.type, ()):
             app.send_task(task, kwargs={"event_id": event.pk}, queue="control", retry=False)
     except Exception as error:  # the broker's client raises errors of several libraries
         logger.warning("reactions of event %d (%s) wait for the broker: %s", event.pk, event.type, error)

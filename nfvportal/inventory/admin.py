@@ -139,7 +139,7 @@ class InterfaceAdmin(AuditedAdmin):
     autocomplete_fields = ("device",)
 
     def get_search_results(self, request: HttpRequest, queryset: QuerySet[Any], search_term: str) -> Any:
-        """Find an interface by its whole name too, e.g. gw-a:wan-fiber."""
+        """Find an interface by its whole name too, e.g. gw-a:eth0."""
         return super().get_search_results(request, queryset, search_term.replace(":", " "))
 
 

@@ -8,7 +8,7 @@ import csv
 import io
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from importlib import import_module
+from pkgutil import resolve_name
 from typing import Any
 
 from django.db import connection, transaction
@@ -17,6 +17,7 @@ from rest_framework import serializers
 
 from nfvportal.inventory.services import Actor
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins.registry import registry
 from nfvportal.rest.problems import field_errors
 
 MAX_ROWS = 10_000
@@ -28,38 +29,7 @@ WORDS = {True: "yes", False: "no", None: ""}
 Cells = dict[str, str]
 
 
-@dataclass(frozen=True, slots=True)
-class CsvTable:
-    """How a table travels. All but ``key`` are ``module:name``.
-
-    Args:
-        serializer: its REST shape.
-        rows: function without arguments that returns all rows with what the serializer needs.
-        save: service ``(entity, fields, actor) -> entity`` for checked values.
-        key: columns that name a row.
-    """
-
-    serializer: str
-    rows: str
-    save: str = "nfvportal.inventory.services:fields_save"
-    key: tuple[str, ...] = ("name",)
-
-
-_SHAPES, _ROWS = "nfvportal.inventory.api.serializers", "nfvportal.inventory.selectors"
-# TABLE: what can be exported and imported.
-CSV_TABLES: dict[str, CsvTable] = {
-    "sites": CsvTable(f"{_SHAPES}:SiteSerializer", f"{_ROWS}:site_list"),
-    "devices": CsvTable(f"{_SHAPES}:DeviceSerializer", f"{_ROWS}:device_list"),
-    "interfaces": CsvTable(
-        f"{_SHAPES}:InterfaceSerializer", f"{_ROWS}:interface_list", key=("device", "name")
-    ),
-    "links": CsvTable(f"{_SHAPES}:LinkSerializer", f"{_ROWS}:link_list"),
-    "site-pairs": CsvTable(
-        "apps.wan.api.serializers:SitePairSerializer",
-        "apps.wan.specs:described_pairs",
-        "apps.wan.services.pairs:pair_fields_save",
-    ),
-}
+CSV_TABLES = registry().csv_tables
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,26 +41,21 @@ class ImportOutcome:
     unchanged: int
 
 
-def _found(path: str) -> Any:
-    module, _, name = path.partition(":")
-    return getattr(import_module(module), name)
-
-
 def columns_of(table: str) -> dict[str, Any]:
     """Return column -> REST field, for what people set."""
-    fields = _found(CSV_TABLES[table].serializer)().fields
+    fields = resolve_name(CSV_TABLES[table].serializer)().fields
     return {name: field for name, field in fields.items() if not field.read_only}
 
 
 def table_rows(table: str) -> QuerySet[Any]:
     """Return all rows of a table, as its CSV has them."""
-    rows: QuerySet[Any] = _found(CSV_TABLES[table].rows)()
+    rows: QuerySet[Any] = resolve_name(CSV_TABLES[table].rows)()
     return rows
 
 
 def table_to_csv(table: str, rows: Iterable[Model] | None = None) -> str:
     """Return rows as CSV; all of the table when none are given."""
-    serializer = _found(CSV_TABLES[table].serializer)
+    serializer = resolve_name(CSV_TABLES[table].serializer)
     found = table_rows(table) if rows is None else rows
     return rows_to_csv(columns_of(table), (serializer(row).data for row in found))
 
@@ -221,9 +186,9 @@ class _Importer:
 
     def __init__(self, table: str, actor: Actor) -> None:
         self._table, self._actor = CSV_TABLES[table], actor
-        self._serializer, self._save = _found(self._table.serializer), _found(self._table.save)
+        self._serializer, self._save = resolve_name(self._table.serializer), resolve_name(self._table.save)
         self._columns = columns_of(table)
-        self._known = {self._name(self._cells(row)): row for row in _found(self._table.rows)()}
+        self._known = {self._name(self._cells(row)): row for row in resolve_name(self._table.rows)()}
 
     def take(self, cells: Cells) -> str:
         """Create or update one row; return ``created``, ``updated`` or ``unchanged``.

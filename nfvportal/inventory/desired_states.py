@@ -79,7 +79,7 @@ def _current_devices() -> set[int]:
     marked = DeviceMark.objects.values("device_id")
     devices = list(Device.objects.exclude(pk__in=marked))
     current = set()
-    for role in (role for role, duty in SPECS.items() if duty.specs):
+    for role in (role for role, declared in SPECS.items() if declared.bulk_spec):
         alike = [device for device in devices if SPECS.keys() & device.roles == {role}]
         try:
             prefetch_related_objects(alike, "desired_states")
@@ -131,6 +131,7 @@ def device_reconcile(device_id: int) -> bool:
 
 def _states_write(device: Device) -> bool:
     held = {state.role: state for state in device.desired_states.all()}
+    # The state of a disabled app's role is left as it is: disabling an app must not reconfigure devices.
     roles = sorted(SPECS.keys() & device.roles | held.keys() - device.roles)
     changes = [_state_write(device, role, held.get(role)) for role in roles]
     return any(changes)

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from django.utils import timezone
 
 from nfvportal.accounts.sealing import without_secrets
-from nfvportal.desired import Spec, Words, words_function
+from nfvportal.desired import Spec, Words, spec_summary
 from nfvportal.inventory.answers import Answer, AnswerWord, answers_of
 from nfvportal.inventory.models import Device, DeviceStatus, Interface, Link
 from nfvportal.inventory.selectors import links_of
@@ -160,7 +160,7 @@ def _role_line(device: Device, role: str, spec: Spec | None, answer: Answer | No
     elif spec is None and answer and answer.word == AnswerWord.INCOMPLETE:
         words = Words("The portal cannot say yet")
     else:
-        words = words_function(role)(device, spec)
+        words = spec_summary(role, device, spec)
     text = "" if spec is None else json.dumps(without_secrets(spec), indent=2, ensure_ascii=False)
     if len(text) > SPEC_SHOWN:
         text = f"{text[:SPEC_SHOWN]}\n… and {len(text) - SPEC_SHOWN} characters more"

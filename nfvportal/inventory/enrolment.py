@@ -1,18 +1,12 @@
 """How a device joins: a code in one pasted line becomes its token, once, and its interfaces enter the inventory."""
 
 import contextlib
-import hashlib
-import io
 import secrets
-import zipfile
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
-from functools import cache
 from ipaddress import IPv4Interface
-from pathlib import Path
 from typing import Final, TypedDict
 
-import websockets
 from django.db import transaction
 from django.db.models import Q
 from django.http import HttpRequest
@@ -26,17 +20,6 @@ CODE_LIFE: Final = timedelta(hours=24)
 MAX_INTERFACES: Final = 256
 # What an interface is called until its device says how it calls it.
 UNNAMED: Final = "unnamed-"
-_CHECKOUT: Final = Path(__file__).resolve().parents[2]
-_SOURCES: Final = (
-    "nfvportal/agent",
-    "nfvportal/lib",
-    "nfvportal/plane",
-    "nfvportal/lab",
-    "apps/*/agent",
-    "apps/*/engine",
-    "apps/*/formats",
-)
-_LONG_AGO: Final = (2020, 1, 1, 0, 0, 0)  # equal sources make equal archives
 
 
 def portal_url(request: HttpRequest) -> str:
@@ -125,40 +108,3 @@ def _ipv4(addresses: Iterable[str]) -> list[IPv4Interface]:
         with contextlib.suppress(ValueError):
             found.append(IPv4Interface(address))
     return found
-
-
-@cache
-def agent_archive() -> bytes:
-    """Return the agent as one file that Python imports from: our modules for devices, and the one library they need.
-
-    Roles that read packets of others (``mptcp.sensor``, ``mptcp.collector``) also need numpy, numba and PyYAML there,
-    ``chains.server`` and ``chains.classifier`` numba.
-    """
-    library = Path(websockets.__file__).parent
-    files = {f"websockets/{path.relative_to(library)}": path for path in library.rglob("*.py")}
-    for pattern in _SOURCES:
-        for folder in _CHECKOUT.glob(pattern):
-            files |= {
-                str(path.relative_to(_CHECKOUT)): path for path in folder.rglob("*") if _is_source(path)
-            }
-    for path in (
-        _CHECKOUT / "nfvportal/__init__.py",
-        *_CHECKOUT.glob("apps/__init__.py"),
-        *_CHECKOUT.glob("apps/*/__init__.py"),
-    ):
-        files[str(path.relative_to(_CHECKOUT))] = path
-    made = io.BytesIO()
-    with zipfile.ZipFile(made, "w", zipfile.ZIP_DEFLATED) as archive:
-        for name, path in sorted(files.items()):
-            archive.writestr(zipfile.ZipInfo(name, _LONG_AGO), path.read_bytes(), zipfile.ZIP_DEFLATED)
-    return made.getvalue()
-
-
-@cache
-def agent_sha256() -> str:
-    """Return the digest of the archive, by which agents are told apart."""
-    return hashlib.sha256(agent_archive()).hexdigest()
-
-
-def _is_source(path: Path) -> bool:
-    return path.is_file() and path.suffix != ".pyc"

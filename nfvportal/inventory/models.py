@@ -6,7 +6,14 @@ from django.db import models
 from django.db.models.functions import Now
 
 from nfvportal.accounts.fields import SealedJSONField
-from nfvportal.inventory.validators import validate_addresses, validate_mac, validate_name, validate_roles
+from nfvportal.desired import SPECS
+from nfvportal.inventory.validators import (
+    validate_addresses,
+    validate_mac,
+    validate_name,
+    validate_new_roles,
+    validate_roles,
+)
 
 MAX_RATE_BPS = 10**13
 TUNNEL_PORTS = range(40_000, 60_000)
@@ -56,7 +63,10 @@ class Device(models.Model):
     site = models.ForeignKey(Site, on_delete=models.PROTECT, related_name="devices")
     kind = models.CharField(max_length=16, choices=DeviceKind.choices)
     roles = models.JSONField(
-        default=list, blank=True, validators=[validate_roles], help_text="names of agent roles, e.g. wan.host"
+        default=list,
+        blank=True,
+        validators=[validate_roles],
+        help_text="names of agent roles; `nfvportal apps` lists them",
     )
     token_hash = models.CharField(max_length=64, unique=True, null=True, blank=True, editable=False)
     token_prefix = models.CharField(max_length=16, blank=True, default="", editable=False)
@@ -96,8 +106,13 @@ class Device(models.Model):
         return f"/devices/{self.pk}/"
 
     def clean(self) -> None:
-        """Take a form's empty field for no roles."""
-        self.roles = self.roles or []
+        """Reject unknown roles. A role that the device already has stays valid while its app is disabled."""
+        self.roles = self.roles or []  # a form's empty field
+        if isinstance(self.roles, list) and all(isinstance(role, str) for role in self.roles):
+            added = set(self.roles) - SPECS.keys()
+            if added and self.pk is not None:
+                added -= set(Device.objects.filter(pk=self.pk).values_list("roles", flat=True).first() or ())
+            validate_new_roles(added)
 
 
 class FormerDevice(models.Model):

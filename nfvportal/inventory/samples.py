@@ -12,8 +12,8 @@ from typing import Any, Final
 from prometheus_client import Counter
 
 from nfvportal.celery import app
+from nfvportal.desired import SPECS
 from nfvportal.health.heartbeats import waiting_counts
-from nfvportal.reactions import SAMPLES, URGENT_SAMPLES
 
 logger = logging.getLogger(__name__)
 Columns = Mapping[str, Sequence[Any]]
@@ -85,15 +85,15 @@ _urgent = Outlet("control", 0.0, 100)  # among other tasks
 
 def samples_forward(batch: Batch, size_bytes: int) -> None:
     """Send a batch to the task of its role, with what others measured meanwhile."""
-    role = batch[0]
-    if role in SAMPLES:
-        (_urgent if role in URGENT_SAMPLES else _telemetry).take(batch, size_bytes)
+    role = SPECS.get(batch[0])
+    if role is not None and role.samples_task:
+        (_urgent if role.has_urgent_samples else _telemetry).take(batch, size_bytes)
 
 
 def samples_ingest(batches: Sequence[Batch]) -> None:
     """Give each batch to the task of its role; what fails costs nobody else's."""
     for role, device_id, columns in batches:
         try:
-            app.tasks[SAMPLES[role]].run(device_id=device_id, columns=columns)
+            app.tasks[SPECS[role].samples_task].run(device_id=device_id, columns=columns)
         except Exception:
             logger.exception("samples of %s from device %d", role, device_id)

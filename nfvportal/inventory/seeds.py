@@ -1,7 +1,7 @@
 """The demo inventory: the devices of the lab's topologies, with their tokens. Safe to repeat."""
 
-from importlib import import_module
 from pathlib import Path
+from pkgutil import resolve_name
 
 from django.db import transaction
 
@@ -9,6 +9,7 @@ from nfvportal.inventory import services
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind, Site
 from nfvportal.lab.topology import Node, NodeKind, Topology, load_topology
+from nfvportal.plugins.registry import registry
 
 SITES = {
     "branch": "Branch office",
@@ -27,14 +28,6 @@ KINDS: dict[NodeKind, DeviceKind] = {
     "server": DeviceKind.SERVER,
     "switch": DeviceKind.SWITCH,
 }
-
-# TABLE: seeds of the apps, run in this order after the inventory's own.
-APP_SEEDS = (
-    "apps.wan.seeds:seed_demo",
-    "apps.chains.seeds:seed_demo",
-    "apps.mptcp.seeds:seed_demo",
-    "apps.cluster.seeds:seed_demo",
-)
 
 
 def seed_demo(agents_dir: Path, topology_names: str = "branch") -> None:
@@ -55,9 +48,8 @@ def seed_demo(agents_dir: Path, topology_names: str = "branch") -> None:
         names = [node.name for topology in topologies for node in topology.nodes]
         for device in Device.objects.exclude(roles=[]).filter(name__in=names):
             device_token_ensure(device, agents_dir)
-        for dotted in APP_SEEDS:
-            module, _, function = dotted.partition(":")
-            getattr(import_module(module), function)()
+        for seed in registry().demo_seeds:
+            resolve_name(seed)()
         devices_mark(Device.objects.filter(name__in=names).values_list("pk", flat=True))
 
 
@@ -74,9 +66,15 @@ def device_token_ensure(device: Device, agents_dir: Path) -> None:
 
 def _seed_device(node: Node, site: Site) -> None:
     kind = DeviceKind.CONTROLLER if node.program else KINDS[node.kind]
-    device, _ = Device.objects.get_or_create(
-        name=node.name, defaults={"site": site, "kind": kind, "roles": list(node.roles)}
+    roles = [role for role in node.roles if role in registry().roles]
+    device, is_new = Device.objects.get_or_create(
+        name=node.name, defaults={"site": site, "kind": kind, "roles": roles}
     )
+    if not is_new and (missing := [role for role in roles if role not in device.roles]):
+        # The roles of an app that was enabled since. One that a user removed has left a desired state, and stays off.
+        removed = set(device.desired_states.values_list("role", flat=True))
+        device.roles += [role for role in missing if role not in removed]
+        device.save(update_fields=["roles"])
     for interface in node.interfaces:
         Interface.objects.get_or_create(
             device=device,

@@ -12,7 +12,7 @@ from django.utils import timezone
 
 from nfvportal.alarms.services import alarm_report
 from nfvportal.events.services import event_publish
-from nfvportal.events.severities import severity_of
+from nfvportal.events.words import severity_of
 from nfvportal.inventory.desired_states import device_announce, held_roles_note
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
 from nfvportal.inventory.services import device_authenticate, token_hash

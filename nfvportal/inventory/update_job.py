@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from django.db.models import QuerySet
 
+from nfvportal.inventory.agent_archive import agent_sha256
 from nfvportal.inventory.agent_messages import agent_tell
-from nfvportal.inventory.enrolment import agent_sha256
 from nfvportal.inventory.models import Device, DeviceStatus
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.lib.errors import InvalidInputError

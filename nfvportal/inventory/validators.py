@@ -2,10 +2,11 @@
 
 import ipaddress
 import re
+from collections.abc import Iterable
 
 from django.core.exceptions import ValidationError
 
-from nfvportal.agent.roles import ROLES
+from nfvportal.desired import SPECS
 
 MAX_ADDRESSES = 64
 _NAME = re.compile(r"[a-z0-9]([a-z0-9._-]{0,62}[a-z0-9])?")
@@ -38,8 +39,18 @@ def validate_addresses(value: object) -> None:
 
 
 def validate_roles(value: object) -> None:
-    """Accept a list of different known role names."""
-    if not isinstance(value, list) or not all(isinstance(role, str) and role in ROLES for role in value):
-        raise ValidationError(f"must be a list of these: {', '.join(ROLES)}")
+    """Accept a list of different names; ``validate_new_roles`` checks that they exist."""
+    if not isinstance(value, list) or not all(isinstance(role, str) for role in value):
+        raise _unknown_role()
     if len(set(value)) != len(value):
         raise ValidationError("must not name a role twice")
+
+
+def validate_new_roles(roles: Iterable[str]) -> None:
+    """Accept only roles of enabled apps."""
+    if not SPECS.keys() >= set(roles):
+        raise ValidationError({"roles": _unknown_role()})
+
+
+def _unknown_role() -> ValidationError:
+    return ValidationError(f"must be a list of these: {', '.join(SPECS)}")

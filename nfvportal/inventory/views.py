@@ -7,10 +7,9 @@ from django.shortcuts import get_object_or_404, render
 from django.views.decorators.http import require_POST, require_safe
 
 from nfvportal.accounts.access import Role, role_required, within_sites
+from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
 from nfvportal.inventory.device_words import device_lines, lines_verdict, role_lines, wires_of
 from nfvportal.inventory.enrolment import (
-    agent_archive,
-    agent_sha256,
     enrolment_find,
     enrolment_open,
     join_line,

@@ -23,7 +23,7 @@ def for_each(rows: Iterable[Row], do: Callable[[Row], Result], *, task: str) -> 
     Args:
         rows: shown to people by their ``str``.
         do: keeps its own transaction, so that a row is served wholly or not at all.
-        task: what runs, by its name in ``schedule.py``.
+        task: what runs, by its name in the schedule.
     """
     results: list[Result] = []
     faults: list[str] = []

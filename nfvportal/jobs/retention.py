@@ -1,4 +1,4 @@
-"""Carries out ``nfvportal/retention.py``."""
+"""Carries out the retention rules of the manifests."""
 
 from datetime import timedelta
 from typing import Any, Final
@@ -9,9 +9,11 @@ from django.db.models import Count, QuerySet
 from django.utils import timezone
 
 from nfvportal.jobs.each import for_each
-from nfvportal.retention import RETENTION, Keep
+from nfvportal.plugins import Retention
+from nfvportal.plugins.registry import registry
 
 DELETE_BATCH: Final = 5_000
+RETENTION = registry().retention
 
 
 def tables_retain() -> int:
@@ -22,7 +24,7 @@ def tables_retain() -> int:
     )
 
 
-def table_retain(label: str, keep: Keep) -> int:
+def table_retain(label: str, keep: Retention) -> int:
     """Delete from one table, in small batches, what is past its limits; return how many rows."""
     rows: QuerySet[Any] = apps.get_model(label)._default_manager.filter(**keep.only).order_by()
     deleted = 0

@@ -2,7 +2,7 @@
 
 import logging
 import threading
-from importlib import import_module
+from pkgutil import resolve_name
 from types import TracebackType
 from typing import Any, Protocol, cast
 
@@ -107,5 +107,4 @@ def run_job(job_id: str) -> None:
 
 
 def _function(kind: str) -> JobFunction:
-    module_name, _, name = JOB_KINDS[kind].function.partition(":")
-    return cast(JobFunction, getattr(import_module(module_name), name))
+    return cast(JobFunction, resolve_name(JOB_KINDS[kind].function))

@@ -21,5 +21,5 @@ def sweep() -> int:
 
 @shared_task(name="jobs.retention")
 def retention() -> int:
-    """Keep every table within the limits of ``nfvportal/retention.py``."""
+    """Keep every table within its retention rule."""
     return tables_retain()

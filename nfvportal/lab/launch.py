@@ -10,7 +10,7 @@ from pathlib import Path
 
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.isolation import EXIT_FORBIDDEN
-from nfvportal.lab.node_processes import CHECKOUT
+from nfvportal.layout import IMPORT_ROOT
 
 
 class LabForbidden(Exception):  # noqa: N818  # a state of the machine, not a programming error
@@ -51,7 +51,7 @@ def start_lab(directory: Path, topology: str, arguments: Sequence[str]) -> "subp
     argv = [sys.executable, "-m", "nfvportal.lab", "up", "--topology", topology]
     argv += ["--socket", str(directory / "lab.sock"), *arguments]
     with (directory / "lab.err").open("wb") as errors:
-        return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=errors, cwd=CHECKOUT)
+        return subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=errors, cwd=IMPORT_ROOT)
 
 
 def wait_until_ready(process: "subprocess.Popen[bytes]", directory: Path, timeout_s: float = 15.0) -> str:

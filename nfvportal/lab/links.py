@@ -12,11 +12,11 @@ from typing import Any
 from nfvportal.lab.breakable import Breakable
 from nfvportal.lab.bring_up import Network
 from nfvportal.lab.faults import Fault
-from nfvportal.lab.node_processes import CHECKOUT
 from nfvportal.lab.relay import LOOP_SOURCES, ORDER_MAX_BYTES, start_relay
 from nfvportal.lab.relay_loop import move_frames
 from nfvportal.lab.topology import Link
 from nfvportal.lab.wires import FrameRules, Pair, Wire
+from nfvportal.layout import IMPORT_ROOT
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.kept_code import kept_path, load_code
 
@@ -116,7 +116,7 @@ class Links:
         if not self._is_slow or not self._relays:
             return
         compiling = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "nfvportal.lab.warming", cwd=CHECKOUT
+            sys.executable, "-m", "nfvportal.lab.warming", cwd=IMPORT_ROOT
         )
         if await compiling.wait() == 0:
             for relay in self._relays.values():

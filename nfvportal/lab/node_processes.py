@@ -12,8 +12,8 @@ from typing import Any
 
 from nfvportal.lab.kernel import die_with_parent, enter_network
 from nfvportal.lab.topology import Node
+from nfvportal.layout import IMPORT_ROOT
 
-CHECKOUT = Path(__file__).resolve().parents[2]
 OUTPUT_MAX_BYTES = 1_048_576
 BACKOFF_FIRST_S = 0.2
 BACKOFF_MAX_S = 5.0
@@ -41,7 +41,7 @@ async def exec_in_node(namespace_fd: int, argv: Sequence[str], timeout_s: float)
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
-            cwd=CHECKOUT,
+            cwd=IMPORT_ROOT,
             start_new_session=True,
             preexec_fn=inside_node(namespace_fd),
         )
@@ -162,7 +162,7 @@ class ProcessKeeper:
                     stdin=asyncio.subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
-                    cwd=CHECKOUT,
+                    cwd=IMPORT_ROOT,
                     start_new_session=True,
                     preexec_fn=inside_node(self._namespace_fd),
                 )

@@ -18,6 +18,7 @@ from nfvportal.lab.node_processes import AgentSettings, ProcessKeeper
 from nfvportal.lab.programs import MISSING, program_argv
 from nfvportal.lab.self_test import run_self_test
 from nfvportal.lab.topology import Topology
+from nfvportal.plugins.registry import registry
 
 # The last answer ("stopping") gets this long to leave before the process ends.
 LAST_ANSWER_S = 0.2
@@ -111,7 +112,7 @@ def _make_keepers(agents: AgentSettings | None, network: Network) -> dict[str, P
             agents.argv(node), agents.directory / node.name / "agent.log", network.namespace_fds[node.name]
         )
         for node in network.topology.nodes
-        if node.roles
+        if registry().roles.keys() & node.roles
     }
 
 

@@ -32,7 +32,8 @@ from nfvportal.live.client import Client
 from nfvportal.live.feed import Feed
 from nfvportal.live.frames import error_text, ping_text, snapshot_text, telemetry_text
 from nfvportal.live.publish import EVENT_CHANNEL, LATEST_CHANNEL, SEQ_KEY, encode
-from nfvportal.live.topics import Topic, snapshot_function, topic_find
+from nfvportal.live.topics import snapshot_function, topic_find
+from nfvportal.plugins import Topic
 
 logger = logging.getLogger(__name__)
 PING_S: Final = 5.0

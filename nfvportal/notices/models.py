@@ -12,22 +12,32 @@ from nfvportal.accounts.fields import SealedJSONField
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm, Incident
 from nfvportal.inventory.models import Site
+from nfvportal.plugins.discovery import installed_names
+from nfvportal.plugins.registry import registry
 
 MAX_DELAY_S = 86_400
-KINDS_HELP = "which alarms, e.g. wan or wan.link_down; empty: all"
+KINDS_HELP = "which alarms, e.g. inventory or inventory.device_twice; empty: all"
 
 
 def validate_kinds(value: Any) -> None:
     """Accept a list of kinds of alarms, or of the apps that they begin with."""
     known = {*KINDS, *(kind.split(".")[0] for kind in KINDS)}
-    if not isinstance(value, list) or not known.issuperset(map(str, value)):
+    if not isinstance(value, list) or not all(
+        name in known or _is_of_disabled_app(name) for name in map(str, value)
+    ):
         raise ValidationError(f"must be among {', '.join(sorted(known))}")
+
+
+def _is_of_disabled_app(kind: str) -> bool:
+    """Whether a kind belongs to an installed app that is disabled; a recipient that has it must stay editable."""
+    app = kind.partition(".")[0]
+    return app not in registry().apps and app in installed_names()
 
 
 def is_among(kind: str, kinds: list[str]) -> bool:
     """Whether a kind of alarm, or its app, is among those that were chosen; none chosen are all.
 
-    >>> is_among("wan.link_down", ["wan"]), is_among("wan.link_down", ["cluster"]), is_among("wan.link_down", [])
+    >>> is_among("dns.down", ["dns"]), is_among("dns.down", ["ntp"]), is_among("dns.down", [])
     (True, False, True)
     """
     return not kinds or kind in kinds or kind.split(".")[0] in kinds

@@ -46,7 +46,7 @@ def sentence_of(alarms: Iterable[Alarm], places: Places) -> str:
         if fresh:
             row = KINDS[kind]
             line = names_line(fresh)
-            parts.append(f"{line} {row.felt}" if row.felt else f"{row.title}: {line}")
+            parts.append(f"{line} {row.impact}" if row.impact else f"{row.title}: {line}")
     causes = [set(alarm.causes) for alarm in rows if alarm.causes]
     common = sorted(set.intersection(*causes)) if causes else []
     return "; ".join(parts) + (f" ({', '.join(common)})" if common else "")

@@ -8,11 +8,11 @@ from django.db.models import Q, QuerySet
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event, Severity
 from nfvportal.events.selectors import event_list
-from nfvportal.events.words import WORDS
+from nfvportal.events.words import EVENT_TYPES
 from nfvportal.inventory.models import Device, Site
 from nfvportal.notices.forms import MomentField
 
-TITLES = sorted((words.title, name) for name, words in WORDS.items())
+TITLES = sorted((known.title, name) for name, known in EVENT_TYPES.items())
 
 
 class EventForm(forms.Form):

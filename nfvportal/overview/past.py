@@ -10,17 +10,13 @@ from django.db.models.functions import Extract, Floor, Now
 
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event
-from nfvportal.events.words import event_title
+from nfvportal.events.words import EVENT_TYPES, event_title
 from nfvportal.lib.time_axis import Span
 from nfvportal.notices.models import Silence
 from nfvportal.notices.words import names_line
 
 # Events that no alarm tells of, or not at once: type -> colour.
-MOMENTS: Final = {
-    "wan.link_failed": "warning",
-    "inventory.device_offline": "unknown",
-    "lab.fault_started": "info",
-}
+MOMENTS: Final = {name: known.timeline for name, known in EVENT_TYPES.items() if known.timeline}
 SLOT_S: Final = 300  # what happens again and again meanwhile is one span
 READ: Final = 1000
 WORST_FIRST: Final = ("down", "warning", "unknown", "info", "up")

@@ -14,6 +14,7 @@ from rest_framework import exceptions, status
 from rest_framework.response import Response
 from rest_framework.views import set_rollback
 
+from nfvportal.django_apps import disabled_app_conflict
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.room import trouble_words
 
@@ -110,6 +111,8 @@ def problem_handler(error: Exception, context: dict[str, Any]) -> Response:
     elif isinstance(error, exceptions.APIException):
         body = problem(error.status_code, str(error.detail))
         headers.update(_headers_of(error))
+    elif conflict := disabled_app_conflict(error):
+        body = problem(409, conflict)
     elif words := trouble_words(error):
         logger.error("%s: %s", context.get("view"), error)
         body = problem(503, words)

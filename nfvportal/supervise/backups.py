@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import IO, Final
 
+from nfvportal.plugins.registry import registry
 from nfvportal.supervise.errors import SuperviseError
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import binaries_find
@@ -19,8 +20,6 @@ DATABASE: Final = "database.sql"
 # PostgreSQL 17 and newer write it at the beginning, older servers do not know it.
 _ONLY_NEW: Final = b"SET transaction_timeout = 0;\n"
 _HEAD_BYTES: Final = 4096
-# Tables with a partition for each day: kept for days only, and larger than all else together.
-_RAW: Final = ("wan_linksample*", "wan_trafficbin*")
 # The dump removes only tables that it knows; those of a newer version would keep them.
 _EMPTY: Final = b"""
 DO $$ DECLARE name text; BEGIN
@@ -40,7 +39,8 @@ def backup_write(target: IO[bytes], paths: Paths, database_url: str) -> None:
     with tarfile.open(fileobj=target, mode="w|gz") as archive, tempfile.TemporaryFile(dir=paths.state) as sql:
         archive.add(paths.secrets, KEYS)
         options = "--no-owner", "--no-privileges", "--clean", "--if-exists"
-        without = [f"--exclude-table-data={table}" for table in _RAW]
+        apps = (*registry().manifests, *registry().dormant)
+        without = [f"--exclude-table-data={table}" for app in apps for table in app.backup_excludes]
         command = _program("pg_dump"), *options, *without, database_url
         done = subprocess.run(command, stdout=sql, stderr=subprocess.PIPE, check=False)
         if done.returncode != 0:

@@ -14,20 +14,20 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from pkgutil import resolve_name
 from typing import Any
 
 from websockets.sync.client import ClientConnection, connect
 
+from nfvportal.plugins.registry import registry
+
 # A first start on a small machine compiles loops while the first password is checked.
 REQUEST_TIMEOUT_S = 120.0
-AGENTS_WITHIN_S = 45.0
-SNAPSHOT_WITHIN_S = 10.0
-FAILOVER_WITHIN_S = 20.0
-RESTORE_WITHIN_S = 60.0
-JOB_WITHIN_S = 30.0
-FAULT_DURATION_S = 2
-FINAL_JOB_STATES = {"succeeded", "failed", "cancelled"}
+AGENTS_WITHIN_S = 120.0
+SNAPSHOT_WITHIN_S = 60.0
+# A name, and a function that returns what it found or raises ``CheckError``.
+Step = tuple[str, Callable[[], str]]
 
 
 class CheckError(Exception):
@@ -112,33 +112,31 @@ def poll(what: str, within_s: float, ask: Callable[[], Any]) -> Any:
     while not (answer := ask()):
         if time.monotonic() > deadline_s:
             raise CheckError(f"not within {within_s:.0f} s: {what}")
-        time.sleep(0.1)
+        time.sleep(0.25)
     return answer
 
 
 class RoundTrip:
-    """The steps, in order."""
+    """The core's steps, and the session that the apps' steps use.
 
-    def __init__(self, url: str, password: str) -> None:
+    Attributes:
+        has_lab: whether the demo's lab runs. Without it, an app checks only what needs no device.
+    """
+
+    def __init__(self, url: str, password: str, has_lab: bool = False) -> None:
         self.browser = Browser(url)
         self.password = password
+        self.has_lab = has_lab
         self.stream: ClientConnection
-        self.fault_link = ""
-        self.job_path = ""
-        self.progress: set[float] = set()
 
-    def steps(self) -> list[tuple[str, Callable[[], str]]]:
-        """Return name and function of each step; a function returns what it found."""
-        return [
-            ("login", self.login),
-            ("live stream", self.snapshot),
-            ("REST", self.rest),
-            ("agents", self.agents),
-            ("fault as a job", self.fault),
-            ("failover", self.failover),
-            ("job with progress", self.job),
-            ("restore", self.restored),
-        ]
+    def steps(self) -> Iterator[Step]:
+        """Yield the core's steps, then those of each function in the manifests' ``checks``."""
+        yield "login", self.login
+        yield "live stream", lambda: self.subscribe("events")
+        yield "pages", self.pages
+        yield "agents", self.agents
+        for name in registry().checks:
+            yield from resolve_name(name)(self)
 
     def login(self) -> str:
         """Log in through the form."""
@@ -158,21 +156,24 @@ class RoundTrip:
             raise CheckError(f"the login form answered {status}, not a redirect: wrong password?")
         return f"as admin, sent to {headers.get('location', '')}"
 
-    def snapshot(self) -> str:
-        """Subscribe to the WAN and the event log; wait for both snapshots."""
+    def subscribe(self, *topics: str) -> str:
+        """Open a new live stream with these topics, and wait for their snapshots."""
+        if hasattr(self, "stream"):
+            self.stream.close()
         self.stream = self.browser.live()
-        self.stream.send(json.dumps({"subscribe": ["wan", "events"]}))
-        seen: dict[str, Any] = {}
+        self.stream.send(json.dumps({"subscribe": topics}))
+        missing = set(topics)
         deadline_s = time.monotonic() + SNAPSHOT_WITHIN_S
-        while set(seen) < {"wan", "events"}:
-            frame = self._frame(deadline_s, "snapshots of wan and events")
+        while missing:
+            frame = self.frame(deadline_s, f"snapshot of {', '.join(missing)}")
             if frame.get("type") == "error":
-                raise CheckError(f"the live stream refused: {frame}")
+                raise CheckError(f"the live stream rejected a subscription: {frame}")
             if frame.get("type") == "snapshot":
-                seen[frame["topic"]] = frame["seq"]
-        return f"snapshot of wan, seq {seen['wan']}"
+                missing.discard(frame["topic"])
+        return f"snapshot of {', '.join(topics)}"
 
-    def _frame(self, deadline_s: float, what: str) -> dict[str, Any]:
+    def frame(self, deadline_s: float, what: str) -> dict[str, Any]:
+        """Return the next frame of the live stream; ``what`` names it in the error."""
         try:
             text = self.stream.recv(timeout=max(deadline_s - time.monotonic(), 0.001))
         except TimeoutError:
@@ -181,96 +182,36 @@ class RoundTrip:
         assert isinstance(frame, dict)
         return frame
 
-    def rest(self) -> str:
-        """List the WAN links."""
-        names = [row["name"] for row in self.browser.rows("/api/v1/wan/links/")]
-        if not names:
-            raise CheckError("GET /api/v1/wan/links/ lists no link")
-        return f"{len(names)} WAN links ({', '.join(names)})"
+    def pages(self) -> str:
+        """Open the overview, the devices and each app's pages."""
+        items = [("Overview", "/"), ("Devices", "/devices/")]
+        items += [(item.title, item.url) for item in registry().navigation]
+        for _, path in items:
+            if (status := self.browser.request("GET", path)[0]) != http.HTTPStatus.OK:
+                raise CheckError(f"GET {path} answered {status}")
+        return ", ".join(title for title, _ in items)
 
     def agents(self) -> str:
-        """Wait until every device that has roles is online, and the gateways have measured their links."""
+        """Wait until every device that has a role is online."""
+        if not self.has_lab:
+            return "skipped: no lab is running"
 
-        def offline() -> list[str]:
-            devices = self.browser.rows("/api/v1/inventory/devices/")
-            wanted = [device for device in devices if device["roles"]]
-            if not wanted:
-                return ["(no device has a role)"]
-            return [device["name"] for device in wanted if device["status"] != "online"]
+        def devices() -> list[dict[str, Any]]:
+            return [row for row in self.browser.rows("/api/v1/inventory/devices/") if row["roles"]]
 
-        def links_up() -> bool:
-            return all(row["state"] == "up" for row in self.browser.rows("/api/v1/wan/links/"))
-
-        poll("all agents online", AGENTS_WITHIN_S, lambda: not offline())
-        poll("all WAN links up", AGENTS_WITHIN_S, links_up)
-        return "all online, all links up"
-
-    def fault(self) -> str:
-        """Black-hole a link that carries traffic."""
-        mapping = self.browser.get_json("/api/v1/wan/map/")["mapping"]
-        self.fault_link = sorted(mapping.values())[0]
-        body = json.dumps(
-            {"link": self.fault_link, "kind": "blackhole", "duration_s": FAULT_DURATION_S}
-        ).encode()
-        status, headers, answer = self.browser.request(
-            "POST", "/api/v1/lab/faults/", body, "application/json"
+        poll(
+            "all agents online", AGENTS_WITHIN_S, lambda: all(row["status"] == "online" for row in devices())
         )
-        if status != http.HTTPStatus.ACCEPTED:
-            raise CheckError(
-                f"POST /api/v1/lab/faults/ answered {status}: {answer[:300].decode(errors='replace')}"
-            )
-        self.job_path = headers.get("location", "")
-        if not self.job_path:
-            raise CheckError("the accepted fault names no job (no Location)")
-        return f"black hole on {self.fault_link}"
-
-    def failover(self) -> str:
-        """Wait for the failover on the live stream, then for its record."""
-        deadline_s = time.monotonic() + FAILOVER_WITHIN_S
-        while True:
-            frame = self._frame(deadline_s, f"wan.link_failed of {self.fault_link}")
-            if frame.get("topic") == "events" and frame.get("event") == "wan.link_failed":
-                break
-
-        def record() -> dict[str, Any] | None:
-            rows = self.browser.rows("/api/v1/wan/failovers/")
-            return next((row for row in rows if row["link"] == self.fault_link), None)
-
-        found = poll(f"a failover record of {self.fault_link}", FAILOVER_WITHIN_S, record)
-        return f"detected in {found['detection_ms']} ms, acted in {found['action_ms']} ms"
-
-    def job(self) -> str:
-        """Follow the job of the fault to its end."""
-
-        def final() -> dict[str, Any] | None:
-            job: dict[str, Any] = self.browser.get_json(self.job_path)
-            self.progress.add(job["progress_ratio"])
-            return job if job["state"] in FINAL_JOB_STATES else None
-
-        job = poll("the job's end", JOB_WITHIN_S, final)
-        if job["state"] != "succeeded" or job["progress_ratio"] != 1:
-            raise CheckError(
-                f"the job ended {job['state']} at {job['progress_ratio']}: {job.get('error', '')}"
-            )
-        return f"succeeded, progress {', '.join(f'{ratio:.2f}' for ratio in sorted(self.progress))}"
-
-    def restored(self) -> str:
-        """Wait until the link carries traffic again."""
-
-        def is_up() -> bool:
-            rows = self.browser.rows("/api/v1/wan/links/")
-            return any(row["name"] == self.fault_link and row["state"] == "up" for row in rows)
-
-        poll(f"{self.fault_link} up again", RESTORE_WITHIN_S, is_up)
-        return f"{self.fault_link} is up again"
+        return f"{len(devices())} online"
 
 
 def main() -> int:
     """Run all steps; return the exit code."""
     parser = argparse.ArgumentParser(description="Try everything once on a running portal.")
     parser.add_argument("--url", required=True)
+    parser.add_argument("--lab", action="store_true", help="the demo runs: also test its devices and traffic")
     options = parser.parse_args()
-    trip = RoundTrip(options.url, os.environ.get("NFV_CHECK_PASSWORD", ""))
+    trip = RoundTrip(options.url, os.environ.get("NFV_CHECK_PASSWORD", ""), options.lab)
     for name, step in trip.steps():
         started_s = time.monotonic()
         try:

@@ -1,13 +1,14 @@
-"""What ``manage.py install`` writes: units of the same processes as ``manage.py up``, and a TLS proxy's site. Pure."""
+"""What ``nfvportal install`` writes: units of the same processes as ``nfvportal up``, and a TLS proxy's site. Pure."""
 
 import re
 import shlex
-from collections.abc import Iterable
+import sys
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from nfvportal.layout import IMPORT_ROOT, SERVER_STATE_DIR
 from nfvportal.supervise.children import ProcessSpec
-from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.processes import beat_spec, worker_specs
 
 USER = "nfvportal"
@@ -32,23 +33,18 @@ class Server:
 
     Attributes:
         name: what browsers and agents call it, such as ``portal.example.net``.
-        checkout: where the source code lies.
-        upload_bytes: of the largest file that a page takes.
+        uploads: path of a REST route that takes large files -> the largest size in bytes.
+        python: the interpreter of the virtual environment that nfvportal runs in.
     """
 
     name: str
-    checkout: Path
-    upload_bytes: int
-
-    @property
-    def python(self) -> Path:
-        """Python of the checkout's environment."""
-        return self.checkout / ".venv/bin/python"
+    uploads: Mapping[str, int]
+    python: str = sys.executable
 
 
 def files_of(server: Server) -> dict[Path, str]:
-    """Return path -> content of everything that belongs to the system, not to the checkout."""
-    specs = [*worker_specs({}, server.checkout), beat_spec({}, server.checkout)]
+    """Return path -> content of the system's files."""
+    specs = [*worker_specs({}, IMPORT_ROOT), beat_spec({}, IMPORT_ROOT)]
     names = [f"nfvportal-{spec.name}.service" for spec in specs]
     names += [f"nfvportal-web@{port}.service" for port in WEB_PORTS]
     return {
@@ -56,7 +52,7 @@ def files_of(server: Server) -> dict[Path, str]:
         UNITS / "nfvportal-web@.service": _service(
             server,
             "nfvportal: pages, REST and websockets",
-            [str(server.python), "-m", "nfvportal.supervise.web", "--port", "%i"],
+            [server.python, "-m", "nfvportal.supervise.web", "--port", "%i"],
             WEB_STOPS_WITHIN_S,
         ),
         **{UNITS / f"nfvportal-{spec.name}.service": _service_of(server, spec) for spec in specs},
@@ -77,13 +73,13 @@ WantedBy=multi-user.target
 
 def _service_of(server: Server, spec: ProcessSpec) -> str:
     # The journal keeps for weeks what a log file keeps for a start: no line per task.
-    argv = [str(server.python), *("WARNING" if word == "INFO" else word for word in spec.argv[1:])]
+    argv = [server.python, *("WARNING" if word == "INFO" else word for word in spec.argv[1:])]
     return _service(server, f"nfvportal: {spec.name}", argv, spec.stop_within_s)
 
 
 def _service(server: Server, description: str, argv: list[str], stop_within_s: float) -> str:
     command = shlex.join(argv)
-    state = Paths.from_env({}, server.checkout).state
+    state = SERVER_STATE_DIR
     return f"""[Unit]
 Description={description}
 PartOf={TARGET}
@@ -93,7 +89,7 @@ StartLimitIntervalSec=0
 
 [Service]
 User={USER}
-WorkingDirectory={server.checkout}
+WorkingDirectory={IMPORT_ROOT}
 Environment=PYTHONUNBUFFERED=1 PYTHONPYCACHEPREFIX={state}/pycache NUMBA_CACHE_DIR={state}/numba CELERY_SKIP_CHECKS=1
 ExecStart={command}
 Restart=always
@@ -109,7 +105,8 @@ ProtectSystem=full
 def _proxy(server: Server) -> str:
     """Return nginx's site: TLS, and websockets that stay open."""
     upstream = "\n".join(f"    server 127.0.0.1:{port} max_fails=0;" for port in WEB_PORTS)
-    return f"""# Written by `manage.py install`. Put your certificate in place of the one in {TLS}.
+    uploads = "".join(_upload_location(path, size_bytes) for path, size_bytes in server.uploads.items())
+    return f"""# Written by `nfvportal install`. Put your certificate in place of the one in {TLS}.
 map $http_upgrade $nfvportal_connection {{
     default upgrade;
     "" "";
@@ -144,11 +141,15 @@ server {{
     location / {{
         proxy_pass http://nfvportal;
     }}
-    # Captures are large, and asked for a login before they are read: they pass without a copy here.
-    location = /api/v1/mptcp/captures/ {{
-        client_max_body_size {server.upload_bytes};
+{uploads}}}
+"""
+
+
+def _upload_location(path: str, size_bytes: int) -> str:
+    return f"""    # The portal checks the login before it reads a large file, so nginx must not buffer it.
+    location = {path} {{
+        client_max_body_size {size_bytes};
         proxy_request_buffering off;
         proxy_pass http://nfvportal;
     }}
-}}
 """

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from nfvportal.layout import default_state_dir
+
 # A Unix socket's path may hold 107 bytes; the longest name we put behind the run directory is 20.
 RUN_DIR_MAX_BYTES = 70
 
@@ -18,13 +20,13 @@ class Paths:
     run: Path
 
     @classmethod
-    def from_env(cls, env: Mapping[str, str], checkout: Path) -> "Paths":
-        """Return the paths that ``NFV_STATE_DIR`` and ``NFV_RUN_DIR`` name, or the defaults in the checkout.
+    def from_env(cls, env: Mapping[str, str]) -> "Paths":
+        """Return the paths that ``NFV_STATE_DIR`` and ``NFV_RUN_DIR`` name, or the defaults of ``layout.py``.
 
         The default run directory lies in the state directory where its path is short enough for sockets, otherwise
         in /tmp under a name derived from user and state directory.
         """
-        state = Path(env.get("NFV_STATE_DIR") or checkout / "var").absolute()
+        state = Path(env.get("NFV_STATE_DIR") or default_state_dir(env)).absolute()
         if given := env.get("NFV_RUN_DIR"):
             return cls(state=state, run=Path(given).absolute())
         run = state / "run"

@@ -8,9 +8,10 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 
 from nfvportal import __version__
+from nfvportal.layout import COMMAND, IMPORT_ROOT
+from nfvportal.plugins.registry import registry
 from nfvportal.supervise.children import Child
 from nfvportal.supervise.errors import SuperviseError
 from nfvportal.supervise.keys import keys_ensure
@@ -29,7 +30,6 @@ from nfvportal.supervise.processes import (
 from nfvportal.supervise.supervisor import Supervisor
 from nfvportal.supervise.valkey import valkey_find
 
-CHECKOUT = Path(__file__).resolve().parents[2]
 PREPARE_WITHIN_S = 240
 LOOPBACK_HOSTS = {"127.0.0.1", "0.0.0.0", "::", "::1"}
 
@@ -78,6 +78,7 @@ def child_environment(
         "LAB_ENABLED": str(int(options.lab)),
         "LAB_SOCKET": str(paths.lab_socket),
         "LAB_TOPOLOGY": options.topology,
+        "NFV_APPS": ",".join(registry().apps),
         "NFV_STATE_DIR": str(paths.state),
         "NFV_RUN_DIR": str(paths.run),
         "PORT": str(port),
@@ -156,9 +157,9 @@ class Portal:
             demo = ["--demo"] if self.options.demo else []
             command = [sys.executable, "-m", "nfvportal.supervise.prepare", *demo]
             fds = tuple(listening.fileno() for listening in self._sockets)
-            web = web_spec(env, CHECKOUT, fds, gate_reader, self.paths.web_socket)
-            specs = [web, *worker_specs(env, CHECKOUT)]
-            prepare, early = self.supervisor.begin_copies("prepare", command, env, CHECKOUT, specs)
+            web = web_spec(env, IMPORT_ROOT, fds, gate_reader, self.paths.web_socket)
+            specs = [web, *worker_specs(env, IMPORT_ROOT)]
+            prepare, early = self.supervisor.begin_copies("prepare", command, env, IMPORT_ROOT, specs)
             if postgres is not None:
                 servers.append(self._start_postgres(postgres))
             self.supervisor.take_copies(prepare, early)
@@ -166,9 +167,9 @@ class Portal:
             self._note_prepared(self.supervisor.finish_task("prepare", prepare, PREPARE_WITHIN_S))
         finally:
             os.close(gate_writer)
-        late = [start(beat_spec(env, CHECKOUT))]
+        late = [start(beat_spec(env, IMPORT_ROOT))]
         if self.options.lab:
-            late.append(start(lab_spec(env, CHECKOUT, self.paths, self.options.topology)))
+            late.append(start(lab_spec(env, IMPORT_ROOT, self.paths, self.options.topology)))
         self.supervisor.wait_ready([*early, *late])
         self.write_instance()
         self._announce(time.monotonic() - started_s)
@@ -196,7 +197,7 @@ class Portal:
         else:
             self.say(
                 "Log in as admin; the password was shown at the first start. "
-                "`.venv/bin/python manage.py changepassword admin` sets a new one."
+                f"`{COMMAND} changepassword admin` sets a new one."
             )
 
     def write_instance(self) -> None:
@@ -208,6 +209,7 @@ class Portal:
             "web_socket": str(self.paths.web_socket),
             "lab_enabled": self._env["LAB_ENABLED"],
             "lab_socket": str(self.paths.lab_socket),
+            "nfv_apps": self._env["NFV_APPS"],
             "port": self.port,
             "pids": {child.spec.name: child.pid for child in self.supervisor.children},
         }
@@ -230,8 +232,10 @@ class Portal:
             raise SuperviseError("This portal has its administrator already: give NFV_CHECK_PASSWORD.")
         self.say("Check:")
         command = [sys.executable, "-m", "nfvportal.supervise.check", "--url", self.url]
+        if self.options.demo and self.paths.lab_socket.exists():
+            command.append("--lab")
         env = {**self._env, "NFV_CHECK_PASSWORD": password}
-        task = self.supervisor.begin_task("check", command, env, CHECKOUT, answers=False)
+        task = self.supervisor.begin_task("check", command, env, IMPORT_ROOT, answers=False)
 
         def round_done() -> bool:
             self.write_instance()

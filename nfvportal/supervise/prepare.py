@@ -14,12 +14,11 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
 
+from nfvportal.plugins.registry import registry
 from nfvportal.supervise.copies import copies_make, portal_load, specs_read
 
 ADMIN_NAME = "admin"
 SERVERS_WITHIN_S = 180
-# TABLE: rows that come with the product. Every portal gets them, with or without the demo.
-BUILT_IN = ("apps.chains.seeds:catalogue_seed",)
 
 
 def admin_ensure(unseen: Path) -> str | None:
@@ -50,7 +49,7 @@ def migrate() -> None:
     from django.core.management import call_command
 
     call_command("migrate", interactive=False, verbosity=0, skip_checks=True)
-    for name in BUILT_IN:
+    for name in registry().seeds:
         resolve_name(name)()
 
 

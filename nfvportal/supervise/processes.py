@@ -52,7 +52,7 @@ def valkey_spec(program: Path, paths: Paths, env: Mapping[str, str]) -> ProcessS
 
 
 def web_spec(
-    env: Mapping[str, str], checkout: Path, fds: tuple[int, ...], gate_fd: int, socket_path: Path
+    env: Mapping[str, str], cwd: Path, fds: tuple[int, ...], gate_fd: int, socket_path: Path
 ) -> ProcessSpec:
     """Return the web process on inherited listening sockets."""
     listening = [word for fd in fds for word in ("--fd", str(fd))]
@@ -65,7 +65,7 @@ def web_spec(
         pass_fds=(*fds, gate_fd),
         ready_within_s=300,  # the gate opens when the database is prepared
         stop_within_s=6,
-        cwd=checkout,
+        cwd=cwd,
     )
 
 
@@ -84,7 +84,7 @@ def web_lives(socket_path: Path) -> bool:
         connection.close()
 
 
-def worker_specs(env: Mapping[str, str], checkout: Path) -> list[ProcessSpec]:
+def worker_specs(env: Mapping[str, str], cwd: Path) -> list[ProcessSpec]:
     """Return the Celery workers."""
     return [
         ProcessSpec(
@@ -99,13 +99,13 @@ def worker_specs(env: Mapping[str, str], checkout: Path) -> list[ProcessSpec]:
             is_ready=_says("ready."),
             # Unfinished tasks are acknowledged late: whoever comes next does them.
             stop_within_s=5,
-            cwd=checkout,
+            cwd=cwd,
         )
         for name, concurrency in WORKERS.items()
     ]  # fmt: skip
 
 
-def beat_spec(env: Mapping[str, str], checkout: Path) -> ProcessSpec:
+def beat_spec(env: Mapping[str, str], cwd: Path) -> ProcessSpec:
     """Return Celery beat."""
     return ProcessSpec(
         name="beat",
@@ -113,11 +113,11 @@ def beat_spec(env: Mapping[str, str], checkout: Path) -> ProcessSpec:
         env=env,
         is_ready=_says("beat: Starting"),
         stop_within_s=3,
-        cwd=checkout,
+        cwd=cwd,
     )
 
 
-def lab_spec(env: Mapping[str, str], checkout: Path, paths: Paths, topology: str) -> ProcessSpec:
+def lab_spec(env: Mapping[str, str], cwd: Path, paths: Paths, topology: str) -> ProcessSpec:
     """Return the lab with one agent per device; the portal goes on without it where namespaces are forbidden."""
     return ProcessSpec(
         name="lab",
@@ -129,5 +129,5 @@ def lab_spec(env: Mapping[str, str], checkout: Path, paths: Paths, topology: str
         is_ready=_says("lab ready"),
         stop_within_s=8,
         give_up_code=LAB_NOT_POSSIBLE,
-        cwd=checkout,
+        cwd=cwd,
     )  # fmt: skip

@@ -366,7 +366,7 @@ def clean() -> None:
     from nfvportal.supervise.paths import Paths
     from nfvportal.supervise.postgres import fallback_folder
 
-    paths = Paths.from_env({}, CHECKOUT)
+    paths = Paths.from_env({})
     if pid := supervisor_pid(paths):
         raise SetupError(
             f"A portal is running here (process {pid}). Stop it first: make clean removes its data."

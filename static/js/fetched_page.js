@@ -12,7 +12,6 @@ import { showRows } from "./rows.js";
 
 const LEAST_WAIT_MS = 500;
 const SHARE = 10; // a page that takes long is fetched less often: at most a tenth of the time
-const FILTERED = ["devices", "clusters"];
 const ANYWAY_MS = 60_000; // some things change without an event: an answer is late
 
 /** What must be the same in the new page; else all of it is loaded. */
@@ -55,7 +54,7 @@ function showPart(id, rows) {
 }
 
 function show() {
-  for (const [id, rows] of parts) showPart(id, filter && FILTERED.includes(id) ? filter.apply(rows, textOf) : rows);
+  for (const [id, rows] of parts) showPart(id, filter && "filtered" in document.getElementById(id).dataset ? filter.apply(rows, textOf) : rows);
 }
 
 async function fetchPage() {

@@ -12,10 +12,9 @@ from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 
 from nfvportal.agent.roles import ROLES
-from nfvportal.desired import SPECS, spec_function, words_function
+from nfvportal.desired import SPECS, spec_function, spec_summary
 from nfvportal.jobs.kinds import JOB_KINDS
-from nfvportal.reactions import REACTIONS, SAMPLES
-from nfvportal.schedule import SCHEDULE
+from nfvportal.plugins.registry import registry
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -28,15 +27,16 @@ def _task_names() -> set[str]:
 
 
 def test_tables_name_tasks_that_exist() -> None:
-    named = {name for names in REACTIONS.values() for name in names} | set(SAMPLES.values())
-    named |= {row.task for row in SCHEDULE}
+    named = {name for names in registry().reactions.values() for name in names}
+    named |= {role.samples_task for role in SPECS.values() if role.samples_task}
+    named |= {row.task for row in registry().schedule}
     assert named <= _task_names()
 
 
 def test_every_role_of_an_agent_has_its_function_of_the_database_and_words() -> None:
     assert SPECS.keys() == ROLES.keys()
     assert all(callable(spec_function(role)) for role in SPECS)
-    assert all(words_function(role)(None, None).text for role in SPECS)
+    assert all(spec_summary(role, None, None).text for role in SPECS)
 
 
 @pytest.mark.parametrize("kind", sorted(JOB_KINDS))

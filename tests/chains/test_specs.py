@@ -13,7 +13,7 @@ from apps.chains.mapping import definition_of, planned_routes
 from apps.chains.services import deployments
 from apps.chains.services.chains import chain_update
 from apps.chains.services.traces import trace_end, trace_want
-from nfvportal.desired import words_function
+from nfvportal.desired import spec_summary
 from nfvportal.inventory.models import Device
 from tests.support.chains import deployed, plan_of, runnable
 from tests.support.devices import desired_spec
@@ -44,9 +44,9 @@ def test_specs_are_what_the_roles_take(fabric: Devices) -> None:
         if name != "dc-classifier":
             spec = desired_spec(name, "chains.server")
             assert len(parse_server_spec(spec).nfs if spec else ()) == (4 if name in row.servers else 0)
-            words = words_function("chains.server")(fabric[name], spec)
+            words = spec_summary("chains.server", fabric[name], spec)
             assert words.text.startswith("Runs 4 network functions of 1 chain" if spec else "Nothing yet")
-    words = words_function("chains.classifier")(fabric["dc-classifier"], classifier())
+    words = spec_summary("chains.classifier", fabric["dc-classifier"], classifier())
     assert (words.text, list(words.pages)) == ("Sends packets into 1 chain", [chain.name])
     trace_end(row.chain, "some-nonce")
     assert parse_classifier_spec(classifier()).trace is None

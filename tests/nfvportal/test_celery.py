@@ -12,8 +12,8 @@ from nfvportal.celery import DATABASE_RETRIES, app, celery_make
 from nfvportal.inventory.models import DeviceMark
 from nfvportal.jobs.models import Job, JobState
 from nfvportal.jobs.services import job_start
+from nfvportal.plugins.registry import registry
 from nfvportal.queues import QUEUES
-from nfvportal.schedule import SCHEDULE
 from nfvportal.supervise.processes import worker_specs
 from tests.support.services import CHECKOUT, WORKER_NAME
 from tests.support.waiting import wait_until
@@ -99,7 +99,7 @@ def test_beat_knows_the_schedule_and_loads_no_task() -> None:
         [sys.executable, "-c", BEAT_STARTS], cwd=CHECKOUT, check=True, capture_output=True
     )
     names, broker_url, loaded = json.loads(answer.stdout)
-    assert names == sorted(row.task for row in SCHEDULE)
+    assert names == sorted(row.task for row in registry().schedule)
     assert broker_url == app.conf.broker_url
     assert loaded == []
 
@@ -110,4 +110,4 @@ def test_long_jobs_hold_up_nothing_else() -> None:
     }
     assert sorted(chain.from_iterable(queues.values())) == sorted(QUEUES)
     assert queues["worker-jobs"] == ["jobs"]
-    assert {row.task for row in SCHEDULE if row.queue == "jobs"} == {"health.heartbeat_jobs"}
+    assert {row.task for row in registry().schedule if row.queue == "jobs"} == {"health.heartbeat_jobs"}

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from nfvportal import layout
 from nfvportal.supervise.errors import SuperviseError
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.paths import RUN_DIR_MAX_BYTES, Paths
@@ -12,27 +13,34 @@ SOCKET_PATH_MAX_BYTES = 107
 
 
 def test_defaults_lie_in_the_checkout() -> None:
-    paths = Paths.from_env({}, Path("/srv/portal"))
-    assert paths.state == Path("/srv/portal/var")
-    assert paths.run == Path("/srv/portal/var/run")
+    assert Paths.from_env({}).state == Path(__file__).resolve().parents[2] / "var"
+    assert Paths.from_env({"NFV_STATE_DIR": "/srv/portal"}).run == Path("/srv/portal/run")
+
+
+def test_an_installed_package_uses_the_servers_or_the_users_data_directory(monkeypatch, tmp_path) -> None:
+    monkeypatch.setattr(layout, "IS_CHECKOUT", False)
+    monkeypatch.setattr(layout, "SERVER_STATE_DIR", tmp_path / "server")
+    assert Paths.from_env({"HOME": "/home/a"}).state == Path("/home/a/.local/share/nfvportal")
+    assert Paths.from_env({"HOME": "/home/a", "XDG_DATA_HOME": "/data"}).state == Path("/data/nfvportal")
+    (tmp_path / "server").mkdir()
+    assert Paths.from_env({"HOME": "/home/a"}).state == tmp_path / "server"
 
 
 def test_environment_wins() -> None:
-    paths = Paths.from_env({"NFV_STATE_DIR": "/a", "NFV_RUN_DIR": "/b"}, Path("/srv/portal"))
+    paths = Paths.from_env({"NFV_STATE_DIR": "/a", "NFV_RUN_DIR": "/b"})
     assert (paths.state, paths.run) == (Path("/a"), Path("/b"))
 
 
 @pytest.mark.parametrize("length", [10, RUN_DIR_MAX_BYTES - 8, RUN_DIR_MAX_BYTES, 300])
 def test_every_socket_fits_however_deep_the_checkout_lies(length: int) -> None:
-    checkout = Path("/" + "d" * length)
-    paths = Paths.from_env({}, checkout)
+    paths = Paths.from_env({"NFV_STATE_DIR": "/" + "d" * length + "/var"})
     for socket_path in (paths.web_socket, paths.lab_socket, paths.valkey_socket, paths.run / ".s.PGSQL.5432"):
         assert len(str(socket_path)) <= SOCKET_PATH_MAX_BYTES
 
 
 def test_deep_checkouts_do_not_share_a_run_directory() -> None:
-    first = Paths.from_env({}, Path("/" + "d" * 200 + "/one"))
-    second = Paths.from_env({}, Path("/" + "d" * 200 + "/two"))
+    first = Paths.from_env({"NFV_STATE_DIR": "/" + "d" * 200 + "/one"})
+    second = Paths.from_env({"NFV_STATE_DIR": "/" + "d" * 200 + "/two"})
     assert first.run != second.run
 
 

@@ -25,7 +25,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
 
 pytestmark = pytest.mark.slow
-FILES = files_of(Server("localhost", CHECKOUT, 10**9))
+FILES = files_of(Server("localhost", {"/api/v1/mptcp/captures/": 10**9}))
 NGINX_PROGRAM = shutil.which("nginx", path=tool_path())
 NGINX_CONF = """
 daemon off; pid {folder}/nginx.pid; error_log stderr; worker_rlimit_nofile 10000;

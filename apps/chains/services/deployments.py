@@ -27,13 +27,13 @@ from apps.chains.services.chains import Actor, name_of
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, SWITCH_ROLE, servers_of
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
-from nfvportal.events.severities import SeverityName
 from nfvportal.inventory.answers import AnswerWord, answers_of
 from nfvportal.inventory.desired_states import devices_mark, roles_mark
 from nfvportal.inventory.models import Device, DeviceStatus, Interface
 from nfvportal.jobs.each import for_each
 from nfvportal.jobs.models import Job
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins.manifest import EventSeverity
 
 CHANGING = (DeploymentStatus.PENDING, DeploymentStatus.APPLYING)
 
@@ -290,7 +290,7 @@ def deployments_reconcile() -> int:
     return sum(for_each(open_rows, give_up, task="chains.reconcile"))
 
 
-def _log(row: Deployment, type_: str, severity: SeverityName, data: dict[str, Any]) -> None:
+def _log(row: Deployment, type_: str, severity: EventSeverity, data: dict[str, Any]) -> None:
     event_publish(
         type=type_,
         at_s=timezone.now().timestamp(),

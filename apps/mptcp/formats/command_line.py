@@ -11,9 +11,7 @@ from apps.mptcp.formats.capture_files import answer_lines, associate_files
 from apps.mptcp.formats.capture_options import DIRECTIONS, CaptureOptions
 from nfvportal.lib.errors import InvalidInputError
 
-HELP: Final = (
-    "Tell which subflows in capture files form which Multipath TCP connection. See apps/mptcp/README.md."
-)
+HELP: Final = "Tell which subflows in capture files form which Multipath TCP connection."
 DONE, FAILED, PARTLY = 0, 1, 3
 
 
@@ -73,6 +71,6 @@ def run(given: Namespace, out: Writer, complaints: Writer) -> int:
 
 def main(arguments: Sequence[str]) -> int:
     """Run the command with the arguments behind its name."""
-    parser = ArgumentParser("manage.py associate", description=HELP)
+    parser = ArgumentParser(f"{Path(sys.argv[0]).name} associate", description=HELP)
     add_arguments(parser)
     return run(parser.parse_args(arguments), sys.stdout, sys.stderr)

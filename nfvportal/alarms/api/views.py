@@ -27,7 +27,7 @@ STATES = ("open", "closed")
             OpenApiParameter("state", OpenApiTypes.STR, enum=STATES),
             OpenApiParameter("severity", OpenApiTypes.STR, enum=SEVERITIES),
             OpenApiParameter("kind", OpenApiTypes.STR, enum=sorted(KINDS)),
-            OpenApiParameter("about", OpenApiTypes.STR, description="the thing, e.g. chain:12"),
+            OpenApiParameter("about", OpenApiTypes.STR, description="the thing, e.g. device:12"),
         ]
     )
 )

@@ -16,7 +16,7 @@ from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
 @extend_schema_view(
     list=extend_schema(
         parameters=[
-            OpenApiParameter("type", OpenApiTypes.STR, description="e.g. wan.link_failed"),
+            OpenApiParameter("type", OpenApiTypes.STR, description="e.g. inventory.device_offline"),
             OpenApiParameter("severity", OpenApiTypes.STR, enum=Severity.values),
             OpenApiParameter("device", OpenApiTypes.STR, description="name of the device that reported it"),
         ]

@@ -10,7 +10,7 @@ import pytest
 
 from apps.chains.agent.trial import TRIED
 from apps.chains.engine.nfs.registry import MAKERS
-from nfvportal.inventory.enrolment import agent_archive
+from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.plane import loops
 from tests.nfvportal.agent.in_namespace import in_namespace, ip_json
 from tests.support.rack import loops_ensure

@@ -8,13 +8,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from nfvportal.alarms.engine import LATE_S, MAX_MESSAGES, WINDOW_S, Memory, Message, judge, remember
-from nfvportal.alarms.kinds import Kind
+from nfvportal.plugins import AlarmKind
 
-LINK = Kind("A link is down", "warning", opens_after_s=30, closes_after_s=60, page="/")
+LINK = AlarmKind("A link is down", "warning", opens_after_s=30, closes_after_s=60, page="/")
 STEP_S = 30
 
 
-def told(*messages: Message, kind: Kind = LINK, start: Memory = Memory()) -> Memory:
+def told(*messages: Message, kind: AlarmKind = LINK, start: Memory = Memory()) -> Memory:
     """Return what is known after messages that come at once."""
     memory = start
     for message in messages:
@@ -54,7 +54,7 @@ def test_an_hour_of_quiet_begins_a_new_count() -> None:
 
 
 def test_silence_ends_what_nobody_ends() -> None:
-    flood = Kind("Flood", "warning", opens_after_s=0, closes_after_s=0, page="/", silence_s=300)
+    flood = AlarmKind("Flood", "warning", opens_after_s=0, closes_after_s=0, page="/", silence_s=300)
     memory = told((10_000, True), (10_200, True), kind=flood)
     assert judge(memory, 10_499, flood).is_open
     assert not judge(memory, 10_500, flood).is_open
@@ -75,7 +75,7 @@ def test_a_wrong_clock_neither_hides_nor_keeps_an_alarm(clock_s: float) -> None:
 
 
 kinds = st.builds(
-    Kind,
+    AlarmKind,
     title=st.just("any"),
     severity=st.just("warning"),
     opens_after_s=st.sampled_from([0, 30, 60, 300]),
@@ -91,7 +91,7 @@ histories = st.dictionaries(st.integers(0, 300), st.booleans(), max_size=40).map
 
 @given(kinds, histories, st.data())
 def test_agrees_with_the_twin_in_any_order_of_messages(
-    kind: Kind, history: list[Message], data: st.DataObject
+    kind: AlarmKind, history: list[Message], data: st.DataObject
 ) -> None:
     late = [data.draw(st.integers(0, int(LATE_S))) for _ in history]
     arrivals = sorted(
@@ -117,7 +117,7 @@ class Twin:
     ended_s: float = -inf
 
 
-def twin(kind: Kind, history: list[Message], until_s: float) -> tuple[bool, bool, int]:
+def twin(kind: AlarmKind, history: list[Message], until_s: float) -> tuple[bool, bool, int]:
     """Look at every quarter of a minute, with all messages at hand: silence ends between two messages."""
     state, begins, at_s = Twin(), [], 100_000.0
     while at_s <= until_s:

@@ -11,11 +11,12 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from nfvportal.alarms import services
-from nfvportal.alarms.kinds import KINDS, Kind
+from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import alarm_list, alarms_snapshot, open_alarms
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event
+from nfvportal.plugins import AlarmKind
 
 pytestmark = pytest.mark.django_db(transaction=True)
 START = datetime(2026, 5, 4, 3, 0, tzinfo=UTC)
@@ -39,8 +40,10 @@ class Clock:
 
 @pytest.fixture(autouse=True)
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
-    monkeypatch.setitem(KINDS, "test.down", Kind("It is down", "warning", 30, 60, "/things/{thing}/{name}/"))
-    monkeypatch.setitem(KINDS, "test.cut", Kind("It is cut off", "critical", 0, 0, "/things/"))
+    monkeypatch.setitem(
+        KINDS, "test.down", AlarmKind("It is down", "warning", 30, 60, "/things/{thing}/{name}/")
+    )
+    monkeypatch.setitem(KINDS, "test.cut", AlarmKind("It is cut off", "critical", 0, 0, "/things/"))
     clock = Clock()
     monkeypatch.setattr(services.timezone, "now", clock.now)
     return clock

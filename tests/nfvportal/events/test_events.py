@@ -15,14 +15,14 @@ from hypothesis import strategies as st
 from nfvportal.events import services
 from nfvportal.events.models import Event
 from nfvportal.events.selectors import SNAPSHOT_EVENTS, event_data, event_list, events_snapshot
-from nfvportal.reactions import REACTIONS
+from nfvportal.plugins.registry import registry
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
 
 @pytest.fixture(autouse=True)
 def _reaction(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(REACTIONS, "test.failed", ("test.record", "test.replan"))
+    monkeypatch.setitem(registry().reactions, "test.failed", ("test.record", "test.replan"))
 
 
 @pytest.fixture

@@ -24,8 +24,8 @@ from nfvportal.health.tasks import (
 from nfvportal.health.views import failed
 from nfvportal.inventory.models import Device, Site
 from nfvportal.jobs.models import Job, JobState
+from nfvportal.plugins.registry import registry
 from nfvportal.queues import QUEUES
-from nfvportal.schedule import SCHEDULE
 from tests.support.people import session_client, token_client
 
 pytestmark = pytest.mark.django_db
@@ -186,7 +186,7 @@ def test_every_queue_has_a_sign_of_life_in_the_schedule() -> None:
         age_s = heartbeat_ages_s()[queue]
         assert age_s is not None
         assert age_s < STALE_S
-        (row,) = [row for row in SCHEDULE if row.task == task.name]
+        (row,) = [row for row in registry().schedule if row.task == task.name]
         assert row.queue == queue
         assert row.every_s * 2 < STALE_S
     heartbeat_write("control")

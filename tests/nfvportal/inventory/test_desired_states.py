@@ -8,8 +8,7 @@ from typing import Any
 import pytest
 from django.db import connection, transaction
 
-from nfvportal.agent.roles import ROLES
-from nfvportal.desired import SPECS, Duty
+from nfvportal.desired import SPECS
 from nfvportal.inventory import desired_states
 from nfvportal.inventory.answers import answers_of
 from nfvportal.inventory.desired_states import (
@@ -24,6 +23,7 @@ from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Site
 from nfvportal.inventory.services import entity_delete, entity_save
 from nfvportal.inventory.sessions import device_online
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins import AgentRole
 from nfvportal.southbound.session import GoOnline
 from tests.support.examples import examples
 
@@ -49,8 +49,7 @@ def two_spec(device: Device) -> dict[str, Any]:
 @pytest.fixture(autouse=True)
 def _tables(monkeypatch: pytest.MonkeyPatch) -> None:
     for role, function in zip(ROLE_NAMES, ("one_spec", "two_spec"), strict=True):
-        monkeypatch.setitem(SPECS, role, Duty(f"{__name__}:{function}", ""))
-        monkeypatch.setitem(ROLES, role, "nowhere:Nothing")
+        monkeypatch.setitem(SPECS, role, AgentRole("nowhere:Nothing", f"{__name__}:{function}"))
 
 
 def make(name: str, roles: list[str], note: str = "a") -> Device:
@@ -132,7 +131,7 @@ def test_a_broker_that_is_away_and_a_worker_that_dies_leave_the_mark(monkeypatch
     assert marked_reconcile() == 0
     assert DeviceMark.objects.filter(device_id=device.pk).exists()
     monkeypatch.undo()
-    monkeypatch.setitem(SPECS, "test.one", Duty(f"{__name__}:one_spec", ""))
+    monkeypatch.setitem(SPECS, "test.one", AgentRole("nowhere:Nothing", f"{__name__}:one_spec"))
     assert marked_reconcile() == 1
     assert spec_of(device)["note"] == "a"
 

@@ -8,7 +8,7 @@ from django.test import Client
 from django.utils import timezone
 
 from apps.wan.models import SitePair
-from nfvportal.desired import words_function
+from nfvportal.desired import spec_summary
 from nfvportal.inventory.desired_states import (
     desired_state_applied,
     device_reconcile,
@@ -74,7 +74,7 @@ def test_an_empty_portal_says_how_to_begin(viewer: Client) -> None:
     ],
 )
 def test_specs_have_words_with_numbers(role: str, spec: dict[str, Any], text: str) -> None:
-    assert words_function(role)(Device(), spec).text == text
+    assert spec_summary(role, Device(), spec).text == text
 
 
 def test_a_device_says_what_it_should_do_does_and_why_not(viewer: Client, pair: SitePair) -> None:

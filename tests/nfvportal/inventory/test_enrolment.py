@@ -10,9 +10,9 @@ from django.test import Client
 from django.utils import timezone
 
 from nfvportal.agent.roles import ROLES
+from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.inventory.enrolment import (
     ReportedInterface,
-    agent_archive,
     device_enrol,
     enrolment_find,
     enrolment_open,

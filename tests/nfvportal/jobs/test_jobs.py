@@ -8,11 +8,12 @@ from django.contrib.auth.models import User
 from django.utils import timezone
 
 from nfvportal.jobs import services
-from nfvportal.jobs.kinds import JOB_KINDS, JobKind
+from nfvportal.jobs.kinds import JOB_KINDS
 from nfvportal.jobs.models import Job, JobState
 from nfvportal.jobs.runner import run_job
 from nfvportal.jobs.selectors import job_data, jobs_snapshot
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins import JobKind
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

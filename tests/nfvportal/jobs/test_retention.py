@@ -8,14 +8,15 @@ from django.utils import timezone
 
 from nfvportal.events.models import Event
 from nfvportal.jobs.models import Job
-from nfvportal.jobs.retention import table_retain, tables_retain
-from nfvportal.retention import BOUNDED, RETENTION, Keep
+from nfvportal.jobs.retention import RETENTION, table_retain, tables_retain
+from nfvportal.plugins import Retention
+from nfvportal.plugins.registry import registry
 
 
 def test_every_table_says_what_bounds_it() -> None:
     tables = {model._meta.label for model in apps.get_models()}
-    assert tables == RETENTION.keys() | BOUNDED.keys()
-    assert not RETENTION.keys() & BOUNDED.keys()
+    assert tables == RETENTION.keys() | registry().bounded_tables.keys()
+    assert not RETENTION.keys() & registry().bounded_tables.keys()
 
 
 @pytest.mark.django_db
@@ -45,11 +46,11 @@ def test_one_device_pushes_out_its_own_events_only() -> None:
     _events(3, device_id=1)
     _events(30, device_id=2)
     _events(3)
-    assert table_retain("events.Event", Keep(per="device_id", rows_per=10)) == 20
+    assert table_retain("events.Event", Retention(per="device_id", rows_per=10)) == 20
     assert Event.objects.filter(device_id=2).count() == 10
     assert Event.objects.exclude(device_id=2).count() == 6
     newest = Event.objects.first()
-    assert table_retain("events.Event", Keep(rows=4)) == 12
+    assert table_retain("events.Event", Retention(rows=4)) == 12
     assert (Event.objects.count(), Event.objects.first()) == (4, newest)
 
 
@@ -58,5 +59,5 @@ def test_jobs_go_by_when_they_were_made() -> None:
     jobs = [
         Job.objects.create(kind="lab.fault", state="failed", finished_at=timezone.now()) for _ in range(5)
     ]
-    assert table_retain("jobs.Job", Keep(rows=2, order="created_at")) == 3
+    assert table_retain("jobs.Job", Retention(rows=2, order="created_at")) == 3
     assert set(Job.objects.all()) == set(jobs[3:])

@@ -23,7 +23,7 @@ from nfvportal.live import topics
 from nfvportal.live.client import QUEUE_LENGTH
 from nfvportal.live.consumers import CHECK_AGAIN_S
 from nfvportal.live.publish import SEQ_KEY, publish, publish_latest
-from nfvportal.live.topics import Topic
+from nfvportal.plugins import Topic
 from tests.support.live import Follower, assert_stream_consistent, connect, follow
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, eventually, in_database, token_of, user_make, web_serve

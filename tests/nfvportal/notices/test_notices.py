@@ -8,12 +8,13 @@ from django.contrib.auth.models import User
 
 from nfvportal.alarms import services as alarms
 from nfvportal.alarms.incidents import incidents_sweep
-from nfvportal.alarms.kinds import KINDS, Kind
+from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm, Incident
 from nfvportal.inventory.models import Site
 from nfvportal.notices.decisions import notices_write
 from nfvportal.notices.models import Notice, Recipient, Silence
 from nfvportal.notices.words import names_line
+from nfvportal.plugins import AlarmKind
 
 pytestmark = pytest.mark.django_db(transaction=True)
 START = datetime(2026, 5, 4, 3, 0, tzinfo=UTC)
@@ -45,9 +46,9 @@ class Night:
 @pytest.fixture(autouse=True)
 def night(monkeypatch: pytest.MonkeyPatch) -> Night:
     kinds = {
-        "test.down": Kind("A line is down", "warning", 30, 60, "/", felt="lost a line"),
-        "test.cut": Kind("It is cut off", "critical", 3, 30, "/", felt="lost every line"),
-        "test.odd": Kind("Something is odd", "warning", 0, 0, "/"),
+        "test.down": AlarmKind("A line is down", "warning", 30, 60, "/", impact="lost a line"),
+        "test.cut": AlarmKind("It is cut off", "critical", 3, 30, "/", impact="lost every line"),
+        "test.odd": AlarmKind("Something is odd", "warning", 0, 0, "/"),
     }
     for name, kind in kinds.items():
         monkeypatch.setitem(KINDS, name, kind)

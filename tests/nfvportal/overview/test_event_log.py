@@ -10,9 +10,8 @@ from django.utils import timezone
 
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
-from nfvportal.events.severities import SEVERITIES
-from nfvportal.events.words import WORDS, event_sentence
-from nfvportal.reactions import REACTIONS
+from nfvportal.events.words import EVENT_TYPES, event_sentence
+from nfvportal.plugins.registry import registry
 from tests.support.nights import night_make, sites_make
 from tests.support.people import session_client
 
@@ -39,8 +38,8 @@ def test_every_kind_of_event_in_the_source_has_words() -> None:
     told = {name for path in files for found in TOLD.findall(path.read_text()) for name in found if name}
     assert len(told) > 20
     told -= {"desired.changed", "agent.update"}  # processes of the portal tell each other
-    told = {name for name in told | set(REACTIONS) | set(SEVERITIES) if not name.endswith(".state")}
-    assert told - WORDS.keys() == set()
+    told = {name for name in told | set(registry().reactions) if not name.endswith(".state")}
+    assert told - EVENT_TYPES.keys() == set()
 
 
 def test_an_event_is_a_sentence_whatever_a_device_sent() -> None:

@@ -31,7 +31,7 @@ def page_of(client: Client) -> str:
 
 
 def test_an_empty_portal_says_how_to_begin() -> None:
-    assert "An administrator adds the first one" in page_of(session_client("viewer"))
+    assert "An administrator adds the first site" in page_of(session_client("viewer"))
     assert 'href="/wan/sites/add/"' in page_of(session_client("admin", name="a"))
 
 

@@ -24,14 +24,14 @@ from nfvportal.agent.connection import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.alarms.models import Alarm
-from nfvportal.desired import SPECS, Duty
+from nfvportal.desired import SPECS
 from nfvportal.events.models import Event
 from nfvportal.inventory import consumers, sessions
 from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Site
 from nfvportal.inventory.services import device_token_rotate, entity_delete
 from nfvportal.lib import wire
-from nfvportal.reactions import SAMPLES
+from nfvportal.plugins import AgentRole
 from nfvportal.southbound.refusals import RefusalBrake
 from tests.nfvportal.agent.echo import ECHO
 from tests.support.waiting import PATIENCE_S
@@ -54,9 +54,10 @@ def echo_spec(device: Device) -> dict[str, Any] | None:
 @pytest.fixture(autouse=True)
 def _table(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(ROLES, "test.echo", ECHO["test.echo"])
-    monkeypatch.setitem(SPECS, "test.echo", Duty(f"{__name__}:echo_spec", ""))
+    monkeypatch.setitem(
+        SPECS, "test.echo", AgentRole(ECHO["test.echo"], f"{__name__}:echo_spec", samples_task="test.ingest")
+    )
     WANTED.clear()
-    monkeypatch.setitem(SAMPLES, "test.echo", "test.ingest")
     monkeypatch.setattr(consumers, "_brake", RefusalBrake())
     monkeypatch.setattr(consumers, "OFFLINE_GRACE_S", 0.05)
 

@@ -16,7 +16,7 @@ import pytest
 
 from nfvportal.agent import updates
 from nfvportal.inventory import update_job
-from nfvportal.inventory.enrolment import agent_archive, agent_sha256
+from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
 from nfvportal.inventory.models import Device, DeviceStatus, Site
 from nfvportal.inventory.services import device_token_rotate
 from nfvportal.inventory.update_job import outdated_agents

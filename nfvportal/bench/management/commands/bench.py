@@ -10,7 +10,8 @@ from django.core.management.base import BaseCommand, CommandError
 
 from nfvportal.bench.results import result_write
 from nfvportal.bench.rows import BenchOptions, format_table
-from nfvportal.bench.suites import SUITES, suite_run
+from nfvportal.bench.suites import NEEDS_CHECKOUT, SUITES, suite_run
+from nfvportal.layout import IS_CHECKOUT
 from nfvportal.lib.errors import InvalidInputError
 
 
@@ -26,7 +27,7 @@ class Command(BaseCommand):
         parser.add_argument(
             "--only",
             metavar="PART",
-            help="one part of the suite (a wrong name lists them); at most 8 minutes, cluster's quiet 11",
+            help="one part of the suite (a wrong name lists them); each takes at most 11 minutes",
         )
         parser.add_argument(
             "--json", action="store_true", help="print one JSON object per suite, a line each"
@@ -39,6 +40,8 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Run the suites one after the other."""
+        if not IS_CHECKOUT:
+            raise CommandError(NEEDS_CHECKOUT.format("bench"))
         names = list(SUITES) if options["suites"] == ["all"] else options["suites"]
         bench = BenchOptions(quick=options["quick"], seed=options["seed"], repetitions=options["repetitions"])
         all_met = True

@@ -1,12 +1,14 @@
 """``manage.py paper``: claim, paper, peer, ours, from the last benchmark results."""
 
+from pkgutil import resolve_name
 from typing import Any
 
 from django.conf import settings
-from django.core.management.base import BaseCommand
+from django.core.management.base import BaseCommand, CommandError
 
-from nfvportal.bench.claims import CLAIMS
 from nfvportal.bench.results import result_read
+from nfvportal.bench.suites import NEEDS_CHECKOUT
+from nfvportal.layout import IS_CHECKOUT
 
 
 class Command(BaseCommand):
@@ -17,7 +19,9 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Print the table of claims."""
-        for claim in CLAIMS:
+        if not IS_CHECKOUT:
+            raise CommandError(NEEDS_CHECKOUT.format("paper"))
+        for claim in resolve_name("tests.benchmarks.claims:CLAIMS"):
             result = result_read(settings.PATHS.state, claim.suite)
             rows = {row["figure"]: row for row in result["rows"]} if result else {}
             row = rows.get(claim.figure)

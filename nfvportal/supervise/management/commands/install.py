@@ -1,4 +1,4 @@
-"""``manage.py install``: make this checkout the portal of this machine; again after each update."""
+"""``nfvportal install``: set up the production portal on this machine. Run it again after each upgrade."""
 
 import contextlib
 import json
@@ -6,6 +6,7 @@ import os
 import pwd
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -15,6 +16,8 @@ from urllib.request import ProxyHandler, build_opener
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
+from nfvportal.layout import IMPORT_ROOT, SERVER_STATE_DIR
+from nfvportal.plugins.registry import registry
 from nfvportal.supervise.installation import (
     CONNECTIONS,
     CONNECTIONS_MAX,
@@ -29,7 +32,6 @@ from nfvportal.supervise.installation import (
 )
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.portal import CHECKOUT
 
 # Where Debian's servers are.
 PLACES = {
@@ -46,7 +48,7 @@ class Command(BaseCommand):
     """Every step may be repeated; what is right already stays."""
 
     help = (
-        "Make this checkout the portal of this machine: user, database, keys, systemd units, TLS proxy (nginx). "
+        "Set up the production portal on this machine: user, database, keys, systemd units, TLS proxy (nginx). "
         "Repeat it after an update: processes are then replaced one by one."
     )
     requires_system_checks: list[str] = []
@@ -68,10 +70,14 @@ class Command(BaseCommand):
         if os.getuid() != 0:
             raise CommandError("This changes the system: run it as root, for example with sudo.")
         name = options["name"]
+        if os.environ.get("NFV_STATE_DIR", str(SERVER_STATE_DIR)) != str(SERVER_STATE_DIR):
+            raise CommandError(f"A server keeps its data in {SERVER_STATE_DIR}. Unset NFV_STATE_DIR.")
         self._ensure_user()
+        self._check_readable()
         paths = self._write_settings(name, {place: options[place] for place in PLACES if options[place]})
         self._ensure_certificate(name)
-        for path, text in files_of(Server(name, CHECKOUT, settings.MAX_CAPTURE_BYTES)).items():
+        uploads = {path: getattr(settings, limit) for path, limit in registry().uploads.items()}
+        for path, text in files_of(Server(name, uploads)).items():
             self._write(path, text)
         if NGINX_MAIN.exists():
             more = f"worker_connections {CONNECTIONS_MAX};"
@@ -87,7 +93,7 @@ class Command(BaseCommand):
         try:
             pwd.getpwnam(USER)
         except KeyError:
-            folder = str(Paths.from_env({}, CHECKOUT).state)
+            folder = str(SERVER_STATE_DIR)
             self._run(
                 "useradd",
                 "--system",
@@ -98,6 +104,15 @@ class Command(BaseCommand):
                 "/usr/sbin/nologin",
                 USER,
             )
+
+    def _check_readable(self) -> None:
+        try:
+            self._run("runuser", "-u", USER, "--", sys.executable, "-c", "import nfvportal.cli")
+        except CommandError as error:
+            raise CommandError(
+                f"The portal runs as the user {USER}, who cannot run {sys.executable}. Install nfvportal outside home "
+                f"directories, for example in /opt/nfvportal, with the system's Python.\n{error}"
+            ) from error
 
     def _ensure_database(self) -> None:
         """Give the user a role and a database of its own name in this machine's PostgreSQL."""
@@ -112,16 +127,18 @@ class Command(BaseCommand):
             self._run(*as_postgres, "createdb", "-O", USER, USER)
 
     def _write_settings(self, name: str, places: Mapping[str, str]) -> Paths:
-        """Write what every process and every ``manage.py`` command of this checkout reads.
+        """Write what every process and every command of this installation reads.
 
         What was given or added before stays: an update does not repeat it.
         """
-        paths = Paths.from_env({}, CHECKOUT)
+        paths = Paths.from_env({"NFV_STATE_DIR": str(SERVER_STATE_DIR)})
         paths.state.mkdir(mode=0o700, parents=True, exist_ok=True)
         keys_ensure(paths)
         kept: dict[str, Any] = json.loads(paths.settings.read_text()) if paths.settings.exists() else {}
         names = dict.fromkeys([name, *filter(None, kept.get("allowed_hosts", "").split(","))])
         content = {**PLACES, **kept, **places, "nfv_profile": "production", "allowed_hosts": ",".join(names)}
+        if os.environ.get("NFV_APPS"):  # the services do not inherit this shell's environment
+            content["nfv_apps"] = ",".join(registry().apps)
         if content["database_url"] == PLACES["database_url"]:
             self._ensure_database()
         self._write(paths.settings, json.dumps(content, indent=1) + "\n")
@@ -144,8 +161,7 @@ class Command(BaseCommand):
 
     def _prepare(self) -> str | None:
         """Bring the tables up to date; return the first administrator's password if there was none."""
-        python = str(CHECKOUT / ".venv/bin/python")
-        report = self._run("runuser", "-u", USER, "--", python, "-m", "nfvportal.supervise.prepare")
+        report = self._run("runuser", "-u", USER, "--", sys.executable, "-m", "nfvportal.supervise.prepare")
         password: str | None = json.loads(report)["password"]
         return password
 
@@ -193,7 +209,7 @@ class Command(BaseCommand):
         self._say(f"  {path}")
 
     def _run(self, *command: str) -> str:
-        done = subprocess.run(command, cwd=CHECKOUT, check=False, text=True, capture_output=True)
+        done = subprocess.run(command, cwd=IMPORT_ROOT, check=False, text=True, capture_output=True)
         if done.returncode != 0:
             raise CommandError(f"{' '.join(command)}:\n{done.stderr.strip() or done.stdout.strip()}")
         return done.stdout

@@ -1,10 +1,11 @@
-"""``manage.py up``: run the whole portal until Ctrl-C; ``--check`` proves that it works and ends."""
+"""``nfvportal up``: run the whole portal until Ctrl-C; ``--check`` proves that it works and ends."""
 
 import argparse
 import os
 import sys
 import tempfile
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from django.conf import settings
@@ -12,13 +13,20 @@ from django.core.management.base import BaseCommand
 
 from nfvportal.supervise.errors import StopRequested, SuperviseError
 from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.portal import CHECKOUT, Portal, PortalOptions
+from nfvportal.supervise.portal import Portal, PortalOptions
 
 
 def _port(text: str) -> int:
     if not text.isdigit() or not 0 <= int(text) <= 65535:
         raise argparse.ArgumentTypeError(f"{text!r} is not a port: a number from 0 (any free one) to 65535")
     return int(text)
+
+
+def _absolute(topology: str) -> str:
+    """Return topologies with the paths among them made absolute: the portal's processes run in another directory."""
+    return "+".join(
+        str(Path(name).absolute()) if Path(name).is_file() else name for name in topology.split("+")
+    )
 
 
 class Command(BaseCommand):
@@ -39,6 +47,11 @@ class Command(BaseCommand):
             "--port", type=_port, default=os.environ.get("PORT") or "8000", help="default PORT or 8000"
         )
         parser.add_argument(
+            "--lab",
+            action="store_true",
+            help="with the demo: an emulated network with live traffic (LAB_ENABLED=1)",
+        )
+        parser.add_argument(
             "--no-lab",
             action="store_true",
             help="without the emulated network and its agents",
@@ -47,21 +60,23 @@ class Command(BaseCommand):
         parser.add_argument(
             "--topology",
             help="with an emulated network and its demo inventory: topologies joined by +, for example "
-            f"{PortalOptions().topology}, which LAB_ENABLED=1 and `make run` start",
+            f"{PortalOptions().topology}, which --lab and `make run` start",
         )
         parser.add_argument(
-            "--check", action="store_true", help="start in a fresh place, try everything once, end"
+            "--check",
+            action="store_true",
+            help="start the demo in a temporary directory, test it once, and exit",
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Run until stopped."""
-        is_demo = settings.LAB_ENABLED or bool(options["topology"])
+        is_demo = settings.LAB_ENABLED or options["lab"] or options["check"] or bool(options["topology"])
         portal_options = PortalOptions(
             host=options["host"],
             port=options["port"],
             lab=is_demo and not options["no_lab"],
             demo=is_demo and not options["no_demo"],
-            topology=options["topology"] or PortalOptions().topology,
+            topology=_absolute(options["topology"] or "") or PortalOptions().topology,
         )
         try:
             if options["check"]:
@@ -75,7 +90,7 @@ class Command(BaseCommand):
             self._say("Stopped.")
 
     def _run(self, options: PortalOptions) -> None:
-        portal = Portal(Paths.from_env(os.environ, CHECKOUT), options, os.environ, self._say)
+        portal = Portal(Paths.from_env(os.environ), options, os.environ, self._say)
         with portal.running():
             self._say("Ctrl-C stops it.")
             portal.serve()
@@ -89,7 +104,7 @@ class Command(BaseCommand):
                 else {"NFV_STATE_DIR": fresh, "NFV_RUN_DIR": fresh + "/run"}
             )
             env = {**os.environ, **given}
-            portal = Portal(Paths.from_env(env, CHECKOUT), replace(options, port=0), env, self._say)
+            portal = Portal(Paths.from_env(env), replace(options, port=0), env, self._say)
             with portal.running():
                 portal.check()
         self._say("Check passed; everything has ended again.")

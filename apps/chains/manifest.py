@@ -1,0 +1,176 @@
+"""Everything that the app chains adds to the portal and to agents."""
+
+from nfvportal.plugins import (
+    AgentRole,
+    AlarmKind,
+    AppManifest,
+    Benchmark,
+    EventType,
+    JobKind,
+    NavItem,
+    Periodic,
+    Retention,
+    Topic,
+)
+
+MANIFEST = AppManifest(
+    name="chains",
+    title="Chains",
+    django_app="apps.chains",
+    pages="apps.chains.urls",
+    api="apps.chains.api.urls",
+    navigation=[NavItem("Chains", "/chains/", key="c")],
+    shortcuts={
+        "Ctrl+Z Ctrl+Shift+Z": "undo and redo an edit",
+        "Ctrl+S": "save the chain",
+        "Alt+← Alt+→ Delete": "move or remove the selected network function",
+    },
+    topics={
+        "chains": Topic("apps.chains.selectors:chains_snapshot"),
+        "chain": Topic("apps.chains.selectors:chain_snapshot", has_key=True),
+    },
+    api_enums={
+        "ChainStatusEnum": "apps.chains.events.CHAIN_STATUSES",
+        "PlanKindEnum": "apps.chains.events.PLAN_KINDS",
+        "PlacementKindEnum": "apps.chains.events.PLACEMENT_KINDS",
+        "DeploymentStatusEnum": "apps.chains.models.DeploymentStatus.values",
+        "PacketFieldEnum": "apps.chains.events.PACKET_FIELDS",
+    },
+    roles={
+        "chains.classifier": AgentRole(
+            "apps.chains.agent.classifier:Classifier",
+            spec="apps.chains.specs:classifier_spec",
+            summary="apps.chains.specs:classifier_words",
+            samples_task="chains.ingest_classifier_samples",
+            kernels="apps.chains.agent.fast.warming",
+        ),
+        "chains.server": AgentRole(
+            "apps.chains.agent.server:Server",
+            spec="apps.chains.specs:server_spec",
+            summary="apps.chains.specs:server_words",
+            samples_task="chains.ingest_server_samples",
+            kernels="apps.chains.agent.fast.warming",
+        ),
+        "chains.switch": AgentRole(
+            "apps.chains.agent.switch:Switch",
+            spec="apps.chains.specs:switch_spec",
+            summary="apps.chains.specs:switch_words",
+        ),
+        "chains.traffic": AgentRole(
+            "apps.chains.agent.traffic:Traffic",
+            spec="apps.chains.specs:traffic_spec",
+            summary="apps.chains.specs:traffic_words",
+        ),
+    },
+    agent_modules=["apps.chains.agent", "apps.chains.engine", "apps.chains.formats"],
+    kernels=["apps.chains.agent.fast.warming"],
+    events={
+        "chains.plan_ready": EventType("Chain planned", "A plan for the chain {subject} is ready."),
+        "chains.plan_refused": EventType(
+            "Chain cannot be planned", "No plan fits the chain {subject}: {witness}"
+        ),
+        "chains.plan_proposed": EventType(
+            "Better plan proposed",
+            "A better plan for the chain {subject} waits for somebody to apply it: {reason}.",
+        ),
+        "chains.placement_ready": EventType(
+            "Chains placed together", "A placement is ready: {admitted} chains admitted, {refused} refused."
+        ),
+        "chains.deployment_live": EventType(
+            "Chain live", "Packets take the new plan of the chain {subject}."
+        ),
+        "chains.deployment_failed": EventType(
+            "Chain not deployed", "The chain {subject} could not be deployed: {error}."
+        ),
+        "chains.deployment_removed": EventType(
+            "Chain removed", "The chain {subject} was taken off its devices."
+        ),
+        "chains.epoch_active": EventType(
+            "Classifier switched",
+            "{device} switched a chain to its new plan after {waited_ms} ms; {lost} packets were lost.",
+        ),
+        "chains.undeclared_write": EventType(
+            "Undeclared write",
+            "A network function on {device} changed {field}, which its profile does not declare.",
+            severity="alarm",
+        ),
+        "chains.nf_restarted": EventType(
+            "Network function restarted",
+            "{instance} on {device} was started again: {reason}; {lost} packets were lost.",
+            severity="warning",
+        ),
+        "chains.nf_state": EventType(
+            "Network function told its state",
+            "{instance} on {device} told its state after {packets} packets.",
+        ),
+        "chains.forwarder_restarted": EventType(
+            "Forwarder restarted", "The {kind}'s forwarder on {device} ended and is started again."
+        ),
+        "chains.trace": EventType("Packet traced", "A traced packet was {fate} after {latency_us} µs."),
+        "chains.trace_hop": EventType(
+            "Packet traced at a hop", "A traced packet {fate} {kind} on {device} within {took_us} µs."
+        ),
+    },
+    alarms={
+        # A busy machine delays packets for seconds, in bursts: only a lasting miss is an alarm.
+        "chains.slo_missed": AlarmKind(
+            "A chain misses its latency target", "warning", 60, 60, "/chains/{chain}/", flaps=0
+        ),
+        "chains.undeclared_write": AlarmKind(
+            "A network function writes what it does not declare", "warning", 0, 0, "/chains/{chain}/"
+        ),
+        "chains.function_silent": AlarmKind(
+            "A network function answers nothing", "critical", 0, 3, "/chains/{chain}/"
+        ),
+        "chains.overshadowed": AlarmKind(
+            "Another chain takes all packets of a chain", "warning", 5, 0, "/chains/{chain}/", flaps=0
+        ),
+    },
+    reactions={"chains.undeclared_write": ["chains.record_undeclared_write"]},
+    schedule=[
+        Periodic("chains.reconcile", 10, "control", "end deployments that no job carries on"),
+        Periodic("chains.replan", 5, "engine", "compare deployed chains with what they really do"),
+    ],
+    jobs={
+        "chains.plan": JobKind("apps.chains.services.plan_job:run", "Plan of a chain", about="chain"),
+        "chains.verify": JobKind(
+            "apps.chains.services.plan_job:verify_run", "Check of a plan", about="chain"
+        ),
+        "chains.place": JobKind("apps.chains.services.placement_job:run", "Placement of chains"),
+        "chains.apply": JobKind(
+            "apps.chains.services.apply_job:apply_run", "Change of a chain", about="chain"
+        ),
+        "chains.remove": JobKind(
+            "apps.chains.services.apply_job:remove_run", "Removal of a chain", about="chain"
+        ),
+        "chains.trace": JobKind("apps.chains.services.traces:trace_run", "Trace of a packet", about="chain"),
+    },
+    retention={
+        "chains.Plan": Retention(
+            at="created_at", days=90, per="chain", rows_per=1_000, only={"deployments__isnull": True}
+        ),
+        "chains.Deployment": Retention(
+            at="ended_at",
+            days=365,
+            per="chain",
+            rows_per=1_000,
+            only={"ended_at__isnull": False, "is_installed": False},
+        ),
+        "chains.ChainPlacement": Retention(at="created_at", days=90, rows=1_000),
+        "chains.LatencySample": Retention(at="at", days=1),
+    },
+    bounded_tables={
+        **dict.fromkeys(
+            ["chains.NfType", "chains.Chain", "chains.ChainRevision"], "users create and delete the rows"
+        ),
+        **dict.fromkeys(["chains.HopLatest"], "one row per object, deleted with it"),
+    },
+    seeds=["apps.chains.seeds:catalogue_seed"],
+    demo_seeds=["apps.chains.seeds:seed_demo"],
+    benchmarks={
+        "chains": Benchmark(
+            "tests.benchmarks.chains",
+            "Hybrid chains against sequential: theory, emulation and real processes",
+        )
+    },
+)

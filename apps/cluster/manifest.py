@@ -1,0 +1,78 @@
+"""Everything that the app cluster adds to the portal and to agents."""
+
+from nfvportal.plugins import (
+    AgentRole,
+    AlarmKind,
+    AppManifest,
+    Benchmark,
+    EventType,
+    JobKind,
+    NavItem,
+    Periodic,
+    Topic,
+)
+
+MANIFEST = AppManifest(
+    name="cluster",
+    title="Cluster",
+    django_app="apps.cluster",
+    pages="apps.cluster.urls",
+    api="apps.cluster.api.urls",
+    navigation=[NavItem("Cluster", "/cluster/", key="r")],
+    topics={"clusters": Topic("apps.cluster.selectors:clusters_snapshot")},
+    roles={
+        "cluster.member": AgentRole(
+            "apps.cluster.agent.member:Member",
+            spec="apps.cluster.specs:member_spec",
+            summary="apps.cluster.specs:member_words",
+            samples_task="cluster.ingest_member_samples",
+            has_urgent_samples=True,
+        ),
+        "cluster.switch": AgentRole(
+            "apps.cluster.agent.switch:Switch",
+            spec="apps.cluster.specs:switch_spec",
+            summary="apps.cluster.specs:switch_words",
+        ),
+    },
+    agent_modules=["apps.cluster.agent", "apps.cluster.engine", "apps.cluster.formats"],
+    events={
+        "cluster.link_avoided": EventType(
+            "Control link avoided", "{device} leads packets around {link}: it {why}.", severity="warning"
+        ),
+        "cluster.link_readmitted": EventType("Control link used again", "{device} uses {link} again."),
+    },
+    alarms={
+        "cluster.no_leader": AlarmKind(
+            "A controller cluster has no leader", "critical", 10, 10, "/cluster/{cluster}/"
+        ),
+        "cluster.clients_refused": AlarmKind(
+            "A controller cluster refuses clients", "warning", 10, 30, "/cluster/{cluster}/"
+        ),
+        "cluster.silent": AlarmKind(
+            "No member of a controller cluster answers", "critical", 30, 10, "/cluster/{cluster}/"
+        ),
+        "cluster.member_silent": AlarmKind(
+            "A member of a controller cluster does not answer", "warning", 30, 30, "/cluster/{cluster}/"
+        ),
+    },
+    reactions={
+        "lab.fault_started": ["cluster.refresh_faults"],
+        "lab.fault_cleared": ["cluster.refresh_faults"],
+    },
+    schedule=[Periodic("cluster.read", 5, "telemetry", "read the status of cluster members")],
+    jobs={"cluster.gameday": JobKind("apps.cluster.services.gamedays:run", "Game day")},
+    bounded_tables={
+        **dict.fromkeys(["cluster.Cluster"], "users create and delete the rows"),
+        **dict.fromkeys(
+            ["cluster.ClusterMember", "cluster.MemberReport", "cluster.Protection"],
+            "one row per object, deleted with it",
+        ),
+    },
+    demo_seeds=["apps.cluster.seeds:seed_demo"],
+    benchmarks={
+        "cluster": Benchmark(
+            "tests.benchmarks.cluster",
+            "Faults of a real etcd cluster named in time; Raft and routes under every failure",
+        )
+    },
+)

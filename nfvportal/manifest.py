@@ -1,0 +1,157 @@
+"""The core's own declarations, in the same form as an app's."""
+
+from nfvportal.plugins import (
+    AlarmKind,
+    AppManifest,
+    Benchmark,
+    CsvTable,
+    EventType,
+    JobKind,
+    Periodic,
+    Retention,
+    Topic,
+    UserRole,
+)
+
+MANIFEST = AppManifest(
+    name="nfvportal",
+    title="Platform",
+    topics={
+        "devices": Topic("nfvportal.inventory.selectors:devices_snapshot", by_site=True),
+        "alarms": Topic("nfvportal.alarms.selectors:alarms_snapshot", by_site=True),
+        "events": Topic("nfvportal.events.selectors:events_snapshot", by_site=True),
+        "jobs": Topic("nfvportal.jobs.selectors:jobs_snapshot"),
+        "job": Topic("nfvportal.jobs.selectors:jobs_snapshot", has_key=True),
+    },
+    api_enums={
+        "JobStateEnum": "nfvportal.jobs.models.JobState.values",
+        "TokenStateEnum": "nfvportal.accounts.selectors.TOKEN_STATES",
+    },
+    csv_tables={
+        "sites": CsvTable(
+            "nfvportal.inventory.api.serializers:SiteSerializer", "nfvportal.inventory.selectors:site_list"
+        ),
+        "devices": CsvTable(
+            "nfvportal.inventory.api.serializers:DeviceSerializer",
+            "nfvportal.inventory.selectors:device_list",
+        ),
+        "interfaces": CsvTable(
+            "nfvportal.inventory.api.serializers:InterfaceSerializer",
+            "nfvportal.inventory.selectors:interface_list",
+            key=("device", "name"),
+        ),
+        "links": CsvTable(
+            "nfvportal.inventory.api.serializers:LinkSerializer", "nfvportal.inventory.selectors:link_list"
+        ),
+    },
+    events={
+        "alarms.opened": EventType("Alarm opened", "Alarm for {subject}: {words}"),
+        "alarms.closed": EventType("Alarm closed", "The alarm for {subject} is over."),
+        "inventory.device_online": EventType("Device connected", "{device} is connected."),
+        "inventory.device_offline": EventType(
+            "Device silent", "{device} is silent: {reason}.", severity="warning", timeline="unknown"
+        ),
+        "inventory.agent_refused": EventType(
+            "Agent refused", "An agent that calls itself {device} was refused: {reason}.", severity="warning"
+        ),
+        "lab.fault_started": EventType(
+            "Fault made in the lab", "{actor} broke {subject} in the lab: {kind}.", timeline="info"
+        ),
+        "lab.fault_cleared": EventType("Fault mended in the lab", "{actor} mended {subject} in the lab."),
+    },
+    alarms={
+        # While both machines run, both reconnect within a minute.
+        "inventory.device_twice": AlarmKind(
+            "Two machines speak for one device", "warning", 0, 0, "/devices/{device}/", flaps=0, silence_s=300
+        ),
+        "notices.not_taken": AlarmKind(
+            "Alarms do not reach somebody", "warning", 60, 0, "/admin/notices/recipient/{recipient}/change/"
+        ),
+        "jobs.rows_failed": AlarmKind("Work that repeats fails for some things", "warning", 30, 60, "/jobs/"),
+    },
+    metrics=["nfvportal.notices.selectors:alarm_metrics"],
+    schedule=[
+        Periodic(
+            "events.sweep",
+            2,
+            "control",
+            "dispatch events whose reactions were lost with a broker or a process",
+        ),
+        Periodic("jobs.retention", 3600, "telemetry", "apply the retention rules of all tables"),
+        Periodic("alarms.sweep", 5, "control", "open and close alarms that are due"),
+        Periodic("notices.sweep", 5, "control", "send notifications, and retry those that failed"),
+        Periodic("alarms.retention", 3600, "telemetry", "delete old closed alarms"),
+        Periodic("jobs.sweep", 5, "control", "restart jobs whose worker died"),
+        Periodic("inventory.sweep_offline", 5, "control", "mark devices offline whose agent timed out"),
+        Periodic("inventory.reconcile", 2, "control", "compute marked devices whose task was lost"),
+        Periodic("inventory.reconcile_all", 60, "control", "compute every device, to catch unmarked changes"),
+        Periodic("health.heartbeat_control", 5, "control", "show that beat and the control queue work"),
+        Periodic("health.heartbeat_engine", 5, "engine", "show that the engine queue works"),
+        Periodic("health.heartbeat_jobs", 5, "jobs", "show that the jobs queue works"),
+        Periodic("health.heartbeat_notices", 5, "notices", "show that the notification queue works"),
+        Periodic("health.heartbeat_telemetry", 5, "telemetry", "show that the telemetry queue works"),
+    ],
+    jobs={
+        "lab.fault": JobKind("nfvportal.testbed.fault_job:run", "Fault in the lab"),
+        "inventory.import_csv": JobKind(
+            "nfvportal.inventory.import_job:run", "Import of the inventory", minimum=UserRole.ADMIN
+        ),
+        "inventory.update_agents": JobKind(
+            "nfvportal.inventory.update_job:run", "Update of agents", minimum=UserRole.ADMIN
+        ),
+    },
+    retention={
+        "events.Event": Retention(
+            at="created_at",
+            days=30,
+            rows=500_000,
+            per="device_id",
+            rows_per=20_000,
+            only={"dispatched_at__isnull": False},
+        ),
+        # As long as a removed machine may stay in storage.
+        "inventory.FormerDevice": Retention(at="deleted_at", days=1825),
+        "alarms.Incident": Retention(at="closed_at", days=90, rows=10_000, only={"closed_at__isnull": False}),
+        "notices.Notice": Retention(at="created_at", days=90, rows=50_000, only={"retry_at": None}),
+        "notices.Silence": Retention(at="ends_at", days=365),
+        "jobs.Job": Retention(
+            at="finished_at", days=90, rows=50_000, only={"finished_at__isnull": False}, order="created_at"
+        ),
+    },
+    bounded_tables={
+        **dict.fromkeys(
+            [
+                "accounts.ApiToken",
+                "auth.User",
+                "auth.Group",
+                "auth.Permission",
+                "inventory.Site",
+                "inventory.Device",
+                "inventory.Interface",
+                "inventory.Link",
+                "notices.Recipient",
+                "accounts.SiteLimit",
+                "account.EmailAddress",
+                "account.EmailConfirmation",
+                "mfa.Authenticator",
+                "socialaccount.SocialAccount",
+                "socialaccount.SocialApp",
+                "socialaccount.SocialToken",
+            ],
+            "users create and delete the rows",
+        ),
+        **dict.fromkeys(
+            ["inventory.DesiredState", "contenttypes.ContentType"], "one row per object, deleted with it"
+        ),
+        "accounts.LoginAttempt": "each new attempt deletes the old ones",
+        "admin.LogEntry": "grows only with users' actions in the admin",
+        "alarms.Alarm": "the task alarms.retention",
+        "audit.AuditEntry": "grows only with users' actions; the database rejects deletes",
+        "inventory.DeviceMark": "deleted when the device has been computed",
+        "sessions.Session": "expired ones are cleared every day",
+    },
+    benchmarks={
+        "lab": Benchmark("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),
+        "live": Benchmark("tests.benchmarks.live", "From publish to a hundred browsers"),
+    },
+)

@@ -1,0 +1,254 @@
+"""What an app can declare.
+
+A manifest refers to code by dotted name, ``package.module:attribute``, so reading it imports none of that code.
+``pkgutil.resolve_name`` loads such a name where it is used.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from math import inf
+from typing import Any, Literal
+
+AlarmSeverity = Literal["warning", "critical"]
+EventSeverity = Literal["info", "warning", "alarm"]
+
+
+class UserRole(StrEnum):
+    """What a user may do. Each role includes the ones before it."""
+
+    VIEWER = "viewer"
+    OPERATOR = "operator"
+    ADMIN = "admin"
+
+
+@dataclass(frozen=True, slots=True)
+class AgentRole:
+    """A function that a device can have: the portal computes its spec, and the agent applies it.
+
+    Args:
+        implementation: the class that runs on the device; see ``nfvportal.agent.role.Role``.
+        spec: ``(device) -> dict | None``, the desired state; ``None`` withdraws the role. It only reads, and raises
+            ``InvalidInputError`` when the database is incomplete, which leaves the previous spec in force. Code that
+            changes the rows it reads calls ``devices_mark`` in the same transaction.
+        summary: ``(device, spec) -> str`` for the device's page, or ``nfvportal.desired.Words`` to add links.
+        bulk_spec: ``(devices) -> list of specs``, for a role that hundreds of devices have.
+        samples_task: the Celery task that receives the role's samples as ``device_id`` and ``columns``.
+        has_urgent_samples: whether samples take the control queue, so that bulk telemetry cannot delay them.
+        kernels: a module that compiles the role's kernels. An agent runs it before it switches to a new version.
+    """
+
+    implementation: str
+    spec: str
+    summary: str = ""
+    bulk_spec: str = ""
+    samples_task: str = ""
+    has_urgent_samples: bool = False
+    kernels: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class AlarmKind:
+    """A condition that becomes an alarm when it lasts.
+
+    Args:
+        title: a few words.
+        severity: ``critical``: traffic is affected now; ``warning``: it will be, or redundancy is lost.
+        opens_after_s: how long the condition must last before the alarm opens.
+        closes_after_s: how long it must be over before the alarm closes.
+        page: the URL of the details; ``{name}`` is an id in the alarm's key, or a value of its data.
+        flaps: this many occurrences within an hour open the alarm however short each was; 0: never.
+        silence_s: the condition ends when it has not been reported for this long.
+        impact: completes a sentence that starts with the names of the affected sites, one or many.
+    """
+
+    title: str
+    severity: AlarmSeverity
+    opens_after_s: float
+    closes_after_s: float
+    page: str
+    flaps: int = 5
+    silence_s: float = inf
+    impact: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class EventType:
+    """How the event log shows one type of event.
+
+    Args:
+        message: may contain ``{subject}``, ``{device}`` and the keys of the event's data.
+        severity: of the event when an agent reports it.
+        timeline: its colour on the overview's timeline; empty: not shown there.
+    """
+
+    title: str
+    message: str
+    severity: EventSeverity = "info"
+    timeline: Literal["", "info", "unknown", "warning", "down"] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class JobKind:
+    """Background work that a user starts and follows.
+
+    Args:
+        function: ``(JobHandle) -> JSON object``. It must be safe to run twice: a worker may die at any point.
+        minimum: the lowest role that may start or cancel it.
+        about: the parameter that names the object it works on.
+    """
+
+    function: str
+    title: str
+    minimum: UserRole = UserRole.OPERATOR
+    about: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Topic:
+    """A topic of the live stream.
+
+    Args:
+        snapshot: ``(user, topic) -> dict``; raises ``Http404`` when there is no such topic.
+        min_role: the lowest role that may subscribe.
+        has_key: whether the topic is written ``prefix:key``.
+        by_site: whether site-restricted users may subscribe. The snapshot must then hold only their sites. They get
+            every event of a topic with a key, and a new snapshot in place of each event of one without.
+    """
+
+    snapshot: str
+    min_role: UserRole = UserRole.VIEWER
+    has_key: bool = False
+    by_site: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Periodic:
+    """A Celery task that runs every ``every_s`` seconds. A run that has waited longer than one period is dropped."""
+
+    task: str
+    every_s: float
+    queue: str
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """Which rows of a table are kept.
+
+    Args:
+        at: the column that holds a row's age.
+        days: older rows are deleted.
+        rows: at most this many are kept, the newest by ``order``.
+        per: a column; at most ``rows_per`` rows are kept for each of its values.
+        only: a filter; other rows are never deleted.
+    """
+
+    at: str = ""
+    days: float = 0
+    rows: int = 0
+    per: str = ""
+    rows_per: int = 0
+    only: Mapping[str, Any] = field(default_factory=dict)
+    order: str = "pk"
+
+
+@dataclass(frozen=True, slots=True)
+class CsvTable:
+    """A table that can be exported and imported as CSV.
+
+    Args:
+        serializer: its REST serializer.
+        rows: ``() -> queryset`` with everything that the serializer needs.
+        save: ``(entity, fields, actor) -> entity``, for validated values.
+        key: the columns that identify a row.
+    """
+
+    serializer: str
+    rows: str
+    save: str = "nfvportal.inventory.services:fields_save"
+    key: tuple[str, ...] = ("name",)
+
+
+@dataclass(frozen=True, slots=True)
+class NavItem:
+    """A link to a page.
+
+    Args:
+        key: in the navigation, ``g`` and then this key opens the page.
+        by_site: whether site-restricted users see the link.
+    """
+
+    title: str
+    url: str
+    key: str = ""
+    by_site: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Setting:
+    """A setting, read like the portal's own into ``django.conf.settings``. Its value has the type of the default."""
+
+    default: str | int | float | bool
+    description: str
+
+
+@dataclass(frozen=True, slots=True)
+class Benchmark:
+    """A benchmark suite: a module whose ``PARTS`` maps names to functions that measure.
+
+    Args:
+        needs_exact_timers: whether the CPUs of a virtual machine are kept awake; ``bench/steal.py`` has the reason.
+    """
+
+    module: str
+    title: str
+    needs_exact_timers: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AppManifest:
+    """Everything that an app adds to the portal and to agents. ``docs/plugins.md`` describes each field."""
+
+    name: str
+    title: str
+    django_app: str = ""
+
+    # Pages and REST
+    pages: str = ""
+    api: str = ""
+    navigation: Sequence[NavItem] = ()
+    first_steps: Sequence[NavItem] = ()
+    shortcuts: Mapping[str, str] = field(default_factory=dict)
+    topics: Mapping[str, Topic] = field(default_factory=dict)
+    api_enums: Mapping[str, str] = field(default_factory=dict)
+    uploads: Mapping[str, str] = field(default_factory=dict)
+    csv_tables: Mapping[str, CsvTable] = field(default_factory=dict)
+
+    # Devices
+    roles: Mapping[str, AgentRole] = field(default_factory=dict)
+    agent_modules: Sequence[str] = ()
+    kernels: Sequence[str] = ()
+
+    # Monitoring
+    events: Mapping[str, EventType] = field(default_factory=dict)
+    alarms: Mapping[str, AlarmKind] = field(default_factory=dict)
+    metrics: Sequence[str] = ()
+
+    # Background work
+    reactions: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    schedule: Sequence[Periodic] = ()
+    jobs: Mapping[str, JobKind] = field(default_factory=dict)
+
+    # Data
+    retention: Mapping[str, Retention] = field(default_factory=dict)
+    bounded_tables: Mapping[str, str] = field(default_factory=dict)
+    backup_excludes: Sequence[str] = ()
+    seeds: Sequence[str] = ()
+    demo_seeds: Sequence[str] = ()
+
+    # Command line
+    settings: Mapping[str, Setting] = field(default_factory=dict)
+    commands: Mapping[str, str] = field(default_factory=dict)
+    checks: Sequence[str] = ()
+    benchmarks: Mapping[str, Benchmark] = field(default_factory=dict)

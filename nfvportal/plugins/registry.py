@@ -1,0 +1,107 @@
+"""The manifests of the core and the enabled apps, merged into the tables that the rest of the core reads."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
+from typing import Final, TypeVar
+
+from nfvportal.manifest import MANIFEST
+from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, enabled_names, manifest_of
+from nfvportal.plugins.manifest import AppManifest
+from nfvportal.queues import QUEUES
+
+T = TypeVar("T")
+# An app's name is the prefix of its URLs, tables and alarms, so it cannot be one that the core uses.
+RESERVED_NAMES: Final = frozenset(
+    {
+        "account", "accounts", "admin", "alarms", "api", "audit", "auth", "bench", "devices", "events", "health",
+        "inventory", "jobs", "join", "lab", "live", "livez", "login", "logout", "metrics", "mfa", "nfvportal",
+        "notices", "overview", "readyz", "schema", "sessions", "static", "supervise", "testbed", "tokens", "ws",
+    }
+)  # fmt: skip
+
+
+class Registry:
+    """One attribute for each field of ``AppManifest`` that several apps can fill.
+
+    Raises:
+        AppError: two apps declare the same name, or a declaration is not valid.
+    """
+
+    def __init__(self, platform: AppManifest, apps: Sequence[AppManifest]) -> None:
+        for app in apps:
+            _validate(app)
+        self.apps = {app.name: app for app in apps}
+        self.manifests = (platform, *apps)
+        self.navigation = self._joined(lambda app: app.navigation)
+        self.first_steps = self._joined(lambda app: app.first_steps)
+        self.topics = self._merged("topic", lambda app: app.topics)
+        self.api_enums = self._merged("API enumeration", lambda app: app.api_enums)
+        self.uploads = self._merged("upload path", lambda app: app.uploads)
+        self.csv_tables = self._merged("CSV table", lambda app: app.csv_tables)
+        self.roles = self._merged("role", lambda app: app.roles)
+        self.kernels = self._joined(lambda app: app.kernels)
+        self.events = self._merged("event", lambda app: app.events)
+        self.alarms = self._merged("alarm", lambda app: app.alarms)
+        self.metrics = self._joined(lambda app: app.metrics)
+        self.schedule = self._joined(lambda app: app.schedule)
+        self.jobs = self._merged("job", lambda app: app.jobs)
+        self.retention = self._merged("retention rule", lambda app: app.retention)
+        self.bounded_tables = self._merged("table", lambda app: app.bounded_tables)
+        self.seeds = self._joined(lambda app: app.seeds)
+        self.demo_seeds = self._joined(lambda app: app.demo_seeds)
+        self.settings = self._merged("setting", lambda app: app.settings)
+        self.commands = self._merged("command", lambda app: app.commands)
+        self.checks = self._joined(lambda app: app.checks)
+        self.benchmarks = self._merged("benchmark", lambda app: app.benchmarks)
+        self.reactions: dict[str, tuple[str, ...]] = {}
+        for event, tasks in self._joined(lambda app: app.reactions.items()):
+            self.reactions[event] = (*self.reactions.get(event, ()), *tasks)
+
+    @property
+    def dormant(self) -> list[AppManifest]:
+        """Return the disabled built-in apps.
+
+        Django still loads their models and nothing else, so that upgrades migrate their tables in step with the core's.
+        """
+        return [manifest_of(name) for name in DEFAULT_APPS if name not in self.apps]
+
+    def _joined(self, items_of: Callable[[AppManifest], Iterable[T]]) -> list[T]:
+        return [item for app in self.manifests for item in items_of(app)]
+
+    def _merged(self, what: str, table_of: Callable[[AppManifest], Mapping[str, T]]) -> dict[str, T]:
+        merged: dict[str, T] = {}
+        for app in self.manifests:
+            for name, value in table_of(app).items():
+                if name in merged:
+                    first = next(other.name for other in self.manifests if name in table_of(other))
+                    raise AppError(f"Both {first!r} and {app.name!r} declare the {what} {name!r}.")
+                merged[name] = value
+        return merged
+
+
+def _validate(app: AppManifest) -> None:
+    if app.name in RESERVED_NAMES:
+        raise AppError(f"An app cannot be named {app.name!r}: the portal uses that name.")
+    # By the prefix, the core recognises stored rows that belong to a disabled app.
+    for name in (*app.alarms, *app.events, *app.jobs):
+        if not name.startswith(f"{app.name}."):
+            raise AppError(f"App {app.name!r} declares {name!r}; the name must start with '{app.name}.'.")
+    for field in ("agent_modules", "kernels", "metrics", "backup_excludes", "seeds", "demo_seeds", "checks"):
+        if isinstance(getattr(app, field), str):
+            raise AppError(f"In the manifest of app {app.name!r}, {field} must be a list, not a string.")
+    for row in app.schedule:
+        if row.queue not in QUEUES:
+            raise AppError(
+                f"App {app.name!r} schedules {row.task} on the queue {row.queue!r}; use one of {', '.join(QUEUES)}."
+            )
+
+
+@cache
+def registry() -> Registry:
+    """Return the registry of this process.
+
+    Raises:
+        AppError: ``NFV_APPS`` lists an app that cannot be loaded.
+    """
+
+    return Registry(MANIFEST, [manifest_of(name) for name in enabled_names()])

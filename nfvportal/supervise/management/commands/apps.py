@@ -1,0 +1,67 @@
+"""``nfvportal apps``: print the merged registry."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, fields
+from math import inf
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError, CommandParser
+
+from nfvportal.plugins import AppManifest
+from nfvportal.plugins.discovery import installed_names
+from nfvportal.plugins.registry import registry
+
+
+class Command(BaseCommand):
+    """Needs no database."""
+
+    help = "List the installed apps, and what the core and each enabled app declare."
+    requires_system_checks: list[str] = []
+
+    def add_arguments(self, parser: CommandParser) -> None:
+        """Declare the command's arguments."""
+        parser.add_argument("name", nargs="?", help="only this app")
+        parser.add_argument("--json", action="store_true", help="print the complete manifests as JSON")
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        """Print the manifests, then the apps that are disabled."""
+        manifests = [app for app in registry().manifests if options["name"] in {None, app.name}]
+        if not manifests:
+            raise CommandError(
+                f"{options['name']!r} is not enabled. Enabled apps: {', '.join(registry().apps)}."
+            )
+        disabled = [name for name in installed_names() if name not in registry().apps]
+        if options["json"]:
+            enabled = [asdict(app, dict_factory=_finite) for app in manifests]
+            self.stdout.write(json.dumps({"enabled": enabled, "disabled": disabled}, indent=1))
+            return
+        for app in manifests:
+            self.stdout.write(_listing(app))
+        if disabled and not options["name"]:
+            self.stdout.write(f"Installed but not in NFV_APPS: {', '.join(disabled)}")
+
+
+def _finite(items: list[tuple[str, Any]]) -> dict[str, Any]:
+    """JSON has no infinity."""
+    return {name: None if value == inf else value for name, value in items}
+
+
+def _listing(app: AppManifest) -> str:
+    lines = [f"{app.name}: {app.title}"]
+    for field in fields(app):
+        value = getattr(app, field.name)
+        if value and field.name not in {"name", "title"}:
+            names = (
+                [value]
+                if isinstance(value, str)
+                else value
+                if isinstance(value, Mapping)
+                else map(_name, value)
+            )
+            lines.append(f"  {field.name:<16} {', '.join(names)}")
+    return "\n".join(lines) + "\n\n"
+
+
+def _name(item: Any) -> str:
+    return str(getattr(item, "task", None) or getattr(item, "url", item))
