@@ -1,20 +1,9 @@
 # Every target does its own set-up; a second run finds it done.
 SETUP := @sh nfvportal/supervise/setup.sh
 PYTHON := .venv/bin/python
-PYTEST := $(PYTHON) -m pytest
-AT_ONCE := --dist loadscope --no-loadscope-reorder -n
-# What waits for nobody takes the processor time that the others leave, once the loops are compiled. The others are tests
-# that are timed, one at a time, which leaves most; then those with browsers and devices, three at a time, for they wait
-# more than they compute. Each part runs whatever the others say.
-PATIENT := .pytest_cache/patient.txt
-SUITE := mkdir -p .pytest_cache; \
-	{ sh nfvportal/supervise/setup.sh loops; exec nice -n 15 $(PYTEST) -m patient $(AT_ONCE) 2; } >$(PATIENT) 2>&1 & patient=$$!; \
-	trap 'kill $$patient; exit 130' INT TERM; failed=0; \
-	$(PYTEST) -m machine || failed=1; $(PYTEST) -m busy $(AT_ONCE) 3 || failed=1; \
-	wait $$patient || failed=1; cat $(PATIENT); exit $$failed
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test check bench paper lock clean
+.PHONY: help setup run test quick test-long lint check bench paper lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
@@ -27,14 +16,23 @@ run: ## start the portal with its live lab (PORT=8000; Ctrl-C stops it)
 	$(SETUP) run
 	@LAB_ENABLED=$${LAB_ENABLED:-1} exec $(PYTHON) manage.py up
 
-test: ## run every test
+test: ## ruff, mypy, import-linter and every test
 	$(SETUP) test
-	@$(SUITE)
+	@exec sh tests/run.sh all
 
-check: ## format, lint, types and import rules, then every test
+quick: ## ruff, import-linter and the fast tests: no lab, no browser
 	$(SETUP) test
-	$(PYTHON) -m ruff format --check . && $(PYTHON) -m ruff check . && $(PYTHON) -m mypy && .venv/bin/lint-imports
-	@export HYPOTHESIS_PROFILE=search; $(SUITE)
+	@HYPOTHESIS_PROFILE=quick exec sh tests/run.sh quick
+
+test-long:
+	$(SETUP) test
+	@HYPOTHESIS_PROFILE=search exec sh tests/run.sh all
+
+lint: ## ruff, mypy and import-linter only
+	$(SETUP) test
+	@exec sh tests/run.sh lint
+
+check: test-long ## (or test-long) like test, with full repetition counts and a random Hypothesis search
 
 bench: ## measure every figure beside its goal
 	$(SETUP) test

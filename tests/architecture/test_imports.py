@@ -1,4 +1,4 @@
-"""The linter is the architecture document that cannot lie."""
+"""What modules load at run time. The static import rules are checked by import-linter in ``make test``."""
 
 import doctest
 import importlib
@@ -7,18 +7,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
+from tests.support.examples import IS_LONG_RUN
 
 ROOT = Path(__file__).resolve().parents[2]
-
-
-def test_import_contracts_hold() -> None:
-    command = Path(sys.executable).with_name("lint-imports")
-    done = subprocess.run(
-        [command, "--no-cache"], cwd=ROOT, capture_output=True, text=True, timeout=120, check=False
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-
 
 # Files that run in processes without Django, or stay pure so that their tests need none.
 PURE_FILES = (
@@ -39,49 +30,40 @@ PURE_MODULES = sorted(
 )
 
 
-# An interpreter that has loaded what costs seconds and is no framework, and forks for each module of its arguments.
+# Imports each group of modules in a fork of its own and prints the first problem of each group. The libraries that
+# take seconds to import, and are no framework, are loaded once before.
 LOADER = """
-import importlib, json, os, sys, traceback
+import importlib, json, os, sys
 import highspy, numba, numpy
-def loaded(module):
-    try:
-        importlib.import_module(module)
-    except BaseException:
-        return traceback.format_exc()
-    bad = {name.split(".")[0] for name in sys.modules} & {"django", "celery", "channels", "kombu"}
-    return ",".join(sorted(bad))
-answers = {}
-for module in sys.argv[1:]:
-    reader, writer = os.pipe()
+def problem(modules):
+    for module in modules:
+        try:
+            importlib.import_module(module)
+        except BaseException as error:
+            return f"{module} raises {error!r}"
+        if found := {"django", "celery", "channels", "kombu"} & sys.modules.keys():
+            return f"{module} loads {sorted(found)}"
+    return "ok"
+for group in json.load(sys.stdin):
     if not os.fork():
-        os.close(reader)
-        with os.fdopen(writer, "w") as answer:
-            answer.write("loaded:" + loaded(module))
+        print(problem(group), flush=True)
         os._exit(0)
-    os.close(writer)
-    with os.fdopen(reader) as answer:
-        answers[module] = answer.read()
     os.wait()
-print(json.dumps(answers))
 """
 
 
-@pytest.fixture(scope="module")
-def frameworks_loaded() -> dict[str, str]:
-    """Return what each pure module brings along, each imported alone."""
+def test_pure_modules_load_no_framework() -> None:
+    """Importing an engine, an agent role or the lab loads neither Django nor Celery.
+
+    One process for all modules finds every such import. The reverse order, and in the long run one process per module,
+    also find modules that can only be imported after another.
+    """
+    groups = [[module] for module in PURE_MODULES] if IS_LONG_RUN else [PURE_MODULES, PURE_MODULES[::-1]]
     done = subprocess.run(
-        [sys.executable, "-c", LOADER, *PURE_MODULES],
-        cwd=ROOT, capture_output=True, text=True, timeout=300, check=False,
+        [sys.executable, "-c", LOADER],
+        input=json.dumps(groups), cwd=ROOT, capture_output=True, text=True, timeout=1800, check=False,
     )  # fmt: skip
-    assert done.returncode == 0, done.stderr
-    answers: dict[str, str] = json.loads(done.stdout.splitlines()[-1])
-    return answers
-
-
-@pytest.mark.parametrize("module", PURE_MODULES)
-def test_module_loads_no_framework(frameworks_loaded: dict[str, str], module: str) -> None:
-    """Importing an engine, an agent role or the lab in a process of its own loads neither Django nor Celery."""
-    assert frameworks_loaded[module] == "loaded:"
+    assert done.stdout.splitlines() == ["ok"] * len(groups), done.stderr
 
 
 def test_the_web_process_loads_no_compiler() -> None:

@@ -1,8 +1,13 @@
-"""How many examples a property is tried with."""
+"""How many examples or repetitions a test uses: all in ``make test-long``, fewer in the other runs."""
 
-from hypothesis import settings
+import os
+from typing import Final
+
+PROFILE: Final = os.environ.get("HYPOTHESIS_PROFILE", "suite")
+IS_LONG_RUN: Final = PROFILE == "search"
+_DIVISORS: Final = {"search": 1, "suite": 3, "quick": 20}
 
 
 def examples(count: int) -> int:
-    """Return the count for ``make check``; a third of it for ``make test``, whose examples are the same every time."""
-    return max(3, count // 3) if settings.default and settings.default.derandomize else count
+    """Return ``count`` in ``make test-long``, a third in ``make test``, a twentieth in ``make quick``; at least 3."""
+    return max(3, count // _DIVISORS.get(PROFILE, 1))

@@ -1,0 +1,80 @@
+"""Which test file runs in which part of ``make test``, in ``make quick``, and together with which others.
+
+``tests/run.sh`` runs the parts and ``tests/conftest.py`` turns these tables into pytest marks.
+"""
+
+import re
+
+PARTS = ("machine", "busy", "patient")
+QUICK = "quick"
+
+# "machine": timed traffic, or gateways that fail over after 30 ms without CPU time. These run one at a time.
+MACHINE = (
+    "tests/chains/live/",
+    "tests/crash/",
+    "tests/lab/traffic/test_program.py",
+    "tests/lab/traffic/test_role.py",
+    "tests/lab/traffic/test_streams.py",
+    "tests/lab/traffic/test_voice.py",
+    "tests/mptcp/test_in_lab.py",
+    "tests/sites/",
+    "tests/wan/agent/test_failover_in_lab.py",
+)
+# "busy": browsers, agents, portals and child processes. The product's own timeouts apply to them, so they must not
+# wait long for the CPU. Everything else is "patient" and runs at the lowest priority.
+BUSY = re.compile(
+    r"tests/(browser|demo|lab|package|supervise)/|tests/cluster/(?!engine/)|/agent/|/notices/"
+    r"|tests/plugins/test_portal|tests/compatibility/(.*/)?test_.*agent"
+    r"|/test_(celery|collectors|real_traffic|live_association)\.py|/live/test_stream\.py"
+)
+# Files that match BUSY but start nothing that has a timeout.
+COMPUTING = (
+    "tests/chains/agent/fast/test_functions.py",
+    "tests/nfvportal/notices/test_notices.py",
+)
+# Patient files that are too slow for `make quick`. Single tests stay out of it with the mark "slow".
+NOT_QUICK = (
+    "tests/chains/agent/",
+    "tests/compatibility/stored/",
+    "tests/nfvportal/health/test_prometheus.py",
+    "tests/nfvportal/plane/",
+)
+
+# One portal serves all tests of a folder here.
+BROWSER = "tests/browser/"
+# The longest tests, and timed tests that can run while the JIT kernels still compile.
+FIRST = (
+    BROWSER,
+    "tests/crash/",
+    "tests/demo/",
+    "tests/package/",
+    "tests/plugins/test_portal",
+    "tests/sites/",
+    "tests/supervise/test_production.py",
+)
+# Files whose tests share an expensive fixture, or use no database. Other tests keep pytest-django's order, in which
+# those that empty the database come last.
+WHOLE_FILES = re.compile(
+    r"tests/(architecture|compatibility|demo|lab|package|plugins)/|/(engine|management)/|_in_lab\.py"
+    r"|/test_(enforcer|ovsdb|pausing_links|production|prometheus|real_traffic|tcp_proxy|up)\.py"
+)
+
+
+def part_of(file: str) -> str:
+    """Return the part of ``make test`` that runs a file."""
+    if file.startswith(MACHINE):
+        return "machine"
+    return "busy" if BUSY.search(file) and file not in COMPUTING else "patient"
+
+
+def is_quick(file: str) -> bool:
+    """Return whether ``make quick`` runs a file."""
+    return part_of(file) == "patient" and not file.startswith(NOT_QUICK)
+
+
+def scope_of(test_id: str) -> str:
+    """Return the name of the group that one worker runs as a whole."""
+    file = test_id.partition("::")[0]
+    if file.startswith(BROWSER):
+        return file.rpartition("/")[0]
+    return file if WHOLE_FILES.search(file) else test_id
