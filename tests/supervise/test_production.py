@@ -21,6 +21,7 @@ from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.installation import NGINX, TLS, UNITS, WEB_PORTS, Server, files_of
 from nfvportal.supervise.setup import tool_path
 from nfvportal.supervise.tether import tether
+from tests.support.examples import examples
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
 
@@ -154,7 +155,7 @@ def test_deployment_check_is_clean(machine: Machine) -> None:
     machine.portal.manage("check", "--deploy", "--fail-level", "WARNING")
 
 
-AGENTS = int(os.environ.get("NFV_AGENTS", "60"))  # 1000 work too, and take two minutes more
+AGENTS = int(os.environ.get("NFV_AGENTS", examples(60)))  # 1000 work too, and take two minutes more
 DEVICES = f"""
 from nfvportal.inventory.models import Device, Site
 from nfvportal.inventory.services import TOKEN_PREFIX, token_hash

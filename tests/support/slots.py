@@ -54,6 +54,11 @@ class _Own(_Taking):
     pass
 
 
+class _InProcess(_Taking):
+    def open(self) -> None:
+        """Start no process: the test calls ``run``."""
+
+
 class _Foreign(_Taking, ForeignHost):
     pass
 
@@ -61,7 +66,7 @@ class _Foreign(_Taking, ForeignHost):
 class SlotBench:
     """One function. ``done``: packets, and ``None`` for dropped ones, in the order they came back."""
 
-    def __init__(self, spec: NfSpec) -> None:
+    def __init__(self, spec: NfSpec, *, has_process: bool = True) -> None:
         self.events: list[tuple[str, dict[str, object]]] = []
         emit = lambda event, data: self.events.append((event, data))  # noqa: E731
         self.host: _Taking
@@ -69,7 +74,8 @@ class SlotBench:
         if spec.type in FOREIGN:
             self.host = _Foreign(spec, Desk(), emit)
         else:
-            self.host = _Own("tested", Desk(), emit, is_alone=spec.type not in COMPILED)
+            kind = _Own if has_process else _InProcess
+            self.host = kind("tested", Desk(), emit, is_alone=spec.type not in COMPILED)
             function = HostedFunction(spec.type, spec.params, self.host.address + JOURNAL, spec.writes)
         self.done = self.host.done = []
         self.nf = Instance(self.host, spec, function)

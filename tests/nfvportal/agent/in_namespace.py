@@ -18,6 +18,8 @@ from tests.support.waiting import wait_until
 P = ParamSpec("P")
 # What the child says when the body found that this machine cannot run it.
 SKIPPED = "skipped: "
+# The probe forks the test process and creates namespaces; its result does not change.
+_isolation_problem = functools.cache(probe_isolation)
 
 
 def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
@@ -25,7 +27,7 @@ def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
 
     @functools.wraps(body)
     def run(*args: P.args, **kwargs: P.kwargs) -> None:
-        if reason := probe_isolation():
+        if reason := _isolation_problem():
             pytest.skip(f"no namespaces: {reason}")
         reader, writer = os.pipe()
         pid = os.fork()

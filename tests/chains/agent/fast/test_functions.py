@@ -19,15 +19,18 @@ from apps.chains.engine.packets.traffic_mix import TrafficSource
 from nfvportal.plane.rule_table import FEW_RULES
 from tests.chains.engine.nf_cases import MIX, PARAMS, matches, timed_frames, tunnel_frames
 from tests.chains.engine.nfs.making import answer_to, error_about
+from tests.support.examples import examples
 from tests.support.slots import SlotBench
 
 
 class HereBench(SlotBench):
     """Its work is done in this process, when it is told to."""
 
+    def __init__(self, spec: NfSpec) -> None:
+        super().__init__(spec, has_process=False)
+
     def work(self) -> None:
         """Handle all packets that wait."""
-        self.host.reap()
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.close()
         with theirs:
@@ -36,7 +39,7 @@ class HereBench(SlotBench):
 
 
 @pytest.mark.parametrize("type", MAKERS)
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=examples(20), deadline=None)
 @given(seed=st.integers(0, 100_000), header_only=st.booleans())
 def test_a_hosted_function_does_what_its_twin_does(type: str, seed: int, header_only: bool) -> None:
     bench, twin = HereBench(NfSpec(type, type, PARAMS[type], 1, {1: 0})), make_nf(type, PARAMS[type])
@@ -56,7 +59,7 @@ def test_a_hosted_function_does_what_its_twin_does(type: str, seed: int, header_
     assert bench.nf.function.nf.state() == twin.state()
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=examples(20), deadline=None)
 @given(seed=st.integers(0, 100_000))
 def test_what_comes_back_to_a_nat_is_translated_as_by_its_twin(seed: int) -> None:
     _, twin = assert_as_twin("nat", PARAMS["nat"], conversation(seed))
@@ -73,7 +76,7 @@ def test_new_flows_and_tunnels_are_decided_without_the_twin(type: str) -> None:
     assert hosted.counters.total() == 0
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(
     rules=st.lists(st.tuples(matches, st.integers(0, 63)), max_size=6),
     idle_count=st.sampled_from([0, FEW_RULES]),
@@ -89,7 +92,7 @@ def test_any_rules_decide_as_for_the_twin(
     assert_as_twin("firewall", {"rules": actions, "is_stateful": bool(seed % 2)}, frames)
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=examples(20), deadline=None)
 @given(weights=st.lists(st.integers(1, 100), min_size=1, max_size=40), is_ipv6=st.booleans())
 def test_any_backends_are_chosen_as_by_the_twin(weights: list[int], is_ipv6: bool) -> None:
     mix = replace(MIX, flow_count=1000, servers=1, reply_ratio=0.0, odd_ratio=0.0, ipv6_ratio=is_ipv6)
