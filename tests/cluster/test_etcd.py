@@ -19,7 +19,7 @@ from apps.cluster.agent.reading import cluster_read
 from apps.cluster.agent.values import Access, Answer, MemberReading, Told
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.etcd import Authority, Etcd, etcd_run, free_port, guard_run, member_run
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @contextmanager
@@ -225,7 +225,7 @@ def test_members_come_and_go() -> None:
         # It wants to have seen the others for some seconds before.
         path = "/v3/cluster/member/remove"
         wait_until(lambda: not _is_refused(members[0], path, remove), "etcd lets a member go", every_s=0.2)
-        members[2].process.wait(10)  # it stops by itself
+        members[2].process.wait(PATIENCE_S)  # it stops by itself
         reading = cluster_read(urls, Access(), before)
         assert {member.name for member in reading.members} == {"a", "b"}
         assert "if its member was removed, remove it here too" in reading.problems[urls[2]]

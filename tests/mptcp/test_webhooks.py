@@ -12,7 +12,7 @@ from apps.mptcp.services.webhooks import changes_deliver
 from nfvportal.accounts.sealing import seal
 from nfvportal.notices.webhooks import signature
 from tests.support.people import token_client
-from tests.support.receivers import DRIP, Listener, seconds_of
+from tests.support.receivers import DRIP, Listener
 from tests.support.receivers import listener as listener
 
 pytestmark = pytest.mark.django_db
@@ -141,5 +141,5 @@ def test_a_subscriber_that_answers_a_byte_now_and_then_holds_nobody(listener: Li
     subscribed(listener)
     happened("connection_found")
     listener.answers = [DRIP]
-    assert seconds_of(changes_deliver) < 20
+    changes_deliver()  # without a limit on the whole request, the response would end in success
     assert Subscription.objects.get().last_error == "no answer within 10 s"

@@ -131,7 +131,7 @@ def open_vswitch(directory: Path, ports: Sequence[str]) -> Iterator[OpenVSwitch]
             daemon.terminate()
         for daemon in reversed(daemons):
             try:
-                daemon.wait(10)
+                daemon.wait(WITHIN_S)
             except subprocess.TimeoutExpired:
                 daemon.kill()
                 daemon.wait()

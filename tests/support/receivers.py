@@ -2,7 +2,6 @@
 
 import json
 import threading
-import time
 from collections.abc import Iterator
 from email import message_from_bytes, policy
 from email.message import EmailMessage
@@ -14,6 +13,7 @@ from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import Envelope
 
 from tests.support.etcd import free_port
+from tests.support.waiting import PATIENCE_S
 
 DRIP = 0  # instead of a status: answer a byte every 4 seconds
 HANG = -1  # instead of a status: answer nothing until the server ends
@@ -96,7 +96,10 @@ def mailbox() -> Iterator[Mailbox]:
     """A mail server on the loopback."""
     made = Mailbox()
     port = free_port()
-    controller = Controller(made, hostname="127.0.0.1", port=port)
+    # With a name of its own the server makes no DNS query while the client waits for its greeting.
+    controller = Controller(
+        made, hostname="127.0.0.1", port=port, server_hostname="localhost", ready_timeout=PATIENCE_S
+    )
     controller.start()
     made.address = f"mailto://127.0.0.1:{port}?from=portal@example.org&to=noc@example.org"
     yield made
@@ -108,10 +111,3 @@ def text_of(mail: EmailMessage) -> str:
     body = mail.get_body(("plain", "html"))
     assert body is not None
     return str(body.get_content())
-
-
-def seconds_of(do: Any) -> float:
-    """Return how long something takes."""
-    started_s = time.monotonic()
-    do()
-    return time.monotonic() - started_s

@@ -14,6 +14,7 @@ from apps.cluster.engine.routes.values import ControlNetwork, Routes
 from apps.cluster.formats.openflow import openflow_files
 from tests.cluster.engine.routes.networks import K33, delay_ms
 from tests.support.open_vswitch import SCHEMA, OpenVSwitch, why_not
+from tests.support.waiting import PATIENCE_S
 
 MEMBER_PORT = 99
 FAILURES = ([], ["s1-s4#0"], ["s1-s4#0", "s1-s5#1"], ["s2-s4#3", "s3-s5#7"])
@@ -104,7 +105,7 @@ def fabric(one: ControlNetwork) -> Iterator[Fabric]:
         finally:
             for daemon in reversed(daemons):
                 daemon.terminate()
-                daemon.wait(10)
+                daemon.wait(PATIENCE_S)
 
 
 def test_switches_send_packets_as_planned_whatever_is_cut() -> None:

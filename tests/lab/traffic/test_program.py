@@ -11,22 +11,19 @@ import pytest
 from tests.lab.traffic.loopback import ADDRESS, free_port
 
 ROOT = Path(__file__).parents[3]
+MODULE = ("-m", "nfvportal.lab.traffic")
+# The same program, which waits for a line after its imports: on a slow machine they take longer than the flow lasts.
+ON_SIGNAL = (
+    "-c",
+    "import sys; from nfvportal.lab.traffic.__main__ import main; print(flush=True); input(); sys.exit(main())",
+)
 
 
-def _start(part: str, port: int, *words: str) -> subprocess.Popen[str]:
+def _start(part: str, port: int, *words: str, program: tuple[str, str] = MODULE) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        [
-            sys.executable,
-            "-m",
-            "nfvportal.lab.traffic",
-            part,
-            "--address",
-            ADDRESS,
-            "--port",
-            str(port),
-            *words,
-        ],
+        [sys.executable, *program, part, "--address", ADDRESS, "--port", str(port), *words],
         cwd=ROOT,
+        stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
@@ -34,11 +31,15 @@ def _start(part: str, port: int, *words: str) -> subprocess.Popen[str]:
 
 
 def _both(port: int, sender: list[str], receiver: list[str]) -> dict[str, Any]:
-    """Run both ends, return what the receiver printed."""
+    """Run both ends at the same time, return what the receiver printed."""
     with (
-        _start("receive", port, *receiver, "--seconds", "1.5") as receives,
-        _start("send", port, *sender, "--seconds", "1.5") as sends,
+        _start("receive", port, *receiver, "--seconds", "1.5", program=ON_SIGNAL) as receives,
+        _start("send", port, *sender, "--seconds", "1.5", program=ON_SIGNAL) as sends,
     ):
+        for end in (receives, sends):
+            end.stdout.readline()
+        for end in (receives, sends):
+            print(file=end.stdin, flush=True)
         output, errors = receives.communicate(timeout=120)
         assert sends.communicate(timeout=120) == ("", "")
     assert (receives.returncode, sends.returncode, errors) == (0, 0, "")

@@ -17,10 +17,10 @@ from nfvportal.notices import services
 from nfvportal.notices.models import Notice, Recipient
 from nfvportal.notices.services import WEBHOOK, notice_dispatch, notice_send
 from nfvportal.notices.webhooks import signature, webhook_post
-from tests.support.receivers import DRIP, HANG, Listener, Mailbox, seconds_of, text_of
+from tests.support.receivers import DRIP, HANG, Listener, Mailbox, text_of
 from tests.support.receivers import listener as listener
 from tests.support.receivers import mailbox as mailbox
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
 SECRET = "a secret of some length"
@@ -96,13 +96,13 @@ def test_who_does_not_answer_holds_neither_worker_nor_transaction(listener: List
             finally:
                 connection.close()
 
-        sending = pool.submit(seconds_of, send)
+        sending = pool.submit(send)
         wait_until(lambda: listener.got, "the message arrives")
         with connection.cursor() as cursor:
             cursor.execute("SELECT count(*) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%'")
             assert cursor.fetchone() == (0,)
         assert not notice_send(notice.pk), "somebody sends it"
-        assert sending.result() < 20
+        assert not sending.result(PATIENCE_S)
     notice.refresh_from_db()
     assert notice.error == "no answer within 10 s"
 

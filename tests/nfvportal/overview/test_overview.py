@@ -1,5 +1,6 @@
 """The start page: one sentence that is true, problems by cause, sites worst first; always as few queries."""
 
+import cProfile
 import time
 
 import pytest
@@ -20,7 +21,7 @@ from tests.support.nights import night_make, sites_make
 from tests.support.people import session_client
 
 pytestmark = pytest.mark.django_db
-WITHIN_S = 1.0  # of a processor that others use too; alone it takes a tenth
+CALLS_MAX = 1_000_000  # function calls for the page with 200 sites; it needs about a quarter of that
 
 
 def page_of(client: Client) -> str:
@@ -118,24 +119,22 @@ def test_alarms_of_devices_are_felt_at_their_site() -> None:
     assert overview_get()["troubled"][0].site == site
 
 
-def queries_and_seconds(client: Client) -> tuple[int, float]:
-    with CaptureQueriesContext(
-        connection,
-    ) as asked:
-        began_s = time.process_time()
+def queries_and_calls(client: Client) -> tuple[int, int]:
+    """Return the cost of the page in units that do not depend on the machine."""
+    with CaptureQueriesContext(connection) as asked, cProfile.Profile() as profile:
         page_of(client)
-        return len(asked), time.process_time() - began_s
+    return len(asked), sum(entry.callcount for entry in profile.getstats())
 
 
 def test_two_hundred_sites_take_as_few_queries_as_two() -> None:
     client = session_client("operator")
     sites = sites_make(2)
     night_make(sites, troubled=1)
-    few, _ = queries_and_seconds(client)
+    few, _ = queries_and_calls(client)
     Alarm.objects.all().delete()
     Device.objects.all().delete()
     Site.objects.all().delete()
     night_make(sites_make(200), troubled=150)
-    many, seconds = queries_and_seconds(client)
+    many, calls = queries_and_calls(client)
     assert many == few
-    assert seconds < WITHIN_S
+    assert calls < CALLS_MAX

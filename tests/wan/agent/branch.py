@@ -18,7 +18,7 @@ from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.launch import launched_lab
 from tests.support.journal import journal_of
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 LINKS = {"fiber": (50_000_000, 1), "dsl": (20_000_000, 5), "lte": (10_000_000, 9)}
 HOME = {"1": "fiber", "2": "dsl", "3": "lte"}
@@ -143,7 +143,7 @@ class Branch:
         for name, journal in self.journals.items():
             wait_until(lambda journal=journal: condition(journal), f"{name}: {what}")  # type: ignore[misc]
 
-    def output(self, node: str, command: str, timeout_s: float = 10.0) -> str:
+    def output(self, node: str, command: str, timeout_s: float = PATIENCE_S) -> str:
         """Return what a command prints in a node."""
         result = self.lab.exec(node, command.split(), timeout_s=timeout_s)
         assert result["exit_code"] == 0, result
@@ -193,7 +193,7 @@ class Pings:
             ready = Path(file.name)
         words = ["ask", f"10.1.{index}.10", "10.2.0.10", str(count), str(ready)]
         self._threads = [
-            threading.Thread(target=self._lab.exec, args=("hq-server", [*ECHO, "serve"], 40.0)),
+            threading.Thread(target=self._lab.exec, args=("hq-server", [*ECHO, "serve"], PATIENCE_S)),
             threading.Thread(target=self._ask, args=(words,)),
         ]
         for thread in self._threads:

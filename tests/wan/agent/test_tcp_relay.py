@@ -11,6 +11,7 @@ import pytest
 from apps.wan.agent import tcp_relay
 from apps.wan.agent.tcp_relay import IPPROTO_MPTCP, Carried, Spare, connect_as, open_socket, read_exactly
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
+from tests.support.waiting import PATIENCE_S
 
 
 def _ends() -> tuple[socket.socket, socket.socket]:
@@ -62,7 +63,7 @@ def test_only_a_transfer_from_the_other_gateway_gets_a_wide_window(protocol: int
                 way = asyncio.create_task(Carried().relay(1, source, sink))
                 for size in (10, 1000, 1):
                     await loop.sock_sendall(sender, bytes(size))
-                    async with asyncio.timeout(5):
+                    async with asyncio.timeout(PATIENCE_S):
                         await read_exactly(reader, size)
                     found.append(source.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF))
                 way.cancel()
