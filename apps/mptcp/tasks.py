@@ -14,7 +14,7 @@ from apps.mptcp.services import (
     verdicts,
     webhooks,
 )
-from nfvportal.plane.compiling import is_all_kept
+from nfvportal.plane.jit.builds import is_ready
 
 
 @shared_task(name="mptcp.ingest_samples")
@@ -34,7 +34,7 @@ def associate(domain_id: int) -> None:
 def sweep() -> None:
     """Let time pass for domains whose sensors are silent; take up what a killed worker left."""
     # Asked here, the loops are compiled soon after the first start, not when the first capture comes.
-    if is_all_kept(engine):
+    if is_ready(engine.KERNEL_SET):
         samples.domains_sweep()
 
 

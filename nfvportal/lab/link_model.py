@@ -11,7 +11,7 @@ one-way delay. Frames of one lane never overtake each other, also when the delay
 A recorded link has no rate but a list of times, at each of which it carries the bytes of one full frame. What nobody
 uses then is gone, as on the air.
 
-Runs as Python and as machine code: see ``plane.kept_code``. Each frame has a slot, which is in one list at a time: the
+Runs as Python and as machine code: see ``plane.jit``. Each frame has a slot, which is in one list at a time: the
 free ones, one of the two lanes, or those that fly.
 """
 
@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from nfvportal.lab.topology import LinkShape
 from nfvportal.lab.traces import FRAME_BYTES
+from nfvportal.plane.jit.kernels import inlined
 
 NEVER_S: Final = float("inf")
 NONE: Final = -1
@@ -96,6 +97,7 @@ def reshape(link: Any, slots: Any, times_ms: Any, shape: LinkShape, is_blocked: 
     link.is_blocked = is_blocked
 
 
+@inlined
 def append(link: Any, slots: Any, name: int, slot: int) -> None:
     """Put a slot at the end of a list."""
     slots[slot].next = NONE
@@ -107,6 +109,7 @@ def append(link: Any, slots: Any, name: int, slot: int) -> None:
     link.bytes[name] += slots[slot].size_bytes
 
 
+@inlined
 def take_first(link: Any, slots: Any, name: int) -> Any:
     """Take the first slot out of a list that has one."""
     slot = link.first[name]
@@ -115,6 +118,7 @@ def take_first(link: Any, slots: Any, name: int) -> Any:
     return slot
 
 
+@inlined
 def take_free(link: Any, slots: Any) -> Any:
     """Take a free slot; ``NONE`` if there is none."""
     slot = link.first[FREE]
@@ -126,12 +130,14 @@ def take_free(link: Any, slots: Any) -> Any:
     return slot
 
 
+@inlined
 def put_free(link: Any, slots: Any, slot: int) -> None:
     """Give a slot back. The last one is used first: it is still in the processor's cache."""
     slots[slot].next = link.first[FREE]
     link.first[FREE] = slot
 
 
+@inlined
 def time_s(link: Any, times_ms: Any) -> Any:
     """Return when the recorded link next carries something."""
     rounds = link.next_time // link.time_count
@@ -139,6 +145,7 @@ def time_s(link: Any, times_ms: Any) -> Any:
     return link.began_at_s + at_ms / 1000.0
 
 
+@inlined
 def seek(link: Any, times_ms: Any, now_s: float) -> None:
     """Go on to the recording's first time that is not before now. Complexity: O(log times)."""
     length_ms = times_ms[link.time_count - 1]
@@ -155,6 +162,7 @@ def seek(link: Any, times_ms: Any, now_s: float) -> None:
     link.left_bytes = FRAME_BYTES
 
 
+@inlined
 def sent_at_s(link: Any, times_ms: Any, start_s: float, size_bytes: int) -> Any:
     """Return when the last bit of a frame is sent whose turn comes at ``start_s``."""
     if link.time_count == 0:
@@ -169,6 +177,7 @@ def sent_at_s(link: Any, times_ms: Any, start_s: float, size_bytes: int) -> Any:
     return time_s(link, times_ms)
 
 
+@inlined
 def begin(link: Any, slots: Any, times_ms: Any, start_s: float, slot: int) -> None:
     """Begin to send a frame."""
     link.free_at_s = sent_at_s(link, times_ms, start_s, slots[slot].size_bytes)
@@ -177,6 +186,7 @@ def begin(link: Any, slots: Any, times_ms: Any, start_s: float, slot: int) -> No
     append(link, slots, FLYING, slot)
 
 
+@inlined
 def advance(link: Any, slots: Any, times_ms: Any, now_s: float) -> None:
     """Begin to send every frame whose turn came by now."""
     while link.free_at_s <= now_s:
@@ -186,6 +196,7 @@ def advance(link: Any, slots: Any, times_ms: Any, now_s: float) -> None:
         begin(link, slots, times_ms, link.free_at_s, take_first(link, slots, lane))
 
 
+@inlined
 def is_lost(link: Any) -> Any:
     """Draw whether a frame is lost at random."""
     if link.loss_ratio == 0:
@@ -194,6 +205,7 @@ def is_lost(link: Any) -> Any:
     return (link.random >> 10) * 2.0**-53 < link.loss_ratio
 
 
+@inlined
 def offer(link: Any, slots: Any, times_ms: Any, now_s: float, slot: int, is_priority: bool) -> bool:
     """Take the frame in a slot, which arrives now; False if it was lost or dropped, and the slot is free again.
 
@@ -221,6 +233,7 @@ def offer(link: Any, slots: Any, times_ms: Any, now_s: float, slot: int, is_prio
     return False
 
 
+@inlined
 def arrived(link: Any, slots: Any, times_ms: Any, now_s: float) -> Any:
     """Take out the first frame whose last bit has arrived, or return ``NONE``; the caller frees its slot."""
     advance(link, slots, times_ms, now_s)
@@ -232,6 +245,7 @@ def arrived(link: Any, slots: Any, times_ms: Any, now_s: float) -> Any:
     return slot
 
 
+@inlined
 def next_at_s(link: Any, slots: Any) -> Any:
     """Return when the next frame arrives; ``NEVER_S`` if none is under way.
 

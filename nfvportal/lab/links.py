@@ -4,23 +4,23 @@ import asyncio
 import json
 import os
 import socket
-import sys
 from itertools import combinations
-from pathlib import Path
 from typing import Any
 
 from nfvportal.lab.breakable import Breakable
 from nfvportal.lab.bring_up import Network
 from nfvportal.lab.faults import Fault
-from nfvportal.lab.relay import LOOP_SOURCES, ORDER_MAX_BYTES, start_relay
+from nfvportal.lab.relay import ORDER_MAX_BYTES, start_relay
 from nfvportal.lab.relay_loop import move_frames
 from nfvportal.lab.topology import Link
 from nfvportal.lab.wires import FrameRules, Pair, Wire
-from nfvportal.layout import IMPORT_ROOT
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.kept_code import kept_path, load_code
+from nfvportal.plane.jit.builds import is_ready
+from nfvportal.plane.jit.kernels import kernel_of
 
 ANSWER_TIMEOUT_S = 2.0
+KERNEL_SET = "nfvportal.lab.warming"
+_POLL_BUILD_S = 0.2
 
 
 class RelayedLink(Breakable):
@@ -41,9 +41,9 @@ class RelayedLink(Breakable):
         """Return what happened to the frames of each direction."""
         return await self._ask({"op": "counters"})
 
-    async def load(self, path: Path) -> None:
+    async def load(self) -> None:
         """Go on with the machine code of the loop."""
-        await self._ask({"op": "load", "path": str(path)})
+        await self._ask({"op": "load"})
 
     async def _ask(self, order: dict[str, Any]) -> dict[str, Any]:
         loop = asyncio.get_running_loop()
@@ -73,10 +73,10 @@ class Links:
 
     def __init__(self, network: Network) -> None:
         self._topology = network.topology
-        self._code = kept_path(LOOP_SOURCES)
+        kernel = kernel_of(move_frames)
+        self._is_slow = not kernel.path.exists()
         # Loaded before the relays are forked: they share it.
-        loop = load_code(self._code) if self._code.exists() else move_frames
-        self._is_slow = loop is move_frames
+        loop = kernel.py_func if self._is_slow else kernel.entry
         started = []
         for link in self._topology.links:
             if link.shape is not None:
@@ -110,17 +110,16 @@ class Links:
     async def hasten(self) -> None:
         """Have the relays' loop compiled, if it was not, and let them go on with its machine code.
 
-        It takes a while; until then, and where it fails, they run it as Python. That takes most of a core, so the
-        compiler gives way to nobody.
+        Until then, and if the build fails, they run it as Python. That takes most of a core, so the build runs at
+        normal priority.
         """
         if not self._is_slow or not self._relays:
             return
-        compiling = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "nfvportal.lab.warming", cwd=IMPORT_ROOT
-        )
-        if await compiling.wait() == 0:
+        while not is_ready(KERNEL_SET, niceness=0):  # noqa: ASYNC110  # another process may be the one that builds
+            await asyncio.sleep(_POLL_BUILD_S)
+        if kernel_of(move_frames).path.exists():
             for relay in self._relays.values():
-                await relay.load(self._code)
+                await relay.load()
 
     async def watch(self) -> str:
         """Wait until a relay dies and return the name of its link: a lab with a dead link is no lab."""

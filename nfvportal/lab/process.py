@@ -12,12 +12,12 @@ from pathlib import Path
 
 from nfvportal.lab.bring_up import BringUpError, Network, bring_up
 from nfvportal.lab.control import Control
-from nfvportal.lab.kernel import schedule_realtime
 from nfvportal.lab.links import Links
 from nfvportal.lab.node_processes import AgentSettings, ProcessKeeper
 from nfvportal.lab.programs import MISSING, program_argv
 from nfvportal.lab.self_test import run_self_test
 from nfvportal.lab.topology import Topology
+from nfvportal.lib.linux import schedule_realtime
 from nfvportal.plugins.registry import registry
 
 # The last answer ("stopping") gets this long to leave before the process ends.

@@ -16,22 +16,19 @@ import sys
 import time
 import traceback
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any, Final
 from zlib import crc32
 
-from nfvportal.lab import link_model, relay_loop
+from nfvportal.lab import relay_loop
 from nfvportal.lab.bring_up import LinkPorts
 from nfvportal.lab.faults import Fault, blocked_directions, shape_under_fault
-from nfvportal.lab.kernel import die_with_parent, schedule_realtime, set_interface_up, wait_precisely
 from nfvportal.lab.link_model import COUNTERS, Direction, Slot, open_direction, reshape
 from nfvportal.lab.relay_loop import FRAME_MAX_BYTES, new_exchange
 from nfvportal.lab.topology import LinkShape
-from nfvportal.plane.kept_code import load_code
+from nfvportal.lib.linux import die_with_parent, schedule_realtime, set_interface_up, wait_precisely
+from nfvportal.plane.jit.kernels import kernel_of
 
 Loop = Callable[..., int]
-# What the loop is made of, as ``plane.kept_code`` takes it.
-LOOP_SOURCES: Final = (link_model, relay_loop)
 ORDER_MAX_BYTES: Final = 4_096
 REALTIME_PRIORITY: Final = 20
 # Frames of a direction that can be queued and under way.
@@ -93,7 +90,7 @@ class Relay:
         if order["op"] == "set":
             answer["at_s"] = self._set_fault(Fault(**order["fault"]) if order["fault"] else None)
         elif order["op"] == "load":
-            self._move_frames = load_code(Path(order["path"]))
+            self._move_frames = kernel_of(relay_loop.move_frames).entry
         else:
             answer = {"ab": self._counters(0), "ba": self._counters(1), "began_at_s": self._began_at_s}
         self._orders.send(json.dumps(answer).encode())

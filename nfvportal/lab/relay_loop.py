@@ -3,11 +3,11 @@
 The kernel stamps each frame as it comes, so nobody has to be awake then: the loop sleeps until the next frame is due,
 or until one could be that has come meanwhile. Only a link on which nothing is under way wakes up for a frame.
 
-Runs as Python and as machine code: see ``plane.kept_code``.
+Runs as Python and as machine code: see ``plane.jit``.
 """
 
 import time
-from ctypes import Structure, addressof, c_int64
+from ctypes import Array, Structure, addressof, c_int32, c_int64, c_uint8
 from select import POLLIN
 from socket import MSG_DONTWAIT
 from typing import Any, Final
@@ -15,13 +15,16 @@ from typing import Any, Final
 from nfvportal.lab.link_model import (
     NEVER_S,
     NONE,
+    Direction,
+    Slot,
     arrived,
     next_at_s,
     offer,
     put_free,
     take_free,
 )
-from nfvportal.plane.library_calls import clock_gettime, ppoll, recvmsg, send
+from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.plane.system_calls import clock_gettime, ppoll, recvmsg, send
 
 # Frames taken from one side before the other gets its turn: 64 full frames are 15 ms of a 50 Mbit/s link.
 BATCH_FRAMES: Final = 64
@@ -88,12 +91,14 @@ def new_exchange(frames_at: int, orders: int, a: int, b: int) -> Any:
     return exchange
 
 
+@inlined
 def clock_s(exchange: Any, at: int, which: int) -> Any:
     """Return the time of a clock."""
     clock_gettime(which, at + CLOCK_OFFSET)
     return exchange.clock[0] + exchange.clock[1] * 1e-9
 
 
+@inlined
 def is_priority(frames: Any, at: int, size_bytes: int) -> Any:
     """Whether a frame belongs in the priority lane: IPv4 with DSCP CS6, which probes carry."""
     return (
@@ -104,6 +109,7 @@ def is_priority(frames: Any, at: int, size_bytes: int) -> Any:
     )
 
 
+@inlined
 def take_in(
     link: Any, slots: Any, times_ms: Any, frames: Any, exchange: Any, at: int, source: int, before_s: float
 ) -> Any:
@@ -131,6 +137,7 @@ def take_in(
     return True
 
 
+@inlined
 def send_due(link: Any, slots: Any, times_ms: Any, exchange: Any, out: int, now_s: float) -> None:
     """Send the frames whose time has come."""
     slot = arrived(link, slots, times_ms, now_s)
@@ -141,6 +148,7 @@ def send_due(link: Any, slots: Any, times_ms: Any, exchange: Any, out: int, now_
         slot = arrived(link, slots, times_ms, now_s)
 
 
+@inlined
 def wait(exchange: Any, at: int, polled_count: int, until_s: float) -> None:
     """Sleep until a time, an order, or a frame if the interfaces are polled too."""
     if until_s == NEVER_S:
@@ -152,8 +160,15 @@ def wait(exchange: Any, at: int, polled_count: int, until_s: float) -> None:
     ppoll(at + POLLED_OFFSET, polled_count, at + CLOCK_OFFSET, 0)
 
 
+@compiled
 def move_frames(
-    links: Any, slots: Any, times_ab: Any, times_ba: Any, frames: Any, exchange: Any, at: int
+    links: Array[Direction],
+    slots: Array[Slot],
+    times_ab: Array[c_int32],
+    times_ba: Array[c_int32],
+    frames: Array[c_uint8],
+    exchange: Array[Exchange],
+    at: int,
 ) -> int:
     """Move frames until an order waits.
 

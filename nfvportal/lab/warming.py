@@ -1,12 +1,9 @@
-"""Compiles the loop of emulated links: see ``plane.kept_code``."""
+"""The kernel set of emulated links."""
 
-from ctypes import c_int32, c_long, c_uint8
+from nfvportal.lab import relay_loop
+from nfvportal.plane.jit.kernels import build
 
-from nfvportal.lab.link_model import Direction, Slot
-from nfvportal.lab.relay import LOOP_SOURCES
-from nfvportal.lab.relay_loop import Exchange
-from nfvportal.plane.code_making import make_code
+PARTS = (relay_loop,)
 
 if __name__ == "__main__":
-    arguments = [[Direction], [Slot], [c_int32], [c_int32], [c_uint8], [Exchange], c_long]
-    make_code(LOOP_SOURCES, "move_frames", arguments)
+    build(__spec__.name)

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from nfvportal.plane.bundles import HEAD_BYTES, MARK
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import load16, load64, store64, store_net16, store_net32
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy, sendmmsg

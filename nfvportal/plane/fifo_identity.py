@@ -26,7 +26,7 @@ Source: the brief's "FIFO order + fingerprint of fields it does not write". Devi
 import struct
 from typing import Final
 
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import load8, load64, store64
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcmp

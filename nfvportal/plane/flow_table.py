@@ -12,8 +12,8 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import Final, Generic, TypeVar
 
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.journal import put64
-from nfvportal.plane.loops import compiled, inlined
 from nfvportal.plane.memory import load8, load64
 from nfvportal.plane.shared_memory import SharedMemory
 

@@ -17,7 +17,7 @@ from typing import Final
 
 from nfvportal.plane.bundles import HEAD_BYTES, JUMBO_BYTES, MARK
 from nfvportal.plane.bursts import FRAMES_MAX
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import (
     fetch,
     load8,

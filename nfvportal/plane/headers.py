@@ -12,8 +12,8 @@ What was found lies in ``seen``: the flow's key, that of the other direction, th
 from typing import Final
 
 from nfvportal.plane.flow_table import KEY_BYTES
+from nfvportal.plane.jit.kernels import inlined
 from nfvportal.plane.journal import note
-from nfvportal.plane.loops import inlined
 from nfvportal.plane.memory import (
     load8,
     load16,

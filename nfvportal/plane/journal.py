@@ -7,7 +7,7 @@ repeats the step. Only the order of writes matters: a killed process has done al
 
 from typing import Final
 
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import in_order, load64, store64
 
 CHANGES_MAX: Final = 4095

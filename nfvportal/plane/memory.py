@@ -7,19 +7,17 @@ memory; narrower ones are never negative. Nobody checks addresses.
 from collections.abc import Callable
 from typing import Any, cast
 
-from nfvportal.plane.loops import IS_MAKING, inlined
+from nfvportal.plane.jit.kernels import inlined, intrinsic
 
 _LINE_BYTES = 64
 
-if IS_MAKING:
+
+def _compiler_modules() -> tuple[Any, Any]:
+    """Return llvmlite's ``ir`` and numba's ``types``. Intrinsics need them only while they are compiled."""
     from llvmlite import ir
     from numba import types
-    from numba.extending import intrinsic
-else:
 
-    def intrinsic(function: Any) -> Any:  # type: ignore[no-redef]
-        """Nobody calls it here."""
-        return function
+    return ir, types
 
 
 def _load(bits: int, *, is_network_order: bool = False, is_acquiring: bool = False) -> Callable[[int], int]:
@@ -27,6 +25,8 @@ def _load(bits: int, *, is_network_order: bool = False, is_acquiring: bool = Fal
 
     @intrinsic
     def load(_context: Any, _address: Any) -> Any:
+        ir, types = _compiler_modules()
+
         def code(_context: Any, builder: Any, _signature: Any, arguments: Any) -> Any:
             kind = ir.IntType(bits)
             place = builder.inttoptr(arguments[0], kind.as_pointer())
@@ -49,6 +49,8 @@ def _store(
 
     @intrinsic
     def store(_context: Any, _address: Any, _value: Any) -> Any:
+        ir, types = _compiler_modules()
+
         def code(context: Any, builder: Any, _signature: Any, arguments: Any) -> Any:
             kind = ir.IntType(bits)
             place = builder.inttoptr(arguments[0], kind.as_pointer())
@@ -78,6 +80,8 @@ load_shared, store_shared = _load(64, is_acquiring=True), _store(64, is_releasin
 def _in_order(_context: Any) -> Any:
     """Keep the compiler from moving any reading or writing across this line: a process may be killed between two."""
 
+    ir, types = _compiler_modules()
+
     def code(context: Any, builder: Any, _signature: Any, _arguments: Any) -> Any:
         nothing = ir.FunctionType(ir.VoidType(), [])
         builder.call(ir.InlineAsm(nothing, "", "~{memory}", side_effect=True), [])
@@ -89,6 +93,8 @@ def _in_order(_context: Any) -> Any:
 def _fence(_context: Any) -> Any:
     """Let all processors see what was written so far before anything is read after this line."""
 
+    _, types = _compiler_modules()
+
     def code(context: Any, builder: Any, _signature: Any, _arguments: Any) -> Any:
         builder.fence("seq_cst")
         return context.get_dummy_value()
@@ -98,6 +104,8 @@ def _fence(_context: Any) -> Any:
 
 def _prefetch(_context: Any, _address: Any) -> Any:
     """Have the cache line of an address fetched, without waiting for it. Any address will do."""
+
+    ir, types = _compiler_modules()
 
     def code(context: Any, builder: Any, _signature: Any, arguments: Any) -> Any:
         pointer, number = ir.IntType(8).as_pointer(), ir.IntType(32)

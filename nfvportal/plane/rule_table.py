@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_find, number_table, padded
 from nfvportal.plane.headers import PROTO, TCP, UDP, VERSION
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.journal import put64
-from nfvportal.plane.loops import compiled, inlined
 from nfvportal.plane.memory import load32, load64, net16
 from nfvportal.plane.shared_memory import SharedMemory
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 _ROOT: Final = Path(__file__).parents[2]  # of a checkout, or an agent's archive
 _LOADER: Final[Any] = __spec__.loader  # reads files of either
-_IMPORT: Final = re.compile(r"^from ((?:apps|nfvportal)\b[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
+_IMPORT: Final = re.compile(r"^from (\w[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
 
 
 def child_environment() -> dict[str, str]:
@@ -33,12 +33,24 @@ def source_digest(path: str) -> str:
 def _read(path: str) -> tuple[str, tuple[str, ...]]:
     """Return the digest of a file and the files that it may import; nothing of one that is not there."""
     try:
-        content: bytes = _LOADER.get_data(path)
+        content: bytes = (
+            _LOADER.get_data(path) if Path(path).is_relative_to(_ROOT) else Path(path).read_bytes()
+        )
     except OSError:
         return "", ()
     imported = []
     for module, names in _IMPORT.findall(content.decode()):
-        place = f"{_ROOT}/{module.replace('.', '/')}"
+        root = _root_of(module.partition(".")[0], Path(path))
+        if root is None:
+            continue
+        place = f"{root}/{module.replace('.', '/')}"
         # What is imported from a package may be a module.
         imported += [f"{place}.py", *(f"{place}/{name}.py" for name in re.findall(r"\w+", names))]
     return hashlib.sha256(content).hexdigest(), tuple(imported)
+
+
+def _root_of(package: str, importer: Path) -> Path | None:
+    """Return the directory that holds a top-level package of the project or of the importing plugin, else ``None``."""
+    if package in ("apps", "nfvportal"):
+        return _ROOT
+    return next((folder.parent for folder in importer.parents if folder.name == package), None)

@@ -1,34 +1,35 @@
-"""Calls of the C library from compiled loops: by name, so that machine code with them can be kept.
+"""Functions of the C library, for kernels and for the same code when it runs as Python.
 
-Arguments are numbers, memory is given by its address. A negative answer is a failure; why is not told.
+Arguments are numbers, and memory is passed by address. A negative result is a failure; ``errno`` is not available.
 """
 
+import ctypes
 from collections.abc import Callable
-from typing import cast
+from typing import Any
 
-from nfvportal.plane.loops import IS_MAKING
+from nfvportal.plane.jit.kernels import external
 
-_int, _long = "int32", "int64"
+_libc = ctypes.CDLL(None)
+_int, _long = ctypes.c_int, ctypes.c_long
 
 
-def _call(name: str, answer: str, *arguments: str) -> Callable[..., int]:
-    if not IS_MAKING:
-        return cast(Callable[..., int], None)  # nobody calls it here
-    from numba import types
-
-    kinds = [getattr(types, kind) for kind in arguments]
-    return cast(Callable[..., int], types.ExternalFunction(name, getattr(types, answer)(*kinds)))
+def _call(name: str, result: Any, *arguments: Any) -> Callable[..., int]:
+    function = _libc[name]
+    function.restype, function.argtypes = result, arguments
+    return external(function)
 
 
 recv = _call("recv", _long, _int, _long, _long, _int)
+recvmsg = _call("recvmsg", _long, _int, _long, _int)
 send = _call("send", _long, _int, _long, _long, _int)
-# Descriptor, messages, their number, flags; for the first also a time-out or 0.
-recvmmsg = _call("recvmmsg", _int, _int, _long, _int, _int, _long)
+# Descriptor, messages, their number, flags.
 sendmmsg = _call("sendmmsg", _int, _int, _long, _int, _int)
 memcpy = _call("memcpy", _long, _long, _long, _long)
 memcmp = _call("memcmp", _int, _long, _long, _long)
 # Descriptor of an epoll, events, how many at most, milliseconds.
 epoll_wait = _call("epoll_wait", _int, _int, _long, _int, _int)
+# Descriptors, their number, a timespec or 0 for "forever", 0.
+ppoll = _call("ppoll", _int, _long, _long, _long, _long)
 usleep = _call("usleep", _int, _int)
 sched_yield = _call("sched_yield", _int)
 clock_gettime = _call("clock_gettime", _int, _int, _long)

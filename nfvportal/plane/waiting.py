@@ -23,7 +23,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import load32, load64, store64
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import clock_gettime, epoll_wait, recv, sched_yield, usleep

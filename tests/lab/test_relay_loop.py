@@ -1,8 +1,6 @@
 """The loop of a link, as Python and as machine code."""
 
 import socket
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from ctypes import addressof, c_int32, c_uint8
@@ -10,11 +8,12 @@ from ctypes import addressof, c_int32, c_uint8
 import pytest
 
 from nfvportal.lab.link_model import COUNTERS, Direction, Slot, open_direction, reshape
-from nfvportal.lab.relay import LOOP_SOURCES, Loop
+from nfvportal.lab.relay import Loop
 from nfvportal.lab.relay_loop import FRAME_MAX_BYTES, move_frames, new_exchange
 from nfvportal.lab.topology import LinkShape
-from nfvportal.plane.kept_code import kept_path, load_code
+from nfvportal.plane.jit.kernels import kernel_of
 
+AS_PYTHON = kernel_of(move_frames).py_func
 SLOTS = 64
 FRAMES = [bytes([number]) * (14 + number) for number in range(40)]
 SHAPE = LinkShape(rate_bps=None, delay_ms=0, loss_ratio=0.3, queue_bytes=65_536)
@@ -23,10 +22,7 @@ SHAPE = LinkShape(rate_bps=None, delay_ms=0, loss_ratio=0.3, queue_bytes=65_536)
 @pytest.fixture(scope="module")
 def machine_code() -> Loop:
     """Compiled by the set-up for tests; else now."""
-    path = kept_path(LOOP_SOURCES)
-    if not path.exists():
-        subprocess.run([sys.executable, "-m", "nfvportal.lab.warming"], check=True)
-    return load_code(path)
+    return kernel_of(move_frames).entry
 
 
 def waiting(end: socket.socket) -> Iterator[bytes]:
@@ -64,8 +60,8 @@ def passed(*loops: Loop) -> tuple[list[list[bytes]], list[list[int]]]:
 
 
 def test_machine_code_does_what_python_does_and_goes_on_where_it_was(machine_code: Loop) -> None:
-    expected = passed(move_frames, move_frames)
+    expected = passed(AS_PYTHON, AS_PYTHON)
     assert expected[0][0] != expected[0][1], "each direction loses frames of its own"
     assert 0 < len(expected[0][0]) < 2 * len(FRAMES)
-    assert passed(move_frames, machine_code) == expected
+    assert passed(AS_PYTHON, machine_code) == expected
     assert passed(machine_code, machine_code) == expected

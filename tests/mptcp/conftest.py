@@ -3,10 +3,9 @@
 import pytest
 
 from apps.mptcp import engine
-from apps.mptcp.engine.warming import warm_up
-from nfvportal.plane.compiling import keep_all
+from nfvportal.plane.jit.builds import wait_until_ready
 
 
 @pytest.fixture(scope="session", autouse=True)
 def _loops_compiled() -> None:
-    keep_all(engine, warm_up)
+    wait_until_ready(engine.KERNEL_SET)

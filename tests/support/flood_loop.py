@@ -1,7 +1,7 @@
 """The loop of ``rack_flood.py``."""
 
 from nfvportal.plane.bursts import put_frame, send_frames
-from nfvportal.plane.loops import compiled
+from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.memory import load64
 from nfvportal.plane.packet_socket import BURST
 

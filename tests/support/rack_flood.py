@@ -10,7 +10,7 @@ from pathlib import Path
 
 from apps.chains.engine.packets.capture_file import read_pcap
 from nfvportal.plane.bursts import Burst
-from nfvportal.plane.loops import load_all
+from nfvportal.plane.jit.kernels import load_all
 from nfvportal.plane.packet_socket import BURST, PacketSocket
 from nfvportal.plane.shared_memory import SharedMemory
 from tests.support.flood_loop import put_and_send

@@ -19,8 +19,8 @@ from apps.chains.engine.nfs.foreign import nftables_ruleset, ngrep_pattern
 from apps.chains.engine.nfs.nft_rules import counters_of, ruleset_check
 from apps.chains.engine.packets.capture_file import write_pcap
 from nfvportal.agent.commands import command, tool
-from nfvportal.lab.kernel import die_with_parent, inside_network, new_network
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.linux import die_with_parent, inside_network, new_network
 from nfvportal.plane.packet_socket import is_listened_to
 
 _WHERE: Final = re.compile(r"/dev/stdin:(\d+):(\d+)(?:-\d+)?: (?:Error: )?")

@@ -21,7 +21,7 @@ import time
 from typing import Final
 
 from nfvportal.agent.commands import command
-from nfvportal.lab.kernel import CLONE_NEWNET, offloads_off, unshare, write_sysctls
+from nfvportal.lib.linux import CLONE_NEWNET, offloads_off, unshare, write_sysctls
 from nfvportal.plane.bursts import Burst
 from nfvportal.plane.frame_ring import RingSocket, frame_copy, give_back, receive
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket

@@ -30,11 +30,12 @@ from apps.chains.engine.nfs.foreign import FOREIGN, foreign_check
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.plane.shim import ETHER_TYPE, Malformed, shim_decode
 from nfvportal.agent.realtime import use_precedence
-from nfvportal.lab.kernel import die_with_parent, wait_precisely
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.linux import die_with_parent, wait_precisely
 from nfvportal.plane.bundles import Neighbours, hello, is_bundle
 from nfvportal.plane.frame_ring import RingSocket
-from nfvportal.plane.loops import load_all
+from nfvportal.plane.jit.builds import wait_until_ready
+from nfvportal.plane.jit.kernels import load_all
 from nfvportal.plane.packet_socket import PacketSocket, mtu_ensure
 from nfvportal.plane.waiting import Waiter
 
@@ -296,6 +297,7 @@ def main() -> None:
     use_precedence()
     control = socket.socket(fileno=descriptor)
     control.setblocking(True)
+    wait_until_ready("apps.chains.agent.fast.warming")
     load_all()
     forwarder = Forwarder(kind, name, control)
     gc.freeze()

@@ -3,15 +3,20 @@
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from apps.chains.agent.specs import PathSpec
 from apps.chains.engine.plane.operators import Operator
 
-if TYPE_CHECKING:
-    from apps.chains.agent.fast.merges import Merge
-
 Emit = Callable[[str, dict[str, object]], None]
+
+
+class Queue(Protocol):
+    """What reports need of a merge (``fast.merges.Merge``)."""
+
+    @property
+    def depth(self) -> int:
+        """Packets and nils that wait."""
 
 
 class PathRun:
@@ -26,7 +31,7 @@ class PathRun:
         self.services_us: dict[int, list[float]] = {operator.id: [] for operator in spec.table.operators}
         # Of merges: from the first branch to the last.
         self.waits_us: dict[int, list[float]] = {operator.id: [] for operator in spec.table.operators}
-        self.merges: dict[int, Merge] = {}
+        self.merges: dict[int, Queue] = {}
 
 
 class Device:

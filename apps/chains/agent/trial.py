@@ -31,7 +31,7 @@ from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import operator_table_to_json
 from nfvportal.agent.commands import command
-from nfvportal.lab.kernel import CLONE_NEWNET, die_with_parent, unshare
+from nfvportal.lib.linux import CLONE_NEWNET, die_with_parent, unshare
 from nfvportal.plane.packet_socket import PacketSocket
 
 _SIGNATURES: Final = {"signatures": [{"name": "passwd", "pattern": "/etc/passwd"}]}

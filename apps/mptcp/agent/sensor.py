@@ -18,7 +18,7 @@ from apps.mptcp.engine.packets.capture import CaptureDecoder
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.checks import flag_of, number_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.compiling import is_all_kept
+from nfvportal.plane.jit.builds import is_ready
 
 # IPv4 with options and TCP with options: what a sample must hold to be worth anything.
 SNAPLEN_MIN: Final = 100
@@ -29,7 +29,7 @@ COMPILED_EVERY_S: Final = 0.5
 
 async def loops_wait() -> None:
     """Wait until the decoders are compiled, which another process does: the agent's own loop must not stand still."""
-    while not is_all_kept(engine):  # noqa: ASYNC110  # no event comes from there
+    while not is_ready(engine.KERNEL_SET):  # noqa: ASYNC110  # no event comes from there
         await asyncio.sleep(COMPILED_EVERY_S)
 
 

@@ -1,14 +1,13 @@
-"""Calls every loop that captures, sensors and the association need, so that it is compiled: ``plane.compiling``."""
+"""The kernel set of captures, sensors and the association: ``warm_up`` calls each kernel once."""
 
 from typing import Final
 
-from apps.mptcp import engine
 from apps.mptcp.engine.answers.values import FlowKey
 from apps.mptcp.engine.connections.associator import Associator
 from apps.mptcp.engine.packets import capture
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag, address_text
 from apps.mptcp.engine.thresholds import AssociatorConfig
-from nfvportal.plane.compiling import keep_all
+from nfvportal.plane.jit.kernels import build
 
 _START_US: Final = 1_700_000_000_000_000
 _HOST: Final = 0xFFFF << 32
@@ -66,4 +65,4 @@ def _records(turn: int, *packets: dict[str, int]) -> PacketRecords:
 
 
 if __name__ == "__main__":
-    keep_all(engine, warm_up)
+    build(__spec__.name)

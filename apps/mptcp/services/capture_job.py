@@ -23,7 +23,7 @@ from apps.mptcp.services.captures import capture_open, capture_state_set
 from apps.mptcp.services.connections import connections_store
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.compiling import is_all_kept
+from nfvportal.plane.jit.builds import is_ready
 
 # Reading takes most of the time, storing the rest.
 READ_SHARE: Final = 0.9
@@ -83,7 +83,7 @@ def _read(job: JobHandle, row: Capture) -> dict[str, Any]:
 
 def _wait_compiled(job: JobHandle) -> None:
     """Let the first job on a machine wait for the loops that read captures, and say so."""
-    while not is_all_kept(engine):
+    while not is_ready(engine.KERNEL_SET):
         job.checkpoint()
         job.progress(0, "compiling the loops that read captures: once, about a minute")
         time.sleep(1)

@@ -35,7 +35,7 @@ from apps.mptcp.services.record_log import (
     work_begins,
 )
 from apps.mptcp.services.verdicts import verdicts_follow
-from nfvportal.plane.compiling import is_all_kept
+from nfvportal.plane.jit.builds import is_ready
 
 logger = logging.getLogger(__name__)
 ENTRIES_AT_ONCE: Final = 32
@@ -80,7 +80,7 @@ def domain_associate(*, domain_id: int) -> bool:
 
     Returns at once when another process is at it, or while the loops are being compiled: the sweep asks again.
     """
-    if not is_all_kept(engine):
+    if not is_ready(engine.KERNEL_SET):
         return False
     work_begins(domain_id)
     with domain_lease(domain_id) as is_held:

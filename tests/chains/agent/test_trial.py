@@ -3,7 +3,6 @@
 import json
 import subprocess
 import sys
-from importlib.util import cache_from_source
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ import pytest
 from apps.chains.agent.trial import TRIED
 from apps.chains.engine.nfs.registry import MAKERS
 from nfvportal.inventory.agent_archive import agent_archive
-from nfvportal.plane import loops
+from nfvportal.plane.jit.directory import cache_directory
 from tests.nfvportal.agent.in_namespace import in_namespace, ip_json
 from tests.support.rack import loops_ensure
 
@@ -25,11 +24,9 @@ def test_every_type_of_ours_that_computes_is_tried() -> None:
 def test_classifier_and_server_carry_every_type_without_a_checkout(tmp_path: Path) -> None:
     loops_ensure()
     (tmp_path / "agent.zip").write_bytes(agent_archive())
-    (tmp_path / "cache").mkdir()
-    (tmp_path / "cache/nfvportal").symlink_to(Path(cache_from_source(loops.__file__)).parent)
     before = ip_json("link")
     done = subprocess.run(
-        ["env", f"PYTHONPATH={tmp_path}/agent.zip", f"XDG_CACHE_HOME={tmp_path}/cache",
+        ["env", f"PYTHONPATH={tmp_path}/agent.zip", f"NFV_CACHE_DIR={cache_directory()}",
          sys.executable, "-m", "apps.chains.agent.trial"],
         cwd=tmp_path, capture_output=True, text=True, check=False,
     )  # fmt: skip

@@ -11,7 +11,7 @@ from apps.mptcp.engine.evidence import tokens as names_kernel
 from apps.mptcp.engine.evidence.token_table import HardLinks
 from apps.mptcp.engine.evidence.tokens import put
 from apps.mptcp.engine.thresholds import AssociatorConfig
-from nfvportal.plane.compiling import compiled
+from nfvportal.plane.jit.kernels import compiled
 
 ROWS = 5
 rows, sides, numbers = st.integers(0, ROWS - 1), st.integers(0, 1), st.integers(1, 4)

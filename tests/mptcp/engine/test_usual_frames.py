@@ -6,11 +6,11 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from numba import njit
 
 from apps.mptcp.engine.packets.counts import COUNT_KINDS
 from apps.mptcp.engine.packets.ip_and_tcp import FRAME_FIELDS, read_usual_frames
 from apps.mptcp.engine.packets.records import RECORD
+from nfvportal.plane.jit.kernels import compiled
 from tests.mptcp.engine.decoder_twin import Frame
 from tests.mptcp.engine.decoding import decode_frames, twin_rows
 from tests.mptcp.engine.packet_strategies import u8s, u16s, u32s, v4s
@@ -21,7 +21,7 @@ TIMESTAMP = b"\1\1\x08\x0a" + bytes(range(8))
 ENDS = (b"", b"\1\1", b"\0\0", b"\1\0", b"\1" * 4, b"\4\2", b"\1\1\1")
 
 
-@njit
+@compiled
 def usual_count(b, frames, rows, counts):  # type: ignore[no-untyped-def]  # as compiled code sees it
     """Return how many of the first frames are read in the shorter way."""
     return read_usual_frames(b, frames, 0, 7, rows, 0, counts)

@@ -4,22 +4,21 @@ import importlib
 import inspect
 import pkgutil
 
-from numba.core.dispatcher import Dispatcher
-
 from apps.mptcp import engine
 from apps.mptcp.engine.connections.associator import Associator
 from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.engine.warming import warm_up
+from nfvportal.plane.jit.kernels import Kernel
 from tests.support.mptcp_scene import capture_of, whole
 
 
-def entries() -> dict[str, Dispatcher]:
+def entries() -> dict[str, Kernel]:
     """Return compiled functions that no compiled one calls, by name: those that Python calls."""
     found, called = {}, set()
     for module in pkgutil.walk_packages(engine.__path__, f"{engine.__name__}."):
         own = importlib.import_module(module.name)
         for label, one in inspect.getmembers(own):
-            if isinstance(one, Dispatcher) and one.__module__ == module.name:
+            if isinstance(one, Kernel) and one.__module__ == module.name:
                 found[label] = one
                 called.update(one.py_func.__code__.co_names)
     return {name: one for name, one in found.items() if name not in called}
@@ -28,7 +27,11 @@ def entries() -> dict[str, Dispatcher]:
 def test_everything_that_python_calls_is_compiled_once() -> None:
     warm_up()
     assert len(entries()) > 10
-    assert {name: len(one.signatures) for name, one in entries().items() if len(one.signatures) != 1} == {}
+    assert {
+        name: len(one.dispatcher.signatures)
+        for name, one in entries().items()
+        if len(one.dispatcher.signatures) != 1
+    } == {}
 
 
 def test_restored_records_are_of_the_same_type_to_the_compiler() -> None:

@@ -8,7 +8,7 @@ import pytest
 from nfvportal.plane.bundles import Neighbours, frames_of, hello, is_bundle
 from nfvportal.plane.bursts import FREE_BEFORE, Burst, put_frame, send_frames
 from nfvportal.plane.frame_ring import TO_US, frame_copy, give_back, receive
-from nfvportal.plane.loops import compiled
+from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.packet_socket import TAG_TYPE_VALID, TAG_VALID
 from nfvportal.plane.shared_memory import SharedMemory
 from tests.support.fake_ring import SLOT_COUNT, FakeRing

@@ -107,7 +107,7 @@ def test_one_device_that_cannot_update_does_not_keep_the_others_from_it(
 
 
 LOOP = """
-from nfvportal.plane.loops import compiled
+from nfvportal.plane.jit.kernels import compiled
 
 @compiled
 def double(number: int) -> int:
@@ -115,16 +115,17 @@ def double(number: int) -> int:
 """
 MAKING = """
 from apps import double
-from nfvportal.plane.loops import load_all
+from nfvportal.plane.jit.kernels import build
 
-load_all()
+if __name__ == "__main__":
+    build(__spec__.name)
 """
 
 
 def test_another_version_has_its_machine_code_when_it_begins(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setenv("NFV_CACHE_DIR", str(tmp_path / "cache"))
     monkeypatch.chdir(tmp_path)
     fetched, archive = tmp_path / "agent.new", tmp_path / "agent.zip"
     fetched.write_bytes(agent_archive())
@@ -133,12 +134,12 @@ def test_another_version_has_its_machine_code_when_it_begins(
         written.writestr("apps/making.py", MAKING)
     asyncio.run(updates.make_code(fetched, ["apps.gone", "apps.making"]))
     fetched.rename(archive)
-    look = "from apps import double; from nfvportal.plane.loops import *; print(missing_modules(), double.double(21))"
+    look = "from apps import double; print(double.double.path.exists(), double.double(21))"
     environment = {**os.environ, "PYTHONPATH": str(archive)}
     told = subprocess.run(
         [sys.executable, "-c", look], env=environment, capture_output=True, text=True, check=False
     )
-    assert told.stdout == "[] 42\n", told.stderr
+    assert told.stdout == "True 42\n", told.stderr
 
 
 def test_a_full_disk_costs_no_archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

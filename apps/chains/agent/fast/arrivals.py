@@ -37,7 +37,7 @@ from apps.chains.engine.plane.shim import (
 )
 from nfvportal.plane.frame_ring import DONE as FRAMES_DONE
 from nfvportal.plane.frame_ring import frame_at, frame_size, give_back, leave_off, receive
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import fence, load8, load16, load32, load64, load_shared, net16, net32, store64
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.waiting import has_bell, ready_at, take_bell, time_us, wait

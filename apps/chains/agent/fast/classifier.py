@@ -57,7 +57,7 @@ from nfvportal.plane.frame_ring import (
     receive,
 )
 from nfvportal.plane.headers import ASKED, BACK, VERSION, read_plain
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import load8, load64, store64, store_net16, store_net32
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
 from nfvportal.plane.rule_table import rule_value

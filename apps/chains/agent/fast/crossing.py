@@ -22,7 +22,7 @@ from apps.chains.agent.foreign_space import FRAME_MIN, MARKER_BYTES, NUMBER_AT
 from nfvportal.plane.bursts import put_frame, send_frames
 from nfvportal.plane.fifo_identity import FIRST, INFERRED_DROPS, INSIDE_MAX, NEXT, enter, give_up, leave
 from nfvportal.plane.frame_ring import frame_at, frame_size
-from nfvportal.plane.loops import compiled
+from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.memory import load64, load_shared, store64
 from nfvportal.plane.packet_socket import FRAME_MAX
 from nfvportal.plane.system_calls import memcmp

@@ -9,22 +9,20 @@ lies on the desk until the loop takes it as if it had come from the fabric.
 
 import struct
 from collections.abc import Container, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from apps.chains.agent.runs import Device, PathRun
 from apps.chains.engine.hybrid import Copy
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PACKET_ID_AT, Shim, ShimFlag, shim_encode
 from nfvportal.plane.bursts import FRAMES_MAX, Burst, put_frame, send_frames
 from nfvportal.plane.headers import SEEN_BYTES, header_bytes, read_plain
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import load64, net16, net32, store8, store64
 from nfvportal.plane.packet_socket import FRAME_MAX
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 from nfvportal.plane.waiting import now_ns
-
-if TYPE_CHECKING:
-    from apps.chains.agent.runs import Device, PathRun
 
 NIL, HEADER_ONLY, TRACED = int(ShimFlag.NIL), int(ShimFlag.HEADER_ONLY), int(ShimFlag.TRACED)
 _HOP = struct.Struct("=40sqq")
@@ -183,7 +181,7 @@ class Exit:
     """
 
     def __init__(
-        self, device: "Device", run: "PathRun", hops: Sequence[Hop], starts: Container[int] = ()
+        self, device: Device, run: PathRun, hops: Sequence[Hop], starts: Container[int] = ()
     ) -> None:
         self.mirrors: list[tuple[Operator, int, int, int]] = []
         self.here: set[int] = set()

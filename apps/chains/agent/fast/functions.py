@@ -44,8 +44,8 @@ from nfvportal.plane.headers import (
     write_dscp,
     write_port,
 )
+from nfvportal.plane.jit.kernels import inlined
 from nfvportal.plane.journal import put64
-from nfvportal.plane.loops import inlined
 from nfvportal.plane.memory import load8, load16, load32, load64, net16, net32, store8, store32, store64
 from nfvportal.plane.rule_table import Rule, RuleTable, rule_value
 from nfvportal.plane.shared_memory import SharedMemory

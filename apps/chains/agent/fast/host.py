@@ -15,11 +15,12 @@ import struct
 import time
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from apps.chains.agent.fast.arrivals import depart
 from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
 from apps.chains.agent.fast.functions import NUMBERS, HostedFunction
+from apps.chains.agent.fast.lanes import Lane
 from apps.chains.agent.fast.slots import (
     DONE,
     FATE,
@@ -51,9 +52,6 @@ from apps.chains.engine.plane.merging import undeclared_writes
 from nfvportal.plane.journal import undo
 from nfvportal.plane.packet_socket import FRAME_MAX
 from nfvportal.plane.shared_memory import SharedMemory
-
-if TYPE_CHECKING:
-    from apps.chains.agent.fast.lanes import Lane
 
 logger = logging.getLogger(__name__)
 _WORD, SLOT = struct.Struct("=q"), struct.Struct("=7q")
@@ -177,7 +175,7 @@ class FunctionHost:
             self.pid = 0
         undo(self.address + JOURNAL, self.word(DONE))
 
-    def hold(self, instances: Sequence[Instance], lanes: Sequence["Lane"]) -> None:
+    def hold(self, instances: Sequence[Instance], lanes: Sequence[Lane]) -> None:
         """Work with these functions and lanes; the process is replaced if it does not know them all."""
         self.instances, self.lanes = instances, lanes
         held = (*instances, *lanes)

@@ -11,8 +11,9 @@ itself while their process has nothing to do: to wake it, and be woken, would ta
 """
 
 import struct
+from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from apps.chains.agent.fast.exits import (
     HEADER_ONLY,
@@ -52,18 +53,15 @@ from apps.chains.agent.fast.slots import (
     slot_at,
     work,
 )
+from apps.chains.agent.runs import PathRun
 from apps.chains.engine.plane.merging import Fate
 from apps.chains.engine.plane.operators import Operator
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, TIME_AT, TIME_SPAN
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.journal import NO_STEP, begin
-from nfvportal.plane.loops import compiled, inlined
 from nfvportal.plane.memory import fetch, load8, load64, net16, net32, store8, store64, store_shared
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
-
-if TYPE_CHECKING:
-    from apps.chains.agent.fast.host import Instance
-    from apps.chains.agent.runs import PathRun
 
 _STAGES: Final = 8 * PROGRAM_MAX
 HOST = 8 + _STAGES
@@ -179,6 +177,26 @@ class Block(NamedTuple):
     end: int
 
 
+class _Addressed(Protocol):
+    address: int
+
+
+class Stage(Protocol):
+    """What a lane needs of a network function instance (``host.Instance``)."""
+
+    address: int
+    counters: Counter[str]
+    handled_count: int
+
+    @property
+    def function(self) -> object | None:
+        """Its state in shared memory; ``None`` for a third-party program."""
+
+    @property
+    def host(self) -> _Addressed:
+        """The process that runs it."""
+
+
 class Lane:
     """One lane.
 
@@ -189,9 +207,9 @@ class Lane:
 
     def __init__(
         self,
-        run: "PathRun",
+        run: PathRun,
         operators: Sequence[Operator],
-        instances: Sequence["Instance"],
+        instances: Sequence[Stage],
         blocks: Sequence[Block],
         exit: Exit,
     ) -> None:

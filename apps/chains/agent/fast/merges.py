@@ -10,7 +10,7 @@ Deviation from ``engine.merging.Merger``: what finds its queue full is gone, ins
 """
 
 import struct
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from apps.chains.agent.fast.exits import (
     ASKED,
@@ -24,6 +24,7 @@ from apps.chains.agent.fast.exits import (
     pass_on,
     tell,
 )
+from apps.chains.agent.runs import PathRun
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.packets.protocols import TCP, UDP
@@ -44,14 +45,11 @@ from nfvportal.plane.headers import (
     write_dscp,
     write_port,
 )
-from nfvportal.plane.loops import compiled, inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import load8, load64, net16, store8, store64
 from nfvportal.plane.packet_socket import FRAME_MAX
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcmp, memcpy
-
-if TYPE_CHECKING:
-    from apps.chains.agent.runs import PathRun
 
 EXIT, BRANCHES, BASE, HAS_TTL, TIMEOUT_NS, IS_ASKED, LAST_ID, IN, FATES = range(0, 72, 8)
 MERGED, DROPPED, CONFLICT, LOST, TIMED_OUT, LATE, TABLE_FULL = range(7)
@@ -278,7 +276,7 @@ def give_up(desk: int, merge: int) -> None:
 class Merge:
     """One merge of one path and epoch."""
 
-    def __init__(self, run: "PathRun", operator: Operator, exit: Exit) -> None:
+    def __init__(self, run: PathRun, operator: Operator, exit: Exit) -> None:
         assert operator.merge is not None
         self.run, self.operator, self.exit, self.rule = run, operator, exit, operator.merge
         self._memory = SharedMemory(_ENTRIES + self.rule.branch_count * _PLACES * _ENTRY_BYTES)
@@ -368,7 +366,7 @@ class Merge:
         ]
 
 
-def _behind(run: "PathRun", merge: int, branches: set[int]) -> set[int]:
+def _behind(run: PathRun, merge: int, branches: set[int]) -> set[int]:
     """Return the network functions that lead into these branches of a merge, back to where the block begins."""
     found: set[int] = set()
     operators = run.spec.table.operators

@@ -14,8 +14,8 @@ from apps.chains.agent.fast.functions import ASK, BALANCER, DROP, NAT, PASS, han
 from apps.chains.engine.plane.shim import HEADER_BYTES, ShimFlag
 from nfvportal.plane.bursts import FREE_BEFORE
 from nfvportal.plane.headers import SEEN_BYTES, read_plain
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.journal import JOURNAL_BYTES, begin, put64
-from nfvportal.plane.loops import compiled, inlined
 from nfvportal.plane.memory import fence, fetch, load64, load_shared, store64, store_shared
 from nfvportal.plane.packet_socket import FRAME_MAX
 from nfvportal.plane.system_calls import recv, send

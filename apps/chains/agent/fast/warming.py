@@ -1,9 +1,9 @@
-"""Makes the loops that carry chains, unless they are kept: ``plane.loops``."""
+"""The kernel set of the chains' fast path. Agents run this module from a new archive before they update."""
 
 from apps.chains.agent.fast import classifier, server
-from nfvportal.plane.loops import load_all
+from nfvportal.plane.jit.kernels import build
 
 PARTS = classifier, server  # these import all others
 
 if __name__ == "__main__":
-    load_all()
+    build(__spec__.name)

@@ -11,7 +11,7 @@ import numpy as np
 from apps.mptcp.engine.packets.records import Has, TcpFlag
 from apps.mptcp.engine.subflows import layout
 from apps.mptcp.engine.thresholds import IDLE_BYTES_32, JUMP_BYTES_32, OUTLIER_BYTES, QUIET_US
-from nfvportal.plane.compiling import inlined
+from nfvportal.plane.jit.kernels import inlined
 
 
 @inlined

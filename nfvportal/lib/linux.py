@@ -1,4 +1,4 @@
-"""The few kernel calls the lab needs that Python 3.11 does not have: namespaces, mounts, death signals, ioctls."""
+"""Linux system calls that Python 3.11 lacks: namespaces, mounts, death signals, ioctls."""
 
 import ctypes
 import fcntl

@@ -1,0 +1,1 @@
+"""The JIT pipeline: declares, compiles, caches and loads kernels. See ``../README.md``."""
