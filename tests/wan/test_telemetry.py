@@ -14,8 +14,9 @@ from hypothesis import strategies as st
 
 from apps.wan.models import ClassRates, HostSubflows, LinkLatest, LinkState, ProxyUse, SitePair, WanLink
 from apps.wan.selectors import CLASSES_FRESH, PROXY_FRESH, pair_snapshot, wan_snapshot
-from apps.wan.services.rows import GATEWAY, HOST, TRAFFIC, Batch, rows_of
+from apps.wan.services.rows import GATEWAY, HOST, TRAFFIC, rows_of
 from apps.wan.tasks import ingest_gateway_samples, ingest_host_samples, ingest_traffic_samples
+from nfvportal.lib.sample_rows import Batch
 from nfvportal.live.publish import encode
 from tests.support.devices import device_id
 from tests.support.examples import examples

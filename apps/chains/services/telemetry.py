@@ -20,16 +20,14 @@ from apps.chains.services.alarms import silence_check, slo_check
 from apps.chains.services.announcements import LIST_TOPIC, topic_of
 from apps.chains.services.calibration import RECENT_KEPT
 from apps.chains.services.telemetry_rows import (
+    CLASSIFIER,
     CLASSIFIER_COUNTS,
-    CLASSIFIER_OPTIONAL,
-    CLASSIFIER_REQUIRED,
+    SERVER,
     SERVER_COUNTS,
-    SERVER_OPTIONAL,
-    SERVER_REQUIRED,
-    Columns,
     rows_of,
 )
 from nfvportal.inventory.models import Device
+from nfvportal.lib.sample_rows import Columns
 from nfvportal.live.publish import publish_latest
 
 CLOCK_SLACK: Final = timedelta(hours=1)
@@ -46,7 +44,7 @@ def server_samples_ingest(*, device_id: int, columns: Columns) -> int:
     device_name = Device.objects.filter(pk=device_id).values_list("name", flat=True).first()
     if device_name is None:
         return 0
-    there, back = _directions(rows_of("chains.server", columns, SERVER_REQUIRED, SERVER_OPTIONAL))
+    there, back = _directions(rows_of(SERVER, columns))
     rows = there + [{**row, "operator": row["operator"] + RETURN_OPERATORS} for row in back]
     stored = 0
     for chain, epoch, is_shown, told in _by_epoch(rows):
@@ -110,7 +108,7 @@ def classifier_samples_ingest(*, columns: Columns) -> int:
 
     Only the epoch that packets take counts. Late and repeated seconds change nothing.
     """
-    rows, back = _directions(rows_of("chains.classifier", columns, CLASSIFIER_REQUIRED, CLASSIFIER_OPTIONAL))
+    rows, back = _directions(rows_of(CLASSIFIER, columns))
     stored = 0
     for chain, epoch, is_shown, told in _by_epoch(rows):
         if not is_shown:

@@ -1,19 +1,13 @@
-"""Columns as agents send them, to rows that can be stored. What is odd is left out, never half taken.
-
-A batch whose columns differ in length, or that lacks a required column, is refused as a whole; a row in which a value
-breaks its column's limit is left out. Either is counted, none is an error: an agent cannot mend what it measured.
-"""
+"""The limits of every column that gateways and hosts send; ``lib.sample_rows`` applies them."""
 
 import math
 import re
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
 from prometheus_client import Counter
 
-Columns = Mapping[str, Sequence[Any]]
-Check = Callable[[object], bool]
+from nfvportal.lib.sample_rows import Batch, Columns, count, number, text, valid_rows
+
 MAX_MS: Final = 3_600_000.0
 MAX_BPS: Final = 1e13
 MAX_COUNT: Final = 2**31 - 1
@@ -23,36 +17,6 @@ _ADDRESS = re.compile(r"[0-9A-Fa-f.:]{2,45}")
 REFUSED = Counter(
     "nfvportal_wan_rows_refused", "Rows of samples that break a limit of their column", ["batch"]
 )
-
-
-def number(low: float, high: float) -> Check:
-    """Accept numbers from ``low`` to ``high``; NaN is in no range."""
-
-    def check(value: object) -> bool:
-        is_number = isinstance(value, int | float) and not isinstance(value, bool)
-        return is_number and low <= value <= high  # type: ignore[operator]
-
-    return check
-
-
-def count(low: int, high: int) -> Check:
-    """Accept whole numbers from ``low`` to ``high``."""
-    in_range = number(low, high)
-    return lambda value: isinstance(value, int) and in_range(value)
-
-
-def text(pattern: re.Pattern[str]) -> Check:
-    """Accept text that is wholly of a pattern."""
-    return lambda value: isinstance(value, str) and pattern.fullmatch(value) is not None
-
-
-@dataclass(frozen=True, slots=True)
-class Batch:
-    """What a kind of batch holds: column -> check. ``optional`` columns may be missing, or hold ``None``."""
-
-    name: str
-    required: Mapping[str, Check]
-    optional: Mapping[str, Check]
 
 
 # TABLES: limits of every column; other columns are ignored.
@@ -116,24 +80,4 @@ TRAFFIC: Final = Batch(
 
 def rows_of(batch: Batch, columns: Columns) -> list[dict[str, Any]] | None:
     """Return the rows that keep every limit, with a value or ``None`` for each column; ``None``: refused as a whole."""
-    lengths = {len(values) if isinstance(values, list) else -1 for values in columns.values()}
-    if len(lengths) != 1 or lengths == {-1} or not batch.required.keys() <= columns.keys():
-        REFUSED.labels(batch.name).inc(max(0, *lengths, 0))
-        return None
-    (length,) = lengths
-    absent = [None] * length
-    names = [*batch.required, *batch.optional]
-    rows = [
-        dict(zip(names, values, strict=True))
-        for values in zip(*(columns.get(name, absent) for name in names), strict=True)
-    ]
-    good = [row for row in rows if keeps_limits(batch, row)]
-    REFUSED.labels(batch.name).inc(length - len(good))
-    return good
-
-
-def keeps_limits(batch: Batch, row: Mapping[str, Any]) -> bool:
-    """Whether each value of a row, or of an event's data, keeps the limit of its column."""
-    return all(check(row.get(name)) for name, check in batch.required.items()) and all(
-        row.get(name) is None or check(row[name]) for name, check in batch.optional.items()
-    )
+    return valid_rows(batch, columns, REFUSED.labels(batch.name).inc)

@@ -10,7 +10,6 @@ from apps.wan.agent.gateway_spec import TWIN_KEY
 from apps.wan.engine.addresses import parse_shared
 from apps.wan.models import SitePair, Standby
 from apps.wan.services.announcements import announce_pair
-from apps.wan.services.rows import Batch, keeps_limits, text
 from apps.wan.specs import pairs_of_device
 from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.audit.services import audit_record
@@ -21,6 +20,7 @@ from nfvportal.inventory.enrolment import enrolment_open
 from nfvportal.inventory.models import DesiredState, Device, DeviceKind, DeviceStatus
 from nfvportal.inventory.services import Actor, entity_save
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.sample_rows import Batch, keeps_limits, text
 
 BOTH_ACTIVE: Final = "wan.both_active"
 TWIN: Final = Batch(

@@ -10,9 +10,10 @@ from apps.wan.selectors import wan_link_list
 from apps.wan.services.announcements import announce_links
 from apps.wan.services.failovers import moment_of
 from apps.wan.services.reports import MAX_AT_S, links_of
-from apps.wan.services.rows import NAME, Batch, keeps_limits, number, text
+from apps.wan.services.rows import NAME
 from apps.wan.services.standbys import with_standbys_mark
 from nfvportal.events.models import Event
+from nfvportal.lib.sample_rows import Batch, keeps_limits, number, text
 
 TUNNEL: Final = Batch(
     "tunnel",
