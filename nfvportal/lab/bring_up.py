@@ -1,13 +1,13 @@
 """Build a topology out of network namespaces, veth pairs and bridges."""
 
 import shutil
-import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count
 
 from nfvportal.lab.nftables import Nftables, open_nftables
 from nfvportal.lab.topology import FORWARDING_KINDS, Link, LinkEnd, Node, Topology
+from nfvportal.lib.commands import CommandError, run_command
 from nfvportal.lib.linux import inside_network, new_network, offloads_off, write_sysctls
 
 _EVERY_NODE = {
@@ -168,14 +168,7 @@ def _node_commands(node: Node) -> list[str]:
 
 def _ip_batch(commands: list[str], pass_fds: tuple[int, ...] = ()) -> None:
     """Run ``ip`` commands in this thread's namespace, all in one process."""
-    done = subprocess.run(
-        ["ip", "-batch", "-"],
-        input="\n".join(commands) + "\n",
-        text=True,
-        capture_output=True,
-        pass_fds=pass_fds,
-        check=False,
-        timeout=30,
-    )
-    if done.returncode != 0:
-        raise BringUpError(f"ip refused a step: {' '.join(done.stderr.split())}")
+    try:
+        run_command(["ip", "-batch", "-"], "\n".join(commands) + "\n", timeout_s=30, pass_fds=pass_fds)
+    except CommandError as error:
+        raise BringUpError(f"ip rejected a step: {' '.join(error.reason.split())}") from error

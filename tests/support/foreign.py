@@ -10,15 +10,15 @@ from apps.chains.engine.nfs.foreign import FOREIGN
 from apps.chains.engine.nfs.network_function import NetworkFunction, State
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.packet import Packet
-from nfvportal.agent.commands import tool
+from nfvportal.lib.commands import ProgramMissingError, find_program
 
 
 def missing_tool(name: str) -> str | None:
     """Return which program is not installed, ``None`` if it is."""
     try:
-        tool(name)
-    except FileNotFoundError as error:
-        return str(error)
+        find_program(name)
+    except ProgramMissingError as error:
+        return error.reason
     return None
 
 

@@ -18,7 +18,13 @@ from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.nfs.foreign import nftables_ruleset, ngrep_pattern
 from apps.chains.engine.nfs.nft_rules import counters_of, ruleset_check
 from apps.chains.engine.packets.capture_file import write_pcap
-from nfvportal.agent.commands import command, tool
+from nfvportal.lib.commands import (
+    CommandError,
+    CommandTimeoutError,
+    ProgramMissingError,
+    find_program,
+    run_command,
+)
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.linux import die_with_parent, inside_network, new_network
 from nfvportal.plane.packet_socket import is_listened_to
@@ -61,7 +67,7 @@ class Nftables:
 
     def start(self) -> None:
         """Load the rules."""
-        command(["nft", "-f", "-"], self._ruleset)
+        run_command(["nft", "-f", "-"], self._ruleset)
 
     def figures(self) -> Figures:
         """Return packets and bytes of every counter in the rules."""
@@ -69,7 +75,7 @@ class Nftables:
 
 
 def _listing() -> dict[str, Any]:
-    listing: dict[str, Any] = json.loads(command(LISTING))
+    listing: dict[str, Any] = json.loads(run_command(LISTING))
     return listing
 
 
@@ -81,12 +87,13 @@ def nftables_check(params: Mapping[str, Any]) -> None:
     """
     try:
         listing = _loaded(Nftables(params))
-    except FileNotFoundError as error:
+    except ProgramMissingError as error:
         raise InvalidInputError("type", "needs nft on this server: install nftables there") from error
-    except subprocess.TimeoutExpired as error:
+    except CommandTimeoutError as error:
         raise InvalidInputError("params.ruleset", "takes nft too long to load: make it smaller") from error
     except OSError as error:
-        raise InvalidInputError("params.ruleset", nft_words(str(error))) from error
+        reason = error.reason if isinstance(error, CommandError) else str(error)
+        raise InvalidInputError("params.ruleset", nft_words(reason)) from error
     ruleset_check(listing)
 
 
@@ -110,7 +117,7 @@ class Ngrep:
 
     def start(self) -> None:
         """Start it, and wait until it looks at packets."""
-        arguments = [tool("ngrep"), "-d", "in", "-q", "-l", "-R", "-W", "single"]
+        arguments = [find_program("ngrep"), "-d", "in", "-q", "-l", "-R", "-W", "single"]
         arguments += ["-i"] * self._is_ignoring_case
         self._process = subprocess.Popen(
             [*arguments, "--", self._pattern],
@@ -153,14 +160,14 @@ def ngrep_check(params: Mapping[str, Any]) -> None:
         with path.open("wb") as file:
             write_pcap(file, ())
         try:
-            command(["ngrep", "-q", "-R", "-I", str(path), "--", pattern])
-        except FileNotFoundError as error:
+            run_command(["ngrep", "-q", "-R", "-I", str(path), "--", pattern])
+        except ProgramMissingError as error:
             raise InvalidInputError("type", "needs ngrep on this server: install ngrep there") from error
-        except subprocess.TimeoutExpired as error:
+        except CommandTimeoutError as error:
             raise InvalidInputError("params.pattern", "takes ngrep too long to read") from error
-        except OSError as error:
+        except CommandError as error:
             # As grep does, it fails where it finds nothing; what it looks for is then its last word.
-            said = str(error).strip().splitlines()[-1]
+            said = error.reason.splitlines()[-1]
             if not said.startswith(_NGREP_READY):
                 raise InvalidInputError("params.pattern", f"{said[:200]} (ngrep)") from error
 

@@ -16,11 +16,10 @@ import contextlib
 import os
 import secrets
 import struct
-import subprocess
 import time
 from typing import Final
 
-from nfvportal.agent.commands import command
+from nfvportal.lib.commands import run_command
 from nfvportal.lib.linux import CLONE_NEWNET, offloads_off, unshare, write_sysctls
 from nfvportal.plane.bursts import Burst
 from nfvportal.plane.frame_ring import RingSocket, frame_copy, give_back, receive
@@ -78,7 +77,7 @@ class Space:
         # Packets stay in order where one processor handles them one after the other.
         os.sched_setaffinity(0, {secrets.choice(sorted(os.sched_getaffinity(0)))})
         write_sysctls(_SYSCTLS)
-        command(["ip", "-batch", "-"], _LINKS)
+        run_command(["ip", "-batch", "-"], _LINKS)
         for port in PORTS:
             offloads_off(port)
         self.entry = PacketSocket("entry", 0)
@@ -131,8 +130,8 @@ class Space:
         hook = 'type filter hook ingress device "in" priority -500'
         text = f"table netdev marker {{\n chain ingress {{\n {hook};\n {rule}\n }}\n}}\n"
         # Where this is refused, they pass the bridge like packets, and rules may drop them.
-        with contextlib.suppress(OSError, subprocess.TimeoutExpired):
-            command(["nft", "-f", "-"], text)
+        with contextlib.suppress(OSError):
+            run_command(["nft", "-f", "-"], text)
         self.put_marker(0)
         deadline_s = time.monotonic() + PROBE_WITHIN_S
         while not self.has_markers and time.monotonic() < deadline_s:

@@ -13,7 +13,6 @@ import os
 import select
 import socket
 import struct
-import subprocess
 import threading
 import time
 from collections import Counter
@@ -272,6 +271,4 @@ def _tell_figures(end: socket.socket, program: Program, proxy: Proxy, known: Fig
             os._exit(1)
         except OSError:
             logger.warning("the foreign program does not say what it saw", exc_info=True)
-        except subprocess.TimeoutExpired:
-            logger.warning("the foreign program takes too long to say what it saw")
         time.sleep(FIGURES_EVERY_S)

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-COMMAND_WITHIN_S: Final = 10.0
+from nfvportal.lib.commands import CommandError, CommandTimeoutError, run_command
+
 _FAILED_LINE: Final = re.compile(r"Command failed -:(\d+)")
 
 
@@ -19,22 +20,6 @@ class Bridge:
     ports: tuple[str, ...]
 
 
-async def run(argv: Sequence[str], text: str = "") -> tuple[int, str, str]:
-    """Run a command with ``text`` on its standard input; return exit code, output and what it complained about."""
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *argv,
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.PIPE,
-        )
-    except OSError as error:
-        return 127, "", str(error)
-    async with asyncio.timeout(COMMAND_WITHIN_S):
-        out, error_text = await process.communicate(text.encode())
-    return process.returncode or 0, out.decode(), " ".join(error_text.decode().split())
-
-
 async def run_batch(program: str, commands: list[str]) -> tuple[int, str]:
     """Run commands of ``tc`` or ``bridge`` in one process, up to the first that is refused.
 
@@ -42,17 +27,27 @@ async def run_batch(program: str, commands: list[str]) -> tuple[int, str]:
     """
     if not commands:
         return 0, ""
-    code, _, error = await run([program, "-batch", "-"], "\n".join(commands) + "\n")
-    if code == 0:
-        return 0, ""
-    line = _FAILED_LINE.search(error)
-    index = int(line[1]) - 1 if line else 0
-    return index, _FAILED_LINE.sub("", error).strip() or f"exit code {code}"
+    try:
+        await asyncio.to_thread(run_command, [program, "-batch", "-"], "\n".join(commands) + "\n")
+    except CommandError as error:
+        line = _FAILED_LINE.search(error.reason)
+        reason = " ".join(_FAILED_LINE.sub("", error.reason).split())
+        return int(line[1]) - 1 if line else 0, reason or error.reason
+    return 0, ""
 
 
 async def run_json(argv: Sequence[str]) -> list[dict[str, Any]]:
-    """Return the rows a command prints as JSON; none where it fails."""
-    _, out, _ = await run(argv)
+    """Return the rows a command prints as JSON; none where it fails.
+
+    Raises:
+        CommandTimeoutError: the state of the device is unknown, which is not the same as empty.
+    """
+    try:
+        out = await asyncio.to_thread(run_command, argv)
+    except CommandTimeoutError:
+        raise
+    except CommandError:
+        return []
     rows: list[dict[str, Any]] = json.loads(out or "[]")
     return rows
 

@@ -30,7 +30,7 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import operator_table_to_json
-from nfvportal.agent.commands import command
+from nfvportal.lib.commands import run_command
 from nfvportal.lib.linux import CLONE_NEWNET, die_with_parent, unshare
 from nfvportal.plane.packet_socket import PacketSocket
 
@@ -149,7 +149,7 @@ def main() -> None:
     """Measure and print."""
     die_with_parent(signal.SIGKILL)
     unshare(CLONE_NEWNET)
-    command(["ip", "-batch", "-"], _LINKS)
+    run_command(["ip", "-batch", "-"], _LINKS)
     # Servers that share a machine, as those of the lab do, take turns: they would measure each other.
     with Path(sys.executable).open("rb") as shared:
         fcntl.flock(shared, fcntl.LOCK_EX)

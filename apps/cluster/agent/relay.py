@@ -6,14 +6,15 @@ tunnels. Addresses of the link layer follow from those of the members, so nobody
 
 import json
 import socket
-import subprocess
 import zlib
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, Final
 
+from nfvportal.lib.commands import run_command
 from nfvportal.lib.errors import InvalidInputError
 
 PORT: Final = 4799
@@ -79,7 +80,8 @@ def relays_apply(wanted: Mapping[str, Relay]) -> None:
     for name in [name for name in held if name.startswith(PREFIX) and held[name] != marks.get(name)]:
         _run(f"ip link delete {name}")  # its routes go with it
         for _ in RULES:
-            _run(f"ip rule delete iif {name}", must_work=False)  # one that failed half-way may have none
+            with suppress(InvalidInputError):  # one that failed half-way may have none
+                _run(f"ip rule delete iif {name}")
     for name, relay in wanted.items():
         if held.get(name) != marks[name]:
             _make(relay, marks[name])
@@ -113,12 +115,8 @@ def _hardware(address: str) -> str:
     return ":".join(["02", "00", *(f"{byte:02x}" for byte in IPv4Address(address).packed)])
 
 
-def _run(command: str, text: str = "", *, must_work: bool = True) -> str:
+def _run(command: str, text: str = "") -> str:
     try:
-        done = subprocess.run(
-            command.split(), input=text, capture_output=True, text=True, timeout=10, check=must_work
-        )
-    except (OSError, subprocess.SubprocessError) as error:
-        why = str(getattr(error, "stderr", "") or error).strip()
-        raise InvalidInputError("relays", f"could not be set up: {why[:300]}") from error
-    return done.stdout
+        return run_command(command.split(), text)
+    except OSError as error:
+        raise InvalidInputError("relays", f"could not be set up: {str(error)[:300]}") from error

@@ -10,8 +10,6 @@ portal need not be there. A verdict ends by its time in the kernel too, with nei
 
 import asyncio
 import json
-import shutil
-import subprocess
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -20,6 +18,7 @@ from typing import Any, Final
 
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.checks import list_of, whole_of
+from nfvportal.lib.commands import CommandError, ProgramMissingError, run_command
 from nfvportal.lib.errors import InvalidInputError
 
 TABLE: Final = "nfvportal_mptcp"
@@ -27,7 +26,6 @@ VERDICTS_MAX: Final = 256
 FLOWS_MAX: Final = 256
 TOKENS_MAX: Final = 64
 CHECK_EVERY_S: Final = 10.0
-NFT_WITHIN_S: Final = 10.0
 HOOKS: Final = ("forward", "input", "output")
 Flow = tuple[str, int, str, int]
 
@@ -133,15 +131,12 @@ def run_nft(arguments: Sequence[str], text: str = "") -> str:
     Raises:
         RuntimeError: nft is missing, or says why it refused.
     """
-    program = shutil.which("nft") or shutil.which("nft", path="/usr/sbin:/sbin")
-    if program is None:
-        raise RuntimeError("nft is missing; install the package nftables on this gateway")
-    done = subprocess.run(
-        [program, *arguments], input=text, capture_output=True, text=True, timeout=NFT_WITHIN_S, check=False
-    )
-    if done.returncode != 0:
-        raise RuntimeError(f"nft refused: {done.stderr.strip()[:500]}")
-    return done.stdout
+    try:
+        return run_command(["nft", *arguments], text)
+    except ProgramMissingError as error:
+        raise RuntimeError("nft is missing; install the package nftables on this gateway") from error
+    except CommandError as error:
+        raise RuntimeError(f"nft failed: {error.reason[:500]}") from error
 
 
 class Enforcer:
@@ -198,7 +193,7 @@ class Enforcer:
             try:
                 if is_over or bool(self._in_force) != await asyncio.to_thread(has_table):
                     await self._enforce()
-            except (RuntimeError, OSError, subprocess.SubprocessError) as error:
+            except (RuntimeError, OSError) as error:
                 self._context.emit("mptcp.enforcer_failed", {"error": str(error)[:500]})
 
 
@@ -212,7 +207,7 @@ def dropped_counts() -> dict[int, int]:
     """Return verdict -> packets stopped since its rules were last replaced; empty where nothing is in force."""
     try:
         rows = json.loads(run_nft(["--json", "list", "table", "inet", TABLE]))["nftables"]
-    except (RuntimeError, OSError, subprocess.SubprocessError):
+    except (RuntimeError, OSError):
         return {}
     counts: dict[int, int] = {}
     for row in rows:

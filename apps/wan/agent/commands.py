@@ -1,17 +1,14 @@
 """Programs of the device that this app's roles need."""
 
 import json
-import subprocess
 from pathlib import Path
-from typing import Final
 
+from nfvportal.lib import commands
 from nfvportal.lib.errors import InvalidInputError
-
-COMMAND_TIMEOUT_S: Final = 10
 
 
 def run_command(*words: str, text: str = "", packages: str) -> str:
-    """Return what a command prints.
+    """Return what a command prints; a missing program is reported as an error of the spec.
 
     Args:
         text: what it reads.
@@ -22,16 +19,9 @@ def run_command(*words: str, text: str = "", packages: str) -> str:
         OSError: the command failed.
     """
     try:
-        done = subprocess.run(
-            words, input=text, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT_S
-        )
-    except FileNotFoundError as error:
+        return commands.run_command(words, text)
+    except commands.ProgramMissingError as error:
         raise InvalidInputError("links", f"need {words[0]} on this device: install {packages}") from error
-    except subprocess.TimeoutExpired as error:
-        raise OSError(f"{' '.join(words)} did not end") from error
-    if done.returncode:
-        raise OSError(f"{' '.join(words)}: {done.stderr.strip()}")
-    return done.stdout
 
 
 def held_addresses() -> set[tuple[str, str]]:

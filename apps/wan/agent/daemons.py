@@ -9,7 +9,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.commands import COMMAND_TIMEOUT_S, run_command
+from apps.wan.agent.commands import run_command
+from nfvportal.lib.commands import COMMAND_TIMEOUT_S
 from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)

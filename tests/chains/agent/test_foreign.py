@@ -21,7 +21,7 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import TCP, UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
-from nfvportal.agent.commands import command
+from nfvportal.lib.commands import run_command
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.packet_socket import FRAME_MAX
 from tests.chains.agent.foreign_bed import (
@@ -403,7 +403,7 @@ def test_a_server_says_applied_when_its_proxies_run() -> None:
 def test_ports_hold_no_address_and_say_nothing() -> None:
     space = Space()
     assert space.markers_probe()
-    assert not command(["ip", "-o", "address", "show", "scope", "link"]).strip()
+    assert not run_command(["ip", "-o", "address", "show", "scope", "link"]).strip()
     udp = build_frame(replace(PARTS, proto=UDP))
     space.put(udp)
     space.put_marker(7)
