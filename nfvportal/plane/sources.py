@@ -41,7 +41,8 @@ def _read(path: str) -> tuple[str, tuple[str, ...]]:
     imported = []
     for module, names in _IMPORT.findall(content.decode()):
         root = _root_of(module.partition(".")[0], Path(path))
-        if root is None:
+        # The JIT pipeline adds its own part to each key.
+        if root is None or module.startswith("nfvportal.plane.jit"):
             continue
         place = f"{root}/{module.replace('.', '/')}"
         # What is imported from a package may be a module.

@@ -22,7 +22,8 @@ from nfvportal.plane.sources import source_digest
 
 # During an update or a rollback two versions use the cache.
 VERSIONS_MAX: Final = 4
-_COMPILER: Final = str(Path(__file__).with_name("compiler.py"))
+# The files of the pipeline that decide what machine code is generated.
+_COMPILER: Final = [str(Path(__file__).with_name(name)) for name in ("compiler.py", "kernels.py")]
 
 
 def cache_path(name: str, digest: str, suffix: str) -> Path:
@@ -59,4 +60,4 @@ def _toolchain() -> str:
         source_digest(str(Path(numba.origin).with_name("_version.py"))) if numba and numba.origin else ""
     )
     cpu = llvm.get_host_cpu_name(), llvm.get_host_cpu_features().flatten()
-    return "\n".join((source_digest(_COMPILER), sys.version, numba_version, llvmlite.__version__, *cpu))
+    return "\n".join((*map(source_digest, _COMPILER), sys.version, numba_version, llvmlite.__version__, *cpu))

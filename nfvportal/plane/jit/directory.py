@@ -7,10 +7,10 @@ import tempfile
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
-from typing import Final
+
+from nfvportal.layout import IMPORT_ROOT, IS_CHECKOUT
 
 logger = logging.getLogger(__name__)
-_ROOT: Final = Path(__file__).parents[3]
 
 
 @cache
@@ -33,8 +33,8 @@ def _candidates() -> Iterator[Path]:
     # The systemd units of earlier releases set only this one.
     if for_numba := os.environ.get("NUMBA_CACHE_DIR"):
         yield Path(for_numba, "nfvportal").absolute()
-    if all(os.path.isfile(_ROOT / name) for name in ("manage.py", "pyproject.toml")):  # noqa: PTH113  # never raises
-        yield _ROOT / "__pycache__" / "kernels"
+    if IS_CHECKOUT:
+        yield IMPORT_ROOT / "__pycache__" / "kernels"
     for_user = Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"))  # noqa: PTH111  # never raises
     if for_user.is_absolute():
         yield for_user / "nfvportal"
