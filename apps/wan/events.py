@@ -128,6 +128,8 @@ class FailoverData(TypedDict):
     moves: list[dict[str, Any]]
     reported_by: list[str]
     restored_at_s: float | None
+    acknowledged_at_s: float | None
+    acknowledged_by: str
 
 
 class DrillData(TypedDict):

@@ -558,6 +558,8 @@ class FailoverEvent(models.Model):
     moves = models.JSONField(default=list)
     reports = models.JSONField(default=dict)
     restored_at = models.DateTimeField(null=True, blank=True)
+    acknowledged_at = models.DateTimeField(null=True, blank=True)
+    acknowledged_by = models.CharField(max_length=150, blank=True, default="")
 
     class Meta:
         ordering = ("-detected_at", "-id")

@@ -2,6 +2,7 @@
 
 from typing import Any, cast
 
+from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from apps.wan.agent.gateway_spec import MAX_DRILL_S
@@ -137,6 +138,7 @@ class MapChangeSerializer(StrictSerializer):
         return {int(key): link for key, link in mapping.items()}
 
 
+@extend_schema_serializer(deprecate_fields=["acknowledged_at_s", "acknowledged_by"])
 class FailoverSerializer(serializers.Serializer[FailoverEvent]):
     """A failover and what it cost; null is not known (yet)."""
 
@@ -159,6 +161,8 @@ class FailoverSerializer(serializers.Serializer[FailoverEvent]):
     moves = serializers.ListField(child=serializers.DictField())
     reported_by = serializers.ListField(child=serializers.CharField())
     restored_at_s = serializers.FloatField(allow_null=True)
+    acknowledged_at_s = serializers.FloatField(allow_null=True)
+    acknowledged_by = serializers.CharField()
 
     def to_representation(self, instance: FailoverEvent) -> dict[str, Any]:
         """Return the same data as the live stream."""

@@ -15,6 +15,7 @@ from rest_framework.response import Response
 from rest_framework.views import APIView
 
 from apps.wan import selectors
+from apps.wan.api.deprecated import FailoverAcknowledgement
 from apps.wan.api.serializers import (
     DrillSerializer,
     FailoverSerializer,
@@ -207,10 +208,10 @@ class MapEpochViewSet(ReadViewSet):
 
 
 @_filters(link="name of a link", pair="name of a site pair")
-class FailoverViewSet(ReadViewSet):
+class FailoverViewSet(FailoverAcknowledgement, ReadViewSet):
     """Failovers, newest first."""
 
-    by_site = READ_BY_SITE
+    by_site = (*READ_BY_SITE, "acknowledge")
     site_paths = ("wan_link__pair__gateway_a__site", "wan_link__pair__gateway_b__site")
     serializer_class = FailoverSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-detected_at", "-id")

@@ -174,6 +174,8 @@ def failover_data(row: FailoverEvent) -> FailoverData:
         "moves": row.moves,
         "reported_by": sorted(row.reports),
         "restored_at_s": row.restored_at.timestamp() if row.restored_at else None,
+        "acknowledged_at_s": row.acknowledged_at.timestamp() if row.acknowledged_at else None,
+        "acknowledged_by": row.acknowledged_by,
     }
 
 
