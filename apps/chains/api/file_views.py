@@ -4,7 +4,7 @@ from typing import Any
 
 from django.http import HttpResponse
 from drf_spectacular.types import OpenApiTypes
-from drf_spectacular.utils import extend_schema
+from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework import status
 from rest_framework.decorators import action
 from rest_framework.request import Request
@@ -17,13 +17,14 @@ from apps.chains.api.serializers import (
     ChainSerializer,
     VerdictsSerializer,
 )
-from apps.chains.formats.chain_file import ChainFile, ChainFileError, chain_file_read, chain_file_write
+from apps.chains.formats.chain_file import ChainFile, ChainFileError, chain_file_read
+from apps.chains.formats.export import CONTENT_TYPES, FORMATS, chain_export
 from apps.chains.mapping import definition_shown
 from apps.chains.services.analysis import pairs_analyse
 from apps.chains.services.chains import chain_create, definition_check
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.rest.problems import CONTENT_TYPE, problem
-from nfvportal.rest.strict import check_filters
+from nfvportal.rest.strict import check_filters, choice_filter
 
 
 class ChainFiles(GenericViewSet[Any]):
@@ -62,12 +63,18 @@ class ChainFiles(GenericViewSet[Any]):
         headers = {"ETag": f'"{row.version}"'}
         return Response(ChainSerializer(row).data, status=status.HTTP_201_CREATED, headers=headers)
 
-    @extend_schema(responses={(200, "text/plain"): OpenApiTypes.STR}, filters=False)
+    @extend_schema(
+        responses={(200, "text/plain"): OpenApiTypes.STR},
+        parameters=[OpenApiParameter("format", OpenApiTypes.STR, enum=list(FORMATS))],
+        filters=False,
+    )
     @action(detail=True, pagination_class=None)
     def export(self, request: Request, name: str) -> HttpResponse:
-        """Return the chain as a YAML file, without its secrets: who imports it enters them again."""
-        check_filters(request, (), paged=False)
-        text = chain_file_write(definition_shown(self.get_object()))
-        answer = HttpResponse(text, content_type="application/yaml; charset=utf-8")
-        answer["Content-Disposition"] = f'attachment; filename="{name}.yml"'
+        """Return the chain as a file with masked secrets: `yaml` (default), `tosca` or `networking-sfc`."""
+        check_filters(request, ("format",), paged=False)
+        format_ = choice_filter(request, "format", FORMATS) or "yaml"
+        content_type, suffix = CONTENT_TYPES[format_]
+        text = chain_export(definition_shown(self.get_object()), format_)
+        answer = HttpResponse(text, content_type=f"{content_type}; charset=utf-8")
+        answer["Content-Disposition"] = f'attachment; filename="{name}.{suffix}"'
         return answer

@@ -65,14 +65,23 @@ def chain_file_read(text: str) -> ChainFile:
     Raises:
         ChainFileError: naming line, field and limit.
     """
-    node = _compose(text)
-    lines: dict[str, int] = {}
-    _lines_of(node, "", lines, 0)
-    data = _construct(node)
+    data, lines = yaml_read(text, FILE_MAX_CHARS)
     try:
         return _file(data, lines)
     except InvalidInputError as error:
         raise ChainFileError(line_of(lines, error.field), error.field, error.limit) from error
+
+
+def yaml_read(text: str, max_chars: int) -> tuple[Any, dict[str, int]]:
+    """Return the content of a YAML mapping, and the line of every field.
+
+    Raises:
+        ChainFileError: the text is not YAML, is too large or too deep, uses aliases, or repeats a field.
+    """
+    node = _compose(text, max_chars)
+    lines: dict[str, int] = {}
+    _lines_of(node, "", lines, 0)
+    return _construct(node), lines
 
 
 def chain_file_write(definition: Definition) -> str:
@@ -132,10 +141,10 @@ def constants_parse(data: object) -> CostConstants:
     )
 
 
-def _compose(text: str) -> yaml.Node:
+def _compose(text: str, max_chars: int) -> yaml.Node:
     """Return the text's node tree, without aliases: a few of them make a small file huge."""
-    if len(text) > FILE_MAX_CHARS:
-        raise ChainFileError(1, "", f"must have at most {FILE_MAX_CHARS} characters")
+    if len(text) > max_chars:
+        raise ChainFileError(1, "", f"must have at most {max_chars} characters")
     try:
         depth = 0
         for event in yaml.parse(text, Loader=yaml.SafeLoader):

@@ -4,11 +4,19 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import asdict
 from itertools import groupby
+from typing import Final
 
+from apps.chains.engine.chain import NFS_MAX
 from apps.chains.engine.hybrid import Infeasible
 from apps.chains.engine.placement.answer import Spot
+from apps.chains.engine.placement.planner import DEMANDS_MAX
 from apps.chains.engine.placement.values import PlacedChain, Placement, PlacementTask
 from apps.chains.formats.plan_json import JsonObject
+from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
+from nfvportal.lib.errors import InvalidInputError
+
+INSTANCES_MAX: Final = 100_000
+BUCKETS_MAX: Final = 1024
 
 
 def placement_to_json(answer: Placement | Infeasible, task: PlacementTask) -> JsonObject:
@@ -129,3 +137,38 @@ def before_from_json(data: JsonObject) -> dict[tuple[str, str], tuple[Spot, ...]
         for chain in data["chains"]
         for nf in chain["nfs"]
     }
+
+
+def before_parse(field: str, data: object) -> dict[tuple[str, str], tuple[Spot, ...]]:
+    """Return ``before_from_json`` of a placement that a user supplied.
+
+    Raises:
+        InvalidInputError: the data is not a placement; names the field and the limit.
+    """
+    if not isinstance(data, dict) or data.get("kind") != "placement":
+        raise InvalidInputError(field, "must be a placement, as the command and the API print it")
+    instances = list_of(f"{field}.instances", data.get("instances"), 0, INSTANCES_MAX, "instances")
+    for index, instance in enumerate(instances):
+        at = f"{field}.instances[{index}]"
+        row = object_of(at, instance)
+        text_of(f"{at}.kind", row.get("kind"), 200)
+        text_of(f"{at}.server", row.get("server"), 64)
+        whole_of(f"{at}.number", row.get("number"), 0, INSTANCES_MAX)
+    for index, chain in enumerate(list_of(f"{field}.chains", data.get("chains"), 0, DEMANDS_MAX, "chains")):
+        at = f"{field}.chains[{index}]"
+        text_of(f"{at}.name", object_of(at, chain).get("name"), 64)
+        for number, nf in enumerate(list_of(f"{at}.nfs", chain.get("nfs"), 0, NFS_MAX, "network functions")):
+            _runs_check(f"{at}.nfs[{number}]", nf, len(instances))
+    return before_from_json(data)
+
+
+def _runs_check(field: str, data: object, instance_count: int) -> None:
+    nf, buckets = object_of(field, data), 0
+    text_of(f"{field}.name", nf.get("name"), 64)
+    for index, run in enumerate(list_of(f"{field}.runs", nf.get("runs"), 0, BUCKETS_MAX, "runs")):
+        at = f"{field}.runs[{index}]"
+        owner, count = list_of(at, run, 2, 2, "numbers")
+        whole_of(f"{at}[0]", owner, 0, instance_count - 1)
+        buckets += whole_of(f"{at}[1]", count, 1, BUCKETS_MAX)
+    if buckets > BUCKETS_MAX:
+        raise InvalidInputError(f"{field}.runs", f"must have at most {BUCKETS_MAX} buckets in total")

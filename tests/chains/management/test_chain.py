@@ -76,3 +76,28 @@ def test_no_plan_is_said_with_its_witness_and_code_1(tmp_path: Path) -> None:
     text = FILE.replace("rate_pps: 2000", "rate_pps: 10000000")
     assert "no plan (capacity)" in run(tmp_path, "plan", text=text, code=1)
     assert json.loads(run(tmp_path, "plan", "--json", text=text, code=1))["kind"] == "infeasible"
+
+
+def test_export_prints_each_format(tmp_path: Path) -> None:
+    text = run(tmp_path, "export")
+    assert "type: firewall" in text
+    assert run(tmp_path, "export", "--format", "yaml", text=text) == text
+    assert "- forwarder: firewall" in run(tmp_path, "export", "--format", "tosca")
+    assert "--port-pair-group firewall-group" in run(tmp_path, "export", "--format", "networking-sfc")
+
+
+SPREAD = """\
+name: spread
+rate_pps: 1000
+nfs:
+  - {name: monitor, type: monitor, pinned_server: server-1, service: {mean_us: 200}}
+  - {name: ids, type: ids, pinned_server: server-2, service: {mean_us: 200}}
+"""
+
+
+def test_export_prints_the_switch_rules_of_a_plan(tmp_path: Path) -> None:
+    rules = run(tmp_path, "export", "--format", "openflow", "--path", "7", text=SPREAD)
+    assert "type=all,bucket=output:server-1,bucket=output:server-2" in rules
+    assert "dl_dst=03:00:00:07:01:01" in rules
+    assert "Nothing to do" in run(tmp_path, "export", "--format", "openflow"), "all on one server"
+    assert "--path: must be" in run(tmp_path, "export", "--format", "openflow", "--path", "0", code=1)

@@ -1,4 +1,4 @@
-"""``manage.py chain plan|verify FILE.yml``: chains in files; needs neither portal nor database."""
+"""``manage.py chain plan|verify|export|place FILE.yml``: chains in files; needs neither portal nor database."""
 
 import json
 from pathlib import Path
@@ -8,8 +8,13 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 
 from apps.chains.engine.hybrid import Plan
 from apps.chains.engine.packets.capture_file import read_pcap
+from apps.chains.engine.plane.compile import compile_plan
+from apps.chains.engine.plane.shim import PATH_MAX
+from apps.chains.engine.plane.steering import groups_of
 from apps.chains.formats.chain_file import FILE_MAX_CHARS, ChainFile, ChainFileError, chain_file_read
+from apps.chains.formats.export import FORMATS, chain_export, openflow_write
 from apps.chains.formats.planning import FilePlan, file_plan, plan_lines, random_packets
+from apps.chains.management.place import file_error, place_arguments, place_handle
 from nfvportal.lib.errors import InvalidInputError
 
 PACKETS_DEFAULT, PACKETS_MAX = 10_000, 10_000_000
@@ -22,7 +27,7 @@ class OptionError(InvalidInputError):
 class Command(BaseCommand):
     """Exit code 0: planned, equal, or written; 1: no plan, different, or a file that breaks a limit."""
 
-    help = "Plan a chain in a YAML file, or verify its plan by running both. See apps/chains/README.md."
+    help = "Plan, verify, export or place the chains in YAML files. See docs/chain-commands.md."
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
@@ -42,9 +47,17 @@ class Command(BaseCommand):
         verify.add_argument(
             "--pcap", type=Path, default=None, help="a capture file instead of random packets"
         )
+        export = actions.add_parser("export", help="print the chain for another orchestrator")
+        export.add_argument("file", type=Path, metavar="FILE.yml")
+        export.add_argument("--format", choices=(*FORMATS, "openflow"), default="yaml")
+        export.add_argument("--path", type=int, default=1, help="service path ID in the rules of openflow")
+        place_arguments(actions.add_parser("place", help="place many chains on shared servers and instances"))
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Do it, and turn what is wrong with a file into one line that names the place."""
+        if options["action"] == "place":
+            place_handle(self, options)
+            return
         path: Path = options["file"]
         try:
             text = path.read_text(errors="strict")[: FILE_MAX_CHARS + 1]
@@ -52,13 +65,13 @@ class Command(BaseCommand):
         except (OSError, UnicodeDecodeError) as error:
             raise CommandError(f"cannot read {path}: {error}") from error
         except ChainFileError as error:
-            raise _refusal(path, error) from error
+            raise file_error(path, error) from error
         try:
             getattr(self, f"_{options['action']}")(file, options)
         except OptionError as error:
             raise CommandError(str(error)) from error
         except InvalidInputError as error:
-            raise _refusal(path, file.located(error)) from error
+            raise file_error(path, file.located(error)) from error
 
     def _plan(self, file: ChainFile, options: dict[str, Any]) -> None:
         plan = file_plan(file).as_json()
@@ -109,6 +122,22 @@ class Command(BaseCommand):
         except OSError as error:
             raise OptionError("--pcap", f"cannot be read: {error}") from error
 
+    def _export(self, file: ChainFile, options: dict[str, Any]) -> None:
+        if options["format"] == "openflow":
+            text = self._rules(file, options["path"])
+        else:
+            text = chain_export(file.definition, options["format"])
+        self.stdout.write(text, ending="")
 
-def _refusal(path: Path, error: ChainFileError) -> CommandError:
-    return CommandError(f"{path}:{error.line}: {error.field or 'file'}: {error.limit}")
+    def _rules(self, file: ChainFile, path: int) -> str:
+        """Return the switch rules of the file's plan, for ports that are named after the servers."""
+        if not 1 <= path <= PATH_MAX:
+            raise OptionError("--path", f"must be from 1 to {PATH_MAX}")
+        planned = file_plan(file)
+        if not isinstance(planned.answer, Plan):
+            raise OptionError("", f"there is no plan to export: {planned.answer.witness}")
+        split = planned.answer.split
+        roots = split.roots if split else (planned.answer.root,)
+        table = compile_plan(planned.chain, *roots)
+        ports = {operator.server: operator.server for operator in table.operators}
+        return openflow_write(planned.chain.name, groups_of(table, path, 1), ports)

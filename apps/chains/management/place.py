@@ -1,0 +1,109 @@
+"""``chain place FILE.yml ...``: place the chains of several files together; needs neither portal nor database."""
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError, CommandParser
+
+from apps.chains.engine.chain import Server
+from apps.chains.engine.placement.answer import Before
+from apps.chains.engine.placement.planner import Effort, place
+from apps.chains.formats.chain_file import ChainFileError
+from apps.chains.formats.definition import servers_parse
+from apps.chains.formats.placement_file import (
+    FILE_MAX_CHARS,
+    PlacementFile,
+    PlacementFileError,
+    placement_file_read,
+    placement_task,
+)
+from apps.chains.formats.placement_json import before_parse, placement_to_json
+from apps.chains.formats.placement_text import placement_lines
+from apps.chains.formats.plan_json import servers_from_json
+from nfvportal.lib.checks import number_of
+from nfvportal.lib.errors import InvalidInputError
+
+
+def place_arguments(parser: CommandParser) -> None:
+    """Declare the arguments of ``place``."""
+    parser.add_argument("files", type=Path, nargs="+", metavar="FILE.yml", help="chains, or lists of them")
+    parser.add_argument(
+        "--servers",
+        default=None,
+        metavar="NAME:CORES[:LINK_BPS],...",
+        help="replaces the servers of the files",
+    )
+    parser.add_argument(
+        "--previous",
+        type=Path,
+        default=None,
+        metavar="FILE.json",
+        help="an earlier result; move few of its buckets",
+    )
+    parser.add_argument(
+        "--exact-s", type=float, default=5.0, help="seconds per term for the exact solver; 0 for none"
+    )
+    parser.add_argument("--json", action="store_true", help="print one JSON object")
+
+
+def place_handle(command: BaseCommand, options: Mapping[str, Any]) -> None:
+    """Print the placement; exit code 1 if a chain is rejected, nothing can be placed, or an input is invalid."""
+    files = [_read(path) for path in options["files"]]
+    try:
+        servers = _servers(options["servers"]) if options["servers"] is not None else None
+        before = _previous(options["previous"]) if options["previous"] is not None else None
+        exact_s = number_of("--exact-s", options["exact_s"], 0, 3600)
+        task = placement_task(files, servers)
+        answer = place(task, before=before, effort=Effort(exact_s=exact_s))
+    except PlacementFileError as problem:
+        raise file_error(problem.path, problem.error) from problem
+    except InvalidInputError as error:
+        raise CommandError(str(error)) from error
+    content = placement_to_json(answer, task)
+    command.stdout.write(
+        json.dumps(content, allow_nan=False) if options["json"] else "\n".join(placement_lines(content))
+    )
+    if content["kind"] == "infeasible" or content["refused"]:
+        raise SystemExit(1)
+
+
+def _read(path: Path) -> PlacementFile:
+    try:
+        return placement_file_read(path, path.read_text(errors="strict")[: FILE_MAX_CHARS + 1])
+    except (OSError, UnicodeDecodeError) as error:
+        raise CommandError(f"cannot read {path}: {error}") from error
+    except ChainFileError as error:
+        raise file_error(path, error) from error
+
+
+def _servers(text: str) -> tuple[Server, ...]:
+    rows = []
+    for index, part in enumerate(text.split(",")):
+        name, *numbers = part.split(":")
+        try:
+            values = [float(value) for value in numbers]
+        except ValueError as error:
+            raise InvalidInputError(
+                f"--servers[{index}]", "must be NAME:CORES or NAME:CORES:LINK_BPS"
+            ) from error
+        if not 1 <= len(values) <= 2:
+            raise InvalidInputError(f"--servers[{index}]", "must be NAME:CORES or NAME:CORES:LINK_BPS")
+        rows.append(
+            {"name": name, "cores": values[0], **({"link_bps": values[1]} if len(values) == 2 else {})}
+        )
+    return servers_from_json(servers_parse("--servers", rows))
+
+
+def _previous(path: Path) -> Before:
+    try:
+        data = json.loads(path.read_text())
+    except (OSError, ValueError, RecursionError) as error:
+        raise InvalidInputError("--previous", f"cannot be read as JSON: {error}") from error
+    return before_parse("--previous", data)
+
+
+def file_error(path: Path, error: ChainFileError) -> CommandError:
+    """Return an error in a file as ``FILE:LINE: FIELD: LIMIT``."""
+    return CommandError(f"{path}:{error.line}: {error.field or 'file'}: {error.limit}")
