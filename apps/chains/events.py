@@ -33,6 +33,9 @@ PlanKindName = Literal["plan", "infeasible"]
 CHAIN_STATUSES = get_args(ChainStatusName)
 PLAN_KINDS = get_args(PlanKindName)
 PLACEMENT_KINDS = ["placement", "infeasible"]
+SloStateName = Literal["none", "unknown", "met", "missed"]
+SLO_STATES = get_args(SloStateName)
+ALARM_KINDS = ["slo", "undeclared_write", "drift", "function_silent", "overshadowed"]
 
 
 class NfTypeData(TypedDict):
@@ -117,9 +120,24 @@ class ChainRow(ChainRate):
     slo_p99_ms: float | None
     replan: str
     status: ChainStatusName
+    slo_state: SloStateName
+    alarm_count: int
     version: int
     updated_at: str
     updated_by: str
+
+
+class AlarmData(TypedDict):
+    """A shared alarm in the deprecated shape of chain alarms; it is open while ``cleared_at_s`` is ``None``."""
+
+    id: int
+    chain: str
+    kind: str
+    key: str
+    message: str
+    data: dict[str, Any]
+    raised_at_s: float
+    cleared_at_s: float | None
 
 
 # Counters of one operator: ``operator, is_return`` (whether replies meet it), ``epoch, device, at_s, kind, nf, in, out,
@@ -193,3 +211,4 @@ class ChainSnapshot(TypedDict):
     deployment: DeploymentData | None
     hops: list[HopData]
     latency: LatencyData
+    alarms: list[AlarmData]

@@ -12,6 +12,7 @@ from django.utils import timezone
 from apps.chains.engine.analysis.overlap import ports_shared
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.events import (
+    AlarmData,
     ChainData,
     ChainRate,
     ChainRow,
@@ -23,6 +24,7 @@ from apps.chains.events import (
     LatencyData,
     LatencyPoint,
     NfTypeData,
+    SloStateName,
     SteeringData,
 )
 from apps.chains.mapping import definition_shown, planned_chain, rule_of
@@ -39,8 +41,11 @@ from apps.chains.models import (
     NfType,
     Plan,
 )
+from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.selectors import about_filter, alarm_list
 from nfvportal.events.models import Event
 
+ALARMS_SHOWN = 20
 HISTORY_WINDOW = timedelta(minutes=5)
 # A measurement older than this says nothing about now.
 FRESH = timedelta(seconds=5)
@@ -297,6 +302,26 @@ def latency_data(chain: Chain, window: timedelta = HISTORY_WINDOW) -> LatencyDat
     }
 
 
+def chain_alarm_list() -> QuerySet[Alarm]:
+    """Return the shared alarms that are about chains, newest first."""
+    return alarm_list().filter(kind__startswith="chains.")
+
+
+def chain_alarm_data(row: Alarm) -> AlarmData:
+    """Return an alarm of ``chain_alarm_list`` in the deprecated shape."""
+    assert row.opened_at is not None
+    return {
+        "id": row.pk,
+        "chain": row.subject,
+        "kind": "slo" if row.kind == "chains.slo_missed" else row.kind.removeprefix("chains."),
+        "key": row.key.partition("/earlier:")[0].partition("/")[2],  # migrated repeats have that suffix
+        "message": row.words,
+        "data": row.data,
+        "raised_at_s": row.opened_at.timestamp(),
+        "cleared_at_s": row.closed_at.timestamp() if row.closed_at else None,
+    }
+
+
 def chain_rows(chains: Iterable[Chain]) -> list[ChainRow]:
     """Return chains as the list shows them. Three queries more, whatever the number of chains."""
     rows = list(chains)
@@ -304,7 +329,13 @@ def chain_rows(chains: Iterable[Chain]) -> list[ChainRow]:
     fresh = LatencySample.objects.filter(chain__in=keys, at__gte=timezone.now() - FRESH)
     newest = {row.chain_id: row for row in fresh.order_by("chain_id", "-at").distinct("chain_id")}
     planned = set(Plan.objects.filter(chain__in=keys).values_list("chain_id", flat=True).distinct())
-    return [_chain_row(row, newest.get(row.pk), row.pk in planned) for row in rows]
+    alarms: dict[str, list[str]] = {}
+    for key, kind in chain_alarm_list().filter(closed_at=None).values_list("key", "kind"):
+        alarms.setdefault(key.partition("/")[0], []).append(kind)
+    return [
+        _chain_row(row, newest.get(row.pk), row.pk in planned, alarms.get(f"chain:{row.pk}", []))
+        for row in rows
+    ]
 
 
 def chain_row(row: Chain) -> ChainRow:
@@ -322,7 +353,9 @@ def chain_rate(sample: LatencySample | None) -> ChainRate:
     }
 
 
-def _chain_row(row: Chain, sample: LatencySample | None, is_planned: bool) -> ChainRow:
+def _chain_row(
+    row: Chain, sample: LatencySample | None, is_planned: bool, alarm_kinds: list[str]
+) -> ChainRow:
     definition = definition_shown(row)
     deployment = deployment_shown(row)
     status: str = "planned" if is_planned else "draft"
@@ -340,10 +373,22 @@ def _chain_row(row: Chain, sample: LatencySample | None, is_planned: bool) -> Ch
         "slo_p99_ms": definition["slo_p99_ms"],
         "replan": definition["replan"],
         "status": cast(ChainStatusName, status),
+        "slo_state": _slo_state(definition["slo_p99_ms"], sample, alarm_kinds),
+        "alarm_count": len(alarm_kinds),
         "version": row.version,
         "updated_at": row.updated_at.isoformat(),
         "updated_by": row.updated_by,
     }
+
+
+def _slo_state(
+    slo_p99_ms: float | None, sample: LatencySample | None, alarm_kinds: list[str]
+) -> SloStateName:
+    if slo_p99_ms is None:
+        return "none"
+    if "chains.slo_missed" in alarm_kinds:
+        return "missed"
+    return "met" if sample is not None else "unknown"
 
 
 def steering_list() -> list[SteeringData]:
@@ -383,6 +428,7 @@ def chain_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[s
     row = chain_get(topic.partition(":")[2])
     deployment = deployment_shown(row)
     newest = plan_list(chain=row.name).exclude(reason__startswith=DRIFT).first()
+    alarms = chain_alarm_list().filter(about_filter(f"chain:{row.pk}"))
     snapshot: ChainSnapshot = {
         "chain": chain_data(row),
         "plan": plan_data(newest) if newest else None,
@@ -390,5 +436,6 @@ def chain_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[s
         "deployment": deployment_data(deployment, row) if deployment else None,
         "hops": hop_list(row, deployment.epoch) if deployment else [],
         "latency": latency_data(row),
+        "alarms": [chain_alarm_data(alarm) for alarm in alarms[:ALARMS_SHOWN]],
     }
     return dict(snapshot)

@@ -22,6 +22,7 @@ from typing import Any, TypedDict
 
 CONNECTIONS_SHOWN = 200
 CAPTURES_SHOWN = 20
+ALARMS_SHOWN = 20
 
 
 class ConnectionRow(TypedDict):
@@ -37,6 +38,7 @@ class ConnectionRow(TypedDict):
     confidence: float
     is_blockable: bool
     is_blocked: bool
+    alarm_count: int
     coverage_ab: float | None
     coverage_ba: float | None
     tokens: list[str]
@@ -92,6 +94,19 @@ class VerdictData(TypedDict):
     gateways: list[str]
 
 
+class AlarmData(TypedDict):
+    """A shared alarm in the deprecated shape of MPTCP alarms; it needs attention until ``acknowledged_at_s``."""
+
+    id: int
+    kind: str
+    words: str
+    connection: int | None
+    domain: str
+    at_s: float
+    acknowledged_at_s: float | None
+    acknowledged_by: str
+
+
 class ConnectionData(ConnectionRow):
     """A connection with everything its page shows but the points. ``fallback_s``: when it went on as plain TCP."""
 
@@ -100,6 +115,7 @@ class ConnectionData(ConnectionRow):
     subflows: list[SubflowData]
     evidence: list[EvidenceData]
     verdicts: list[VerdictData]
+    alarms: list[AlarmData]
 
 
 class CaptureData(TypedDict):
@@ -171,3 +187,4 @@ class MptcpSnapshot(TypedDict):
     connections: list[ConnectionRow]
     domains: list[DomainData]
     captures: list[CaptureData]
+    alarms: list[AlarmData]

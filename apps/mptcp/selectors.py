@@ -4,14 +4,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
-from django.db.models import Exists, F, OuterRef, Q, QuerySet
+from django.db.models import Exists, F, Func, IntegerField, OuterRef, Q, QuerySet, Subquery, TextField
+from django.db.models.fields.json import KT
+from django.db.models.functions import Cast
 from django.http import Http404
 
 from apps.mptcp.engine.answers.path_advice import path_advice
 from apps.mptcp.engine.answers.values import FlowKey
 from apps.mptcp.events import (
+    ALARMS_SHOWN,
     CAPTURES_SHOWN,
     CONNECTIONS_SHOWN,
+    AlarmData,
     CaptureData,
     CollectorData,
     ConnectionData,
@@ -39,8 +43,10 @@ from apps.mptcp.models import (
     Verdict,
 )
 from apps.mptcp.specs import COLLECTOR_ROLE, SENSOR_ROLE
+from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.selectors import alarm_list
 from nfvportal.inventory.answers import Answer, AnswerWord, answers_of
-from nfvportal.inventory.models import Device, Link
+from nfvportal.inventory.models import Device, Link, Site
 
 # Where samples are usually sent, and how many datagrams per second one router usually needs.
 SFLOW_PORT, IPFIX_PORT, DATAGRAM_RATE_MAX = 6343, 4739, 2000
@@ -53,7 +59,39 @@ NOBODY: dict[str, Any] = {
 def connection_list() -> QuerySet[Connection]:
     """Return connections with what their rows need."""
     blocked = Verdict.objects.filter(connection=OuterRef("pk"), ended_at=None)
-    return Connection.objects.select_related("domain__site").annotate(is_blocked=Exists(blocked))
+    unacknowledged = (
+        mptcp_alarm_list()
+        .alias(connection=KT("data__connection"))
+        .filter(connection=Cast(OuterRef("pk"), TextField()), closed_at=None, taken_at=None)
+    )
+    count = unacknowledged.order_by().values(total=Func("pk", function="COUNT", output_field=IntegerField()))
+    rows = Connection.objects.select_related("domain__site")
+    return rows.annotate(is_blocked=Exists(blocked), alarm_count=Subquery(count))
+
+
+def mptcp_alarm_list() -> QuerySet[Alarm]:
+    """Return the shared alarms of this app, newest first, with the name of their site as ``domain``."""
+    site_name = Site.objects.filter(pk=OuterRef("site_id")).values("name")
+    return alarm_list().filter(kind__startswith="mptcp.").annotate(domain=Subquery(site_name))
+
+
+def mptcp_alarm_data(row: Alarm) -> AlarmData:
+    """Return an alarm of ``mptcp_alarm_list`` in the deprecated shape.
+
+    That shape has no closed state, so an alarm that closed automatically is shown as acknowledged, by no user.
+    """
+    assert row.opened_at is not None
+    acknowledged_at = row.taken_at or row.closed_at
+    return {
+        "id": row.pk,
+        "kind": row.kind.removeprefix("mptcp."),
+        "words": row.words,
+        "connection": row.data.get("connection"),
+        "domain": getattr(row, "domain", None) or "",
+        "at_s": row.opened_at.timestamp(),
+        "acknowledged_at_s": acknowledged_at.timestamp() if acknowledged_at else None,
+        "acknowledged_by": row.taken_by,
+    }
 
 
 def connection_search(
@@ -109,6 +147,7 @@ def connection_row(row: Connection) -> ConnectionRow:
         "confidence": row.confidence,
         "is_blockable": row.is_blockable,
         "is_blocked": bool(getattr(row, "is_blocked", False)),
+        "alarm_count": int(getattr(row, "alarm_count", 0)),
         "coverage_ab": row.coverage_ab,
         "coverage_ba": row.coverage_ba,
         "tokens": tokens_text(row.tokens),
@@ -121,9 +160,10 @@ def connection_row(row: Connection) -> ConnectionRow:
 
 
 def connection_data(row: Connection) -> ConnectionData:
-    """Return a connection of ``connection_list`` with everything its page shows. Five queries."""
+    """Return a connection of ``connection_list`` with everything its page shows. Six queries."""
     names = observer_names(row.domain)
     subflows = row.subflows.defer("points")
+    alarms = mptcp_alarm_list().filter(data__connection=row.pk)[:ALARMS_SHOWN]
     return {
         **connection_row(row),
         "fallback_s": row.fallback_s,
@@ -131,6 +171,7 @@ def connection_data(row: Connection) -> ConnectionData:
         "subflows": [subflow_data(subflow, names) for subflow in subflows],
         "evidence": [evidence_data(evidence) for evidence in row.evidence.all()],
         "verdicts": [verdict_data(verdict) for verdict in row.verdicts.all()],
+        "alarms": [mptcp_alarm_data(alarm) for alarm in alarms],
     }
 
 
@@ -351,7 +392,7 @@ def change_data(row: ChangeLog) -> dict[str, Any]:
 
 
 def mptcp_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:
-    """Return what the topic ``mptcp`` starts with. Four queries, whatever the number of connections."""
+    """Return what the topic ``mptcp`` starts with. Five queries, whatever the number of connections."""
     del user, topic  # every viewer sees all connections
     live = connection_list().filter(capture=None).exclude(state=ConnectionState.GONE)
     sensors = sensors_by_site()
@@ -359,6 +400,7 @@ def mptcp_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[s
         "connections": [connection_row(row) for row in live.order_by("-id")[:CONNECTIONS_SHOWN]],
         "domains": [domain_data(row, sensors.get(row.site.name, ())) for row in domain_list()],
         "captures": [capture_data(row) for row in capture_list()[:CAPTURES_SHOWN]],
+        "alarms": [mptcp_alarm_data(row) for row in mptcp_alarm_list()[:ALARMS_SHOWN]],
     }
     return dict(snapshot)
 

@@ -31,6 +31,8 @@ class Answer:
         since: since when; ``None`` for a device whose agent was never seen.
         revision: of the spec that counts now; 0 when there is none yet.
         is_withdrawn: the device shall do nothing in this role, and undo what it did.
+        applied_revision, applied_ok, applied_error, applied_at: the agent's last report, of whichever revision.
+        is_converged: the agent applied the newest spec, even if it is offline now.
     """
 
     device: str
@@ -40,6 +42,11 @@ class Answer:
     since: datetime | None
     revision: int
     is_withdrawn: bool = False
+    applied_revision: int | None = None
+    applied_ok: bool | None = None
+    applied_error: str = ""
+    applied_at: datetime | None = None
+    is_converged: bool = False
 
     @property
     def is_applied(self) -> bool:
@@ -67,7 +74,20 @@ def answers_of(device_ids: Iterable[int], roles: Iterable[str] = ()) -> list[Ans
 def _answer(state: DesiredState, is_marked: bool) -> Answer:
     word, reason, since = _word(state, state.device, is_marked)
     is_withdrawn = state.revision > 0 and not state.size_bytes
-    return Answer(state.device.name, state.role, word, reason, since, state.revision, is_withdrawn)
+    return Answer(
+        state.device.name,
+        state.role,
+        word,
+        reason,
+        since,
+        state.revision,
+        is_withdrawn,
+        applied_revision=state.applied_revision,
+        applied_ok=state.applied_ok,
+        applied_error=state.applied_error,
+        applied_at=state.applied_at,
+        is_converged=state.is_converged and not is_marked and not state.problem,
+    )
 
 
 def _word(state: DesiredState, device: Device, is_marked: bool) -> tuple[AnswerWord, str, datetime | None]:

@@ -142,6 +142,7 @@ def _chain_things() -> dict[str, Any]:
     nowhere = {"kind": "infeasible", "reason": "capacity", "witness": "There is no server at hand."}
     placement = ChainPlacement.objects.create(is_feasible=False, content=nowhere)
     return {
+        "/api/v1/chains/alarms/": alarm_make(f"chain:{chain.pk}", "chains.slo_missed"),
         "/api/v1/chains/placements/": placement,
         "/api/v1/chains/plans/": plan,
         "/chains/plans/": plan,
@@ -181,6 +182,7 @@ def _mptcp_things() -> dict[str, Any]:
     subscription = Subscription.objects.create(url="http://127.0.0.1:9/", secret_sealed="")
     change = ChangeLog.objects.create(kind="connection_found", connection=connection, at_s=1.0)
     return {
+        "/api/v1/mptcp/alarms/": alarm_make(f"domain:{domain.pk}", "mptcp.join_flood"),
         "/api/v1/mptcp/connections/": connection,
         "/mptcp/connections/": connection,
         "/api/v1/mptcp/subflows/": subflow,
@@ -279,10 +281,13 @@ def test_people_limited_to_sites_see_nothing_of_others(address: Address) -> None
         }
 
     assert seen() == {}
-    for path in ("take", "release"):
-        answer = client.post(
-            address(f"/api/v1/alarms/{{pk}}/{path}/", client), content_type="application/json"
-        )
+    for path in (
+        "alarms/{pk}/take",
+        "alarms/{pk}/release",
+        "mptcp/alarms/{pk}/acknowledge",
+        "wan/failovers/{pk}/acknowledge",
+    ):
+        answer = client.post(address(f"/api/v1/{path}/", client), content_type="application/json")
         assert answer.status_code == 404
     assert (
         client.put(address("/api/v1/wan/map/", client), {}, content_type="application/json").status_code

@@ -6,7 +6,7 @@ from rest_framework import serializers
 
 from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.profiles import Flag, StateScope
-from apps.chains.events import CHAIN_STATUSES, PACKET_FIELDS, PLAN_KINDS
+from apps.chains.events import CHAIN_STATUSES, PACKET_FIELDS, PLAN_KINDS, SLO_STATES
 from apps.chains.formats.definition import REPLANS, definition_parse, servers_parse
 from apps.chains.mapping import definition_shown
 from apps.chains.models import Chain, ChainRevision, Deployment, DeploymentStatus, NfType, Plan
@@ -55,7 +55,7 @@ class NfTypeSerializer(serializers.Serializer[NfType]):
     slug = serializers.CharField()
     title = serializers.CharField()
     description = serializers.CharField(required=False)
-    profile = ProfileSerializer(required=False)
+    profile = ProfileSerializer()
     service = ServiceSerializer(required=False)
     provenance = serializers.CharField(required=False)
     implementation = serializers.CharField(required=False)
@@ -72,6 +72,12 @@ class NfTypeSerializer(serializers.Serializer[NfType]):
     def to_representation(self, instance: NfType) -> dict[str, Any]:
         """Return plain data."""
         return dict(nf_type_data(instance))
+
+
+class NfTypeBodySerializer(NfTypeSerializer):
+    """A new type of network function; without a profile it may read, write and drop anything."""
+
+    profile = ProfileSerializer(required=False)
 
 
 class NfSerializer(serializers.Serializer[Any]):
@@ -196,6 +202,8 @@ class ChainRowSerializer(ChainSerializer):
 
     nf_types = serializers.ListField(child=serializers.CharField(), read_only=True)
     status = serializers.ChoiceField(choices=CHAIN_STATUSES, read_only=True)
+    slo_state = serializers.ChoiceField(choices=SLO_STATES, read_only=True)
+    alarm_count = serializers.IntegerField(read_only=True, help_text="open alarms")
     at_s = serializers.FloatField(allow_null=True, read_only=True)
     measured_pps = serializers.FloatField(allow_null=True, read_only=True)
     latency_us_p50 = serializers.FloatField(allow_null=True, read_only=True)

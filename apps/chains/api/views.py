@@ -17,6 +17,7 @@ from apps.chains.api.serializers import (
     ChainBodySerializer,
     ChainRowSerializer,
     ChainSerializer,
+    NfTypeBodySerializer,
     NfTypeSerializer,
     RestoreSerializer,
     RevisionSerializer,
@@ -62,7 +63,7 @@ class VersionedViewSet(ReadViewSet):
 
 
 @extend_schema_view(
-    create=extend_schema(request=NfTypeSerializer, responses={201: NfTypeSerializer}),
+    create=extend_schema(request=NfTypeBodySerializer, responses={201: NfTypeSerializer}),
     partial_update=extend_schema(parameters=[IF_MATCH]),
     destroy=extend_schema(parameters=[IF_MATCH], responses={204: None}),
 )

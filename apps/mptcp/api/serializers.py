@@ -2,8 +2,10 @@
 
 from typing import Any, cast
 
+from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
+from apps.mptcp.engine.answers.values import AlarmKind
 from apps.mptcp.formats.capture_options import DIRECTIONS
 from apps.mptcp.models import (
     CHANGE_KINDS,
@@ -25,10 +27,12 @@ from apps.mptcp.selectors import (
     connection_data,
     connection_row,
     domain_data,
+    mptcp_alarm_data,
     sensors_by_site,
     subflow_data,
     verdict_data,
 )
+from nfvportal.alarms.models import Alarm
 from nfvportal.rest.strict import FiniteFloatField, StrictSerializer
 
 FLOWS_MAX = 1000
@@ -47,6 +51,7 @@ class ConnectionRowSerializer(serializers.Serializer[Connection]):
     confidence = serializers.FloatField()
     is_blockable = serializers.BooleanField()
     is_blocked = serializers.BooleanField()
+    alarm_count = serializers.IntegerField(help_text="open alarms that are not acknowledged")
     coverage_ab = serializers.FloatField(allow_null=True)
     coverage_ba = serializers.FloatField(allow_null=True)
     tokens = serializers.ListField(child=serializers.CharField())
@@ -116,6 +121,24 @@ class VerdictSerializer(serializers.Serializer[Any]):
     gateways = serializers.ListField(child=serializers.CharField())
 
 
+class MptcpAlarmSerializer(serializers.Serializer[Alarm]):
+    """An MPTCP alarm. One that closed automatically has ``acknowledged_at_s`` but no ``acknowledged_by``."""
+
+    id = serializers.IntegerField()
+    kind = serializers.ChoiceField(choices=[*(kind.value for kind in AlarmKind), "records_lost"])
+    words = serializers.CharField()
+    connection = serializers.IntegerField(allow_null=True)
+    domain = serializers.CharField()
+    at_s = serializers.FloatField()
+    acknowledged_at_s = serializers.FloatField(allow_null=True)
+    acknowledged_by = serializers.CharField()
+
+    def to_representation(self, instance: Alarm) -> dict[str, Any]:
+        """Return the same data as the live stream."""
+        return dict(mptcp_alarm_data(instance))
+
+
+@extend_schema_serializer(deprecate_fields=["alarms"])
 class ConnectionSerializer(ConnectionRowSerializer):
     """A connection with subflows, evidence and verdicts; ``fallback_words`` say why it went on as plain TCP, if so."""
 
@@ -124,6 +147,7 @@ class ConnectionSerializer(ConnectionRowSerializer):
     subflows = SubflowSerializer(many=True)
     evidence = EvidenceSerializer(many=True)
     verdicts = VerdictSerializer(many=True)
+    alarms = MptcpAlarmSerializer(many=True)
 
     def to_representation(self, instance: Connection) -> dict[str, Any]:
         """Return the same data as the live stream."""

@@ -3,7 +3,15 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from apps.mptcp.api import accuracy_views, collector_views, decisions, sensor_views, uploads, views
+from apps.mptcp.api import (
+    accuracy_views,
+    collector_views,
+    decisions,
+    deprecated,
+    sensor_views,
+    uploads,
+    views,
+)
 
 router = SimpleRouter()
 router.register("connections", views.ConnectionViewSet, basename="mptcp-connection")
@@ -13,6 +21,7 @@ router.register("domains", views.DomainViewSet, basename="mptcp-domain")
 router.register("verdicts", decisions.VerdictViewSet, basename="mptcp-verdict")
 router.register("subscriptions", decisions.SubscriptionViewSet, basename="mptcp-subscription")
 router.register("changes", views.ChangeViewSet, basename="mptcp-change")
+router.register("alarms", deprecated.AlarmViewSet, basename="mptcp-alarm")
 urlpatterns = [
     *router.urls,
     path("accuracy/", accuracy_views.AccuracyView.as_view(), name="mptcp-accuracy"),

@@ -3,7 +3,7 @@
 from typing import Any
 
 from drf_spectacular.types import OpenApiTypes
-from drf_spectacular.utils import extend_schema_field
+from drf_spectacular.utils import extend_schema_field, extend_schema_serializer
 from rest_framework import serializers
 from rest_framework.relations import PKOnlyObject
 
@@ -23,6 +23,9 @@ class SiteSerializer(StrictModelSerializer):
         fields = ("id", *EDITABLE[Site])
 
 
+@extend_schema_serializer(
+    deprecate_fields=["applied_revision", "applied_ok", "applied_error", "applied_at", "is_converged"]
+)
 class AnswerSerializer(serializers.Serializer[Answer]):
     """What a device says of what it shall do in one role."""
 
@@ -32,6 +35,11 @@ class AnswerSerializer(serializers.Serializer[Answer]):
     since = serializers.DateTimeField(allow_null=True)
     revision = serializers.IntegerField()
     is_withdrawn = serializers.BooleanField()
+    applied_revision = serializers.IntegerField(allow_null=True)
+    applied_ok = serializers.BooleanField(allow_null=True)
+    applied_error = serializers.CharField()
+    applied_at = serializers.DateTimeField(allow_null=True)
+    is_converged = serializers.BooleanField()
 
 
 class DeviceSerializer(StrictModelSerializer):

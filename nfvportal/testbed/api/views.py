@@ -1,4 +1,4 @@
-"""REST of the lab: status, topologies, faults. Not there unless ``LAB_ENABLED``."""
+"""REST of the lab: status, topologies, faults. Only the topologies are there without ``LAB_ENABLED``."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ from nfvportal.testbed.services import fault_clear, lab
 
 
 class LabView(APIView):
-    """Common to all: where the lab is not enabled there is nothing here."""
+    """Base of the views that need the lab: 404 where it is not enabled."""
 
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
         """Check role, switch and filters before every request."""
@@ -49,12 +49,13 @@ class StatusView(LabView):
         return Response(lab().status())
 
 
-class TopologyView(LabView):
-    """Topologies."""
+class TopologyView(APIView):
+    """Topologies; they are files, so the lab need not be enabled."""
 
     @extend_schema(operation_id="lab_topologies", responses=OpenApiTypes.OBJECT)
     def get(self, request: Request) -> Response:
         """Return the names of the topologies that the lab knows."""
+        check_filters(request, (), paged=False)
         return Response({"topologies": list_topologies()})
 
 

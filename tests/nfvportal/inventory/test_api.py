@@ -8,7 +8,7 @@ from django.test import Client
 
 from apps.wan.models import SitePair
 from nfvportal.inventory.desired_states import desired_state_applied, device_reconcile
-from nfvportal.inventory.models import Device, Link, Site
+from nfvportal.inventory.models import Device, DeviceMark, Link, Site
 from nfvportal.inventory.services import device_authenticate
 from tests.support.people import token_client
 
@@ -142,3 +142,27 @@ def test_desired_states_say_how_far_the_device_is(client: Client) -> None:
     assert client.get(path).json()[0]["reason"] == "no"
     desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=True, error=None)
     assert client.get(path).json()[0]["word"] == "applied"
+
+
+def test_desired_states_keep_their_deprecated_fields(client: Client) -> None:
+    device = Device.objects.get(name="gw-b")
+    device_reconcile(device.pk)
+
+    def seen() -> tuple[object, ...]:
+        (row,) = client.get(f"{API}/devices/{device.pk}/desired-states/").json()
+        was_reported = row["applied_at"] is not None
+        return (
+            row["applied_revision"],
+            row["applied_ok"],
+            row["applied_error"],
+            was_reported,
+            row["is_converged"],
+        )
+
+    assert seen() == (None, None, "", False, False)
+    desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=False, error="no")
+    assert seen() == (1, False, "no", True, False)
+    desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=True, error=None)
+    assert seen() == (1, True, "", True, True)
+    DeviceMark.objects.create(device_id=device.pk)
+    assert seen() == (1, True, "", True, False), "a change has not been computed yet"

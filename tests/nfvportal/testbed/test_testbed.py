@@ -48,7 +48,7 @@ def test_lab_that_does_not_run_is_a_503_in_words(method: str, path: str, client:
     assert not Event.objects.exists()
 
 
-@pytest.mark.parametrize(("method", "path"), [*ADDRESSES, ("get", "topologies/"), ("post", "faults/")])
+@pytest.mark.parametrize(("method", "path"), [*ADDRESSES, ("post", "faults/")])
 def test_lab_that_is_switched_off_is_not_there(method: str, path: str, client: Client, settings: Any) -> None:
     settings.LAB_ENABLED = False
     answer = getattr(client, method)(API + path)
@@ -57,7 +57,8 @@ def test_lab_that_is_switched_off_is_not_there(method: str, path: str, client: C
     assert not Job.objects.exists()
 
 
-def test_topologies_are_known_without_a_lab(client: Client) -> None:
+def test_topologies_are_known_without_a_lab(client: Client, settings: Any) -> None:
+    settings.LAB_ENABLED = False
     names = client.get(f"{API}topologies/").json()["topologies"]
     assert names == list(list_topologies())
     assert "branch" in str(names)

@@ -1,0 +1,38 @@
+"""Deprecated REST routes of ``mptcp``; see ``docs/deprecations.md``."""
+
+from typing import ClassVar
+
+from django.contrib.auth.models import User
+from django.db.models import QuerySet
+from drf_spectacular.utils import extend_schema, extend_schema_view
+from rest_framework.decorators import action
+from rest_framework.request import Request
+from rest_framework.response import Response
+
+from apps.mptcp.api.serializers import MptcpAlarmSerializer
+from apps.mptcp.selectors import mptcp_alarm_list
+from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.services import alarm_take
+from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
+
+
+@extend_schema_view(list=extend_schema(deprecated=True), retrieve=extend_schema(deprecated=True))
+class AlarmViewSet(ReadViewSet):
+    """MPTCP alarms, newest first. Use `alarms/` instead, where they have the same IDs."""
+
+    by_site = (*READ_BY_SITE, "acknowledge")
+    site_paths = ("site_id",)
+    serializer_class = MptcpAlarmSerializer
+    keyset: ClassVar[tuple[str, ...]] = ("-opened_at", "-id")
+
+    def get_queryset(self) -> QuerySet[Alarm]:
+        """Return all MPTCP alarms."""
+        return mptcp_alarm_list()
+
+    @extend_schema(request=None, responses=MptcpAlarmSerializer, deprecated=True)
+    @action(detail=True, methods=["post"])
+    def acknowledge(self, request: Request, pk: str) -> Response:
+        """Acknowledge an open alarm; the first user counts. Use `POST alarms/{id}/take/` instead."""
+        assert isinstance(request.user, User)
+        alarm_take(alarm=self.get_object(), user=request.user)
+        return Response(MptcpAlarmSerializer(self.get_object()).data)
