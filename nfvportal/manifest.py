@@ -20,6 +20,7 @@ MANIFEST = AppManifest(
         "devices": Topic("nfvportal.inventory.selectors:devices_snapshot", by_site=True),
         "alarms": Topic("nfvportal.alarms.selectors:alarms_snapshot", by_site=True),
         "events": Topic("nfvportal.events.selectors:events_snapshot", by_site=True),
+        "health": Topic("nfvportal.health.selectors:health_snapshot"),  # deprecated
         "jobs": Topic("nfvportal.jobs.selectors:jobs_snapshot"),
         "job": Topic("nfvportal.jobs.selectors:jobs_snapshot", has_key=True),
     },

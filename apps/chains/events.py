@@ -16,6 +16,7 @@ placements ask REST); telemetry: name of the chain -> ``ChainRate``.
 | ``plan_ready`` | ``{"plan": plan or infeasible}`` |
 | ``plan_proposed`` | ``{"plan": summary}``, of a plan that the portal made by itself |
 | ``deployment_changed`` | ``{"deployment": DeploymentData or None, "live_plan": plan or None}`` |
+| ``alarm`` | ``{"alarm": AlarmData}``, opened or closed; deprecated |
 | ``trace_ready`` | ``{"trace": TraceData}`` |
 
 Telemetry (coalesced, four frames a second at most): ``hops`` -> ``{"rows": [HopData, ...]}``, all hops of the

@@ -126,7 +126,11 @@ MANIFEST = AppManifest(
             "Another chain takes all packets of a chain", "warning", 5, 0, "/chains/{chain}/", flaps=0
         ),
     },
-    reactions={"chains.undeclared_write": ["chains.record_undeclared_write"]},
+    reactions={
+        "chains.undeclared_write": ["chains.record_undeclared_write"],
+        "alarms.opened": ["chains.announce_alarm"],
+        "alarms.closed": ["chains.announce_alarm"],
+    },
     schedule=[
         Periodic("chains.reconcile", 10, "control", "end deployments that no job carries on"),
         Periodic("chains.replan", 5, "engine", "compare deployed chains with what they really do"),

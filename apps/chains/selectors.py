@@ -423,7 +423,7 @@ def chains_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[
 
 
 def chain_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:
-    """Return what the topic ``chain:<name>`` starts with. Eight queries."""
+    """Return what the topic ``chain:<name>`` starts with. Nine queries at most."""
     del user  # every viewer sees all chains
     row = chain_get(topic.partition(":")[2])
     deployment = deployment_shown(row)

@@ -6,7 +6,7 @@ from typing import Any
 from celery import shared_task
 
 from apps.chains.models import Chain
-from apps.chains.services import alarms, deployments, drift, telemetry
+from apps.chains.services import alarms, announcements, deployments, drift, telemetry
 from nfvportal.events.models import Event
 from nfvportal.jobs.each import for_each
 
@@ -42,3 +42,9 @@ def ingest_classifier_samples(device_id: int, columns: Mapping[str, Sequence[Any
     """Latency and counters per path."""
     del device_id
     telemetry.classifier_samples_ingest(columns=columns)
+
+
+@shared_task(name="chains.announce_alarm")
+def announce_alarm(event_id: int) -> None:
+    """A shared alarm opened or closed."""
+    announcements.announce_alarm(Event.objects.get(pk=event_id).data["alarm"])

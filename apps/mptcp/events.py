@@ -10,6 +10,7 @@ state.
 | ``connection_changed`` | ``{"connection": ConnectionRow}``; a row in state ``gone`` leaves the list |
 | ``capture_changed`` | ``{"capture": CaptureData}`` |
 | ``capture_removed`` | ``{"id": int}`` |
+| ``alarm_changed`` | ``{"alarm": AlarmData}``, opened, acknowledged or closed; deprecated |
 
 Telemetry (coalesced): ``connection:<id>`` -> ``ConnectionRow``, ``domain:<site>`` -> ``DomainData``. The list holds the
 newest ``CONNECTIONS_SHOWN`` connections; what a removal leaves room for comes with the next snapshot.

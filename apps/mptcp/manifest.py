@@ -85,6 +85,7 @@ MANIFEST = AppManifest(
             "Records of sensors are lost", "warning", 300, 60, "/mptcp/", silence_s=30
         ),
     },
+    reactions={"alarms.opened": ["mptcp.announce_alarm"], "alarms.closed": ["mptcp.announce_alarm"]},
     schedule=[
         Periodic("mptcp.sweep", 2, "engine", "resume interrupted association; advance time in idle domains"),
         Periodic("mptcp.deliver", 5, "notices", "retry webhooks that failed"),

@@ -7,6 +7,7 @@ from celery import shared_task
 
 from apps.mptcp import engine
 from apps.mptcp.services import (
+    announcements,
     captures,
     connections,
     live_association,
@@ -14,6 +15,7 @@ from apps.mptcp.services import (
     verdicts,
     webhooks,
 )
+from nfvportal.events.models import Event
 from nfvportal.plane.jit.builds import is_ready
 
 
@@ -55,3 +57,9 @@ def retention() -> None:
     """Remove what is past its time."""
     captures.captures_retain()
     connections.connections_retain()
+
+
+@shared_task(name="mptcp.announce_alarm")
+def announce_alarm(event_id: int) -> None:
+    """A shared alarm opened or closed."""
+    announcements.announce_alarm(Event.objects.get(pk=event_id).data["alarm"])

@@ -3,12 +3,16 @@
 from celery import shared_task
 
 from nfvportal.health.heartbeats import heartbeat_write
+from nfvportal.health.selectors import part_health
+from nfvportal.live.publish import followed, publish
 
 
 @shared_task(name="health.heartbeat_control")
 def heartbeat_control() -> None:
-    """Sign of life of the control queue."""
+    """Sign of life of the control queue; also refreshes the topic ``health`` while it has subscribers."""
     heartbeat_write("control")
+    if followed(["health"]):
+        publish("health", "health_checked", {"parts": part_health()})
 
 
 @shared_task(name="health.heartbeat_engine")

@@ -40,6 +40,7 @@ TOPIC_ROLES = {
     "devices": Role.VIEWER,
     "alarms": Role.VIEWER,
     "events": Role.VIEWER,
+    "health": Role.VIEWER,
     "jobs": Role.VIEWER,
     "job": Role.VIEWER,
 }

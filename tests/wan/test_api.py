@@ -133,6 +133,7 @@ def test_failover_shape_and_filter(client: Client) -> None:
     failover_make("fiber")
     (row,) = _get(client, "failovers/?link=dsl")["results"]
     assert row == {
+        "acknowledged_at_s": None, "acknowledged_by": "",
         "id": failover.pk, "link": "dsl", "direction": "rx", "fault_at_s": at.timestamp(),
         "last_heard_at_s": at.timestamp(), "detected_at_s": at.timestamp(), "acted_at_s": at.timestamp(),
         "detection_ms": 30.0, "action_ms": 2.0,

@@ -7,6 +7,8 @@ from django.db import transaction
 
 from apps.chains.models import Chain, ChainPlacement, Deployment, Plan
 from apps.chains.selectors import (
+    chain_alarm_data,
+    chain_alarm_list,
     chain_data,
     chain_get,
     chain_row,
@@ -82,3 +84,9 @@ def announce_trace(chain: Chain, trace: Mapping[str, Any]) -> None:
 def _after_commit(name: str, tell: Callable[[Chain], None]) -> None:
     """Read the chain anew after the commit: what is told is what a snapshot would say."""
     transaction.on_commit(lambda: tell(chain_get(name)), robust=True)
+
+
+def announce_alarm(alarm_id: int) -> None:
+    """Publish the deprecated event ``alarm``, if this committed alarm is about a chain."""
+    for row in chain_alarm_list().filter(pk=alarm_id):
+        publish(topic_of(row.subject), "alarm", {"alarm": chain_alarm_data(row)})

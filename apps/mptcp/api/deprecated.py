@@ -11,6 +11,7 @@ from rest_framework.response import Response
 
 from apps.mptcp.api.serializers import MptcpAlarmSerializer
 from apps.mptcp.selectors import mptcp_alarm_list
+from apps.mptcp.services.announcements import announce_alarm
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_take
 from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
@@ -34,5 +35,5 @@ class AlarmViewSet(ReadViewSet):
     def acknowledge(self, request: Request, pk: str) -> Response:
         """Acknowledge an open alarm; the first user counts. Use `POST alarms/{id}/take/` instead."""
         assert isinstance(request.user, User)
-        alarm_take(alarm=self.get_object(), user=request.user)
+        announce_alarm(alarm_take(alarm=self.get_object(), user=request.user).pk)
         return Response(MptcpAlarmSerializer(self.get_object()).data)

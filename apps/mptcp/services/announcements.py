@@ -13,6 +13,8 @@ from apps.mptcp.selectors import (
     connection_list,
     connection_row,
     domain_data,
+    mptcp_alarm_data,
+    mptcp_alarm_list,
     sensors_by_site,
 )
 from nfvportal.live.publish import followed, publish, publish_latest
@@ -84,3 +86,11 @@ def announce_capture_removed(capture_id: int) -> None:
 def announce_verdict(connection: Connection) -> None:
     """Tell that a verdict began or ended."""
     announce_connections([connection.pk])
+
+
+def announce_alarm(alarm_id: int) -> None:
+    """Publish the deprecated event ``alarm_changed`` and the alarm's connection, if this committed alarm is ours."""
+    for alarm in map(mptcp_alarm_data, mptcp_alarm_list().filter(pk=alarm_id)):
+        publish(LIST_TOPIC, "alarm_changed", {"alarm": alarm})
+        if alarm["connection"] is not None:
+            announce_connections([alarm["connection"]])
