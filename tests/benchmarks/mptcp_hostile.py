@@ -16,7 +16,7 @@ from apps.mptcp.engine.connections.association import CaptureAssociation, associ
 from apps.mptcp.engine.evidence.token_table import derive
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag
 from nfvportal.bench.rows import BenchOptions, Row, peak_bytes
-from nfvportal.lab.node_processes import CHECKOUT
+from nfvportal.layout import IMPORT_ROOT
 
 PACKETS: Final = 1_000_000
 LINEAR_GOAL, MEMORY_GOAL_BYTES = 1.5, 1e9
@@ -124,7 +124,7 @@ def measure(count: int) -> dict[str, Any]:
 def worker(count: int) -> dict[str, Any]:
     """Measure in a process of its own."""
     command = [sys.executable, "-m", "tests.benchmarks.mptcp_hostile", str(count)]
-    done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, cwd=IMPORT_ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr[-4000:]
     found: dict[str, Any] = json.loads(done.stdout)
     return found

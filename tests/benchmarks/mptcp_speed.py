@@ -25,7 +25,7 @@ from apps.mptcp.engine.packets.capture import read_capture
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag
 from apps.mptcp.engine.thresholds import AssociatorConfig
 from nfvportal.bench.rows import BenchOptions, Row, peak_bytes
-from nfvportal.lab.node_processes import CHECKOUT
+from nfvportal.layout import IMPORT_ROOT
 from tests.benchmarks.mptcp_accuracy import tshark_command
 from tests.support.mptcp_packets_file import PacketsFile
 
@@ -119,7 +119,7 @@ def worker(kind: str, argument: str) -> dict[str, Any]:
     """Run one measurement in a process of its own on one core; return what it measured."""
     done = subprocess.run(
         [sys.executable, "-m", "tests.benchmarks.mptcp_speed", kind, argument],
-        cwd=CHECKOUT, capture_output=True, text=True, check=False, preexec_fn=use_one_core,
+        cwd=IMPORT_ROOT, capture_output=True, text=True, check=False, preexec_fn=use_one_core,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-4000:]
     found: dict[str, Any] = json.loads(done.stdout)

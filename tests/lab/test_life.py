@@ -14,7 +14,7 @@ import pytest
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.isolation import EXIT_FORBIDDEN
 from nfvportal.lab.launch import launched_lab, start_lab, wait_until_ready
-from nfvportal.lab.node_processes import CHECKOUT
+from nfvportal.layout import IMPORT_ROOT
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.lab
@@ -131,7 +131,7 @@ def test_it_dies_with_the_process_that_started_it(lab_allowed: None, short_direc
         time.sleep(600)
     """
     argv = [sys.executable, "-c", textwrap.dedent(code)]
-    with subprocess.Popen(argv, stdout=subprocess.PIPE, cwd=CHECKOUT) as parent:
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, cwd=IMPORT_ROOT) as parent:
         assert parent.stdout is not None
         assert parent.stdout.readline().startswith(b"lab ready")
         parent.kill()
@@ -141,7 +141,7 @@ def test_it_dies_with_the_process_that_started_it(lab_allowed: None, short_direc
 def test_a_stale_socket_is_taken_over_and_a_live_one_is_not(lab: Lab) -> None:
     process, client, directory = lab
     second = subprocess.run(
-        process.args, cwd=CHECKOUT, capture_output=True, text=True, timeout=PATIENCE_S, check=False
+        process.args, cwd=IMPORT_ROOT, capture_output=True, text=True, timeout=PATIENCE_S, check=False
     )
     assert second.returncode == 2
     assert "already belongs to a running lab" in second.stderr
@@ -201,7 +201,9 @@ def test_a_wrong_command_line_is_one_clear_line(
     short_directory: Path, arguments: list[str], words: str
 ) -> None:
     argv = [sys.executable, "-m", "nfvportal.lab", "up", "--socket", str(short_directory / "s"), *arguments]
-    done = subprocess.run(argv, cwd=CHECKOUT, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    done = subprocess.run(
+        argv, cwd=IMPORT_ROOT, capture_output=True, text=True, timeout=PATIENCE_S, check=False
+    )
     assert done.returncode == 2
     assert words in done.stderr
     assert done.stderr.count("\n") == 1
@@ -226,7 +228,9 @@ def test_where_namespaces_are_forbidden_it_says_so_and_exits_78(
         "--socket",
         str(short_directory / "s"),
     ]
-    done = subprocess.run(argv, cwd=CHECKOUT, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    done = subprocess.run(
+        argv, cwd=IMPORT_ROOT, capture_output=True, text=True, timeout=PATIENCE_S, check=False
+    )
     assert done.returncode == EXIT_FORBIDDEN, done.stderr
     assert done.stderr.startswith("lab: this")
     assert done.stderr.count("\n") == 1
@@ -244,7 +248,13 @@ def test_a_missing_ip_command_is_named_with_its_package(short_directory: Path) -
     ]
     environment = os.environ | {"PATH": str(short_directory)}
     done = subprocess.run(
-        argv, cwd=CHECKOUT, capture_output=True, text=True, env=environment, timeout=PATIENCE_S, check=False
+        argv,
+        cwd=IMPORT_ROOT,
+        capture_output=True,
+        text=True,
+        env=environment,
+        timeout=PATIENCE_S,
+        check=False,
     )
     assert done.returncode == EXIT_FORBIDDEN
     assert "iproute2" in done.stderr

@@ -15,7 +15,7 @@ from typing import Any
 from apps.mptcp.engine.answers.values import FlowKey
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.lab.node_processes import CHECKOUT
+from nfvportal.layout import IMPORT_ROOT
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ def record_traffic(directory: Path, plan: TrafficPlan | None = None) -> Recordin
     plan = plan or TrafficPlan()
     done = subprocess.run(
         [sys.executable, "-m", "tests.support.mptcp_bed", str(directory), json.dumps(asdict(plan))],
-        cwd=CHECKOUT,
+        cwd=IMPORT_ROOT,
         capture_output=True,
         text=True,
         timeout=plan.duration_s + 200,

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from apps.mptcp.engine.packets.record_batch import columns_to_records
-from nfvportal.lab.node_processes import CHECKOUT
+from nfvportal.layout import IMPORT_ROOT
 from tests.mptcp.agent.test_packet_filter import DATA, make_wire, send
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support import mptcp_packets as packets
@@ -22,7 +22,7 @@ def start_agent(directory: Path) -> "subprocess.Popen[bytes]":
     """Start an agent without portal."""
     argv = [sys.executable, "-m", "nfvportal.agent", "--device", "t", "--portal", "none", "--journal"]
     argv += ["--state-dir", str(directory), "--roles", "mptcp.sensor"]
-    return subprocess.Popen(argv, cwd=CHECKOUT, stderr=subprocess.DEVNULL)
+    return subprocess.Popen(argv, cwd=IMPORT_ROOT, stderr=subprocess.DEVNULL)
 
 
 def sequence_numbers(directory: Path) -> set[int]:
