@@ -1,0 +1,1 @@
+"""Watches the disk usage of devices. Agents import this file too, so it must not import Django."""
