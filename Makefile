@@ -43,7 +43,7 @@ paper: ## claim, paper, peer, ours: the figures of the papers beside ours
 	$(SETUP) test
 	@exec $(PYTHON) manage.py paper
 
-lock: ## make the hashed locks again from requirements/*.in and package.json
+lock: ## make the hashed locks again from pyproject.toml, requirements/*.in and package.json
 	$(SETUP) lock
 
 clean: ## remove the environment, the front-end files and all data of the portal

@@ -12,7 +12,7 @@ IS_CHECKOUT: Final = (IMPORT_ROOT / "manage.py").is_file() and (IMPORT_ROOT / "p
 # Holds templates/ and static/. The wheel carries them inside the package.
 RESOURCE_DIR: Final = IMPORT_ROOT if IS_CHECKOUT else PACKAGE_DIR
 # How messages name the command line.
-COMMAND: Final = ".venv/bin/python manage.py" if IS_CHECKOUT else "nfvportal"
+COMMAND: Final = ".venv/bin/nfvportal" if IS_CHECKOUT else "nfvportal"
 # The data directory of a server that `nfvportal install` has set up.
 SERVER_STATE_DIR: Final = IMPORT_ROOT / "var" if IS_CHECKOUT else Path("/var/lib/nfvportal")
 

@@ -9,7 +9,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from nfvportal import __version__, configuration
 from nfvportal.configuration import flag, setting
-from nfvportal.layout import IMPORT_ROOT, RESOURCE_DIR
+from nfvportal.layout import IMPORT_ROOT, IS_CHECKOUT, RESOURCE_DIR
 from nfvportal.plugins import Setting
 from nfvportal.plugins.registry import registry
 
@@ -218,7 +218,10 @@ USE_I18N = False
 USE_TZ = True
 
 STATIC_URL = "/static/"
-STATICFILES_DIRS = [RESOURCE_DIR / "static", ("vendor", BASE_DIR / "node_modules")]
+STATICFILES_DIRS = [
+    RESOURCE_DIR / "static",
+    *([("vendor", BASE_DIR / "node_modules")] if IS_CHECKOUT else []),
+]
 STORAGES = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage"},
     "staticfiles": {"BACKEND": "django.contrib.staticfiles.storage.StaticFilesStorage"},

@@ -237,6 +237,16 @@ def venv_ensure() -> None:
     stamp.write_text(str(VENV))
 
 
+def command_ensure() -> None:
+    """Give the environment the ``nfvportal`` command, as an installed package has it."""
+    command = VENV / "bin" / "nfvportal"
+    if not command.exists():
+        command.write_text(
+            f"#!{VENV_PYTHON}\nimport sys\nsys.path[0] = {str(CHECKOUT)!r}\nfrom nfvportal.cli import main\nmain()\n"
+        )
+        command.chmod(0o755)
+
+
 def clean_environment() -> dict[str, str]:
     """Return our environment without what an active virtual environment or a strange HOME would change."""
     env = {
@@ -347,11 +357,13 @@ def lock_make() -> None:
     """Make all locks again."""
     venv_ensure()
     uv = uv_ensure()
-    for name in ("base", "dev", "node", "lock"):
+    inputs = {name: [f"requirements/{name}.in"] for name in ("node", "lock")}
+    inputs = {"base": ["pyproject.toml"], "dev": ["pyproject.toml", "requirements/dev.in"], **inputs}
+    for name, sources in inputs.items():
         command = [
             uv, "pip", "compile", "--quiet", "--universal", "--python-version", "3.11",
             "--generate-hashes", "--no-emit-index-url", "--no-annotate", "--custom-compile-command", "make lock",
-            "--upgrade", f"requirements/{name}.in", "-o", f"requirements/{name}.txt",
+            "--upgrade", *sources, "-o", f"requirements/{name}.txt",
         ]  # fmt: skip
         run(
             command, f"requirements/{name}.txt", "Is the Python package index reachable?", clean_environment()
@@ -392,6 +404,7 @@ def prepare(kind: str) -> None:
     started_s = time.monotonic()
     is_test = kind == "test"
     venv_ensure()
+    command_ensure()
     with ThreadPoolExecutor() as threads:
         tools = threads.submit(system_ensure, is_test)
         python_packages_ensure("dev" if is_test else "base")

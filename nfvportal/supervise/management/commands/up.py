@@ -14,6 +14,7 @@ from django.core.management.base import BaseCommand
 from nfvportal.supervise.errors import StopRequested, SuperviseError
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.portal import Portal, PortalOptions
+from nfvportal.supervise.setup import SYSTEM_TOOLS, tools_ensure
 
 
 def _port(text: str) -> int:
@@ -78,6 +79,8 @@ class Command(BaseCommand):
             demo=is_demo and not options["no_demo"],
             topology=_absolute(options["topology"] or "") or PortalOptions().topology,
         )
+        if portal_options.lab:
+            tools_ensure(SYSTEM_TOOLS)  # an installed package has had no `make setup`
         try:
             if options["check"]:
                 self._check(portal_options)

@@ -1,0 +1,37 @@
+"""One wheel and one installation for all tests of this folder."""
+
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.package.installation import CHECKOUT, Installation, locked_versions, uv
+
+
+@pytest.fixture(scope="package")
+def home():
+    folder = Path(tempfile.mkdtemp(prefix="nfvhome-"))  # short: it holds Unix sockets
+    folder.chmod(0o755)
+    yield folder
+    shutil.rmtree(folder)
+
+
+@pytest.fixture(scope="package")
+def wheel(home):
+    """Built through the source distribution, so that both are complete."""
+    uv("build", "--python", sys.executable, "--out-dir", home / "dist", CHECKOUT)
+    return next((home / "dist").glob("*.whl"))
+
+
+@pytest.fixture(scope="package")
+def installed(home, wheel):
+    """The wheel and the example plugin, in an environment that has nothing else."""
+    installation = Installation(home)
+    uv("venv", "--python", sys.executable, home / "venv")
+    uv(
+        "pip", "install", "--python", installation.python, "--constraints", locked_versions(home),
+        "--reinstall-package", "nfvportal-diskwatch", wheel, CHECKOUT / "examples/diskwatch",
+    )  # fmt: skip
+    return installation

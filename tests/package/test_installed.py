@@ -1,0 +1,143 @@
+"""The wheel, as a user and as a plugin's author use it."""
+
+import json
+import os
+import shutil
+import sys
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from nfvportal import __version__
+from tests.package.installation import CHECKOUT, Installation, locked_versions, run, uv
+from tests.support.examples import IS_LONG_RUN
+from tests.support.waiting import wait_until
+
+CAPTURE = Path(__file__).with_name("split-2-subflows.pcap")
+PLUGIN = {"NFV_APPS": "diskwatch", "DISKWATCH_INTERVAL_S": "0.5"}
+
+
+def send(browser, method, path, body=None, etag=""):
+    content = None if body is None else json.dumps(body).encode()
+    status, _, answer = browser.request(method, f"/api/v1/{path}", content, "application/json", etag)
+    return status, json.loads(answer or b"null")
+
+
+def files_in(folder):
+    return {path for path in folder.rglob("*") if path.is_file() and path.suffix != ".pyc"}
+
+
+def test_the_wheel_has_every_file_of_the_product_and_no_test(wheel):
+    names = set(zipfile.ZipFile(wheel).namelist())
+    assert wheel.name.startswith(f"nfvportal-{__version__}-")
+    for folder, prefix in {
+        "nfvportal": "",
+        "apps": "",
+        "templates": "nfvportal/",
+        "static": "nfvportal/",
+    }.items():
+        sources = [path for path in files_in(CHECKOUT / folder) if "__pycache__" not in path.parts]
+        assert {f"{prefix}{path.relative_to(CHECKOUT)}" for path in sources} <= names
+    assert {name.split("/")[0] for name in names} == {
+        "nfvportal",
+        "apps",
+        f"nfvportal-{__version__}.dist-info",
+    }
+
+
+def test_associate_reads_a_capture(installed):
+    done = installed.command("associate", "--json", CAPTURE)
+    assert done.returncode == 0, done.stderr
+    assert [len(connection["subflows"]) for connection in json.loads(done.stdout)["connections"]] == [2]
+
+
+@pytest.mark.skipif(not IS_LONG_RUN, reason="pip takes a minute: make test-long")
+def test_pip_installs_the_last_commit_from_a_git_url_without_node(tmp_path):
+    installation = Installation(tmp_path)
+    uv("venv", "--seed", "--python", sys.executable, tmp_path / "venv")
+    for name in ("node", "npm"):  # they come first on the PATH, and fail
+        (tmp_path / name).symlink_to(shutil.which("false"))
+    pip = [installation.python, "-m", "pip", "install", "--constraint", locked_versions(tmp_path)]
+    run(*pip, f"git+file://{CHECKOUT}", env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"})
+    assert installation.command("associate", CAPTURE).returncode == 0
+    assert list(tmp_path.glob("venv/lib/*/site-packages/nfvportal/static/vendor/*/plotly-basic.min.js"))
+
+
+@pytest.mark.parametrize("command", [["bench", "wan"], ["paper"]])
+def test_benchmarks_ask_for_a_checkout(installed, command):
+    done = installed.command(*command)
+    assert done.returncode == 1
+    assert "needs a git checkout" in done.stderr
+
+
+def test_an_installed_plugin_is_not_loaded_until_it_is_listed(installed):
+    listing = json.loads(installed.command("apps", "--json").stdout)
+    assert [app["name"] for app in listing["enabled"]] == ["nfvportal", "wan", "chains", "mptcp", "cluster"]
+    assert listing["disabled"] == ["diskwatch"]
+
+
+@pytest.mark.lab
+def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed):
+    before = files_in(installed.home / "venv")
+    done = installed.command("up", "--check")
+    assert done.returncode == 0, done.stdout + done.stderr
+    if "no lab is running" in done.stdout:
+        pytest.skip("no lab: this machine forbids its namespaces")
+    assert "failover" in done.stdout
+    assert files_in(installed.home / "venv") == before
+
+
+def test_the_example_plugin_works_and_keeps_its_data_while_it_is_disabled(installed):
+    with installed.portal(**PLUGIN) as browser:
+        assert browser.request("GET", "/static/vendor/plotly.js-basic-dist-min/plotly-basic.min.js")[0] == 200
+        send(browser, "POST", "inventory/sites/", {"name": "lyon", "title": "Lyon"})
+        fields = {"name": "nas", "site": "lyon", "kind": "server", "roles": ["diskwatch.probe"]}
+        status, device = send(browser, "POST", "inventory/devices/", fields)
+        assert status == 201, device
+        assert send(browser, "POST", "diskwatch/disks/", {"device": "nas", "path": "tmp"})[0] == 400
+        assert (
+            send(browser, "POST", "diskwatch/disks/", {"device": "nas", "path": "/", "limit_percent": 0})[0]
+            == 201
+        )
+        with agent_of(installed, browser, device):
+            (alarm,) = wait_until(lambda: browser.rows("/api/v1/alarms/"), "the alarm", every_s=0.2)
+        assert (alarm["kind"], alarm["subject"]) == ("diskwatch.disk_full", "nas:/")
+        (disk,) = browser.rows("/api/v1/diskwatch/disks/")
+        assert f"{disk['used_percent']} %" in browser.request("GET", "/diskwatch/")[2].decode()
+        page = browser.request("GET", f"/devices/{device['id']}/")[2].decode()
+        assert "Measures /" in page
+        assert 'href="/diskwatch/"' in page
+
+    with installed.portal(NFV_APPS="cluster") as browser:
+        assert [browser.request("GET", path)[0] for path in ("/diskwatch/", "/api/v1/diskwatch/disks/")] == [
+            404,
+            404,
+        ]
+        assert browser.rows("/api/v1/alarms/") == []
+        assert "is disabled" in browser.request("GET", f"/devices/{device['id']}/")[2].decode()
+        path = f"inventory/devices/{device['id']}/"
+        assert send(browser, "PATCH", path, {"roles": []}, etag_of(browser, path))[0] == 200
+        status, problem = send(browser, "DELETE", path, etag=etag_of(browser, path))
+        assert (status, "diskwatch_disk" in problem["detail"]) == (409, True), problem
+        query = "from django.db import connection as c; k = c.cursor(); k.execute('SELECT path FROM diskwatch_disk'); print(k.fetchall())"  # noqa: E501
+        done = installed.command("shell", "-v0", "-c", query, NFV_STATE_DIR=str(installed.paths.state))
+        assert done.stdout.strip() == "[('/',)]", done.stderr
+
+
+def etag_of(browser, path):
+    return browser.request("GET", f"/api/v1/{path}")[1]["etag"]
+
+
+def agent_of(installed, browser, device):
+    """Run the portal's agent archive as a device does: by a Python that has no package installed."""
+    home = installed.home
+    (home / "agent.zip").write_bytes(browser.request("GET", "/join/agent.zip")[2])
+    (home / "token").write_text(
+        send(browser, "POST", f"inventory/devices/{device['id']}/rotate-token/")[1]["token"]
+    )
+    argv = [
+        sys.executable, "-S", "-m", "nfvportal.agent", "--device", device["name"], "--token-file", home / "token",
+        "--portal", browser.base.replace("http", "ws", 1), "--state-dir", home / "agent",
+    ]  # fmt: skip
+    return installed.process("agent", argv, PYTHONPATH=str(home / "agent.zip"))
