@@ -75,6 +75,6 @@ def is_quick(file: str) -> bool:
 def scope_of(test_id: str) -> str:
     """Return the name of the group that one worker runs as a whole."""
     file = test_id.partition("::")[0]
-    if file.startswith(BROWSER):
+    if file.startswith((BROWSER, "tests/package/")):
         return file.rpartition("/")[0]
     return file if WHOLE_FILES.search(file) else test_id
