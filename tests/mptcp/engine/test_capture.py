@@ -242,8 +242,8 @@ def test_one_big_chunk_gives_what_many_give() -> None:
 def test_warming_up_is_enough_for_both_formats() -> None:
     warm_up()
     compiled = (capture_blocks.walk_pcap, capture_blocks.walk_pcapng, ip_and_tcp.read_frames)
-    before = [len(one.signatures) for one in compiled]  # type: ignore[attr-defined]
+    before = [len(one.dispatcher.signatures) for one in compiled]  # type: ignore[attr-defined]
     assert all(before)
     capture_rows(make.pcap(FRAMES))
     capture_rows(make.pcapng(FRAMES))
-    assert [len(one.signatures) for one in compiled] == before  # type: ignore[attr-defined]
+    assert [len(one.dispatcher.signatures) for one in compiled] == before  # type: ignore[attr-defined]

@@ -80,14 +80,8 @@ def lost_ms(left_after_ms: int | None, *, is_sent_again: bool = False, patience_
 
 def test_multipath_tcp_loses_what_was_measured_of_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     """In ms of the healthy link: 752 alone, 46 to 60 when the subflow is moved soon, 76 when after 150 ms."""
-    for name in (
-        "_deliver",
-        "_send",
-        "_hedge",
-        "_repair",
-        "_arrive",
-    ):  # not worth compiling for so few packets
-        monkeypatch.setattr(wan_multipath, name, getattr(wan_multipath, name).py_func)
+    # Not worth compiling for so few packets.
+    monkeypatch.setattr(wan_multipath, "_deliver", wan_multipath._deliver.py_func)
     assert lost_ms(None) == pytest.approx(752, rel=0.1)
     assert lost_ms(60) < 60
     assert lost_ms(150) == pytest.approx(76, rel=0.1)
