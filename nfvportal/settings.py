@@ -145,6 +145,7 @@ TEMPLATES = [
                 "nfvportal.accounts.context.portal",
                 "nfvportal.alarms.views.navigation",
                 "nfvportal.health.views.room",
+                "nfvportal.health.kernel_builds.context",
             ],
         },
     },

@@ -2,8 +2,9 @@
 
 from django.urls import path
 
-from nfvportal.health import views
+from nfvportal.health import kernel_builds, views
 
 urlpatterns = [
     path("metrics", views.metrics, name="metrics"),
+    path("health/kernel-builds/", kernel_builds.builds, name="kernel-builds"),
 ]
