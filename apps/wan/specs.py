@@ -112,7 +112,10 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     def whole_spec(device: Device, first: Device) -> dict[str, Any] | None:
         specs = [pair_spec(pair, device, first) for pair in pairs_at[first.pk]]
         twin = {"twin": _twin_spec(standby_of[device], device)} if device in standby_of else {}
-        return {"pairs": specs, **twin} if specs or twin else None
+        # The first agents, which report no archive, read a single pair from the top level and reject anything else.
+        is_first_agent = "kernel" in device.capabilities and "archive" not in device.capabilities
+        single = specs[0] if is_first_agent and specs else {}
+        return {**single, "pairs": specs, **twin} if specs or twin else None
 
     return list(map(whole_spec, devices, firsts))
 

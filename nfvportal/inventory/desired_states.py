@@ -8,7 +8,8 @@ changes does not matter: whoever computes last has read last.
 
 import json
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 import django.db
@@ -26,6 +27,7 @@ from nfvportal.live.publish import publish
 
 logger = logging.getLogger(__name__)
 _LOCK: Final = 0x6E6676  # "nfv": one computation per device at a time
+_PAUSE_LOCK: Final = 0x6E667670  # "nfvp": shared by all computations, exclusive while migrations run
 
 
 def devices_mark(device_ids: Iterable[int | None]) -> None:
@@ -108,6 +110,22 @@ def _each(device_ids: Iterable[int]) -> int:
     return count
 
 
+@contextmanager
+def reconciling_paused() -> Iterator[None]:
+    """Make all other processes wait with their computations until the block ends.
+
+    Between two migrations the rows that a spec is computed from may be missing, and the result would be a withdrawal.
+    """
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_advisory_lock(%s)", [_PAUSE_LOCK])
+    try:
+        yield
+    finally:
+        if connection.connection is not None and connection.is_usable():  # otherwise the lock is gone already
+            with connection.cursor() as cursor:
+                cursor.execute("SELECT pg_advisory_unlock(%s)", [_PAUSE_LOCK])
+
+
 def device_reconcile(device_id: int) -> bool:
     """Compute what a device shall do, store what changed and wake its session; return whether anything changed.
 
@@ -115,7 +133,10 @@ def device_reconcile(device_id: int) -> bool:
     """
     with transaction.atomic():
         with connection.cursor() as cursor:
-            cursor.execute("SELECT pg_advisory_xact_lock(%s, %s)", [_LOCK, device_id % 2**31])
+            cursor.execute(
+                "SELECT pg_advisory_xact_lock_shared(%s), pg_advisory_xact_lock(%s, %s)",
+                [_PAUSE_LOCK, _LOCK, device_id % 2**31],
+            )
         # Read before the rows: a change that commits from here on leaves a mark that stays.
         marks = list(DeviceMark.objects.filter(device_id=device_id).values_list("pk", flat=True))
         device = Device.objects.select_related("site").filter(pk=device_id).first()
