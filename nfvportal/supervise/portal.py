@@ -30,7 +30,6 @@ from nfvportal.supervise.processes import (
 from nfvportal.supervise.supervisor import Supervisor
 from nfvportal.supervise.valkey import valkey_find
 
-PREPARE_WITHIN_S = 240
 LOOPBACK_HOSTS = {"127.0.0.1", "0.0.0.0", "::", "::1"}
 
 
@@ -155,7 +154,7 @@ class Portal:
         try:
             # One process loads the portal while the servers start, for all; web serves once the gate opens.
             demo = ["--demo"] if self.options.demo else []
-            command = [sys.executable, "-m", "nfvportal.supervise.prepare", *demo]
+            command = [sys.executable, "-m", "nfvportal.supervise.prepare", "--progress", *demo]
             fds = tuple(listening.fileno() for listening in self._sockets)
             web = web_spec(env, IMPORT_ROOT, fds, gate_reader, self.paths.web_socket)
             specs = [web, *worker_specs(env, IMPORT_ROOT)]
@@ -164,7 +163,7 @@ class Portal:
                 servers.append(self._start_postgres(postgres))
             self.supervisor.take_copies(prepare, early)
             self.supervisor.wait_ready(servers)
-            self._note_prepared(self.supervisor.finish_task("prepare", prepare, PREPARE_WITHIN_S))
+            self._note_prepared(self.supervisor.finish_task("prepare", prepare))
         finally:
             os.close(gate_writer)
         late = [start(beat_spec(env, IMPORT_ROOT))]

@@ -2,7 +2,8 @@
 
 ``python -m nfvportal.supervise.prepare`` loads Django while the servers start, waits for them, and says as one JSON
 object on its standard output what it did: ``{"password": "..." | null, "steps": [[name, seconds], ...]}``. With
-``--copies`` a line before it tells the process ids of the copies that it made of itself (``copies.py``).
+``--copies`` a line before it tells the process ids of the copies that it made of itself (``copies.py``). With
+``--progress`` lines of text for the terminal come before the report, which is always the last line.
 """
 
 import argparse
@@ -16,6 +17,7 @@ from typing import Any
 
 from nfvportal.plugins.registry import registry
 from nfvportal.supervise.copies import copies_make, portal_load, specs_read
+from nfvportal.supervise.progress import Progress
 
 ADMIN_NAME = "admin"
 SERVERS_WITHIN_S = 180
@@ -44,11 +46,11 @@ def admin_ensure(unseen: Path) -> str | None:
     return password
 
 
-def migrate() -> None:
+def migrate(progress: Progress) -> None:
     """Bring the tables up to date, and the rows that come with the product."""
-    from django.core.management import call_command
+    from nfvportal.supervise.migrating import migrations_apply
 
-    call_command("migrate", interactive=False, verbosity=0, skip_checks=True)
+    migrations_apply(progress)
     for name in registry().seeds:
         resolve_name(name)()
 
@@ -58,6 +60,13 @@ def seed() -> None:
     from django.core.management import call_command
 
     call_command("seed", demo=True, verbosity=0, skip_checks=True)
+
+
+def reconcile() -> None:
+    """Compute every device's desired state with this version, before its web processes accept an agent."""
+    from nfvportal.inventory.desired_states import devices_reconcile
+
+    devices_reconcile()
 
 
 def wait_for_servers() -> None:
@@ -75,6 +84,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Prepare the portal's database.")
     parser.add_argument("--demo", action="store_true", help="put the demo inventory in")
     parser.add_argument("--copies", type=specs_read, default=[], help="first start these, as copies: JSON")
+    parser.add_argument("--progress", action="store_true", help="print progress lines before the report")
     options = parser.parse_args()
     # Standard output carries the report alone; what the steps say goes to the log.
     report_fd = os.dup(1)
@@ -90,17 +100,21 @@ def main() -> None:
 
     report: dict[str, Any] = {"password": None, "steps": []}
 
+    progress = Progress(report_fd if options.progress else 2)
+
     def timed(name: str, step: Any) -> Any:
         started_s = time.monotonic()
-        outcome = step()
+        with progress.step(name):
+            outcome = step()
         report["steps"].append([name, round(time.monotonic() - started_s, 2)])
         return outcome
 
     wait_for_servers()
-    timed("migrations", migrate)
+    timed("migrations", lambda: migrate(progress))
     report["password"] = timed("administrator", lambda: admin_ensure(settings.PATHS.password_unseen))
     if options.demo:
         timed("demo inventory", seed)
+    timed("desired states", reconcile)
     with os.fdopen(report_fd, "w") as out:
         json.dump(report, out)
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import os
 import select
 import signal
@@ -39,6 +40,7 @@ class Supervisor:
         self.stop_count = 0
         self._tasks: list[subprocess.Popen[bytes]] = []
         self._lock_fd = lock_fd
+        self._limits_from_s = 0.0
         self._next_log_check_s = 0.0
         self._next_stopped_check_s = 0.0
         self._stopped: set[int] = set()
@@ -172,7 +174,7 @@ class Supervisor:
             raise SuperviseError(
                 f"{spec.name} {reason}. It said last:\n{child.tail()}\nLog: {child.log_path}"
             )
-        if time.monotonic() - child.started_s > spec.ready_within_s:
+        if time.monotonic() - max(child.started_s, self._limits_from_s) > spec.ready_within_s:
             raise SuperviseError(
                 f"{spec.name} is not ready after {spec.ready_within_s:.0f} s. It said last:\n"
                 f"{child.tail()}\nLog: {child.log_path}"
@@ -213,25 +215,36 @@ class Supervisor:
         self._tasks.append(task)
         return task
 
-    def finish_task(self, name: str, task: "subprocess.Popen[bytes]", within_s: float) -> bytes:
-        """Wait for a task and return its answer (at most one pipe's worth).
+    def finish_task(self, name: str, task: "subprocess.Popen[bytes]") -> bytes:
+        """Wait for a task, show each complete line of its output, and return the rest, which is its result.
+
+        There is no time limit: a migration may need hours. Starting children may be waiting for the task, so their
+        limits count from its end.
 
         Raises:
-            SuperviseError: it failed or took too long; carries the end of its log.
+            SuperviseError: it failed; carries the end of its log.
             StopRequested: a signal came.
         """
-        deadline_s = time.monotonic() + within_s
-        while task.poll() is None and time.monotonic() < deadline_s:
+        assert task.stdout is not None
+        os.set_blocking(task.stdout.fileno(), False)
+        self._limits_from_s = math.inf
+        rest, has_ended = b"", False
+        while not has_ended:
             self.check_stop()
             self._look_at_starting()
             self._sleep(START_POLL_S)
+            has_ended = task.poll() is not None
+            *lines, rest = (rest + (task.stdout.read() or b"")).split(b"\n")
+            for line in lines:
+                self.say(line.decode(errors="replace"))
+        task.stdout.close()
+        self._limits_from_s = time.monotonic()
         if task.poll() != 0:
             log = self.logs / f"{name}.log"
             tail = "\n".join(log.read_text(errors="replace").strip().splitlines()[-LOG_TAIL_LINES:])
             raise SuperviseError(f"{name} failed. It said last:\n{tail}\nLog: {log}")
         self._tell_janitor(f"-{task.pid}\n")
-        answer, _ = task.communicate()
-        return answer
+        return rest
 
     def check_stop(self) -> None:
         """Raise StopRequested when a stop signal came."""

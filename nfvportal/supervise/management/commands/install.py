@@ -7,6 +7,7 @@ import pwd
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -161,7 +162,8 @@ class Command(BaseCommand):
 
     def _prepare(self) -> str | None:
         """Bring the tables up to date; return the first administrator's password if there was none."""
-        report = self._run("runuser", "-u", USER, "--", sys.executable, "-m", "nfvportal.supervise.prepare")
+        prepare = sys.executable, "-m", "nfvportal.supervise.prepare", "--progress"
+        report = self._run_with_progress("runuser", "-u", USER, "--", *prepare)
         password: str | None = json.loads(report)["password"]
         return password
 
@@ -213,6 +215,23 @@ class Command(BaseCommand):
         if done.returncode != 0:
             raise CommandError(f"{' '.join(command)}:\n{done.stderr.strip() or done.stdout.strip()}")
         return done.stdout
+
+    def _run_with_progress(self, *command: str) -> str:
+        """Show each complete line of a command's output as it comes; return the rest, which is its result."""
+        result = ""
+        with tempfile.TemporaryFile("w+") as log:
+            with subprocess.Popen(
+                command, cwd=IMPORT_ROOT, text=True, stdout=subprocess.PIPE, stderr=log
+            ) as process:
+                for line in process.stdout or ():
+                    if line.endswith("\n"):
+                        self._say(line)
+                    else:
+                        result = line
+            if process.returncode != 0:
+                log.seek(0)
+                raise CommandError(f"{' '.join(command)}:\n{log.read().strip()}")
+        return result
 
     def _say(self, text: str) -> None:
         self.stdout.write(text)

@@ -1,0 +1,41 @@
+"""Apply migrations; during an upgrade, name each one as it starts."""
+
+from contextlib import nullcontext
+
+from django.core.management import call_command
+from django.core.management.commands import migrate
+from django.db import connection
+from django.db.migrations import Migration
+from django.db.migrations.executor import MigrationExecutor
+
+from nfvportal.inventory.desired_states import reconciling_paused
+from nfvportal.supervise.progress import Progress
+
+
+class _Migrate(migrate.Command):
+    """Django's ``migrate``, which reports on ``total`` migrations; with 0 it reports nothing."""
+
+    def __init__(self, progress: Progress, total: int) -> None:
+        super().__init__()
+        self._progress = progress
+        self._total = total
+        self._started_count = 0
+
+    def migration_progress_callback(
+        self, action: str, migration: Migration | None = None, fake: bool = False
+    ) -> None:
+        """Report the start of a migration."""
+        if action == "apply_start" and self._total:
+            self._started_count += 1
+            name = f"migration {self._started_count}/{self._total} {migration}"
+            self._progress.begin(name)
+            self._progress.write(name)
+
+
+def migrations_apply(progress: Progress) -> None:
+    """Apply all missing migrations. A new database gets its tables without a line for each."""
+    executor = MigrationExecutor(connection)
+    is_new = not executor.loader.applied_migrations
+    total = 0 if is_new else len(executor.migration_plan(executor.loader.graph.leaf_nodes()))
+    with reconciling_paused() if total else nullcontext():
+        call_command(_Migrate(progress, total), interactive=False, verbosity=0, skip_checks=True)
