@@ -119,6 +119,10 @@ MANIFEST = AppManifest(
         "chains.undeclared_write": AlarmKind(
             "A network function writes what it does not declare", "warning", 0, 0, "/chains/{chain}/"
         ),
+        # No longer raised; declared so that alarms migrated from earlier versions stay visible.
+        "chains.drift": AlarmKind(
+            "A chain's latency differs from its plan", "warning", 0, 0, "/chains/{chain}/"
+        ),
         "chains.function_silent": AlarmKind(
             "A network function answers nothing", "critical", 0, 3, "/chains/{chain}/"
         ),

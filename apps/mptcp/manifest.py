@@ -81,6 +81,13 @@ MANIFEST = AppManifest(
             "/mptcp/connections/{connection}/",
             silence_s=3600,
         ),
+        # The next two are no longer raised; declared so that alarms migrated from earlier versions stay visible.
+        "mptcp.duplicate_add_addr": AlarmKind(
+            "An address is announced twice", "warning", 0, 0, "/mptcp/connections/{connection}/"
+        ),
+        "mptcp.false_merge_suspected": AlarmKind(
+            "Subflows may be wrongly associated", "warning", 0, 0, "/mptcp/connections/{connection}/"
+        ),
         "mptcp.records_lost": AlarmKind(
             "Records of sensors are lost", "warning", 300, 60, "/mptcp/", silence_s=30
         ),

@@ -6,13 +6,11 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from django.db import connection
-from django.db.migrations.executor import MigrationExecutor
 from django.utils import timezone
 
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.mapping import definition_of
-from apps.chains.models import Chain, Deployment
+from apps.chains.models import Deployment
 from apps.chains.selectors import overlaps_of
 from apps.chains.services.alarms import undeclared_write_record
 from apps.chains.services.chains import chain_delete, chain_update
@@ -134,29 +132,6 @@ def test_a_chain_that_is_removed_has_no_alarms(fabric: Devices) -> None:
     removal_finish(removal)
     assert not open_alarms().exists()
     chain_delete(name=row.chain.name, actor=None)
-
-
-@pytest.mark.django_db(transaction=True)
-def test_undeclared_writes_of_an_older_portal_stay_open_until_the_next_deployment(fabric: Devices) -> None:
-    chain = runnable()
-    executor = MigrationExecutor(connection)
-    newest = executor.loader.graph.leaf_nodes()
-    executor.migrate([("chains", "0002_placement")])
-    try:
-        old = executor.loader.project_state([("chains", "0002_placement")]).apps.get_model(
-            "chains", "ChainAlarm"
-        )
-        for kind, key in (("undeclared_write", "vpn:ip_tos"), ("slo", ""), ("drift", "")):
-            told = {"message": "it is so", "raised_at": timezone.now() - timedelta(days=1)}
-            old.objects.create(chain_id=chain.pk, kind=kind, key=key, data={"nf": "vpn"}, **told)
-    finally:
-        executor = MigrationExecutor(connection)
-        executor.migrate(newest)
-    assert [alarm_data(row)["words"] for row in open_alarms()] == ["it is so"]
-    services.alarms_sweep()
-    assert Alarm.objects.get().is_open
-    deployed(Chain.objects.get())
-    assert not open_alarms().exists()
 
 
 @pytest.mark.django_db

@@ -1,32 +1,28 @@
-"""Alarms of chains are in ``nfvportal.alarms`` now.
+"""Alarms of chains move to ``nfvportal.alarms``, open and closed ones alike.
 
-Undeclared writes that are open go over, because a network function tells each only once. A missed target is raised again
-within a minute; drift is no alarm any more but a plan that is proposed.
+Drift is no longer raised or cleared as an alarm, so an open one expires.
 """
 
 from django.db import migrations
 
+from nfvportal.alarms.migrations._earlier import alarm_fields, alarms_store
+
 
 def carry_over(apps, schema_editor):
     alarm = apps.get_model("alarms", "Alarm")
-    for old in apps.get_model("chains", "ChainAlarm").objects.filter(kind="undeclared_write", cleared_at=None):
-        at, at_s = old.raised_at, old.raised_at.timestamp()
-        course = {"count": 1, "begins_s": [at_s], "ended_s": None, "opens_s": at_s}
-        alarm.objects.get_or_create(
-            kind="chains.undeclared_write",
-            key=f"chain:{old.chain_id}/{old.key.replace('/', ' ')}",
-            defaults={
-                "subject": old.chain.name,
-                "words": old.message,
-                "data": {"chain": old.chain.name, **old.data},
-                "count": 1,
-                "lasts": True,
-                "began_at": at,
-                "opened_at": at,
-                "history": [{"at_s": at_s, "what": "opened", "by": ""}],
-                "memory": {"course": course, "messages": []},
-            },
+    names = dict(apps.get_model("chains", "Chain").objects.values_list("pk", "name"))
+    alarms = {}
+    for old in apps.get_model("chains", "ChainAlarm").objects.order_by("pk").iterator(chunk_size=1000):
+        detail = f"/{old.key.replace('/', ' ')}" if old.key else ""
+        alarms[old.pk] = alarm(
+            kind="chains.slo_missed" if old.kind == "slo" else f"chains.{old.kind}",
+            key=f"chain:{old.chain_id}{detail}"[:200],
+            subject=names[old.chain_id],
+            words=old.message,
+            data={"chain": names[old.chain_id], **old.data},
+            **alarm_fields(opened_at=old.raised_at, closed_at=old.cleared_at, expires=old.kind == "drift"),
         )
+    alarms_store(alarm, alarms)
 
 
 class Migration(migrations.Migration):

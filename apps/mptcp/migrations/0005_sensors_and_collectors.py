@@ -15,6 +15,8 @@ def specs_to_rows(apps: Apps, schema_editor: BaseDatabaseSchemaEditor) -> None:
     for state in states.filter(role="mptcp.sensor", spec__has_key="interface"):
         fields = {name: state.spec[name] for name in ("interface", "sampling_ratio")}
         sensor.objects.create(device_id=state.device_id, **fields)
+    for state in states.filter(role="mptcp.sensor", spec={}):  # stopped by a user: it must stay off
+        sensor.objects.create(device_id=state.device_id, interface="", sampling_ratio=0.01)
     for state in states.filter(role="mptcp.collector", spec__has_key="exporters"):
         fields = {name: state.spec[name] for name in ("sflow_port", "ipfix_port", "datagram_rate_max")}
         exporters: list[dict[str, Any]] = [
@@ -26,7 +28,7 @@ def specs_to_rows(apps: Apps, schema_editor: BaseDatabaseSchemaEditor) -> None:
 
 class Migration(migrations.Migration):
     dependencies = [("inventory", "0003_roles_help"), ("mptcp", "0004_alarms_in_one_place")]
-    run_before = [("inventory", "0004_desired_states")]  # which forgets the specs
+    run_before = [("inventory", "0004_desired_states")]  # which encrypts the specs
 
     operations = [
         migrations.CreateModel(
