@@ -1,0 +1,107 @@
+"""The recorded data of a release (see ``make.py``), unpacked into a state directory and a database of its own."""
+
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import tarfile
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg2
+from django.contrib.contenttypes.models import ContentType
+from django.db import connection
+from django.test import override_settings
+
+from nfvportal.supervise.paths import Paths
+from nfvportal.supervise.postgres import binaries_find
+from tests.compatibility.history import CHECKOUT
+
+HERE = Path(__file__).resolve().parent
+RELEASES = ("a82d4e8", "8486d07")
+
+
+def database_url(name: str) -> str:
+    return os.environ["DATABASE_URL"].replace("/nfvportal?", f"/{name}?")
+
+
+def query(name: str, sql: str) -> list[tuple]:
+    with contextlib.closing(psycopg2.connect(database_url(name))) as database, database.cursor() as cursor:
+        database.autocommit = True
+        cursor.execute(sql)
+        return cursor.fetchall() if cursor.description else []
+
+
+class Installation:
+    """A state directory, and a database on the test server that starts as a copy of ``template``."""
+
+    def __init__(self, folder: Path, template: str = "template0") -> None:
+        self.folder = folder
+        self.paths = Paths.from_env({"NFV_STATE_DIR": str(folder / "state")})
+        self.database = f"stored_{uuid.uuid4().hex[:8]}"
+        query("postgres", f"CREATE DATABASE {self.database} TEMPLATE {template}")
+
+    def unpack(self, release: str) -> None:
+        """Unpack the release's files; the database stays as it is."""
+        with tarfile.open(HERE / f"{release}.tar.gz") as archive:
+            for member in archive:
+                path = self.folder / member.name
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(archive.extractfile(member).read())
+        self.recorded = json.loads((self.folder / "recorded.json").read_text())
+
+    def load(self) -> None:
+        """Fill the database from the unpacked dump."""
+        options = ["-Xq1", "-v", "ON_ERROR_STOP=1", "-o", os.devnull, "-f", self.folder / "database.sql"]
+        subprocess.run([binaries_find({}) / "psql", *options, database_url(self.database)], check=True)
+
+    def drop(self) -> None:
+        query("postgres", f"DROP DATABASE {self.database} WITH (FORCE)")
+
+    @property
+    def environment(self) -> dict[str, str]:
+        own = {"NFV_STATE_DIR": str(self.paths.state), "DATABASE_URL": database_url(self.database)}
+        return {**os.environ, **own, "LAB_ENABLED": "0"}
+
+    def run(self, *arguments: str | Path) -> str:
+        """Run today's code on this installation and return its output."""
+        command = [sys.executable, *arguments]
+        done = subprocess.run(
+            command, cwd=CHECKOUT, env=self.environment, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def prepare(self) -> str:
+        """Do what ``up`` and ``install`` do before they serve."""
+        return self.run("-m", "nfvportal.supervise.prepare", "--progress")
+
+    def tables(self) -> dict[str, list[dict]]:
+        """Return all rows of all tables; the rows of partitions count for their parent."""
+        names = query(
+            self.database,
+            "SELECT relname FROM pg_class "
+            "WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition",
+        )
+        selects = (
+            f"SELECT '{name}', coalesce(json_agg(each), '[]') FROM \"{name}\" each" for (name,) in names
+        )
+        return dict(query(self.database, " UNION ALL ".join(selects)))
+
+    @contextlib.contextmanager
+    def opened(self) -> Iterator[None]:
+        """Point this process's Django, in all threads, at this database, state directory and keys."""
+        keys = json.loads(self.paths.secrets.read_text())
+        connection.close()
+        before, connection.settings_dict["NAME"] = connection.settings_dict["NAME"], self.database
+        try:
+            with override_settings(
+                PATHS=self.paths, SECRET_KEY=keys["secret_key"], FIELD_KEYS=keys["field_keys"].split(",")
+            ):
+                yield
+        finally:
+            connection.close()
+            connection.settings_dict["NAME"] = before
+            ContentType.objects.clear_cache()

@@ -1,0 +1,149 @@
+"""Real agents of earlier releases, from git history, work with today's portal on their release's upgraded data."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import pytest
+
+from apps.wan.models import SitePair
+from nfvportal.inventory.agent_archive import agent_sha256
+from nfvportal.inventory.desired_states import device_reconcile
+from nfvportal.inventory.enrolment import enrolment_open
+from nfvportal.inventory.models import DesiredState, Device
+from nfvportal.jobs.models import Job, JobState
+from nfvportal.jobs.runner import run_job
+from nfvportal.lab.bring_up import require_tools
+from nfvportal.lab.isolation import probe_isolation
+from nfvportal.supervise.tether import tether
+from tests.compatibility.history import has_release, release_extract
+from tests.compatibility.stored.in_namespace import PORT
+from tests.compatibility.stored.installation import HERE
+from tests.support.web import eventually, in_database, web_serve
+
+pytestmark = pytest.mark.lab
+ARCHIVE = """
+import sys, django
+django.setup()
+from nfvportal.inventory.enrolment import agent_archive
+sys.stdout.buffer.write(agent_archive())
+"""
+
+
+@pytest.fixture
+def source(release, tmp_path):
+    """The source tree of the test's ``release``."""
+    if not has_release(release):
+        pytest.skip(f"git history does not hold {release}: this needs a full clone")
+    if reason := require_tools() or probe_isolation():
+        pytest.skip(f"no network namespaces: {reason}")
+    (tmp_path / "source").mkdir()
+    release_extract(release, tmp_path / "source", "nfvportal", "apps")
+    return tmp_path / "source"
+
+
+def archive_build(source, folder):
+    """Let the release build its own ``agent.zip`` in a new folder."""
+    folder.mkdir()
+    with (folder / "agent.zip").open("wb") as archive:
+        subprocess.run([sys.executable, "-c", ARCHIVE], cwd=source, stdout=archive, check=True)
+
+
+@contextmanager
+def gateway(server, code, *arguments):
+    """Run Python with ``code`` first on its path, as the gateway ``gw-a``."""
+    namespace = ["unshare", "--net", "--map-root-user", "--pid", "--kill-child"]
+    command = [sys.executable, HERE / "in_namespace.py", server.unix_path, sys.executable, *arguments]
+    process = subprocess.Popen(
+        [*namespace, *command], cwd=code.parent, env={**os.environ, "PYTHONPATH": str(code)},
+        preexec_fn=tether(signal.SIGKILL),
+    )  # fmt: skip
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.wait()
+
+
+async def change_is_applied(agent, state_dir, hold_max_s):
+    """Change the site pair, and wait until the agent has stored, applied and reported the new revision."""
+
+    def change():
+        SitePair.objects.update(hold_max_s=hold_max_s)
+        assert device_reconcile(Device.objects.get(name="gw-a").pk)
+
+    def reported():
+        assert agent.poll() is None
+        state = DesiredState.objects.get(device__name="gw-a", role="wan.gateway")
+        return state if state.applied_revision == state.revision else None
+
+    await in_database(change)
+    state = await eventually(lambda: in_database(reported))
+    assert state.applied_ok, state.applied_error
+    stored = json.loads((state_dir / "desired.json").read_text())["wan.gateway"]
+    assert stored == {"revision": state.revision, "spec": state.spec}
+
+
+def without_sensor():
+    """Leave the gateway one role: the sensor would compile its kernels first."""
+    Device.objects.filter(name="gw-a").update(roles=["wan.gateway"])
+    DesiredState.objects.filter(role__startswith="mptcp.").delete()
+
+
+@pytest.mark.parametrize("release", ["8486d07"])
+async def test_an_agent_of_8486d07_enrols_works_and_updates_itself(source, upgraded, tmp_path):
+    def update():
+        job = Job.objects.create(kind="inventory.update_agents", params={})
+        run_job(str(job.pk))
+        job.refresh_from_db()
+        return job
+
+    folder = tmp_path / "device"
+    archive_build(source, folder)
+    await in_database(without_sensor)
+    code = await in_database(lambda: enrolment_open(device=Device.objects.get(name="gw-a"), actor=None))
+    join = [
+        "-m",
+        "nfvportal.agent.join",
+        f"http://127.0.0.1:{PORT}",
+        code,
+        "--folder",
+        folder,
+        "--foreground",
+    ]
+    async with web_serve(tmp_path) as server:
+        with gateway(server, folder / "agent.zip", *join) as agent:
+            await change_is_applied(agent, folder / "state", 11)
+            device = await in_database(Device.objects.get, name="gw-a")
+            assert device.capabilities["archive"] not in ("", agent_sha256())
+            job = await in_database(update)
+            assert (job.state, job.result) == (JobState.SUCCEEDED, {"updated": 1}), job.error
+            await change_is_applied(agent, folder / "state", 12)
+            device = await in_database(Device.objects.get, name="gw-a")
+            assert device.capabilities["archive"] == agent_sha256()
+
+
+@pytest.mark.parametrize("release", ["a82d4e8"])
+async def test_a_gateway_of_a82d4e8_reconnects_and_follows_changes(source, upgraded, tmp_path):
+    folder = upgraded.paths.agents / "gw-a"
+    stored = json.loads((folder / "desired.json").read_text())
+    (folder / "desired.json").write_text(json.dumps({"wan.gateway": stored["wan.gateway"]}))
+    await in_database(without_sensor)
+    arguments = [
+        "-m",
+        "nfvportal.agent",
+        "--device",
+        "gw-a",
+        "--token-file",
+        folder / "token",
+        "--state-dir",
+        folder,
+    ]
+    async with web_serve(tmp_path) as server:
+        with gateway(server, source, *arguments, "--portal", server.agent_portal) as agent:
+            await change_is_applied(agent, folder, 11)
+    device = await in_database(Device.objects.get, name="gw-a")
+    assert "archive" not in device.capabilities, "it was the old agent"

@@ -1,0 +1,250 @@
+"""Databases, state directories and backups of earlier releases open whole."""
+
+import hashlib
+import json
+import re
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from django.contrib.auth.models import User
+from django.test import Client
+from django.utils import timezone
+
+from apps.chains.mapping import definition_of
+from apps.chains.models import Chain, Deployment
+from apps.chains.services.chains import chain_update
+from apps.cluster.models import Cluster
+from apps.mptcp.models import Capture, Sensor, Subscription
+from apps.mptcp.services.captures import capture_path
+from apps.wan.agent.gateway_spec import parse_gateway_spec
+from nfvportal.accounts.sealing import unseal
+from nfvportal.agent.desired import DesiredStore
+from nfvportal.alarms.selectors import open_alarms
+from nfvportal.alarms.services import alarms_retain, alarms_sweep
+from nfvportal.inventory.desired_states import desired_frames, device_reconcile, held_roles_note
+from nfvportal.inventory.models import DesiredState, Device
+from nfvportal.inventory.sessions import device_identify
+from nfvportal.notices.models import Recipient
+from nfvportal.supervise.keys import keys_ensure
+from nfvportal.supervise.postgres import binaries_find, binaries_major
+from tests.compatibility.stored.installation import HERE, RELEASES
+from tests.support.chains import deployed
+
+every_release = pytest.mark.parametrize("release", RELEASES)
+first_release = pytest.mark.parametrize("release", ["a82d4e8"])
+
+# Columns that an upgrade may rewrite or replace; other tests here check what became of them.
+RECOMPUTED = {"inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes"}}
+REWRITTEN = {
+    "8486d07": RECOMPUTED,
+    "a82d4e8": {
+        **RECOMPUTED,
+        "audit_auditentry": {"before", "after"},  # secrets are masked
+        "chains_chain": {"definition"},  # secrets are encrypted, as in the next two
+        "chains_chainrevision": {"definition"},
+        "chains_plan": {"inputs"},
+        "chains_deployment": {"servers"},  # now device_ids
+        "wan_failoverevent": {"acknowledged_by_id"},  # now the user's name
+    },
+}
+MOVED_TABLES = {"chains_chainalarm", "mptcp_alarm"}  # into the shared alarms
+WORK_QUEUES = {"inventory_devicemark"}
+
+
+def lost_rows(before, after, rewritten):
+    """Return the rows of ``before`` that ``after`` does not have with the same values, by table."""
+    lost = {}
+    for table, rows in before.items():
+        if rows and table not in MOVED_TABLES | WORK_QUEUES:
+            columns = sorted(rows[0].keys() - rewritten.get(table, set()))
+            if table == "chains_nftype":  # built-in types follow the catalogue of the running version
+                columns = ["id", "slug", "version"]
+            kept = {
+                json.dumps([row.get(name, "missing") for name in columns]) for row in after.get(table, ())
+            }
+            if missing := [row for row in rows if json.dumps([row[name] for name in columns]) not in kept]:
+                lost[table] = missing
+    return lost
+
+
+def differences(old, new, path):
+    """Yield where ``new`` lacks a value of ``old``; additional fields are no difference."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for name, value in old.items():
+            yield from differences(value, new.get(name, "<missing>"), f"{path}.{name}")
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for one, other in zip(old, new, strict=True):
+            yield from differences(one, other, f"{path}[]")
+    elif new != (pytest.approx(old, abs=1e-5, rel=0) if isinstance(old, float) else old):
+        yield path, old, new
+
+
+# Where responses may differ from the recorded ones, as patterns of the paths that ``differences`` yields.
+CHANGED = (
+    r"^tokens/.*\.last_used_at_s$",  # by these very requests
+    r"^chains/nf-types/.*\.(profile|service|provenance)\b",  # built-in types follow the running version
+    r"/desired-states/.*\.(revision|is_converged)$",  # recomputed, and no agent runs here
+)
+RENUMBERED = r"^(chains|mptcp)/(alarms/\.results|.*\.alarms)\[\]\.id$"
+
+
+def changed_responses(installation, release, monkeypatch):
+    """Repeat the recorded requests with the recorded API token, at the recorded time."""
+    recorded = installation.recorded
+    monkeypatch.setattr(timezone, "now", lambda: datetime.fromtimestamp(recorded["at_s"], UTC))
+    client = Client(
+        headers={"host": "localhost", "authorization": f"Bearer {recorded['secrets']['api_token']}"}
+    )
+    changed = (*CHANGED, RENUMBERED) if release == "a82d4e8" else CHANGED
+    found = []
+    for path, old in recorded["responses"].items():
+        response = client.get(f"/api/v1/{path}")
+        assert response.status_code == 200, (path, response.content)
+        new = response.json()
+        if path == "chains/alarms/":  # now ordered by time, not by id
+            old["results"].sort(key=lambda alarm: -alarm["raised_at_s"])
+        found += differences(old, new, path)
+    return [
+        (path, old, new)
+        for path, old, new in found
+        if new != "secret" and not any(re.search(pattern, path) for pattern in changed)
+    ]
+
+
+def assert_secrets_open(installation):
+    secrets = installation.recorded["secrets"]
+    assert User.objects.get(username="olga").check_password(secrets["password"])
+    assert unseal(Subscription.objects.get().secret_sealed) == secrets["webhook_secret"]
+    vpn = definition_of(Chain.objects.get(name="stored-vpn"))["nfs"][0]
+    assert vpn["params"]["key"] == secrets["vpn_key"]
+    if "cluster_password" in secrets:
+        assert secrets["cluster_password"] in unseal(Cluster.objects.get().secrets_sealed)
+        assert Recipient.objects.get().address == secrets["recipient_address"]
+    stored = json.dumps(installation.tables())
+    assert [name for name, secret in secrets.items() if secret in stored] == [], "stored in plain text"
+
+
+@every_release
+def test_every_row_keeps_its_values(release, upgrade):
+    installation = upgrade(release)
+    for table in ("chains_deployment", "mptcp_verdict", "wan_failoverevent", "inventory_desiredstate"):
+        assert installation.before[table], "the recording has rows in every app"
+    assert lost_rows(installation.before, installation.tables(), REWRITTEN[release]) == {}
+
+
+@every_release
+def test_rest_returns_what_the_release_returned(release, upgraded, monkeypatch):
+    assert changed_responses(upgraded, release, monkeypatch) == []
+
+
+@every_release
+def test_secrets_open_with_the_stored_keys(upgraded):
+    assert keys_ensure(upgraded.paths) == json.loads(upgraded.paths.secrets.read_text())
+    assert_secrets_open(upgraded)
+
+
+@every_release
+def test_the_state_directory_still_fits(upgraded):
+    version = (upgraded.paths.postgres_data / "PG_VERSION").read_text()
+    assert int(version) == binaries_major(binaries_find({})), (
+        "the bundled PostgreSQL must open the old data files"
+    )
+    capture = Capture.objects.get()
+    assert hashlib.sha256(capture_path(capture).read_bytes()).hexdigest() == capture.sha256
+    for name in ("gw-a", "gw-b"):
+        folder = upgraded.paths.agents / name
+        assert device_identify((folder / "token").read_text().strip()).identity.device == name
+        (stored,) = parse_gateway_spec(DesiredStore(folder / "desired.json").load()["wan.gateway"].spec)
+        (current,) = parse_gateway_spec(DesiredState.objects.get(device__name=name, role="wan.gateway").spec)
+        assert (stored.spec.links, stored.spec.probe_key) == (current.spec.links, current.spec.probe_key)
+
+
+@every_release
+def test_pages_show_the_stored_objects(upgraded):
+    client = Client()
+    client.force_login(User.objects.get(username="olga"))
+    rows = upgraded.tables()
+    pages = ["/", "/alarms/", "/audit/", "/jobs/", "/chains/placement/", "/wan/pairs/branch-hq/"]
+    for pattern, table in (
+        ("/devices/{id}/", "inventory_device"),
+        ("/chains/{name}/", "chains_chain"),
+        ("/chains/plans/{id}/", "chains_plan"),
+        ("/mptcp/connections/{id}/", "mptcp_connection"),
+        ("/mptcp/captures/{id}/", "mptcp_capture"),
+    ):
+        pages += [pattern.format(**row) for row in rows[table]]
+    assert {page: client.get(page).status_code for page in pages} == dict.fromkeys(pages, 200)
+
+
+@every_release
+def test_no_device_is_left_without_its_configuration(release, upgrade, upgraded):
+    """No worker runs here: the upgrade itself must leave every state computed."""
+    before = upgrade(release).before["inventory_desiredstate"]
+    empty = (None, {}, {"verdicts": []})
+    configured = {
+        (row["device_id"], row["role"]): row["revision"] for row in before if row["spec"] not in empty
+    }
+    assert len(configured) > 10
+    for (device_id, role), old_revision in configured.items():
+        held_roles_note(device_id, [role])
+        sent = {name: (revision, spec) for name, revision, spec in desired_frames(device_id, {})}
+        assert role in sent, (device_id, role)
+        assert sent[role][1], f"{role} is withdrawn from device {device_id}"
+        assert sent[role][0] >= old_revision
+    assert not DesiredState.objects.exclude(problem="").exists()
+    assert not any(device_reconcile(pk) for pk in Device.objects.values_list("pk", flat=True))
+
+
+@first_release
+def test_settings_that_only_desired_states_held_are_kept(upgraded):
+    sensors = {row.device.name: row.interface for row in Sensor.objects.all()}
+    assert sensors == {"gw-a": "lan0", "lyon-gw": ""}, "a stopped sensor stays stopped"
+    collector = DesiredState.objects.get(device__name="lyon-gw", role="mptcp.collector").spec
+    assert collector["sflow_port"] == 6344
+    assert [exporter["address"] for exporter in collector["exporters"]] == ["192.0.2.1", "192.0.2.2"]
+    live = Deployment.objects.get(is_active=True)
+    (path,) = DesiredState.objects.get(role="chains.classifier").spec["rules"]
+    assert path["path"] == live.chain.path
+
+
+@first_release
+def test_migrated_alarms_close_like_new_ones(upgraded, monkeypatch):
+    def kinds():
+        alarms_sweep()
+        return sorted(alarm.kind for alarm in open_alarms())
+
+    now = timezone.now()
+    lasting = ["chains.slo_missed", "chains.undeclared_write"]
+    expiring = [
+        "chains.drift",
+        "mptcp.false_merge_suspected",
+        "mptcp.join_flood",
+        "mptcp.join_flood",
+        "mptcp.key_change",
+    ]
+    assert alarms_retain(keep=timedelta(days=36500)) == 0
+    assert kinds() == sorted(lasting + expiring)
+    monkeypatch.setattr(timezone, "now", lambda: now + timedelta(days=1))
+    assert kinds() == lasting
+    chain = Chain.objects.get(name="stored-vpn")
+    definition = definition_of(chain)
+    definition["nfs"] = [nf for nf in definition["nfs"] if nf["name"] != "monitor"]
+    deployed(chain_update(name=chain.name, definition=definition, actor=None))
+    assert kinds() == ["chains.slo_missed"], "the network function that made the write is gone"
+
+
+@first_release
+def test_a_backup_of_8486d07_replaces_another_portal(upgraded, upgrade, monkeypatch):
+    """The other portal has today's tables, other rows and other keys."""
+    other_keys = keys_ensure(upgraded.paths)
+    upgraded.run("manage.py", "restore", HERE / "8486d07-backup.tar.gz", "--replace")
+    upgraded.prepare()
+    assert keys_ensure(upgraded.paths) != other_keys
+    original = upgrade("8486d07")
+    raw_samples = {"wan_linksample", "wan_trafficbin"}  # not part of a backup
+    backed_up = {table: rows for table, rows in original.before.items() if table not in raw_samples}
+    assert lost_rows(backed_up, upgraded.tables(), REWRITTEN["8486d07"]) == {}
+    upgraded.recorded = original.recorded
+    with upgraded.opened():  # again, with the restored keys
+        assert_secrets_open(upgraded)
+        assert changed_responses(upgraded, "8486d07", monkeypatch) == []
