@@ -11,6 +11,8 @@ from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
 from apps.wan.services.pairs import pair_delete
 from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.alarms.models import Alarm
+from nfvportal.events.models import Event
+from nfvportal.events.services import event_publish
 from nfvportal.inventory.models import Device, Interface
 from tests.support.demo import failed_event, restored_event
 from tests.wan.branches import branches_make, headquarters_make
@@ -78,6 +80,39 @@ def test_ends_that_do_not_hear_each_other_are_cut_off_or_failover_is_off(pair: S
     )
     _say("up")
     assert _lasting() == {}
+
+
+def _agent_connects(name: str, *, is_new_boot: bool) -> None:
+    device = Device.objects.get(name=name)
+    told = {"at_s": timezone.now().timestamp(), "severity": "info", "subject": name, "device_id": device.pk}
+    event_publish(type="inventory.device_online", data={"is_new_boot": is_new_boot}, **told)
+
+
+def test_gateway_whose_peer_has_never_joined_raises_no_alarm(pair: SitePair) -> None:
+    Device.objects.filter(name="gw-b").update(status="online")
+    _say("unknown", direction="rx")
+    LinkState.objects.filter(device__name="gw-a").delete()
+    assert _lasting() == {}
+    Device.objects.update(status="online")
+    assert _lasting() == {"wan.site_cut_off": "branch-hq"}
+
+
+def test_gateway_that_has_just_started_gets_time_to_reach_its_peer(pair: SitePair) -> None:
+    Device.objects.update(status="online")
+    _agent_connects("gw-a", is_new_boot=True)
+    _agent_connects("gw-b", is_new_boot=False)
+    _say("unknown", direction="rx")
+    assert _lasting() == {}
+    Event.objects.filter(subject="gw-a").update(created_at=timezone.now() - timedelta(minutes=1))
+    assert _lasting() == {"wan.site_cut_off": "branch-hq"}, "a reconnect is no start"
+    _agent_connects("gw-a", is_new_boot=True)
+    assert _lasting() == {"wan.site_cut_off": "branch-hq"}, "a restart ends no alarm"
+
+
+def test_links_that_fail_just_after_a_start_are_an_alarm_at_once(pair: SitePair) -> None:
+    _agent_connects("gw-a", is_new_boot=True)
+    _say("down")
+    assert "wan.site_cut_off" in _lasting()
 
 
 def test_last_link_of_three_is_a_warning_of_its_own(pair: SitePair) -> None:

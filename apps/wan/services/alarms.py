@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
+from functools import partial
 from itertools import chain
 
 from django.utils import timezone
@@ -14,16 +15,22 @@ from apps.wan.selectors import FRESH, is_drilled, pair_data
 from apps.wan.specs import interfaces_of, pair_problem, proxy_problem
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.events.models import Event
 from nfvportal.inventory.models import Interface
 from nfvportal.jobs.each import for_each
 
 # Probes alone are more than this on a link that carries them; what arrives although nobody hears it was dropped later.
 CARRYING_BPS = 10_000
+# Of two gateways that start together, the first receives no probes until the second runs.
+STARTUP_GRACE = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """A cause of alarm; ``at`` is when a gateway says that it began, ``providers`` those of the links that failed."""
+    """A cause of alarm; ``at`` is when a gateway says that it began, ``providers`` those of the links that failed.
+
+    ``is_unconfirmed``: no link is known to have failed; the gateways only receive no probes from each other.
+    """
 
     kind: str
     key: str
@@ -31,6 +38,7 @@ class Cause:
     words: str
     at: datetime | None = None
     providers: tuple[str, ...] = ()
+    is_unconfirmed: bool = False
 
 
 def alarms_compare(pairs: Iterable[SitePair]) -> None:
@@ -47,8 +55,12 @@ def alarms_compare(pairs: Iterable[SitePair]) -> None:
     lasting = {(kind, key) for kind, key in known if key.split("/")[0] in rows}
     for kind, key in lasting - causes.keys():
         alarm_clear(kind=kind, key=key)
-    for name in causes.keys() - lasting:
-        cause, pair = causes[name], rows[name[1].split("/")[0]]
+    new = [causes[name] for name in causes.keys() - lasting]
+    starting = _starting_devices() if any(cause.is_unconfirmed for cause in new) else set()
+    for cause in new:
+        pair = rows[cause.key.split("/")[0]]
+        if cause.is_unconfirmed and starting & {pair.gateway_a_id, pair.gateway_b_id}:
+            continue
         alarm_report(
             kind=cause.kind, key=cause.key, subject=cause.subject, words=cause.words, at=cause.at,
             causes=[f"provider {name}" for name in cause.providers],
@@ -57,11 +69,22 @@ def alarms_compare(pairs: Iterable[SitePair]) -> None:
         )  # fmt: skip
 
 
+def _starting_devices() -> set[int | None]:
+    """Return the devices whose agents have just started; one that has only reconnected is not among them."""
+    started = Event.objects.filter(
+        type="inventory.device_online", created_at__gt=timezone.now() - STARTUP_GRACE, data__is_new_boot=True
+    )
+    return set(started.values_list("device_id", flat=True))
+
+
 def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> Iterator[Cause]:
     """Yield what is wrong with a pair now; one cause each, however many reports tell of it."""
     key, seen = f"site_pair:{pair.pk}", pair_data(pair)
     states = {row: worst_state(row.states.all()) for row in pair.links.all()}
-    if not any(states.values()) and "unknown" in {pair.gateway_a.status, pair.gateway_b.status}:
+    is_unprobed = all(state is None or state.state == "unknown" for state in states.values())
+    reporting = {state.device_id for row in states for state in row.states.all()}
+    gateways = (pair.gateway_a, pair.gateway_b)
+    if is_unprobed and any(one.status == "unknown" and one.pk not in reporting for one in gateways):
         return  # a new branch, whose gateway has not joined yet, wakes nobody
     if problem := pair_problem(pair):
         words = f"{problem}. Until that is mended its gateways go on as they did."
@@ -79,14 +102,16 @@ def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> 
         yield Cause(kind, f"{key}/{row.pk}", row.link.name, seen["words"], state.since, providers)
     down = [row for row, state in bad.items() if state.state == "down"]
     up_count = sum(link["state"] in WORKING for link in seen["links"])
-    if seen["state"] == "down" or (
-        seen["state"] == "unknown" and any(states.values()) and not _is_carrying(pair)
-    ):
-        yield Cause("wan.site_cut_off", key, pair.name, seen["words"], providers=_providers(down))
-    elif seen["state"] == "unknown" or (
+    is_unknown = seen["state"] == "unknown"
+    cause = partial(
+        Cause, key=key, subject=pair.name, words=seen["words"], is_unconfirmed=is_unknown and not down
+    )
+    if seen["state"] == "down" or (is_unknown and any(states.values()) and not _is_carrying(pair)):
+        yield cause("wan.site_cut_off", providers=_providers(down))
+    elif is_unknown or (
         up_count + len(drilled) == 1 and len(states) > 2
     ):  # of two, the one that is down says it
-        yield Cause("wan.failover_off", key, pair.name, seen["words"])
+        yield cause("wan.failover_off")
 
 
 def _providers(rows: Iterable[WanLink]) -> tuple[str, ...]:
