@@ -14,12 +14,15 @@ from prometheus_client import Counter
 from nfvportal.celery import app
 from nfvportal.desired import SPECS
 from nfvportal.health.heartbeats import waiting_counts
+from nfvportal.live.publish import followed_kinds
 
 logger = logging.getLogger(__name__)
 Columns = Mapping[str, Sequence[Any]]
 Batch = tuple[str, int, Columns]  # role, number of the device, what it measured
 
 GATHER_S: Final = 0.25
+# While no browser is connected, fewer and larger messages cost less CPU time.
+UNWATCHED_GATHER_S: Final = 1.0
 # While a worker has not even begun with the last message, the next one gathers here. Sent behind it, samples would wait
 # in line, and on a busy machine every page would for ever show what was measured many seconds ago.
 QUEUE_MAX: Final = 1
@@ -38,9 +41,10 @@ DROPPED = Counter(
 class Outlet:
     """Samples of all agents that this process serves, on their way to one queue."""
 
-    def __init__(self, queue: str, gather_s: float, queue_max: int) -> None:
+    def __init__(self, queue: str, gather_s: float, queue_max: int, unwatched_gather_s: float = 0.0) -> None:
         self._queue = queue
-        self._gather_s = gather_s
+        self._gather_s = self._next_gather_s = gather_s
+        self._unwatched_gather_s = unwatched_gather_s
         self._queue_max = queue_max
         self._waiting: deque[tuple[float, int, Batch]] = deque()  # since when, size in bytes
         self._waiting_bytes = 0
@@ -59,7 +63,7 @@ class Outlet:
             self._sending = loop.create_task(self._send())
 
     async def _send(self) -> None:
-        pause_s = self._gather_s
+        pause_s = self._next_gather_s
         while self._waiting:
             await asyncio.sleep(pause_s)
             pause_s = GATHER_S
@@ -70,16 +74,18 @@ class Outlet:
                 batches, self._waiting_bytes = [batch for _, _, batch in self._waiting], 0
                 self._waiting.clear()
                 await asyncio.to_thread(self._send_one, batches)
-                pause_s = self._gather_s
+                pause_s = self._next_gather_s
             except Exception as error:  # the broker's client raises errors of several libraries
                 DROPPED.inc(len(batches))
                 logger.debug("dropped %d batches of samples: %s", len(batches), error)
 
     def _send_one(self, batches: list[Batch]) -> None:
         app.send_task("inventory.ingest", args=[batches], queue=self._queue, retry=False, expires=EXPIRE_S)
+        if self._unwatched_gather_s:
+            self._next_gather_s = self._gather_s if followed_kinds() else self._unwatched_gather_s
 
 
-_telemetry = Outlet("telemetry", GATHER_S, QUEUE_MAX)
+_telemetry = Outlet("telemetry", GATHER_S, QUEUE_MAX, UNWATCHED_GATHER_S)
 _urgent = Outlet("control", 0.0, 100)  # among other tasks
 
 

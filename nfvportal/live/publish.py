@@ -86,6 +86,18 @@ def followed(topics: Sequence[str]) -> set[str]:
     return {topic for topic, (_, count) in zip(topics, counts, strict=True) if count}
 
 
+def followed_kinds() -> set[str]:
+    """Return the topics that any web process follows, without their keys; none while Valkey is unreachable.
+
+    A process stays subscribed for ``hub.IDLE_TOPIC_S`` after the last browser has left.
+    """
+    try:
+        channels: Any = _client().pubsub_channels(f"{EVENT_CHANNEL}*")
+    except redis.RedisError:
+        return set()
+    return {channel.decode().removeprefix(EVENT_CHANNEL).partition(":")[0] for channel in channels}
+
+
 def encode(data: object) -> str:
     """Return compact JSON that browsers can read; dates, decimals and UUIDs become text."""
     return json.dumps(data, cls=DjangoJSONEncoder, separators=(",", ":"), allow_nan=False)

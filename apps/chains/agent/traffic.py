@@ -19,7 +19,6 @@ from nfvportal.lib.checks import text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.packet_socket import PacketSocket, received_by
 
-COUNT_EVERY_S: Final = 0.05
 REPORT_EVERY_S: Final = 1.0
 ROUND_S: Final = 0.005
 RATE_MAX: Final = 100_000
@@ -89,12 +88,12 @@ def frames_of(spec: TrafficSpec) -> list[bytes]:
 
 
 class _Worker:
-    """One thread that sends or counts."""
+    """One thread that sends, or an interface that counts."""
 
     def __init__(self, spec: TrafficSpec) -> None:
         self.spec = spec
-        self.packets = 0
-        self.bytes = 0
+        self._packets = 0
+        self._bytes = 0
         self._frames = frames_of(spec) if spec.part == "sender" else []
         try:
             self._link = PacketSocket(spec.interface, 0, is_promiscuous=spec.part == "receiver")
@@ -102,14 +101,22 @@ class _Worker:
             raise InvalidInputError("interface", f"cannot be used: {error}") from error
         self._before = received_by(spec.interface)
         self._stop = threading.Event()
-        body = self._send if spec.part == "sender" else self._receive
-        self._thread = threading.Thread(target=body, name=f"traffic {spec.part}", daemon=True)
-        self._thread.start()
+        self._thread = threading.Thread(target=self._send, name="traffic sender", daemon=True)
+        if spec.part == "sender":
+            self._thread.start()
+
+    def counts(self) -> tuple[int, int]:
+        """Return packets and bytes so far; a receiver lets the interface count, which is cheaper than reading."""
+        if self.spec.part == "receiver":
+            size_bytes, count = received_by(self.spec.interface)
+            return count - self._before[1], size_bytes - self._before[0]
+        return self._packets, self._bytes
 
     def stop(self) -> None:
         """End the thread."""
         self._stop.set()
-        self._thread.join()
+        if self._thread.is_alive():
+            self._thread.join()
         self._link.close()
 
     def _send(self) -> None:
@@ -123,15 +130,9 @@ class _Worker:
                 frame = frames[index]
                 index = (index + 1) % len(frames)
                 self._link.send(frame)
-                self.packets += 1
-                self.bytes += len(frame)
+                self._packets += 1
+                self._bytes += len(frame)
                 due_s += interval_s
-
-    def _receive(self) -> None:
-        """Let the interface count: to read each frame would cost more than the chain that carried it."""
-        while not self._stop.wait(COUNT_EVERY_S):
-            size_bytes, count = received_by(self.spec.interface)
-            self.bytes, self.packets = size_bytes - self._before[0], count - self._before[1]
 
 
 class Traffic:
@@ -163,7 +164,7 @@ class Traffic:
         """Return what is done and how much so far."""
         if self._worker is None:
             return {"part": "", "packets": 0}
-        return {"part": self._worker.spec.part, "packets": self._worker.packets}
+        return {"part": self._worker.spec.part, "packets": self._worker.counts()[0]}
 
     async def close(self) -> None:
         """Stop."""
@@ -177,7 +178,7 @@ class Traffic:
             await asyncio.sleep(REPORT_EVERY_S)
             if (worker := self._worker) is None:
                 continue
-            now = (worker.packets, worker.bytes, time.monotonic())
+            now = (*worker.counts(), time.monotonic())
             seconds = now[2] - before[2]
             packets, size = max(0, now[0] - before[0]), max(0, now[1] - before[1])
             before = now
@@ -185,7 +186,7 @@ class Traffic:
                 {
                     "at_s": [round(time.time(), 3)],
                     "part": [worker.spec.part],
-                    "packets": [worker.packets],
+                    "packets": [now[0]],
                     "rate_pps": [round(packets / seconds, 1)],
                     "rate_bps": [round(size * 8 / seconds)],
                 }

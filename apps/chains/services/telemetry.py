@@ -28,7 +28,7 @@ from apps.chains.services.telemetry_rows import (
 )
 from nfvportal.inventory.models import Device
 from nfvportal.lib.sample_rows import Columns
-from nfvportal.live.publish import publish_latest
+from nfvportal.live.publish import followed, publish_latest
 
 CLOCK_SLACK: Final = timedelta(hours=1)
 # A rate over a longer gap says nothing about a second.
@@ -67,7 +67,8 @@ def server_samples_ingest(*, device_id: int, columns: Columns) -> int:
         stored += len(hops)
         if is_shown:
             silence_check(chain, device_id, hops, known)
-            publish_latest(topic_of(chain.name), "hops", {"rows": hop_list(chain, epoch)})
+            for topic in followed([topic_of(chain.name)]):
+                publish_latest(topic, "hops", {"rows": hop_list(chain, epoch)})
     return stored
 
 

@@ -4,6 +4,7 @@ import socket
 import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import Any, Final
 
 from apps.cluster.agent import etcd, onos, opendaylight, ovsdb
@@ -63,12 +64,20 @@ ADAPTERS: Final[Mapping[str, Adapter]] = {
 }
 
 
+@cache
+def _system_tls() -> ssl.SSLContext:
+    """Return the context of clusters without certificates; loading the system's CAs costs more than a reading."""
+    return tls_context(Access())
+
+
 def tls_of(kind: str, access: Access) -> ssl.SSLContext:
     """Return how to speak TLS with a cluster.
 
     Raises:
         ValueError: certificates or key cannot be used; says which.
     """
+    if not access.ca_certificate and not access.client_certificate:
+        return _system_tls()
     context = tls_context(access)
     # Without a CA of one's own, any web site's certificate would do.
     context.check_hostname = ADAPTERS[kind].names_hosts or not access.ca_certificate

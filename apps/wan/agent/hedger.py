@@ -46,6 +46,11 @@ class Hedger:
         self._outstanding = Outstanding[_Refuge]()
         self._counted_s, self._read_count = -math.inf, 0
 
+    @property
+    def has_hedges(self) -> bool:
+        """Whether any virtual subnet is hedged."""
+        return bool(self._subnets)
+
     def follow(self, pair: PairSpec, hedges: Mapping[tuple[int, str], Hedge[str]]) -> None:
         """Take a site pair's hedges by (virtual subnet, its link). The earlier ones hold for what has left already."""
         links = {link.name: link for link in pair.links}

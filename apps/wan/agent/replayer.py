@@ -32,6 +32,8 @@ from apps.wan.engine.unacknowledged import delivered
 
 logger = logging.getLogger(__name__)
 KEEP_EVERY_S = 0.01
+# While three quarters of every ring are free, which is more than this long at the links' full rate.
+IDLE_KEEP_EVERY_S = 0.05
 # How long frames may have waited behind a probe that overtook them.
 QUEUE_S = 0.01
 # The kernel hands over a block that is not full after RETIRE_MS, by timers of up to 10 ms.
@@ -123,7 +125,7 @@ class Replayer(threading.Thread):
         while True:
             try:
                 # Without a ring there is nothing to keep: wait until asked.
-                order = self._orders.get(timeout=KEEP_EVERY_S if self._rings else None)
+                order = self._orders.get(timeout=self._pause_s() if self._rings else None)
             except queue.Empty:
                 order = self._keep
             if order is None:
@@ -135,6 +137,10 @@ class Replayer(threading.Thread):
             except Exception:
                 # Site pairs rely on the copies: one strange packet must not end them.
                 logger.exception("could not send packets again")
+
+    def _pause_s(self) -> float:
+        is_idle = all(4 * ring.held() < ring.block_count for ring in self._rings.values())
+        return IDLE_KEEP_EVERY_S if is_idle and not self._hedger.has_hedges else KEEP_EVERY_S
 
     def _keep(self) -> None:
         rings = {name: ring for (name, _), ring in self._rings.items()}
