@@ -4,6 +4,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
 from apps.chains.selectors import chain_get, plan_data, plan_list, steering_list
+from apps.chains.services.baselines import baseline_pair
 from nfvportal.accounts.access import Role, role_required
 
 
@@ -40,6 +41,7 @@ def chain(request: HttpRequest, name: str) -> HttpResponse:
         "chain_title": row.title or row.name,
         "about": f"chain:{row.pk}",
         "steering": steering_list(),
+        "baseline": baseline_pair(row),
     }
     return render(request, "chains/chain.html", shown)
 

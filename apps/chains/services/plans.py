@@ -14,6 +14,7 @@ from apps.chains.engine.chain import Server
 from apps.chains.engine.hybrid import Plan as EnginePlan
 from apps.chains.engine.hybrid import leaves
 from apps.chains.engine.plane.operators import ROUTES_MAX
+from apps.chains.engine.planning.planner import as_sequence
 from apps.chains.engine.planning.room import cores_of
 from apps.chains.engine.planning.routes import plan_routes
 from apps.chains.formats.definition import Definition, ServerJson
@@ -64,6 +65,7 @@ def plan_make(
     reason: str = "",
     job_id: uuid.UUID | None = None,
     placed: Mapping[str, Any] | None = None,
+    is_sequential: bool = False,
 ) -> Plan:
     """Plan a chain's newest version over the servers at hand and store the answer.
 
@@ -73,6 +75,7 @@ def plan_make(
     Args:
         job_id: a job that runs twice gets the plan of its first run.
         placed: the chain in a placement, whose servers and number of instances it shall have.
+        is_sequential: run nothing in parallel, as a baseline to measure against; for chains with one instance.
 
     Raises:
         InvalidInputError: a type is not in the catalogue any more.
@@ -87,7 +90,7 @@ def plan_make(
     if placed is not None:
         planned = replace(planned, instances=min(ROUTES_MAX, max(len(nf["shares"]) for nf in placed["nfs"])))
         servers = tuple(server for server in servers if server.name in placed["servers"])
-    answer = _answer(planned, servers)
+    answer = _answer(planned, servers, is_sequential=is_sequential)
     return _plan_store(
         row, row.version, planned, definition, answer, reason=reason, actor=actor, job_id=job_id
     )
@@ -182,7 +185,9 @@ def _usage(plans: Iterable[Plan]) -> dict[str, float]:
     return cores
 
 
-def _answer(chain: EngineChain, servers: tuple[Server, ...]) -> tuple[dict[str, Any], bool]:
+def _answer(
+    chain: EngineChain, servers: tuple[Server, ...], *, is_sequential: bool = False
+) -> tuple[dict[str, Any], bool]:
     """Return the planner's answer as JSON, and whether it is a plan."""
     matrix = analyse(chain)
     if not servers:
@@ -198,6 +203,8 @@ def _answer(chain: EngineChain, servers: tuple[Server, ...]) -> tuple[dict[str, 
     answer = plan_routes(
         chain, servers, constants_now(chain.name), usage=usage_of_others(chain.name), known=known_now(chain)
     )
+    if is_sequential and isinstance(answer, EnginePlan):
+        answer = as_sequence(answer)
     return answer_to_json(answer, chain, matrix), isinstance(answer, EnginePlan)
 
 

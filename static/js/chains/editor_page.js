@@ -5,6 +5,7 @@ import { clock } from "../format.js";
 import { openLive } from "../live_status.js";
 import { failureWords } from "../rest.js";
 import { apply, chainDelete, nfTypes, plan, planGet, remove, rollback, trace, verify } from "./api.js";
+import { followBaseline } from "./baseline.js";
 import { showBranches, showHistory, showSpread } from "./charts.js";
 import { showHistograms } from "./histograms.js";
 import { Editor } from "./editor.js";
@@ -248,6 +249,7 @@ function start() {
     const refused = (error) => fail("No live data", new Error(error.message));
     if (name) made.subscribe(`chain:${name}`, takeSnapshot, takeEvent, refused);
     else made.subscribe("chains", () => {}, () => {}, refused);
+    followBaseline(made);
   });
   jobsLine = new JobsLine(find("#job-line"), stream);
   for (const [operation, run] of Object.entries(OPERATIONS)) find(`[data-operation="${operation}"]`)?.addEventListener("click", ({ currentTarget }) => currentTarget.ariaDisabled === "true" || run());

@@ -74,6 +74,23 @@ def hybridize(
     return _meet_target(plan, room, costs, chain.slo_p99_us)
 
 
+def as_sequence(plan: Plan) -> Plan:
+    """Return the sequential plan that a plan with a single instance was compared with."""
+    assert plan.split is None
+    root = plan.sequential_root
+    if root == plan.root:
+        return plan
+    costs = planning_cost(plan.chain, plan.constants)
+    return replace(
+        plan,
+        root=root,
+        prediction=plan.sequential,
+        obligations=obligations(plan.chain, root),
+        is_optimal=False,
+        gap_ratio=max(0.0, 1 - _bound(plan, costs) / cost_us(costs, root)),
+    )
+
+
 def _check(chain: Chain, constants: CostConstants) -> None:
     if not 1 <= len(chain.nfs) <= NFS_MAX:
         raise InvalidInputError("nfs", f"must be 1 to {NFS_MAX} network functions, not {len(chain.nfs)}")
