@@ -3,17 +3,18 @@
 import contextlib
 import socket
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Address
 from typing import Any, Literal
 
-from nfvportal.lib.checks import choice_of, list_of, number_of, object_of, whole_of
+from nfvportal.lib.checks import choice_of, list_of, number_of, object_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 
 IPPROTO_MPTCP = 262
 # Named, so that figures compare between machines whose default is another one.
 CONGESTION_CONTROL = b"cubic"
 MAX_FLOWS = 64
+MAX_ENDPOINTS = 2  # the kernel's default limit of additional subflows
 KINDS = ("bulk", "request", "voice")
 PROTOCOLS = ("mptcp", "tcp", "udp")
 DEFAULT_MESSAGE_BYTES = {"bulk": 65_536, "request": 1_000, "voice": 172}
@@ -30,7 +31,7 @@ class Flow:
         local_address: where a sender sends from; ``None`` lets the kernel choose.
         rate_bps: payload rate of bulk; ``None`` is as fast as the network takes it.
         message_bytes: size of a write, a request or a datagram.
-        interval_ms: time between requests or datagrams.
+        interval_ms: time between requests or datagrams; of bulk without a rate, between writes.
     """
 
     name: str
@@ -43,6 +44,12 @@ class Flow:
     rate_bps: int | None
     message_bytes: int
     interval_ms: float
+
+    @property
+    def connection(self) -> "Flow":
+        """The flow without its pace: flows that are equal in this can follow each other on one connection."""
+        size_bytes = 0 if self.kind == "bulk" else self.message_bytes
+        return replace(self, rate_bps=None, interval_ms=0.0, message_bytes=size_bytes)
 
     def open_socket(self) -> socket.socket:
         """Return a new socket of the flow's protocol."""
@@ -67,6 +74,22 @@ def parse_flows(spec: Mapping[str, Any]) -> tuple[Flow, ...]:
     if len({(flow.name, flow.part) for flow in flows}) != len(flows):
         raise InvalidInputError("flows", "must have different names")
     return flows
+
+
+def parse_endpoints(spec: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return interface and address of each item of ``"endpoints"``: where a sender opens further subflows from.
+
+    Raises:
+        InvalidInputError: naming the field and its limit.
+    """
+    found = []
+    for at, value in enumerate(
+        list_of("endpoints", spec.get("endpoints", []), 0, MAX_ENDPOINTS, "endpoints")
+    ):
+        item = object_of(f"endpoints[{at}]", value)
+        interface = text_of(f"endpoints[{at}].interface", item.get("interface"), 15, 1)
+        found.append((interface, _address(item.get("address"), f"endpoints[{at}].address")))
+    return found
 
 
 def _flow(value: object, field: str) -> Flow:

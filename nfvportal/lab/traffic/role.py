@@ -5,15 +5,26 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
+from nfvportal.agent.commands import command
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lab.traffic.flows import Flow, parse_flows
+from nfvportal.lab.traffic.flows import Flow, parse_endpoints, parse_flows
 from nfvportal.lab.traffic.receivers import Receiver, make_receiver
 from nfvportal.lab.traffic.senders import BulkSender, RequestSender, VoiceSender
 from nfvportal.lab.traffic.worker import FlowWorker
+from nfvportal.lib.checks import flag_of
 
 REPORT_EVERY_S = 0.25
+# With ``"is_trickle": true`` in the spec.
+TRICKLE_REPORT_EVERY_S = 1.0
 QUALITY_EVERY = 4
 SENDERS: dict[str, type[FlowWorker]] = {"bulk": BulkSender, "request": RequestSender, "voice": VoiceSender}
+
+
+def _endpoint_ensure(interface: str, address: str) -> None:
+    """Add an address from which Multipath TCP opens subflows; it stays until the lab ends."""
+    command(["ip", "address", "replace", f"{address}/32", "dev", interface])
+    if address not in command(["ip", "mptcp", "endpoint", "show"]).split():
+        command(["ip", "mptcp", "endpoint", "add", address, "subflow"])
 
 
 class Traffic:
@@ -22,20 +33,27 @@ class Traffic:
     def __init__(self, context: RoleContext) -> None:
         self._context = context
         self._workers: dict[Flow, FlowWorker] = {}
+        self._is_trickle = False
         self._reporter: asyncio.Task[None] | None = None
 
     async def apply(self, spec: Mapping[str, Any]) -> None:
-        """Start and stop flows so that those of the spec run; the ones that did not change go on undisturbed.
+        """Start and stop flows so that those of the spec run; a flow whose pace changed keeps its connection.
 
         Raises:
             InvalidInputError: a field breaks its limit.
         """
-        wanted = set(parse_flows(spec))
-        for flow in [flow for flow in self._workers if flow not in wanted]:
-            await asyncio.to_thread(self._workers.pop(flow).stop)
-        for flow in wanted - self._workers.keys():
+        wanted = {flow.connection: flow for flow in parse_flows(spec)}
+        self._is_trickle = flag_of("is_trickle", spec.get("is_trickle", False))
+        for interface, address in parse_endpoints(spec):
+            await asyncio.to_thread(_endpoint_ensure, interface, address)
+        for key in self._workers.keys() - wanted.keys():
+            await asyncio.to_thread(self._workers.pop(key).stop)
+        for key, flow in wanted.items():
+            if key in self._workers:
+                self._workers[key].flow = flow
+                continue
             worker = make_receiver(flow) if flow.part == "receiver" else SENDERS[flow.kind](flow)
-            self._workers[flow] = worker
+            self._workers[key] = worker
             worker.start()
         if self._reporter is None:
             self._reporter = asyncio.create_task(self._report(), name="traffic-report")
@@ -57,7 +75,7 @@ class Traffic:
     async def _report(self) -> None:
         turn = 0
         while True:
-            await asyncio.sleep(REPORT_EVERY_S)
+            await asyncio.sleep(TRICKLE_REPORT_EVERY_S if self._is_trickle else REPORT_EVERY_S)
             turn += 1
             self._report_bins()
             if turn % QUALITY_EVERY == 0:

@@ -13,21 +13,22 @@ DATAGRAM = struct.Struct("!IQ")
 
 
 class BulkSender(FlowWorker):
-    """Writes without end, greedily or at ``rate_bps`` of payload."""
+    """Writes without end: greedily, at ``rate_bps`` of payload, or one burst every ``interval_ms``."""
 
     def work(self) -> None:
         """Write until stopped."""
-        message = bytes(self.flow.message_bytes)
-        rate_bps = self.flow.rate_bps
-        if rate_bps is not None:  # smaller writes keep a slow flow smooth
-            message = message[: max(1000, min(len(message), rate_bps // 8 // 50))]
         with connect(self.flow) as sock:
             due_s = time.monotonic()
             while not self.stopping.is_set():
-                send_all(sock, message, self.stopping)
-                if rate_bps is not None:
+                flow = self.flow  # the role may replace it between two writes
+                size_bytes, pause_s = flow.message_bytes, flow.interval_ms / 1000
+                if flow.rate_bps is not None:  # smaller writes keep a slow flow smooth
+                    size_bytes = min(size_bytes, max(1000, flow.rate_bps // 8 // 50))
+                    pause_s = 8 * size_bytes / flow.rate_bps
+                send_all(sock, bytes(size_bytes), self.stopping)
+                if pause_s:
                     # After a standstill the backlog is not made up for in one burst.
-                    due_s = max(due_s + 8 * len(message) / rate_bps, time.monotonic() - 0.1)
+                    due_s = max(due_s + pause_s, time.monotonic() - 0.1)
                     sleep_until(due_s, self.stopping)
 
 

@@ -131,6 +131,18 @@ async def test_applying_twice_changes_nothing_and_a_reduced_spec_ends_flows() ->
     goes.close()
 
 
+async def test_a_new_pace_keeps_the_connection() -> None:
+    listener = Listener()
+    async with role() as (traffic, _):
+        # At this rate, the bytes read below would take a day.
+        await traffic.apply({"flows": [item("bulk", "sender", listener.port, rate_bps=8000)]})
+        await asyncio.to_thread(listener.accept)
+        await traffic.apply({"flows": [item("bulk", "sender", listener.port)]})
+        assert await asyncio.to_thread(listener.read_on, 100_000_000) == 100_000_000
+        assert not listener.has_another()
+    listener.close()
+
+
 async def test_a_changed_flow_starts_over() -> None:
     first, second = Listener(), Listener()
     async with role() as (traffic, _):
