@@ -86,6 +86,7 @@ MANIFEST = AppManifest(
         Periodic("inventory.sweep_offline", 5, "control", "mark devices offline whose agent timed out"),
         Periodic("inventory.reconcile", 2, "control", "compute marked devices whose task was lost"),
         Periodic("inventory.reconcile_all", 60, "control", "compute every device, to catch unmarked changes"),
+        Periodic("lab.demo", 2, "control", "adapt the demo's traffic to what is watched; finish its set-up"),
         Periodic("health.heartbeat_control", 5, "control", "show that beat and the control queue work"),
         Periodic("health.heartbeat_engine", 5, "engine", "show that the engine queue works"),
         Periodic("health.heartbeat_jobs", 5, "jobs", "show that the jobs queue works"),
@@ -149,10 +150,13 @@ MANIFEST = AppManifest(
         "alarms.Alarm": "the task alarms.retention",
         "audit.AuditEntry": "grows only with users' actions; the database rejects deletes",
         "inventory.DeviceMark": "deleted when the device has been computed",
+        "inventory.SeedRecord": "one row per object of the lab's topologies",
+        "testbed.HeavyTraffic": "at most one row per agent role",
         "sessions.Session": "expired ones are cleared every day",
     },
     benchmarks={
         "lab": Benchmark("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),
+        "demo": Benchmark("tests.benchmarks.demo", "Start-up time and idle CPU of the demo"),
         "live": Benchmark("tests.benchmarks.live", "From publish to a hundred browsers"),
     },
 )

@@ -5,6 +5,7 @@ from nfvportal.plugins import (
     AlarmKind,
     AppManifest,
     Benchmark,
+    Demo,
     EventType,
     JobKind,
     NavItem,
@@ -175,6 +176,7 @@ MANIFEST = AppManifest(
     },
     seeds=["apps.chains.seeds:catalogue_seed"],
     demo_seeds=["apps.chains.seeds:seed_demo"],
+    demo=Demo("apps.chains.seeds:demo_setup", traffic_roles=["chains.traffic"]),
     benchmarks={
         "chains": Benchmark(
             "tests.benchmarks.chains",

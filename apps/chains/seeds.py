@@ -1,12 +1,27 @@
 """The built-in catalogue, and sample chains for the demo. Safe to repeat: what people changed stays."""
 
+from collections.abc import Mapping
+from datetime import timedelta
 from typing import Any
+
+from django.db.models import QuerySet
+from django.utils import timezone
 
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.formats.definition import definition_parse
 from apps.chains.formats.plan_json import profile_to_json, service_to_json
 from apps.chains.models import Chain, NfType
+from apps.chains.services.calibration import tried_now
 from apps.chains.services.chains import chain_create
+from apps.chains.services.plans import plan_make
+from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE
+from nfvportal.inventory.answers import answers_of
+from nfvportal.inventory.models import Device
+from nfvportal.inventory.seeds import seed_once
+from nfvportal.jobs.models import Job, JobState
+from nfvportal.jobs.services import job_start
+
+Functions = tuple[tuple[str, str, dict[str, Any]], ...]
 
 # Addresses of the published mix: its most frequent servers are 192.168.0.1 and following.
 BALANCER: dict[str, Any] = {
@@ -25,7 +40,7 @@ OPEN: dict[str, Any] = {"default": "allow"}
 SIGNATURES: dict[str, Any] = {"signatures": [{"name": "passwd", "pattern": "/etc/passwd"}]}
 
 # TABLE: sample chains: name, title, (name, type, settings) of each network function.
-CHAINS: tuple[tuple[str, str, tuple[tuple[str, str, dict[str, Any]], ...]], ...] = (
+CHAINS: tuple[tuple[str, str, Functions], ...] = (
     (
         "north-south",
         "Data centre, north to south",
@@ -60,21 +75,80 @@ CHAINS: tuple[tuple[str, str, tuple[tuple[str, str, dict[str, Any]], ...]], ...]
 RATE_PPS = 200.0
 SLO_P99_MS = 20.0
 
+# The two lookups stand for queries to another machine. They, and the payload inspection, can run in parallel.
+LOOKUP: dict[str, Any] = {"wait_us": 1000}
+INSPECTION: Functions = (
+    ("firewall", "firewall", EDGE),
+    ("ids", "ids", SIGNATURES),
+    ("reputation-lookup", "waiter", LOOKUP),
+    ("policy-lookup", "waiter", LOOKUP),
+)
+HYBRID, SEQUENTIAL = "inspection", "inspection-sequential"
+# TABLE: the chains that the topology ``demo`` deploys: name -> title, clients. Each gets about a sixth of the packets.
+LIVE_CHAINS = {
+    HYBRID: ("Inspection, hybrid", "10.1.128.0/18"),
+    SEQUENTIAL: ("Inspection, sequential baseline", "10.1.64.0/18"),
+}
+# The rate changes whenever a page opens or closes, and a new plan would make the baseline hybrid.
+LIVE_SETTINGS: dict[str, Any] = {"rate_pps": 175.0, "slo_p99_ms": 50.0, "replan": "off"}
+# Where a trial fails, the catalogue's service times have to do.
+TRIAL_TIMEOUT = timedelta(seconds=45)
+APPLY_ATTEMPTS_MAX = 3
+
 
 def seed_demo() -> None:
-    """Put catalogue and sample chains in; no chain is applied, packets pass the classifier as they are."""
+    """Add the catalogue, and each sample chain once. None of them is applied."""
     catalogue_seed()
     for name, title, nfs in CHAINS:
-        if Chain.objects.filter(name=name).exists():
-            continue
-        body = {
-            "name": name,
-            "title": title,
-            "nfs": [{"name": nf, "type": type_, "params": params} for nf, type_, params in nfs],
-            "rate_pps": RATE_PPS,
-            "slo_p99_ms": SLO_P99_MS,
-        }
+        _chain_seed(name, title, nfs, {"rate_pps": RATE_PPS, "slo_p99_ms": SLO_P99_MS})
+
+
+def demo_setup() -> bool:
+    """Deploy a hybrid chain and its sequential baseline once the devices are ready; return whether that is done."""
+    for name, (title, clients) in LIVE_CHAINS.items():
+        _chain_seed(name, title, INSPECTION, {**LIVE_SETTINGS, "match": {"src": clients}})
+    untouched = Chain.objects.filter(name__in=LIVE_CHAINS, version=1, updated_by="")
+    waiting = [chain for chain in untouched if _needs_deployment(chain)]
+    if waiting and _are_devices_ready():
+        for chain in waiting:
+            if not _apply_jobs(chain).filter(finished_at=None).exists():
+                plan = plan_make(chain=chain, reason="demo", is_sequential=chain.name == SEQUENTIAL)
+                params = {"plan": plan.pk, "reason": "demo", "chain": chain.name}
+                job_start(kind="chains.apply", params=params, user=None)
+    return not waiting
+
+
+def _chain_seed(name: str, title: str, nfs: Functions, settings: Mapping[str, Any]) -> None:
+    if seed_once(f"chains.chain:{name}") and not Chain.objects.filter(name=name).exists():
+        rows = [{"name": nf, "type": type_, "params": params} for nf, type_, params in nfs]
+        body = {"name": name, "title": title, "nfs": rows, **settings}
         chain_create(definition=definition_parse(body), actor=None, note="sample")
+
+
+def _apply_jobs(chain: Chain) -> QuerySet[Job]:
+    return Job.objects.filter(kind="chains.apply", params__chain=chain.name, created_at__gte=chain.created_at)
+
+
+def _needs_deployment(chain: Chain) -> bool:
+    """Whether a chain was never live, no user has cancelled its deployment, and attempts are left."""
+    states = list(_apply_jobs(chain).values_list("state", flat=True))
+    was_live = chain.deployments.exclude(live_at=None).exists()
+    return (
+        not was_live
+        and JobState.CANCELLED not in states
+        and states.count(JobState.FAILED) < APPLY_ATTEMPTS_MAX
+    )
+
+
+def _are_devices_ready() -> bool:
+    """Whether the classifier and the servers run, so their kernels are compiled, and a trial has given real costs."""
+    roles = [CLASSIFIER_ROLE, SERVER_ROLE]
+    devices = Device.objects.filter(roles__has_any_keys=roles, name__startswith="dc-")
+    answers = answers_of(devices.values_list("pk", flat=True), roles)
+    if {answer.role for answer in answers} != set(roles) or not all(answer.is_applied for answer in answers):
+        return False
+    overdue = timezone.now() - TRIAL_TIMEOUT
+    return bool(tried_now().figures) or all(answer.since and answer.since < overdue for answer in answers)
 
 
 def catalogue_seed() -> None:

@@ -25,6 +25,7 @@ from apps.chains.models import Chain, Deployment, NfType, Plan
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.selectors import links_of
+from nfvportal.testbed.demo import is_demo, is_traffic_heavy
 
 CLASSIFIER_ROLE: Final = "chains.classifier"
 SERVER_ROLE: Final = "chains.server"
@@ -39,6 +40,10 @@ TRAFFIC: dict[str, dict[str, Any]] = {
     "dc-generator": {"part": "sender", "interface": "lan0", "rate_pps": 200.0, "seed": 1},
     "dc-sink": {"part": "receiver", "interface": "lan0"},
 }
+# The sender's rate in the topology ``demo``, while it is watched and while it is not.
+DEMO_HEAVY_PPS, DEMO_TRICKLE_PPS = 1000.0, 40.0
+# The lab's servers share one machine, so in the demo one of them measures it.
+DEMO_TRIAL_SERVER: Final = "dc-server-1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +146,7 @@ def server_spec(device: Device) -> dict[str, Any]:
         "fabric": FABRIC,
         "paths": [_path_spec(row, fabric, device) for row in rows],
         "nfs": [processes[key] for key in sorted(processes)],
-        "has_trials": True,
+        "has_trials": not is_demo() or device.name == DEMO_TRIAL_SERVER,
     }
 
 
@@ -178,7 +183,10 @@ def switch_words(device: Device, spec: Spec | None) -> Words:
 
 def traffic_spec(device: Device) -> dict[str, Any] | None:
     """Return the spec of ``chains.traffic``, for the devices of the demo."""
-    return TRAFFIC.get(device.name)
+    spec = TRAFFIC.get(device.name)
+    if spec is None or spec["part"] != "sender" or not is_demo():
+        return spec
+    return {**spec, "rate_pps": DEMO_HEAVY_PPS if is_traffic_heavy("chains.traffic") else DEMO_TRICKLE_PPS}
 
 
 def traffic_words(device: Device, spec: Spec | None) -> Words:

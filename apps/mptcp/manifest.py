@@ -5,6 +5,7 @@ from nfvportal.plugins import (
     AlarmKind,
     AppManifest,
     Benchmark,
+    Demo,
     EventType,
     JobKind,
     NavItem,
@@ -50,6 +51,11 @@ MANIFEST = AppManifest(
             "apps.mptcp.agent.enforcer:Enforcer",
             spec="apps.mptcp.specs:enforcer_spec",
             summary="apps.mptcp.specs:enforcer_words",
+        ),
+        "mptcp.traffic": AgentRole(
+            "nfvportal.lab.traffic.role:Traffic",
+            spec="apps.mptcp.specs:traffic_spec",
+            summary="apps.mptcp.specs:traffic_words",
         ),
     },
     agent_modules=["apps.mptcp.agent", "apps.mptcp.engine", "apps.mptcp.formats"],
@@ -122,6 +128,7 @@ MANIFEST = AppManifest(
         "mptcp.Evidence": "deleted with its connection",
     },
     demo_seeds=["apps.mptcp.seeds:seed_demo"],
+    demo=Demo("apps.mptcp.seeds:demo_setup", traffic_roles=["lab.traffic", "mptcp.traffic"]),
     settings={"MAX_CAPTURE_BYTES": Setting(2 * 1024**3, "the largest capture file that can be uploaded")},
     commands={"associate": "apps.mptcp.formats.command_line:main"},
     benchmarks={

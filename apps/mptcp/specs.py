@@ -9,6 +9,8 @@ from django.template.defaultfilters import pluralize
 from apps.mptcp.models import Collector, Sensor, Subflow, Verdict
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device
+from nfvportal.plugins.registry import registry
+from nfvportal.testbed.demo import is_demo, is_traffic_heavy
 
 SENSOR_ROLE: Final = "mptcp.sensor"
 COLLECTOR_ROLE: Final = "mptcp.collector"
@@ -18,6 +20,12 @@ SNAPLEN_BYTES: Final = 128
 VERDICTS_MAX: Final = 256
 FLOWS_MAX: Final = 256
 TOKENS_MAX: Final = 64
+# The demo's connection, for a portal in which no other app gives the lab's hosts the role ``lab.traffic``.
+TRAFFIC_ROLE: Final = "mptcp.traffic"
+DEMO_CLIENT, DEMO_SERVER = "branch-legacy", "hq-server"
+DEMO_FLOW: Final = {"name": "bulk", "kind": "bulk", "protocol": "mptcp", "address": "10.2.0.10", "port": 5011}
+DEMO_ENDPOINTS: Final = [{"interface": "lan0", "address": address} for address in ("10.1.2.20", "10.1.3.20")]
+DEMO_TRICKLE: Final = {"message_bytes": 300_000, "interval_ms": 3000}
 
 
 def sensor_spec(device: Device) -> dict[str, Any] | None:
@@ -96,6 +104,23 @@ def enforcer_words(device: Device, spec: Spec | None) -> Words:
         return Words("Nothing now: no connection is blocked")
     verdicts = spec["verdicts"]
     return Words(f"Blocks {len(verdicts)} connection{pluralize(verdicts)} with all their subflows")
+
+
+def traffic_spec(device: Device) -> dict[str, Any] | None:
+    """Return the spec of ``mptcp.traffic``: one connection with three subflows, unless the demo has others."""
+    if not is_demo() or "lab.traffic" in registry().roles:
+        return None
+    if device.name == DEMO_CLIENT:
+        pace = {} if is_traffic_heavy(TRAFFIC_ROLE) else DEMO_TRICKLE
+        return {"flows": [{**DEMO_FLOW, "part": "sender", **pace}], "endpoints": DEMO_ENDPOINTS}
+    return {"flows": [{**DEMO_FLOW, "part": "receiver"}]} if device.name == DEMO_SERVER else None
+
+
+def traffic_words(device: Device, spec: Spec | None) -> Words:
+    """Return a summary of the spec of ``mptcp.traffic``."""
+    if spec is None:
+        return Words("Nothing: needed only in a demo without other Multipath TCP traffic")
+    return Words(f"{'Sends' if 'endpoints' in spec else 'Receives'} the demo's Multipath TCP connection")
 
 
 def _newest_subflows(connection_ids: list[int]) -> QuerySet[Subflow]:

@@ -6,6 +6,7 @@ from nfvportal.plugins import (
     AppManifest,
     Benchmark,
     CsvTable,
+    Demo,
     EventType,
     NavItem,
     Periodic,
@@ -167,6 +168,7 @@ MANIFEST = AppManifest(
     # Raw samples: kept for days only, and larger than all other tables together.
     backup_excludes=["wan_linksample*", "wan_trafficbin*"],
     demo_seeds=["apps.wan.seeds:seed_demo"],
+    demo=Demo("apps.wan.seeds:demo_setup", traffic_roles=["lab.traffic"]),
     checks=["apps.wan.checks:steps"],
     benchmarks={
         "wan": Benchmark(

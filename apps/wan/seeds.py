@@ -6,17 +6,23 @@ from apps.wan.models import SitePair
 from apps.wan.services.pairs import Subnet, pair_save
 from apps.wan.services.samples import partitions_make
 from nfvportal.inventory.models import Device, Link
+from nfvportal.inventory.seeds import seed_once
 
 PAIR = "branch-hq"
 LINKS = ("fiber", "dsl", "lte")
 SUBNETS = {1: "10.1.1.0/24", 2: "10.1.2.0/24", 3: "10.1.3.0/24"}
+# The default of 10 ms is most of what idle gateways cost, and takes a laptop's stalls for link failures.
+DEMO_PROBE_INTERVAL_MS = 100
 
 
 def seed_demo() -> None:
-    """Make what is missing; what people changed stays. Without the branch's gateways there is nothing to make."""
+    """Create the site pair once, if the inventory has the branch's gateways and links."""
     partitions_make(timezone.now().date())
     gateways = {device.name: device for device in Device.objects.filter(name__in=("gw-a", "gw-b"))}
-    if len(gateways) < 2 or SitePair.objects.filter(name=PAIR).exists():
+    links = list(Link.objects.filter(name__in=LINKS))
+    if len(gateways) < 2 or not links or not seed_once(f"wan.pair:{PAIR}"):
+        return
+    if SitePair.objects.filter(name=PAIR).exists() or SitePair.objects.filter(links__link__in=links).exists():
         return
     pair = SitePair(
         name=PAIR,
@@ -27,4 +33,14 @@ def seed_demo() -> None:
         class_matches=["voice=udp:5003", "interactive=tcp:5002", "bulk=tcp:5001", "backup=tcp:5004"],
     )
     subnets = [Subnet(index, prefix, is_default=index == 1) for index, prefix in SUBNETS.items()]
-    pair_save(pair=pair, links=list(Link.objects.filter(name__in=LINKS)), subnets=subnets, actor=None)
+    pair_save(pair=pair, links=links, subnets=subnets, actor=None)
+
+
+def demo_setup() -> bool:
+    """Probe less often, unless a user has chosen the probe settings."""
+    shipped = SitePair()
+    unchanged = {"probe_interval_ms": shipped.probe_interval_ms, "probe_multiplier": shipped.probe_multiplier}
+    if pair := SitePair.objects.filter(name=PAIR, **unchanged).first():
+        pair.probe_interval_ms = DEMO_PROBE_INTERVAL_MS
+        pair_save(pair=pair, actor=None)
+    return True

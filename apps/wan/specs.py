@@ -28,6 +28,7 @@ from nfvportal.accounts.sealing import unseal
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, LinkKind
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.testbed.demo import is_traffic_heavy
 
 Address = IPv4Interface | IPv6Interface
 Network = IPv4Network | IPv6Network
@@ -53,6 +54,13 @@ TRAFFIC: tuple[tuple[str, str, str, int, dict[str, Any]], ...] = (
     ("voice", "voice", "udp", 5003, {"interval_ms": 20, "message_bytes": 172}),
     ("legacy", "bulk", "tcp", 5004, {"rate_bps": 1_000_000}),
 )
+# TABLE: what senders do instead while nobody watches the demo. A burst uses all subflows; a low rate only the fastest.
+TRICKLE: dict[str, dict[str, Any]] = {
+    "bulk": {"message_bytes": 300_000, "interval_ms": 3000},
+    "request": {"interval_ms": 1000},
+    "voice": {"interval_ms": 250},
+    "legacy": {"rate_bps": 8000},
+}
 
 
 def described_pairs() -> QuerySet[SitePair]:
@@ -528,13 +536,17 @@ def traffic_spec(device: Device) -> dict[str, Any] | None:
         }
         for name, kind, protocol, port, more in TRAFFIC
     ]
+    pace = {} if is_traffic_heavy("lab.traffic") else {"is_trickle": True}
     if device == receiver:
-        return {"flows": [{**flow, "part": "receiver"} for flow in flows]}
+        return {"flows": [{**flow, "part": "receiver"} for flow in flows], **pace}
     if device.site_id == receiver.site_id:
         return None
     is_aware = "wan.host" in device.roles
+    if pace:
+        flows = [{**flow, **TRICKLE[flow["name"]]} for flow in flows]
     sender = {"part": "sender", "local_address": _first_ip(device)}
-    return {"flows": [{**flow, **sender} for flow in flows if (flow["protocol"] == "mptcp") == is_aware]}
+    own = [{**flow, **sender} for flow in flows if (flow["protocol"] == "mptcp") == is_aware]
+    return {"flows": own, **pace}
 
 
 def traffic_words(device: Device, spec: Spec | None) -> Words:

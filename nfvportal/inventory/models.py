@@ -264,3 +264,12 @@ class DeviceMark(models.Model):
 
     def __str__(self) -> str:
         return f"device {self.device_id}"
+
+
+class SeedRecord(models.Model):
+    """Something that the demo has set up once and leaves alone from then on, also after a user has deleted it."""
+
+    key = models.CharField(max_length=200, unique=True)
+
+    def __str__(self) -> str:
+        return self.key

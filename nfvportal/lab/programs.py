@@ -54,12 +54,12 @@ def fresh_data(topology: Topology, directory: Path) -> Iterator[None]:
 def program_argv(topology: Topology, node: Node, directory: Path) -> list[str] | None:
     """Return the command of a node's program, or ``None`` where this machine does not have it.
 
-    All nodes that run etcd are members of one cluster. A member that starts again goes on from its data.
+    Connected nodes that run etcd form one cluster. A member that starts again goes on from its data.
     """
     binary = find_etcd()
     if binary is None:
         return None
-    members = [other for other in topology.nodes if other.program[:1] == node.program[:1]]
+    members = [other for other in topology.reachable_from(node) if other.program[:1] == node.program[:1]]
     peer, client = (f"http://{node.address}:{port}" for port in (PEER_PORT, CLIENT_PORT))
     return [
         str(binary), "--name", node.name, "--data-dir", str(program_data(directory, node)),

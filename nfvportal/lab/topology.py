@@ -14,6 +14,9 @@ from nfvportal.lib.checks import choice_of, fields_of, flag_of, list_of, number_
 from nfvportal.lib.errors import InvalidInputError
 
 TOPOLOGIES = Path(__file__).parent / "topologies"
+# What a portal with a lab starts by default; ``testbed/demo.py`` describes what it adds to its parts.
+DEMO = "demo"
+DEMO_PARTS = ("branch", "datacenter", "quorum")
 NODES_MAX = 64
 ITEMS_MAX = 64
 LINKS_MAX = 128
@@ -176,6 +179,11 @@ class Topology:
             if source is not target and parts[source.name] == parts[target.name]
         )
 
+    def reachable_from(self, node: Node) -> tuple[Node, ...]:
+        """Return the nodes that are connected to a node without an agent's help, including itself."""
+        parts = self._parts()
+        return tuple(other for other in self.nodes if parts[other.name] == parts[node.name])
+
     def _parts(self) -> dict[str, str]:
         """Return, per node, a name that all nodes joined to it share when agents do nothing."""
         part = {node.name: node.name for node in self.nodes}
@@ -189,7 +197,17 @@ class Topology:
 
 def list_topologies(directory: Path = TOPOLOGIES) -> list[str]:
     """Return the names of the topologies that come with the lab."""
-    return sorted(path.stem for path in directory.glob("*.yml"))
+    names = [path.stem for path in directory.glob("*.yml")]
+    return sorted([*names, DEMO] if directory == TOPOLOGIES else names)
+
+
+def topology_parts(name: str) -> list[str]:
+    """Return the single topologies that a name joins with ``+``; ``demo`` stands for its parts.
+
+    >>> topology_parts("demo+control")
+    ['branch', 'datacenter', 'quorum', 'control']
+    """
+    return [part for one in name.split("+") for part in (DEMO_PARTS if one == DEMO else (one,))]
 
 
 def load_topology(name: str, directory: Path = TOPOLOGIES) -> Topology:
@@ -202,9 +220,9 @@ def load_topology(name: str, directory: Path = TOPOLOGIES) -> Topology:
         InvalidInputError: no such topology, two of them share a name of a node or link, or a file breaks a rule;
             ``field`` says where.
     """
-    if "+" not in name or name.endswith(".yml"):
+    if name.endswith(".yml") or topology_parts(name) == [name]:
         return _load_one(name, directory)
-    parts = [_load_one(part, directory) for part in name.split("+")]
+    parts = [_load_one(part, directory) for part in topology_parts(name)]
     nodes = tuple(node for part in parts for node in part.nodes)
     links = tuple(link for part in parts for link in part.links)
     for kind, names in (("nodes", [node.name for node in nodes]), ("links", [link.name for link in links])):

@@ -206,6 +206,20 @@ class Benchmark:
     needs_exact_timers: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class Demo:
+    """What an app adds to the lab topology ``demo``.
+
+    Args:
+        setup: ``() -> bool``, called after the demo seeds and then every few seconds until it has returned true once.
+        traffic_roles: agent roles whose senders run at full rate while a browser follows one of the app's topics.
+            Their spec functions read ``nfvportal.testbed.demo.is_traffic_heavy``. Unknown roles are ignored.
+    """
+
+    setup: str = ""
+    traffic_roles: Sequence[str] = ()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AppManifest:
     """Everything that an app adds to the portal and to agents. ``docs/plugins.md`` describes each field."""
@@ -246,6 +260,7 @@ class AppManifest:
     backup_excludes: Sequence[str] = ()
     seeds: Sequence[str] = ()
     demo_seeds: Sequence[str] = ()
+    demo: Demo = Demo()
 
     # Command line
     settings: Mapping[str, Setting] = field(default_factory=dict)

@@ -41,7 +41,7 @@ class PortalOptions:
     port: int = 8000
     lab: bool = False
     demo: bool = False
-    topology: str = "branch+datacenter"
+    topology: str = "demo"
 
 
 def child_environment(

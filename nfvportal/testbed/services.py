@@ -1,6 +1,8 @@
 """Faults of the lab: inject and clear, each with an event, so that failovers can be measured from their cause."""
 
+from datetime import UTC, datetime
 from functools import cache
+from pathlib import Path
 from typing import Any
 
 from django.conf import settings
@@ -20,6 +22,25 @@ def lab_links() -> frozenset[str]:
     """Return the links that the lab can break; none where it is switched off."""
     names = settings.LAB_TOPOLOGY.split("+") if settings.LAB_ENABLED else []
     return frozenset(link.name for name in names for link in load_topology(name).links)
+
+
+def lab_addresses() -> frozenset[str]:
+    """Return the addresses of the lab's programs. They exist only inside the lab, so the portal cannot reach them."""
+    return _program_addresses(settings.LAB_TOPOLOGY) if settings.LAB_ENABLED else frozenset()
+
+
+@cache
+def _program_addresses(topology: str) -> frozenset[str]:
+    nodes = [node for name in topology.split("+") for node in load_topology(name).nodes]
+    return frozenset(node.address for node in nodes if node.program and node.address)
+
+
+def lab_started_at() -> datetime | None:
+    """Return when the lab opened its control socket; ``None`` while it does not run."""
+    try:
+        return datetime.fromtimestamp(Path(settings.LAB_SOCKET).stat().st_mtime, UTC)
+    except OSError:
+        return None
 
 
 def fault_inject(*, link: str, kind: str, value: float | None, actor: str) -> float:

@@ -9,6 +9,7 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from nfvportal.lab.programs import program_argv
 from nfvportal.lab.topology import LinkShape, Topology, list_topologies, load_topology, parse_topology
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.examples import examples
@@ -51,10 +52,10 @@ def test_branch_is_what_the_rest_of_the_portal_expects() -> None:
     }
     assert {node.name: node.roles for node in branch.nodes if node.roles} == {
         "branch-host": ("wan.host", "lab.traffic"),
-        "branch-legacy": ("lab.traffic",),
+        "branch-legacy": ("lab.traffic", "mptcp.traffic"),
         "gw-a": ("wan.gateway", "mptcp.sensor", "mptcp.enforcer"),
         "gw-b": ("wan.gateway",),
-        "hq-server": ("lab.traffic",),
+        "hq-server": ("lab.traffic", "mptcp.traffic"),
     }
     assert len(branch.node("branch-host").interfaces) == 1
     assert len(branch.host_pairs) == 6
@@ -278,3 +279,12 @@ def test_topologies_are_joined_when_they_share_no_name() -> None:
     with pytest.raises(InvalidInputError) as caught:
         load_topology("branch+nowhere")
     assert caught.value.field == "topology"
+
+
+def test_each_connected_network_has_an_etcd_cluster_of_its_own(tmp_path: Path) -> None:
+    topology = load_topology("demo+control")
+    sizes = {}
+    for name in ("etcd-1", "ctl-1"):
+        argv = program_argv(topology, topology.node(name), tmp_path)
+        sizes[name] = len(argv[argv.index("--initial-cluster") + 1].split(","))
+    assert sizes == {"etcd-1": 3, "ctl-1": 5}

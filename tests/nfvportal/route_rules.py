@@ -77,6 +77,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/inventory/links/{pk}/": EDITED,
     "/api/v1/lab/": {"GET": Rule(VIEWER, 503)},  # no lab runs here
     "/api/v1/lab/topologies/": READ,
+    "/api/v1/lab/traffic/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
     "/api/v1/lab/faults/": {"GET": Rule(VIEWER, 503), "POST": Rule(OPERATOR, 400)},
     "/api/v1/lab/faults/{link}/": {"DELETE": Rule(OPERATOR, 503)},
     "/api/v1/chains/nf-types/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},

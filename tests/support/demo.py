@@ -25,6 +25,7 @@ SEEDED = (
         "inventory_link",
         "inventory_desiredstate",
         "inventory_devicemark",
+        "inventory_seedrecord",
     ),
     *("mptcp_associationdomain", "mptcp_sensor"),
     *("chains_nftype", "chains_chain", "chains_chainrevision"),

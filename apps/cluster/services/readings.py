@@ -18,7 +18,7 @@ from apps.cluster.agent.values import MemberReading, Reading
 from apps.cluster.engine.diagnosis import leader_of
 from apps.cluster.engine.prediction import predict
 from apps.cluster.engine.recurrence import recurring
-from apps.cluster.mapping import FRESH_FOR, access_of, past_of, snapshot_of
+from apps.cluster.mapping import FRESH_FOR, access_of, host_of, past_of, snapshot_of
 from apps.cluster.models import Cluster, ClusterMember, MemberReport
 from apps.cluster.selectors import STALE_AFTER, cluster_line, cluster_list
 from apps.cluster.services.repairs import cluster_repair
@@ -29,12 +29,16 @@ from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import DesiredState
 from nfvportal.jobs.each import for_each
+from nfvportal.lab.programs import CLIENT_PORT
 from nfvportal.live.publish import publish
 from nfvportal.southbound.quota import Quota
+from nfvportal.testbed.services import lab_addresses, lab_started_at
 
 CLUSTERS_AT_ONCE: Final = 16
 CHANGES_KEPT: Final = 50
 HEIR_FOR: Final = timedelta(seconds=15)
+LAB_STARTUP: Final = timedelta(seconds=60)
+IN_LAB: Final = "it runs in the lab, and its agent does not report"
 READ: Final = (
     "read_at", "problems", "leader", "leader_term", "leader_since", "leader_changes", "heir", "heir_at",
 )  # fmt: skip
@@ -197,7 +201,8 @@ def reading_store(*, cluster: Cluster, reading: Reading) -> None:
         if row.relays:  # those over a member that fell silent rest until it is back
             devices_mark(devices_of(row))
         row.save(update_fields=READ)
-        _alarms_compare(row, members)
+        if not _awaits_lab(row, members, now):
+            _alarms_compare(row, members)
         if _shown(row) != before or _lately(cluster, now) != _lately(cluster, cluster.read_at or now):
             transaction.on_commit(lambda: publish("clusters", "changed", {}), robust=True)
     cluster_repair(cluster_id=cluster.pk)
@@ -205,10 +210,12 @@ def reading_store(*, cluster: Cluster, reading: Reading) -> None:
 
 def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
     oldest = timezone.now() - FRESH_FOR
-    told = {**(silent or {})} | {
+    rows = cluster.members.all()
+    # On this machine's own network, the lab's addresses may belong to other hosts.
+    in_lab = [f"http://{address}:{CLIENT_PORT}" for address in lab_addresses()] if _is_in_lab(cluster) else []
+    told = {**dict.fromkeys(in_lab, IN_LAB), **(silent or {})} | {
         report.url: report.told for report in cluster.reports.all() if report.at > oldest
     }
-    rows = cluster.members.all()
     known = [
         MemberReading(row.member_id, row.name, row.url, row.is_learner, address=row.address) for row in rows
     ]
@@ -220,6 +227,24 @@ def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
         kind=cluster.kind,
         tries_writes=cluster.tries_writes,
     )
+
+
+def _is_in_lab(cluster: Cluster) -> bool:
+    return any(host_of(url) in lab_addresses() for url in cluster.endpoints)
+
+
+def _awaits_lab(row: Cluster, members: Sequence[ClusterMember], now: datetime) -> bool:
+    """Whether a cluster runs in a lab that is not up yet: it starts with the portal, and its agents a little later."""
+    if not _is_in_lab(row):
+        return False
+    started_at = lab_started_at()
+    if started_at is None:
+        return True
+    if now - started_at > LAB_STARTUP:
+        return False
+    have_answered = all(member.answered_at and member.answered_at > started_at for member in members)
+    has_led = any(leader and at_s > started_at.timestamp() for at_s, leader, _ in row.leader_changes)
+    return not (have_answered and has_led)
 
 
 def _shown(row: Cluster) -> object:

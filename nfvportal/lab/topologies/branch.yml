@@ -13,7 +13,7 @@ nodes:
     kind: host
     interfaces: {lan0: {addresses: [10.1.1.20/24]}}
     routes: [{to: default, via: 10.1.1.1}]
-    roles: [lab.traffic]
+    roles: [lab.traffic, mptcp.traffic]
   branch-switch:
     kind: bridge
     interfaces: {to-host: {}, to-legacy: {}, to-gw-a: {}}
@@ -40,7 +40,7 @@ nodes:
     kind: host
     interfaces: {lan0: {addresses: [10.2.0.10/24]}}
     routes: [{to: default, via: 10.2.0.1}]
-    roles: [lab.traffic]
+    roles: [lab.traffic, mptcp.traffic]
 
 links:
   fiber: {a: gw-a/wan-fiber, b: gw-b/wan-fiber, rate_bps: 50_000_000, delay_ms: 5, queue_bytes: 62_500}

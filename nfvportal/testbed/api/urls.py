@@ -2,11 +2,12 @@
 
 from django.urls import path
 
-from nfvportal.testbed.api import views
+from nfvportal.testbed.api import traffic, views
 
 urlpatterns = [
     path("", views.StatusView.as_view(), name="lab_status"),
     path("topologies/", views.TopologyView.as_view(), name="lab_topologies"),
+    path("traffic/", traffic.TrafficView.as_view(), name="lab_traffic"),
     path("faults/", views.FaultsView.as_view(), name="lab_faults"),
     path("faults/<str:link>/", views.FaultView.as_view(), name="lab_fault"),
 ]

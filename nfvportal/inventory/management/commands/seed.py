@@ -6,11 +6,11 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from nfvportal.inventory.seeds import seed_demo
+from nfvportal.inventory.seeds import seed_demo, seeds_forget
 
 
 class Command(BaseCommand):
-    """Safe to repeat: what exists stays as people changed it."""
+    """Safe to repeat: what users changed or deleted stays that way."""
 
     help = "Put demo data in: the devices, links and traffic of the lab's topologies."
 
@@ -19,11 +19,14 @@ class Command(BaseCommand):
         parser.add_argument(
             "--demo", action="store_true", help="the only set there is; asked for by name on purpose"
         )
+        parser.add_argument("--restore", action="store_true", help="also create again what users deleted")
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Seed."""
         if not options["demo"]:
             raise CommandError("say --demo: this writes demo devices and links into the inventory")
+        if options["restore"]:
+            seeds_forget()
         seed_demo(settings.AGENTS_DIR, settings.LAB_TOPOLOGY)
         if options["verbosity"]:
             self.stdout.write("demo inventory is in place")
