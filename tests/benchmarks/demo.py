@@ -52,8 +52,8 @@ def _demo(base: Path, more: Mapping[str, str]) -> Iterator[_Demo]:
     output, started_s = base / "up.out", time.monotonic()
     with output.open("wb") as file:
         process = subprocess.Popen(
-            [sys.executable, "manage.py", "up", "--port", "0"],
-            cwd=CHECKOUT, env=environment | {"LAB_ENABLED": "1"}, stdin=subprocess.DEVNULL, stdout=file, stderr=file,
+            [sys.executable, "manage.py", "up", "--lab", "--port", "0"],
+            cwd=CHECKOUT, env=environment, stdin=subprocess.DEVNULL, stdout=file, stderr=file,
             start_new_session=True, preexec_fn=tether(signal.SIGTERM),
         )  # fmt: skip
     try:

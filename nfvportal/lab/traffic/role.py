@@ -5,13 +5,13 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from nfvportal.agent.commands import command
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lab.traffic.flows import Flow, parse_endpoints, parse_flows
 from nfvportal.lab.traffic.receivers import Receiver, make_receiver
 from nfvportal.lab.traffic.senders import BulkSender, RequestSender, VoiceSender
 from nfvportal.lab.traffic.worker import FlowWorker
 from nfvportal.lib.checks import flag_of
+from nfvportal.lib.commands import run_command
 
 REPORT_EVERY_S = 0.25
 # With ``"is_trickle": true`` in the spec.
@@ -22,9 +22,9 @@ SENDERS: dict[str, type[FlowWorker]] = {"bulk": BulkSender, "request": RequestSe
 
 def _endpoint_ensure(interface: str, address: str) -> None:
     """Add an address from which Multipath TCP opens subflows; it stays until the lab ends."""
-    command(["ip", "address", "replace", f"{address}/32", "dev", interface])
-    if address not in command(["ip", "mptcp", "endpoint", "show"]).split():
-        command(["ip", "mptcp", "endpoint", "add", address, "subflow"])
+    run_command(["ip", "address", "replace", f"{address}/32", "dev", interface])
+    if address not in run_command(["ip", "mptcp", "endpoint", "show"]).split():
+        run_command(["ip", "mptcp", "endpoint", "add", address, "subflow"])
 
 
 class Traffic:
