@@ -196,6 +196,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/join/{code}": {"GET": Rule(None)},
     "/join/agent.zip": {"GET": Rule(None)},
     "/metrics": {"GET": Rule(VIEWER)},
+    "/health/kernel-builds/": READ,
     "/": READ,
     "/tokens/": {"GET": Rule(VIEWER), "POST": Rule(VIEWER)},
     "/tokens/{token_id}/revoke/": {"POST": Rule(VIEWER, 302)},
@@ -276,6 +277,7 @@ BY_SITE = {
         "DELETE /api/v1/tokens/{pk}/",
     ),
     *(f"GET {path}" for path in ("/tokens/", "/password/", "/alarms/", "/devices/", "/devices/{device_id}/")),
+    "GET /health/kernel-builds/",
     *("POST /tokens/", "POST /password/", "POST /tokens/{token_id}/revoke/"),
     *(f"GET /wan/{path}" for path in ("", "report/", "pairs/", "pairs/{name}/", "hosts/{name}/")),
 }
