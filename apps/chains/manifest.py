@@ -177,6 +177,7 @@ MANIFEST = AppManifest(
     seeds=["apps.chains.seeds:catalogue_seed"],
     demo_seeds=["apps.chains.seeds:seed_demo"],
     demo=Demo("apps.chains.seeds:demo_setup", traffic_roles=["chains.traffic"]),
+    checks=["apps.chains.checks:steps"],
     benchmarks={
         "chains": Benchmark(
             "tests.benchmarks.chains",

@@ -69,6 +69,7 @@ MANIFEST = AppManifest(
         ),
     },
     demo_seeds=["apps.cluster.seeds:seed_demo"],
+    checks=["apps.cluster.checks:steps"],
     benchmarks={
         "cluster": Benchmark(
             "tests.benchmarks.cluster",

@@ -131,6 +131,7 @@ MANIFEST = AppManifest(
     demo=Demo("apps.mptcp.seeds:demo_setup", traffic_roles=["lab.traffic", "mptcp.traffic"]),
     settings={"MAX_CAPTURE_BYTES": Setting(2 * 1024**3, "the largest capture file that can be uploaded")},
     commands={"associate": "apps.mptcp.formats.command_line:main"},
+    checks=["apps.mptcp.checks:steps"],
     benchmarks={
         "mptcp": Benchmark(
             "tests.benchmarks.mptcp",

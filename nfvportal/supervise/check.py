@@ -20,12 +20,15 @@ from typing import Any
 
 from websockets.sync.client import ClientConnection, connect
 
+from nfvportal.configuration import setting
+from nfvportal.lab.topology import DEMO
 from nfvportal.plugins.registry import registry
 
 # A first start on a small machine compiles loops while the first password is checked.
 REQUEST_TIMEOUT_S = 120.0
 AGENTS_WITHIN_S = 120.0
 SNAPSHOT_WITHIN_S = 60.0
+LIVE_WITHIN_S = 600.0  # a first start compiles the kernels
 # A name, and a function that returns what it found or raises ``CheckError``.
 Step = tuple[str, Callable[[], str]]
 
@@ -128,6 +131,11 @@ class RoundTrip:
         self.password = password
         self.has_lab = has_lab
         self.stream: ClientConnection
+
+    @property
+    def is_demo(self) -> bool:
+        """Whether the lab runs the topology ``demo``, in which every enabled app has live traffic."""
+        return self.has_lab and DEMO in setting("LAB_TOPOLOGY").split("+")
 
     def steps(self) -> Iterator[Step]:
         """Yield the core's steps, then those of each function in the manifests' ``checks``."""

@@ -84,7 +84,8 @@ def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed
     assert done.returncode == 0, done.stdout + done.stderr
     if "no lab is running" in done.stdout:
         pytest.skip("no lab: this machine forbids its namespaces")
-    assert "failover" in done.stdout
+    for step in ("failover", "chains", "MPTCP", "cluster"):
+        assert f"\n  {step} " in done.stdout
     assert files_in(installed.home / "venv") == before
 
 
