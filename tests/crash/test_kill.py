@@ -11,6 +11,7 @@ import pytest
 from tests.crash.operator import Operator
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.usefixtures("slow_detection")
 BROKEN_S = 3.0
 
 

@@ -1,0 +1,64 @@
+"""One failover through portal, agents and lab with the shipped failure detection: 3 probes, 10 ms apart.
+
+On a busy machine 30 ms without CPU time is a failover too, so the test follows only the link that it cuts.
+"""
+
+from typing import Any
+
+from nfvportal.agent.desired import DesiredStore
+from tests.crash.operator import Operator
+from tests.support.waiting import wait_until
+from tests.wan.agent.branch import GATEWAYS, Branch, Pings
+
+SUBNET = 1
+
+
+def applied_settings(operator: Operator, gateway: str) -> dict[str, Any]:
+    """Return the detection settings in the agent's own copy of its configuration; empty until it has applied them."""
+    desired = DesiredStore(operator.portal.paths.agents / gateway / "desired.json").load().get("wan.gateway")
+    (device,) = [row for row in operator.rows("/api/v1/inventory/devices/") if row["name"] == gateway]
+    reports = operator.rows(f"/api/v1/inventory/devices/{device['id']}/desired-states/")
+    applied = {(row["role"], row["revision"]) for row in reports if row["word"] == "applied"}
+    if desired is None or desired.spec is None or ("wan.gateway", desired.revision) not in applied:
+        return {}
+    (pair,) = desired.spec["pairs"]
+    return {
+        "interval_ms": pair["probe"]["interval_ms"],
+        "multiplier": pair["probe"]["multiplier"],
+        "hold_max_s": pair["hold_down"]["max_s"],
+    }
+
+
+def test_a_cut_link_fails_over_with_the_shipped_defaults(operator: Operator) -> None:
+    shipped = {"interval_ms": 10, "multiplier": 3, "hold_max_s": 60}
+    wait_until(
+        lambda: all(applied_settings(operator, gateway) == shipped for gateway in GATEWAYS),
+        f"both gateways run with {shipped}",
+        every_s=0.2,
+    )
+    branch = Branch(operator.lab, operator.portal.paths.agents)
+    link = branch.link_of(SUBNET)
+
+    operator.lab.fault(link, "blackhole")
+
+    wait_until(
+        lambda: all(branch.link_of(SUBNET, gateway) != link for gateway in GATEWAYS),
+        f"both kernels route the subnet over another link than {link}",
+    )
+    _, echoed = Pings(branch, 20, SUBNET).finish()
+    assert echoed, "the subnet reaches the headquarters while the link is cut"
+
+    def open_failovers() -> list[dict[str, Any]]:
+        rows = operator.failovers(link)
+        return [row for row in rows if row["restored_at_s"] is None and len(row["reported_by"]) == 2]
+
+    (failover,) = wait_until(open_failovers, "both gateways report the failover", every_s=0.2)
+    assert sorted(failover["reported_by"]) == list(GATEWAYS)
+
+    operator.lab.clear(link)
+
+    wait_until(
+        lambda: any(row["id"] == failover["id"] and row["restored_at_s"] for row in operator.failovers(link)),
+        "the portal records the restoration",
+        every_s=0.2,
+    )
