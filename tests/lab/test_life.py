@@ -83,14 +83,11 @@ def test_kill_9_of_its_outer_process_leaves_nothing(lab: Lab) -> None:
     stubborn = (
         f"import signal, time; signal.signal(15, signal.SIG_IGN); open({marker!r}, 'w'); time.sleep(600)"
     )
-    impatient = LabClient(client.socket_path, timeout_s=3)
-    argv = [
-        sys.executable,
-        "-c",
-        f"import subprocess; subprocess.Popen(['setsid', {sys.executable!r}, '-c', {stubborn!r}])",
-    ]
-    with pytest.raises(LabUnavailable):
-        impatient.ask({"op": "exec", "node": "gw-a", "argv": argv, "timeout_s": 600})
+    starter = (
+        f"from subprocess import DEVNULL, Popen; Popen([{sys.executable!r}, '-c', {stubborn!r}], "
+        "stdout=DEVNULL, stderr=DEVNULL, start_new_session=True)"
+    )
+    assert client.exec("gw-a", [sys.executable, "-c", starter], timeout_s=PATIENCE_S)["exit_code"] == 0
     wait_until(Path(marker).exists, "the stubborn command runs")
     process.kill()
     process.wait(timeout=PATIENCE_S)

@@ -194,25 +194,33 @@ class Rack:
         }
 
     def pass_through(
-        self, frames: Sequence[bytes], rate_pps: float, *, idle_s: float = 1.5
+        self, frames: Sequence[bytes], rate_pps: float, *, idle_s: float = 1.5, due: int = 0
     ) -> tuple[list[bytes], float]:
         """Send frames through the rack; return what came out, in order, and the packets per second received."""
-        with self.sending(frames, rate_pps, idle_s=idle_s) as answer:
+        with self.sending(frames, rate_pps, idle_s=idle_s, due=due) as answer:
             pass
         return answer["frames"], answer["captured"] / max(answer["seconds"], 1e-9)
 
+    def assert_output(self, frames: Sequence[bytes], rate_pps: float, wanted: Sequence[bytes]) -> None:
+        """Send frames through the rack and check that exactly ``wanted`` comes out, in order."""
+        found, _ = self.pass_through(frames, rate_pps, due=len(wanted))
+        assert found == list(wanted), f"{len(found)} frames came out and differ from the {len(wanted)} wanted"
+
     @contextlib.contextmanager
     def sending(
-        self, frames: Sequence[bytes], rate_pps: float, *, idle_s: float = 1.5
+        self, frames: Sequence[bytes], rate_pps: float, *, idle_s: float = 1.5, due: int = 0
     ) -> Iterator[dict[str, Any]]:
-        """Send frames while the body runs; afterwards the dictionary holds ``frames``, ``captured``, ``seconds``."""
+        """Send frames while the body runs; afterwards the dictionary holds ``frames``, ``captured``, ``seconds``.
+
+        The capture waits for ``due`` frames, then ends when no frame has come for ``idle_s``.
+        """
         with tempfile.TemporaryDirectory(dir=self.directory) as name:
             sent, caught = Path(name, "sent.pcap"), Path(name, "caught.pcap")
             with sent.open("wb") as file:
                 write_pcap(file, ((0, frame) for frame in frames))
-            limit_s = len(frames) / rate_pps * 4 + 60
+            limit_s = len(frames) / rate_pps * 4 + PATIENCE_S
             answer: dict[str, Any] = {}
-            capture = [*TRAFFIC, "capture", str(caught), str(len(frames) * 2), str(idle_s)]
+            capture = [*TRAFFIC, "capture", str(caught), str(len(frames) * 2), str(idle_s), str(due)]
             catching = threading.Thread(
                 target=lambda: answer.update(self.lab.exec("dc-sink", capture, limit_s)), daemon=True
             )

@@ -1,4 +1,4 @@
-"""Run inside a node: ``send PCAP RATE_PPS``, or ``capture PCAP COUNT IDLE_S`` what arrives."""
+"""Run inside a node: ``send PCAP RATE_PPS``, or ``capture PCAP COUNT IDLE_S DUE`` what arrives."""
 
 import json
 import select
@@ -9,6 +9,7 @@ from pathlib import Path
 
 from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
 from nfvportal.plane.packet_socket import PacketSocket
+from tests.support.waiting import PATIENCE_S
 
 INTERFACE = "lan0"
 LOOK_EVERY_S = 0.05
@@ -29,10 +30,11 @@ def send(path: Path, rate_pps: float) -> dict[str, float]:
     return {"sent": len(frames), "seconds": time.monotonic() - started_s}
 
 
-def capture(path: Path, count: int, idle_s: float) -> dict[str, float]:
+def capture(path: Path, count: int, idle_s: float, due: int) -> dict[str, float]:
     """Write up to ``count`` frames to a file.
 
-    Stop earlier when all were sent (a file ``.sent`` says so) and nothing came for ``idle_s``.
+    Stop earlier when all were sent (a file ``.sent`` says so) and nothing came for ``idle_s``. Until ``due`` frames
+    have arrived, a gap counts as a slow machine rather than as the end.
     """
     link = PacketSocket(INTERFACE, is_promiscuous=True)
     frames: list[tuple[int, bytes]] = []
@@ -41,7 +43,8 @@ def capture(path: Path, count: int, idle_s: float) -> dict[str, float]:
     poll.register(link, select.POLLIN)
     is_sent = False
     while len(frames) < count:
-        if poll.poll((idle_s if is_sent else LOOK_EVERY_S) * 1000):
+        end_after_s = idle_s if len(frames) >= due else PATIENCE_S / 2
+        if poll.poll((end_after_s if is_sent else LOOK_EVERY_S) * 1000):
             frames += [(time.time_ns() // 1000, frame) for frame in link.frames()]
         elif is_sent:
             break
@@ -56,4 +59,4 @@ if __name__ == "__main__":
     if sys.argv[1] == "send":
         print(json.dumps(send(Path(sys.argv[2]), float(sys.argv[3]))))
     else:
-        print(json.dumps(capture(Path(sys.argv[2]), int(sys.argv[3]), float(sys.argv[4]))))
+        print(json.dumps(capture(Path(sys.argv[2]), int(sys.argv[3]), float(sys.argv[4]), int(sys.argv[5]))))

@@ -121,8 +121,7 @@ def test_a_foreign_firewall_makes_what_its_twin_makes(lab: Rack, root: Node) -> 
     run = Run(CHAIN, root, timeout_us=PATIENT_US)
     lab.install([run])
     frames = frames_of(4000, seed=11)
-    found, _ = lab.pass_through(frames, RATE_PPS)
-    assert found == list(expected(frames).values())
+    lab.assert_output(frames, RATE_PPS, list(expected(frames).values()))
     hits = hits_of(frames)
     assert min(hits.values()) > 10
 
@@ -144,7 +143,8 @@ def test_killed_proxies_change_no_byte_and_lose_none(lab: Rack) -> None:
     lab.install([run])
     frames = frames_of(6000, seed=12)
     kills = 0
-    with lab.sending(frames, RATE_PPS) as answer:
+    wanted = list(expected(frames).values())
+    with lab.sending(frames, RATE_PPS, due=len(wanted)) as answer:
         for _ in range(3):
             before = figures(lab, run).get("entered", 0)
             wait_until(lambda before=before: figures(lab, run).get("entered", 0) > before, "packets pass")  # type: ignore[misc]
@@ -156,7 +156,7 @@ def test_killed_proxies_change_no_byte_and_lose_none(lab: Rack) -> None:
     assert kills == 3
     now = figures(lab, run)
     assert now["restarts"] == kills
-    assert answer["frames"] == list(expected(frames).values())
+    assert answer["frames"] == wanted
     assert not {"unmatched", "overtaken", "timed_out", "refused", "crossing", "overflow", "lost"} & now.keys()
     told = [
         event for event in lab.events(TWO, "chains.nf_restarted") if event["instance"] == "foreign/firewall"
@@ -180,9 +180,8 @@ def test_ngrep_beside_a_firewall_sees_what_passes_its_way(lab: Rack) -> None:
     lab.install([run])
     source = TrafficSource(TrafficMix(flow_count=100, servers=8, texts=(b"an attack",), text_ratio=0.2), 13)
     frames = [frame for frame in source.frames(2000) if 14 <= len(frame) <= 1600]
-    found, _ = lab.pass_through(frames, RATE_PPS)
     twin = make_nf("firewall", TWIN)
-    assert found == [frame for frame in frames if twin.process(parse(frame), 0)]
+    lab.assert_output(frames, RATE_PPS, [frame for frame in frames if twin.process(parse(frame), 0)])
     wanted = sum(b"attack" in frame for frame in frames)
 
     def told() -> int:

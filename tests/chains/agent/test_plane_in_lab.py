@@ -92,8 +92,7 @@ ALL_AT_ONCE = Parallel((Nf(0, ONE), Nf(1, TWO), Nf(2, THREE)), (Copy.SHARED, Cop
 def test_what_comes_out_is_what_the_sequential_chain_makes(lab: Rack, chain: Chain, root: Node) -> None:
     lab.install([Run(chain, root, timeout_us=PATIENT_US)])
     frames = frames_of(3000, seed=1)
-    found, _ = lab.pass_through(frames, RATE_PPS)
-    assert found == expected(chain, frames)
+    lab.assert_output(frames, RATE_PPS, expected(chain, frames))
     lab.install([])
 
 
@@ -102,8 +101,7 @@ def test_tagged_frames_keep_their_tags(lab: Rack) -> None:
     plain = frames_of(60, seed=9)
     tags = (b"", b"\x81\x00\x00\x07", b"\x88\xa8\x00\x09\x81\x00\x00\x07")
     frames = [frame[:12] + tags[number % 3] + frame[12:] for number, frame in enumerate(plain)]
-    found, _ = lab.pass_through(frames, RATE_PPS)
-    assert found == expected(NORTH_SOUTH, frames)
+    lab.assert_output(frames, RATE_PPS, expected(NORTH_SOUTH, frames))
     lab.install([])
 
 
@@ -113,8 +111,7 @@ def test_one_group_frame_serves_all_servers(lab: Rack) -> None:
     # Mirrored at the classifier, so all three servers are remote; the bridge floods the group.
     lab.install([Run(WIDE, ALL_AT_ONCE, timeout_us=PATIENT_US, groups={str(mirror): "03:00:00:07:01:01"})])
     frames = frames_of(2000, seed=2)
-    found, _ = lab.pass_through(frames, RATE_PPS)
-    assert found == expected(WIDE, frames)
+    lab.assert_output(frames, RATE_PPS, expected(WIDE, frames))
     lab.install([])
 
 
@@ -122,14 +119,15 @@ def test_a_killed_network_function_changes_no_byte_and_loses_none(lab: Rack) -> 
     lab.install([Run(NORTH_SOUTH, HYBRID, timeout_us=PATIENT_US)])
     frames = frames_of(6000, seed=3)
     killed = set()
-    with lab.sending(frames, RATE_PPS) as answer:
+    wanted = expected(NORTH_SOUTH, frames)
+    with lab.sending(frames, RATE_PPS, due=len(wanted)) as answer:
         deadline_s = time.monotonic() + 1.5
         while time.monotonic() < deadline_s:
             for server in (ONE, TWO, THREE):
                 killed |= kill_workers(lab, server)
             time.sleep(0.4)
     assert len(killed) >= 3
-    assert answer["frames"] == expected(NORTH_SOUTH, frames)
+    assert answer["frames"] == wanted
     told = [event["instance"] for server in SERVERS for event in lab.events(server, "chains.nf_restarted")]
     assert len(told) >= len(killed)
     lab.install([])
@@ -152,7 +150,8 @@ def test_a_new_epoch_takes_over_under_traffic_without_loss(lab: Rack) -> None:
     second = Run(NORTH_SOUTH, beside, epoch=2, timeout_us=PATIENT_US)
     lab.install([first])
     frames = frames_of(6000, seed=4)
-    with lab.sending(frames, RATE_PPS) as answer:
+    wanted = expected(NORTH_SOUTH, frames)
+    with lab.sending(frames, RATE_PPS, due=len(wanted)) as answer:
         lab.install([first, second], active=2)
         wait_until(
             lambda: [event["epoch"] for event in lab.events("dc-classifier", "chains.epoch_active")][-1] == 2,
@@ -161,7 +160,7 @@ def test_a_new_epoch_takes_over_under_traffic_without_loss(lab: Rack) -> None:
         lab.install([second])
     switched = lab.events("dc-classifier", "chains.epoch_active")[-1]
     assert switched["lost"] == 0
-    assert answer["frames"] == expected(NORTH_SOUTH, frames)
+    assert answer["frames"] == wanted
     lab.install([])
 
 
@@ -174,7 +173,7 @@ def test_packets_do_not_overtake_when_a_chain_is_taken_away(lab: Rack, wait_us: 
     lab.install([run])
     frames = frames_of(600, seed=8)
     before = lab.events("dc-classifier", "chains.classifier.state")[-1]["flows"]["7"].get("out", 0)
-    with lab.sending(frames, 200) as answer:
+    with lab.sending(frames, 200, due=len(frames)) as answer:
         wait_until(lambda: out_count(lab) > before + 50, "packets come out")
         spec = lab.classifier_spec([run])
         lab.want("dc-classifier", "chains.classifier", {**spec, "rules": [], "active": {}})
@@ -243,8 +242,7 @@ def test_frames_that_mean_nothing_are_counted_and_do_no_harm(lab: Rack) -> None:
     done = lab.lab.exec(TWO, [sys.executable, "-c", noise])
     assert done["exit_code"] == 0, done
     frames = frames_of(500, seed=7)
-    found, _ = lab.pass_through(frames, RATE_PPS)
-    assert found == expected(NORTH_SOUTH, frames)
+    lab.assert_output(frames, RATE_PPS, expected(NORTH_SOUTH, frames))
     lab.install([Run(NORTH_SOUTH, HYBRID, epoch=2, timeout_us=PATIENT_US)])
     counters = lab.events(ONE, "chains.server.state")[-1]["counters"]
     assert sum(count for name, count in counters.items() if name.startswith(("malformed", "unknown"))) >= 290

@@ -146,11 +146,11 @@ def test_frames_that_no_server_takes_are_counted_and_pass_where_there_is_no_chai
         build_frame(FrameParts(source, target, UDP, bytes(size), 5, 9000)) for size in (100, 4000, 8000, 1400)
     ] * 20
     lab.install([Run(monitor, in_sequence(monitor, ONE), path=9)])
-    assert lab.pass_through(frames, 500)[0] == [frame for frame in frames if len(frame) < 2000]
+    lab.assert_output(frames, 500, [frame for frame in frames if len(frame) < 2000])
     lab.install([])
     told = lab.events("dc-classifier", "chains.classifier.state")[-1]["flows"]["9"]
     assert (told["in"], told["out"], told["dropped"], told["too_long"]) == (80, 40, 40, 40)
-    assert lab.pass_through(frames, 500)[0] == [frame[:FRAME_MAX] for frame in frames]
+    lab.assert_output(frames, 500, [frame[:FRAME_MAX] for frame in frames])
 
 
 def test_packets_that_grew_too_long_for_the_next_link_are_counted(lab: Rack) -> None:
@@ -160,7 +160,7 @@ def test_packets_that_grew_too_long_for_the_next_link_are_counted(lab: Rack) -> 
     frames = [build_frame(FrameParts(*ends, UDP, bytes(size), 5, 9000)) for size in (100, 1472)] * 20
     lab.install([Run(sealing, in_sequence(sealing, ONE), path=11)])
     known = lab.events("dc-classifier", "chains.classifier.state")[-1]["lost"]
-    assert len(lab.pass_through(frames, 500)[0]) == 20
+    assert len(lab.pass_through(frames, 500, due=20)[0]) == 20
     lab.install([])
     assert lab.events("dc-classifier", "chains.classifier.state")[-1]["lost"] - known == 20
 

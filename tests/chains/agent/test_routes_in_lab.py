@@ -105,7 +105,7 @@ def test_buckets_move_under_load_without_a_lost_or_reordered_packet(lab: Rack, i
         for number, buckets in enumerate(([0] * 256, [0, 1] * 128, [1] * 256), 1)
     ]
     lab.install(epochs[:1])
-    with lab.sending(frames, RATE_PPS) as answer:
+    with lab.sending(frames, RATE_PPS, due=len(frames)) as answer:
         for before, after in pairwise(epochs):
             lab.install([before, after], active=before.epoch)
             lab.install([before, after], active=after.epoch)

@@ -65,8 +65,7 @@ def pass_by(lab: Rack, rate_pps: float = RATE_PPS, **spec: str) -> tuple[str, in
     assert lab.events("dc-classifier", "chains.classifier.state")[-1]["mirror"] == "groups of the fabric"
     before = received(lab, THREE)
     frames = frames_of(COUNT, seed=2)
-    found, _ = lab.pass_through(frames, rate_pps)
-    assert found == expected(NORTH_SOUTH, frames)
+    lab.assert_output(frames, rate_pps, expected(NORTH_SOUTH, frames))
     took = received(lab, THREE) - before
     lab.install([])
     lab.want_until("dc-switch", "chains.switch", {"groups": {}, **spec}, lambda state: not state["groups"])

@@ -5,7 +5,9 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -19,7 +21,7 @@ pytestmark = pytest.mark.lab
 # No busy machine makes the steady link pause for so many probes.
 MULTIPLIER = 25
 TRAFFIC = [sys.executable, "-m", "nfvportal.lab.traffic"]
-FLOW = ["--protocol", "tcp", "--address", "10.2.0.10", "--port", "5001", "--seconds"]
+FLOW = ["--protocol", "tcp", "--address", "10.2.0.10", "--port", "5001", "--seconds", "600"]
 
 
 @pytest.fixture(scope="module")
@@ -52,15 +54,30 @@ def received_bytes(branch: Branch) -> int:
 
 
 @contextmanager
-def transfer(branch: Branch, seconds: float) -> Iterator[None]:
+def running(branch: Branch, node: str, *argv: str) -> Iterator[None]:
+    """Run a command in a node until the body ends."""
+    with TemporaryDirectory(dir=branch.lab.socket_path.parent) as folder, ThreadPoolExecutor(1) as pool:
+        pid_file = Path(folder, "pid")
+        pid_file.touch()
+        pool.submit(
+            branch.lab.exec, node, ["sh", "-c", 'echo $$ > "$0"; exec "$@"', str(pid_file), *argv], 600.0
+        )
+        pid = wait_until(pid_file.read_text, "the command has started").strip()
+        try:
+            yield
+        finally:
+            branch.lab.exec(node, ["kill", pid])
+
+
+@contextmanager
+def transfer(branch: Branch) -> Iterator[None]:
     """Send from the virtual subnet at home on DSL while the body runs."""
     wait_until(lambda: {branch.link_of(2, name) for name in GATEWAYS} == {"dsl"}, "the subnet is at home")
-    flow = [*FLOW, str(seconds)]
-    with ThreadPoolExecutor(2) as pool:
-        pool.submit(branch.lab.exec, "hq-server", [*TRAFFIC, "receive", *flow], 60.0)
+    with ExitStack() as stack:
+        stack.enter_context(running(branch, "hq-server", *TRAFFIC, "receive", *FLOW))
         wait_until(lambda: ":5001" in branch.output("hq-server", "ss -tln"), "the receiver listens")
-        pool.submit(
-            branch.lab.exec, "branch-host", [*TRAFFIC, "send", *flow, "--local-address", "10.1.2.10"], 60.0
+        stack.enter_context(
+            running(branch, "branch-host", *TRAFFIC, "send", *FLOW, "--local-address", "10.1.2.10")
         )
         wait_until(
             lambda: received_bytes(branch) > 7_000_000, "the gateways have had time to see the transfer"
@@ -71,7 +88,7 @@ def transfer(branch: Branch, seconds: float) -> Iterator[None]:
 def test_acknowledgements_leave_a_silent_link_at_once_while_copies_carry_its_bulk_data(
     branch: Branch,
 ) -> None:
-    with transfer(branch, 10.0):
+    with transfer(branch):
         branch.lab.fault("dsl", "blackhole")
         wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "acknowledgements have left")
         before = received_bytes(branch)
@@ -85,7 +102,7 @@ def test_acknowledgements_leave_a_silent_link_at_once_while_copies_carry_its_bul
 
 
 def test_acknowledgements_stay_on_a_link_that_pauses_again_just_after_a_long_pause(branch: Branch) -> None:
-    with transfer(branch, 10.0):
+    with transfer(branch):
         branch.lab.fault("dsl", "blackhole")
         wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "acknowledgements have left")
         time.sleep(FAILURE_S)
