@@ -25,7 +25,8 @@ MACHINE = (
 BUSY = re.compile(
     r"tests/(browser|demo|lab|package|supervise)/|tests/cluster/(?!engine/)|/agent/|/notices/"
     r"|tests/plugins/test_portal|tests/compatibility/(.*/)?test_.*agent"
-    r"|/test_(celery|collectors|real_traffic|live_association)\.py|/live/test_stream\.py"
+    r"|/test_(celery|collectors|enrolment|real_traffic|live_association|workers)\.py|/live/test_stream\.py"
+    r"|/southbound/test_agent_|/lib/test_commands\.py"
 )
 # Files that match BUSY but start nothing that has a timeout.
 COMPUTING = (
