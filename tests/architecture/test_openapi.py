@@ -1,5 +1,6 @@
 """The OpenAPI document: complete, without a warning, and made without a database."""
 
+import re
 from pathlib import Path
 
 import yaml
@@ -28,3 +29,12 @@ def test_document_is_complete_and_free_of_warnings_without_a_database(tmp_path: 
     }
     assert described == served
     assert document["components"]["schemas"]["Link"]["properties"]["a"] == {"type": "string"}
+    deprecated = {
+        f"{method.upper()} {address.removeprefix('/api/v1/')}"
+        for address, operations in document["paths"].items()
+        for method, operation in operations.items()
+        if operation.get("deprecated")
+    }
+    page = (Path(__file__).resolve().parents[2] / "docs/deprecations.md").read_text()
+    assert deprecated == set(re.findall(r"`([A-Z]+ \S+)`", "".join(re.findall(r"(?m)^\|[^|]*", page))))
+    assert document["components"]["schemas"]["Failover"]["properties"]["acknowledged_by"]["deprecated"]

@@ -1,4 +1,4 @@
-"""What clients of release a82d4e8 read of chains: alarms, target state, export formats."""
+"""What clients of release a82d4e8 read of chains: alarms, target state, export formats, placements."""
 
 from typing import Any
 
@@ -7,8 +7,10 @@ from django.contrib.auth.models import AnonymousUser
 from django.test import Client
 from django.utils import timezone
 
+from apps.chains.api.placement_serializers import PlacementSerializer
 from apps.chains.models import Chain
 from apps.chains.selectors import chain_snapshot
+from apps.chains.services.placements import PlacementAsk, placement_make
 from apps.chains.tasks import ingest_classifier_samples
 from nfvportal.alarms.services import alarm_clear, alarm_report
 from tests.support.alarms import alarm_make
@@ -96,3 +98,20 @@ def test_unknown_export_format_is_rejected(client: Client) -> None:
     chain_make("web")
     answer = client.get(f"{API}/chains/web/export/?format=xml")
     assert (answer.status_code, answer.json()["errors"][0]["field"]) == (400, "format")
+
+
+@pytest.mark.usefixtures("fabric")
+def test_placement_has_the_fields_that_its_schema_describes(client: Client) -> None:
+    chain_make("small", ("monitor",), rate_pps=10)
+    chain_make("impossible", ("monitor",), slo_p99_ms=0.001)
+    placement = client.get(f"{API}/placements/{placement_make(ask=PlacementAsk()).pk}/").json()
+    described = PlacementSerializer().fields
+    for name in ("terms", "bounds", "gaps", "refused", "chains", "instances", "servers"):
+        field = described[name]
+        fields, value = (
+            (field.child.fields, placement[name][0])
+            if hasattr(field, "child")
+            else (field.fields, placement[name])
+        )
+        assert value.keys() == fields.keys(), name
+        field.run_validation(placement[name])
