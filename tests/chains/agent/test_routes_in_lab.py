@@ -92,6 +92,12 @@ def translating_run(epoch: int) -> Run:
     )
 
 
+def active_epoch(lab: Rack, path: int) -> int:
+    """Return the epoch that the classifier last switched a path to."""
+    events = lab.events("dc-classifier", "chains.epoch_active")
+    return [event["epoch"] for event in events if event["path"] == path][-1]
+
+
 @pytest.mark.parametrize("is_remembered", [True, False], ids=["connections stay", "buckets move whole"])
 def test_buckets_move_under_load_without_a_lost_or_reordered_packet(lab: Rack, is_remembered: bool) -> None:
     path = 7 + is_remembered
@@ -109,6 +115,8 @@ def test_buckets_move_under_load_without_a_lost_or_reordered_packet(lab: Rack, i
         for before, after in pairwise(epochs):
             lab.install([before, after], active=before.epoch)
             lab.install([before, after], active=after.epoch)
+            # The classifier switches when the old epoch has drained; until then the servers must keep it.
+            wait_until(lambda epoch=after.epoch: active_epoch(lab, path) == epoch, "the new epoch is active")
             lab.install([after])
     found = defaultdict(list)
     for frame in answer["frames"]:
