@@ -16,7 +16,7 @@ from xdist.scheduler import LoadScopeScheduling
 
 from nfvportal.bench.steal import has_host, processors_awake
 from tests.support.examples import PROFILE, examples
-from tests.support.parts import FIRST, PARTS, QUICK, is_quick, part_of, scope_of
+from tests.support.parts import FIRST, PARTS, QUICK, marks_of, scope_of
 from tests.support.tables import empty_patiently, tables_note
 from tests.support.whole_portal import RUNNING
 
@@ -34,11 +34,6 @@ if settings().derandomize:
     )
 
 
-def marks_of(file: str) -> set[str]:
-    """Return the marks that select a file: its part of ``make test``, and ``quick`` if it is in ``make quick``."""
-    return {part_of(file), QUICK} if is_quick(file) else {part_of(file)}
-
-
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Do not import the files of other parts: that alone takes seconds."""
     wanted = config.getoption("markexpr")
@@ -51,7 +46,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Mark each test with the runs that include it, and start the long ones first."""
     for item in items:
         is_heavy = any(item.get_closest_marker(name) for name in ("lab", "browser", "slow"))
-        for name in marks_of(item.nodeid.partition("::")[0]) - ({QUICK} if is_heavy else set()):
+        for name in marks_of(item.nodeid) - ({QUICK} if is_heavy else set()):
             item.add_marker(name)
     items.sort(key=lambda item: (not item.nodeid.startswith(FIRST), item.get_closest_marker("lab") is None))
 

@@ -33,12 +33,40 @@ COMPUTING = (
     "tests/chains/agent/fast/test_functions.py",
     "tests/nfvportal/notices/test_notices.py",
 )
-# Patient files that are too slow for `make quick`. Single tests stay out of it with the mark "slow".
+# Patient folders, files and tests that are too slow for `make quick`; the mark "slow" has the same effect.
 NOT_QUICK = (
+    "tests/architecture/test_project.py::test_production_profile",
     "tests/chains/agent/",
+    "tests/chains/engine/test_placement_emulator.py",
+    "tests/chains/test_alarms.py",
+    "tests/chains/test_deployments.py::test_job_carries",
+    "tests/chains/test_drift.py",
+    "tests/chains/test_placements.py",
+    "tests/cluster/engine/raft/test_every_order.py",
+    "tests/cluster/engine/routes/test_backbones.py",
+    "tests/cluster/engine/routes/test_planner.py::test_every_small_network",
     "tests/compatibility/stored/",
+    "tests/mptcp/engine/test_names.py",
+    "tests/mptcp/engine/test_tshark.py",
+    "tests/mptcp/engine/test_usual_frames.py",
+    "tests/mptcp/engine/test_warming.py",
+    "tests/mptcp/test_webhooks.py",
     "tests/nfvportal/health/test_prometheus.py",
+    "tests/nfvportal/inventory/test_admin.py",
+    "tests/nfvportal/inventory/test_every_role.py",
+    "tests/nfvportal/notices/",
     "tests/nfvportal/plane/",
+    "tests/nfvportal/test_admin_audit.py",
+    "tests/nfvportal/test_bodies.py",
+    "tests/nfvportal/test_live_permissions.py",
+    "tests/nfvportal/test_permissions.py::test_ended_tokens",
+    "tests/nfvportal/test_permissions.py::test_people_limited",
+    "tests/nfvportal/test_permissions.py::test_sessions",
+    "tests/nfvportal/test_permissions.py::test_tokens",
+    "tests/wan/test_alarms.py::test_link_that_flaps",
+    "tests/wan/test_failovers.py::test_tasks_in_any_order",
+    "tests/wan/test_failovers.py::test_two_gateways_reports",
+    "tests/wan/test_live.py",
 )
 
 # One portal serves all tests of a folder here.
@@ -68,9 +96,10 @@ def part_of(file: str) -> str:
     return "busy" if BUSY.search(file) and file not in COMPUTING else "patient"
 
 
-def is_quick(file: str) -> bool:
-    """Return whether ``make quick`` runs a file."""
-    return part_of(file) == "patient" and not file.startswith(NOT_QUICK)
+def marks_of(name: str) -> set[str]:
+    """Return the marks of a file or test id: its part of ``make test``, and ``quick`` if ``make quick`` runs it."""
+    part = part_of(name.partition("::")[0])
+    return {part, QUICK} if part == "patient" and not name.startswith(NOT_QUICK) else {part}
 
 
 def scope_of(test_id: str) -> str:

@@ -15,6 +15,7 @@ from nfvportal.notices.decisions import notices_write
 from nfvportal.notices.models import Notice, Recipient, Silence
 from nfvportal.notices.words import names_line
 from nfvportal.plugins import AlarmKind
+from tests.support.examples import examples
 
 pytestmark = pytest.mark.django_db(transaction=True)
 START = datetime(2026, 5, 4, 3, 0, tzinfo=UTC)
@@ -77,9 +78,9 @@ def clear(site: str, kind: str = "test.cut") -> None:
     alarms.alarm_clear(kind=kind, key=f"thing:{Site.objects.get(name=site).pk}")
 
 
-def test_fifty_flaps_are_one_message(night: Night) -> None:
+def test_many_flaps_are_one_message(night: Night) -> None:
     recipient_make()
-    for _ in range(50):
+    for _ in range(examples(50)):
         report("ulm", "test.down")
         night.pass_(40, every_s=10)
         clear("ulm", "test.down")
