@@ -16,8 +16,8 @@ from apps.wan.models import ClassRates, HostSubflows, LinkLatest, LinkState, Pro
 from apps.wan.selectors import CLASSES_FRESH, PROXY_FRESH, pair_snapshot, wan_snapshot
 from apps.wan.services.rows import GATEWAY, HOST, TRAFFIC, rows_of
 from apps.wan.tasks import ingest_gateway_samples, ingest_host_samples, ingest_traffic_samples
-from nfvportal.lib.sample_rows import Batch
 from nfvportal.live.publish import encode
+from nfvportal.southbound.sample_rows import Batch
 from tests.support.devices import device_id
 from tests.support.examples import examples
 

@@ -15,9 +15,9 @@ from apps.chains.agent.plane_reports import percentile
 from apps.chains.agent.runs import Device, Emit
 from apps.chains.agent.specs import PlaneSpec, Trace
 from apps.chains.engine.plane.return_path import direction_of
-from nfvportal.lib.linux import offloads_off
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.plane.frame_ring import RingSocket
+from nfvportal.plane.linux import offloads_off
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
 from nfvportal.plane.waiting import Waiter
 

@@ -18,7 +18,7 @@ from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.nfs.foreign import nftables_ruleset, ngrep_pattern
 from apps.chains.engine.nfs.nft_rules import counters_of, ruleset_check
 from apps.chains.engine.packets.capture_file import write_pcap
-from nfvportal.lib.commands import (
+from nfvportal.agent.commands import (
     CommandError,
     CommandTimeoutError,
     ProgramMissingError,
@@ -26,7 +26,7 @@ from nfvportal.lib.commands import (
     run_command,
 )
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.linux import die_with_parent, inside_network, new_network
+from nfvportal.plane.linux import die_with_parent, inside_network, new_network
 from nfvportal.plane.packet_socket import is_listened_to
 
 _WHERE: Final = re.compile(r"/dev/stdin:(\d+):(\d+)(?:-\d+)?: (?:Error: )?")

@@ -27,8 +27,8 @@ from apps.chains.services.telemetry_rows import (
     rows_of,
 )
 from nfvportal.inventory.models import Device
-from nfvportal.lib.sample_rows import Columns
 from nfvportal.live.publish import followed, publish_latest
+from nfvportal.southbound.sample_rows import Columns
 
 CLOCK_SLACK: Final = timedelta(hours=1)
 # A rate over a longer gap says nothing about a second.

@@ -1,4 +1,4 @@
-"""The limits of every column that servers and classifiers send; ``lib.sample_rows`` applies them."""
+"""The limits of every column that servers and classifiers send; ``southbound.sample_rows`` applies them."""
 
 import math
 import re
@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from prometheus_client import Counter
 
-from nfvportal.lib.sample_rows import Batch, Columns, count, number, text, valid_rows
+from nfvportal.southbound.sample_rows import Batch, Columns, count, number, text, valid_rows
 
 PATH_MAX: Final = 2**24 - 1
 COUNT_MAX: Final = 2**53

@@ -14,7 +14,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, Final
 
-from nfvportal.lib.commands import run_command
+from nfvportal.agent.commands import run_command
 from nfvportal.lib.errors import InvalidInputError
 
 PORT: Final = 4799

@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
 
+from nfvportal.agent.commands import CommandError, ProgramMissingError, run_command
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.checks import list_of, whole_of
-from nfvportal.lib.commands import CommandError, ProgramMissingError, run_command
 from nfvportal.lib.errors import InvalidInputError
 
 TABLE: Final = "nfvportal_mptcp"

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from nfvportal.lib import commands
+from nfvportal.agent import commands
 from nfvportal.lib.errors import InvalidInputError
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.commands import run_command
-from nfvportal.lib.commands import COMMAND_TIMEOUT_S
+from nfvportal.agent.commands import COMMAND_TIMEOUT_S
 from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)

@@ -17,7 +17,7 @@ from apps.wan.models import WanLink
 from apps.wan.selectors import wan_link_list
 from apps.wan.services.rows import NAME
 from nfvportal.events.models import Event
-from nfvportal.lib.sample_rows import Batch, keeps_limits, number, text
+from nfvportal.southbound.sample_rows import Batch, keeps_limits, number, text
 
 logger = logging.getLogger(__name__)
 MAX_AT_S: Final = 4_102_444_800  # the year 2100

@@ -1,4 +1,4 @@
-"""The limits of every column that gateways and hosts send; ``lib.sample_rows`` applies them."""
+"""The limits of every column that gateways and hosts send; ``southbound.sample_rows`` applies them."""
 
 import math
 import re
@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from prometheus_client import Counter
 
-from nfvportal.lib.sample_rows import Batch, Columns, count, number, text, valid_rows
+from nfvportal.southbound.sample_rows import Batch, Columns, count, number, text, valid_rows
 
 MAX_MS: Final = 3_600_000.0
 MAX_BPS: Final = 1e13

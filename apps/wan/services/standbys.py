@@ -20,7 +20,7 @@ from nfvportal.inventory.enrolment import enrolment_open
 from nfvportal.inventory.models import DesiredState, Device, DeviceKind, DeviceStatus
 from nfvportal.inventory.services import Actor, entity_save
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.sample_rows import Batch, keeps_limits, text
+from nfvportal.southbound.sample_rows import Batch, keeps_limits, text
 
 BOTH_ACTIVE: Final = "wan.both_active"
 TWIN: Final = Batch(

@@ -22,7 +22,7 @@ from apps.wan.services.reports import KnownLink, known_links
 from apps.wan.services.rows import ARRIVALS, CLASSES, GATEWAY, HOST, PROXY, TRAFFIC, rows_of
 from apps.wan.services.samples import BIN_COLUMNS, LINK_COLUMNS, is_storable, latest_set, samples_copy
 from nfvportal.inventory.models import Device
-from nfvportal.lib.sample_rows import Columns
+from nfvportal.southbound.sample_rows import Columns
 
 # An event tells a change of state at once; samples only mend what an event failed to tell.
 STATE_PATIENCE = timedelta(seconds=3)

@@ -13,7 +13,7 @@ from apps.wan.services.reports import MAX_AT_S, links_of
 from apps.wan.services.rows import NAME
 from apps.wan.services.standbys import with_standbys_mark
 from nfvportal.events.models import Event
-from nfvportal.lib.sample_rows import Batch, keeps_limits, number, text
+from nfvportal.southbound.sample_rows import Batch, keeps_limits, number, text
 
 TUNNEL: Final = Batch(
     "tunnel",

@@ -10,7 +10,7 @@ import pytest
 from apps.chains.agent.foreign_programs import PROGRAMS, Nftables
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.fields import Field
-from nfvportal.lib.commands import run_command
+from nfvportal.agent.commands import run_command
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support.foreign import missing_tool
 from tests.support.slots import SlotBench

@@ -12,7 +12,7 @@ from typing import Any, ParamSpec
 import pytest
 
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.lib.linux import CLONE_NEWNET, CLONE_NEWUSER, unshare
+from nfvportal.plane.linux import CLONE_NEWNET, CLONE_NEWUSER, unshare
 from tests.support.waiting import wait_until
 
 P = ParamSpec("P")

@@ -17,7 +17,7 @@ import pytest
 from apps.wan.agent import daemons
 from apps.wan.agent.gateway import Gateway
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.linux import CLONE_NEWNET, unshare
+from nfvportal.plane.linux import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.support.waiting import wait_until
 from tests.wan.agent.specs import GATEWAY, Context, changed
