@@ -85,7 +85,7 @@ def test_a_write_that_was_not_declared_is_told() -> None:
 
 
 def test_a_process_that_stands_still_is_named_and_replaced(bench: SlotBench) -> None:
-    stopped, now_s = bench.host.pid, time.monotonic()
+    stopped, now_s = bench.host.pid, round(time.monotonic())  # whole, so that differences are exact
     os.kill(stopped, signal.SIGSTOP)
     bench.host.check(now_s + 100)
     bench.submit(FRAMES[:100])
