@@ -86,7 +86,9 @@ class VirtualSubnetSerializer(SubnetSerializer):
     """A virtual subnet in the list of all."""
 
     pair = serializers.SlugRelatedField[SitePair](slug_field="name", read_only=True)
-    home = serializers.CharField(source="home.link.name", allow_null=True, read_only=True)
+    home = serializers.SlugRelatedField(
+        source="home.link", slug_field="name", allow_null=True, read_only=True
+    )
 
     class Meta(SubnetSerializer.Meta):
         fields = ("id", "pair", *SubnetSerializer.Meta.fields)  # type: ignore[assignment]
