@@ -98,7 +98,10 @@ class Installation:
         before, connection.settings_dict["NAME"] = connection.settings_dict["NAME"], self.database
         try:
             with override_settings(
-                PATHS=self.paths, SECRET_KEY=keys["secret_key"], FIELD_KEYS=keys["field_keys"].split(",")
+                PATHS=self.paths,
+                SECRET_KEY=keys["secret_key"],
+                FIELD_KEYS=keys["field_keys"].split(","),
+                LAB_ENABLED=False,
             ):
                 yield
         finally:
