@@ -43,6 +43,7 @@ MANIFEST = AppManifest(
             spec="apps.chains.specs:classifier_spec",
             summary="apps.chains.specs:classifier_words",
             samples_task="chains.ingest_classifier_samples",
+            has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
         ),
         "chains.server": AgentRole(
@@ -50,6 +51,7 @@ MANIFEST = AppManifest(
             spec="apps.chains.specs:server_spec",
             summary="apps.chains.specs:server_words",
             samples_task="chains.ingest_server_samples",
+            has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
         ),
         "chains.switch": AgentRole(

@@ -41,7 +41,7 @@ TRAFFIC: dict[str, dict[str, Any]] = {
     "dc-sink": {"part": "receiver", "interface": "lan0"},
 }
 # The sender's rate in the topology ``demo``, while it is watched and while it is not.
-DEMO_HEAVY_PPS, DEMO_TRICKLE_PPS = 1000.0, 40.0
+DEMO_HEAVY_PPS, DEMO_TRICKLE_PPS = 1000.0, 30.0
 # The lab's servers share one machine, so in the demo one of them measures it.
 DEMO_TRIAL_SERVER: Final = "dc-server-1"
 

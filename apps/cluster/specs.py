@@ -13,11 +13,15 @@ from apps.cluster.mapping import access_of, host_of, relays_in_force
 from apps.cluster.models import Cluster, ClusterKind, ClusterMember, Protection
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
+from nfvportal.testbed.demo import is_demo
+from nfvportal.testbed.services import lab_addresses
 
 ROLE: Final = "cluster.member"
 # Members of several clusters may share their hosts: each cluster probes on a port of its own.
 PORT_FIRST: Final = 4800
 PORT_COUNT: Final = 200
+# Answering status requests is most of what an idle etcd member costs.
+DEMO_ASK_EVERY_S: Final = 2.0
 
 
 def member_spec(device: Device) -> Spec | None:
@@ -118,6 +122,7 @@ def _cluster_spec(cluster: Cluster, addresses: Collection[str]) -> dict[str, Any
         # Agents of before there were other kinds know none.
         **({} if cluster.kind == ClusterKind.ETCD else {"kind": cluster.kind}),
         **({"tries_writes": True} if cluster.tries_writes else {}),
+        **({"ask_every_s": DEMO_ASK_EVERY_S} if is_demo() and host_of(url) in lab_addresses() else {}),
         "number": cluster.pk,
         "url": url,
         "access": {name: value for name, value in asdict(access_of(cluster)).items() if value},

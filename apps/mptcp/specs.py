@@ -25,7 +25,7 @@ TRAFFIC_ROLE: Final = "mptcp.traffic"
 DEMO_CLIENT, DEMO_SERVER = "branch-legacy", "hq-server"
 DEMO_FLOW: Final = {"name": "bulk", "kind": "bulk", "protocol": "mptcp", "address": "10.2.0.10", "port": 5011}
 DEMO_ENDPOINTS: Final = [{"interface": "lan0", "address": address} for address in ("10.1.2.20", "10.1.3.20")]
-DEMO_TRICKLE: Final = {"message_bytes": 300_000, "interval_ms": 3000}
+DEMO_TRICKLE: Final = {"message_bytes": 300_000, "interval_ms": 5000}
 
 
 def sensor_spec(device: Device) -> dict[str, Any] | None:

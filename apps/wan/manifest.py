@@ -54,6 +54,7 @@ MANIFEST = AppManifest(
             spec="apps.wan.specs:traffic_spec",
             summary="apps.wan.specs:traffic_words",
             samples_task="wan.ingest_traffic_samples",
+            has_mergeable_samples=True,
         ),
     },
     agent_modules=["apps.wan.agent", "apps.wan.engine", "apps.wan.formats"],

@@ -56,10 +56,10 @@ TRAFFIC: tuple[tuple[str, str, str, int, dict[str, Any]], ...] = (
 )
 # TABLE: what senders do instead while nobody watches the demo. A burst uses all subflows; a low rate only the fastest.
 TRICKLE: dict[str, dict[str, Any]] = {
-    "bulk": {"message_bytes": 300_000, "interval_ms": 3000},
-    "request": {"interval_ms": 1000},
-    "voice": {"interval_ms": 250},
-    "legacy": {"rate_bps": 8000},
+    "bulk": {"message_bytes": 300_000, "interval_ms": 5000},
+    "request": {"interval_ms": 2000},
+    "voice": {"interval_ms": 1000},
+    "legacy": {"rate_bps": 4000},
 }
 
 

@@ -22,12 +22,12 @@ Batch = tuple[str, int, Columns]  # role, number of the device, what it measured
 
 GATHER_S: Final = 0.25
 # While no browser is connected, fewer and larger messages cost less CPU time.
-UNWATCHED_GATHER_S: Final = 1.0
+UNWATCHED_GATHER_S: Final = 2.0
 # While a worker has not even begun with the last message, the next one gathers here. Sent behind it, samples would wait
 # in line, and on a busy machine every page would for ever show what was measured many seconds ago.
 QUEUE_MAX: Final = 1
 # Longer than a worker needs to start again.
-KEEP_S: Final = 4.0
+KEEP_S: Final = 5.0
 EXPIRE_S: Final = 10
 # Reached only while the broker is away or slow: a quarter of a second of a thousand devices is less.
 WAITING_BYTES_MAX: Final = 8_000_000
@@ -96,9 +96,27 @@ def samples_forward(batch: Batch, size_bytes: int) -> None:
         (_urgent if role.has_urgent_samples else _telemetry).take(batch, size_bytes)
 
 
+def _merged(batches: Sequence[Batch]) -> list[Batch]:
+    """Join a device's batches that have the same columns, where its role allows it: fewer calls cost less."""
+    merged: list[Batch] = []
+    joined: dict[tuple[str, int, frozenset[str]], dict[str, list[Any]]] = {}
+    for role, device_id, columns in batches:
+        key = (role, device_id, frozenset(columns))
+        is_mergeable = role in SPECS and SPECS[role].has_mergeable_samples
+        if not is_mergeable or len({len(column) for column in columns.values()}) != 1:
+            merged.append((role, device_id, columns))
+            continue
+        if key not in joined:
+            joined[key] = {name: [] for name in columns}
+            merged.append((role, device_id, joined[key]))
+        for name, column in columns.items():
+            joined[key][name] += column
+    return merged
+
+
 def samples_ingest(batches: Sequence[Batch]) -> None:
     """Give each batch to the task of its role; what fails costs nobody else's."""
-    for role, device_id, columns in batches:
+    for role, device_id, columns in _merged(batches):
         try:
             app.tasks[SPECS[role].samples_task].run(device_id=device_id, columns=columns)
         except Exception:

@@ -36,6 +36,7 @@ class AgentRole:
         samples_task: the Celery task that receives the role's samples as ``device_id`` and ``columns``.
         has_urgent_samples: whether samples take the control queue, so that bulk telemetry cannot delay them.
         kernels: a module that compiles the role's kernels. An agent runs it before it switches to a new version.
+        has_mergeable_samples: whether the task may receive a device's batches with the same columns as one batch.
     """
 
     implementation: str
@@ -45,6 +46,7 @@ class AgentRole:
     samples_task: str = ""
     has_urgent_samples: bool = False
     kernels: str = ""
+    has_mergeable_samples: bool = False
 
 
 @dataclass(frozen=True, slots=True)

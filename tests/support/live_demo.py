@@ -6,7 +6,7 @@ from typing import Any
 from apps.chains.seeds import HYBRID, SEQUENTIAL
 
 Ask = Callable[[str], list[tuple[Any, ...]]]
-RECENTLY = "now() - interval '4 seconds'"
+RECENTLY = "now() - interval '6 seconds'"
 # TABLE: app -> a query that is true while it works on live traffic.
 LIVE = {
     "wan": f"""

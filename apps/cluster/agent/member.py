@@ -5,7 +5,7 @@ Spec: ``{"clusters": [CLUSTER, ...]}``, with CLUSTER = ``{"number": 3, "url": "h
 has the fields of ``Access``. A cluster that is not of etcd has its ``kind`` too, see ``ADAPTERS``, and one through
 whose member writes are tried has ``"tries_writes": true``. ``"heirs": {"3": "<member id>"}`` says who shall lead a
 cluster instead of a leader on this device, ``"relays": {"3": {"b": "c"}}`` that packets to member b go over member c,
-see ``relay.py``.
+see ``relay.py``. A cluster's ``ask_every_s``, 1 to 2, is the time between two requests to its member.
 
 Each sample is one cluster: its number, what the member told, and what is known of the path to each peer. It goes out at
 once when something changed, else every ``REPORT_EVERY_S``: who is silent for longer is not known to run.
@@ -35,7 +35,7 @@ from apps.cluster.agent.values import Access, Told
 from apps.cluster.engine.reachability import INTERVAL_S, PathWatch, PathWord
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.checks import fields_of, flag_of, list_of, object_of, text_of, whole_of
+from nfvportal.lib.checks import fields_of, flag_of, list_of, number_of, object_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_codec import KEY_BYTES
 from nfvportal.lib.probe_exchange import Start
@@ -64,6 +64,7 @@ class MemberSpec:
     peers: tuple[tuple[str, str], ...]
     kind: str = "etcd"
     tries_writes: bool = False
+    ask_every_s: float = ASK_EVERY_S
 
 
 def parse_member_spec(spec: Mapping[str, Any]) -> tuple[MemberSpec, ...]:
@@ -80,7 +81,7 @@ def parse_member_spec(spec: Mapping[str, Any]) -> tuple[MemberSpec, ...]:
 
 
 def _cluster_of(field: str, value: object) -> MemberSpec:
-    row = fields_of(field, value, required=REQUIRED, optional=("kind", "tries_writes"))
+    row = fields_of(field, value, required=REQUIRED, optional=("kind", "tries_writes", "ask_every_s"))
     access = fields_of(f"{field}.access", row["access"], optional=[one.name for one in fields(Access)])
     peers = object_of(f"{field}.peers", row["peers"])
     if len(peers) > PEERS_MAX:
@@ -105,6 +106,7 @@ def _cluster_of(field: str, value: object) -> MemberSpec:
         ),
         kind,
         flag_of(f"{field}.tries_writes", row.get("tries_writes", False)),
+        number_of(f"{field}.ask_every_s", row.get("ask_every_s", ASK_EVERY_S), ASK_EVERY_S, REPORT_EVERY_S),
     )
 
 
@@ -210,7 +212,7 @@ class _Watch:
         told = await asyncio.to_thread(endpoint_ask, spec.kind, spec.url, spec.access, self._tls)
         self._told = told if isinstance(told, str) else {**told, "write": self._refusal}
         self._report()
-        await asyncio.sleep(ASK_EVERY_S)
+        await asyncio.sleep(spec.ask_every_s)
 
     async def _write(self) -> None:
         """Try a write, beside all else: one that hangs holds up no news."""

@@ -6,7 +6,7 @@ import time
 
 from nfvportal.lab.traffic.bins import LatencyWindow
 from nfvportal.lab.traffic.flows import Flow
-from nfvportal.lab.traffic.worker import FlowWorker, connect, send_all, sleep_until
+from nfvportal.lab.traffic.worker import POLL_S, FlowWorker, connect, send_all, sleep_until
 
 REQUEST = struct.Struct("!I")
 DATAGRAM = struct.Struct("!IQ")
@@ -29,7 +29,10 @@ class BulkSender(FlowWorker):
                 if pause_s:
                     # After a standstill the backlog is not made up for in one burst.
                     due_s = max(due_s + pause_s, time.monotonic() - 0.1)
-                    sleep_until(due_s, self.stopping)
+                    # A new pace takes effect without waiting for the end of a long pause.
+                    while self.flow == flow and time.monotonic() < due_s and not self.stopping.is_set():
+                        sleep_until(min(due_s, time.monotonic() + POLL_S), self.stopping)
+                    due_s = min(due_s, time.monotonic())
 
 
 class RequestSender(FlowWorker):

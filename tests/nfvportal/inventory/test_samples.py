@@ -92,3 +92,24 @@ def test_one_devices_trouble_is_nobody_elses(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setitem(app.tasks, "wan.ingest_gateway_samples", SimpleNamespace(run=take))
     samples_ingest([("wan.gateway", device_id, COLUMNS) for device_id in (0, 1, 2)])
     assert taken == [10, 5]
+
+
+@pytest.mark.parametrize(
+    ("role", "task", "calls"),
+    [
+        ("lab.traffic", "wan.ingest_traffic_samples", [(1, {"a": [1, 4]}), (2, {"a": [2]}), (1, {"b": [3]})]),
+        (
+            "wan.host",
+            "wan.ingest_host_samples",
+            [(1, {"a": [1]}), (2, {"a": [2]}), (1, {"b": [3]}), (1, {"a": [4]})],
+        ),
+    ],
+)
+def test_batches_are_merged_only_where_the_role_allows_it(role, task, calls, monkeypatch) -> None:
+    taken = []
+    run = SimpleNamespace(run=lambda device_id, columns: taken.append((device_id, columns)))
+    monkeypatch.setitem(app.tasks, task, run)
+    samples_ingest(
+        [(role, 1, {"a": [1]}), (role, 2, {"a": [2]}), (role, 1, {"b": [3]}), (role, 1, {"a": [4]})]
+    )
+    assert taken == calls

@@ -79,12 +79,12 @@ def _devices_get_ready() -> None:
 
 
 def test_traffic_is_heavy_only_for_the_app_that_is_watched(demo: None) -> None:
-    assert _sending() == (False, 40)
+    assert _sending() == (False, 30)
     with _following("chain:inspection"), _following("devices"):
         assert _sending() == (False, 1000)
     with _following("mptcp"):
-        assert _sending() == (True, 40)
-    assert _sending() == (False, 40)
+        assert _sending() == (True, 30)
+    assert _sending() == (False, 30)
 
 
 def test_requested_traffic_ends_with_its_time(demo: None) -> None:
@@ -96,7 +96,7 @@ def test_requested_traffic_ends_with_its_time(demo: None) -> None:
     assert all(sender["is_heavy"] and sender["requested_until"] for sender in senders)
     assert _sending() == (True, 1000)
     HeavyTraffic.objects.update(requested_until=timezone.now())
-    assert _sending() == (False, 40)
+    assert _sending() == (False, 30)
     for duration_s in (3600, 0):
         client.post(API, {"duration_s": duration_s}, content_type="application/json")
     assert not any(sender["is_heavy"] for sender in client.get(API).json()["senders"])
