@@ -7,7 +7,7 @@ unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTIN
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
-	@grep -E '^[a-z]+: .*##' Makefile | sed -e 's/: .*## /\t/' | expand -t 10
+	@grep -E '^[a-z-]+: .*##' Makefile | sed -e 's/: .*## /\t/' | expand -t 12
 
 setup: ## virtual environment, front-end files, system packages; for a server of your own
 	$(SETUP) run
@@ -24,7 +24,7 @@ quick: ## ruff, import-linter and the fast tests: no lab, no browser
 	$(SETUP) test
 	@HYPOTHESIS_PROFILE=quick exec sh tests/run.sh quick
 
-test-long:
+test-long: ## like test, with full repetition counts and a random Hypothesis search
 	$(SETUP) test
 	@HYPOTHESIS_PROFILE=search exec sh tests/run.sh all
 
@@ -32,7 +32,7 @@ lint: ## ruff, mypy and import-linter only
 	$(SETUP) test
 	@exec sh tests/run.sh lint
 
-check: test-long ## (or test-long) like test, with full repetition counts and a random Hypothesis search
+check: test-long ## the same as test-long
 
 bench: ## measure every figure beside its goal
 	$(SETUP) test

@@ -65,7 +65,7 @@ def test_set_up_script_needs_the_standard_library_only() -> None:
 
 def test_make_help_lists_every_target() -> None:
     makefile = (ROOT / "Makefile").read_text()
-    targets = re.findall(r"^([a-z]+):.*##", makefile, flags=re.MULTILINE)
+    targets = re.findall(r"^([a-z-]+):.*##", makefile, flags=re.MULTILINE)
     answer = subprocess.run(["make", "-s", "help"], cwd=ROOT, check=True, text=True, capture_output=True)
     assert {line.split()[0] for line in answer.stdout.splitlines()} == set(targets)
     assert {"setup", "run", "test", "check", "bench", "paper", "clean"} <= set(targets)
