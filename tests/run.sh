@@ -6,10 +6,8 @@ cd "$(dirname "$0")/.."
 BIN=.venv/bin
 LOGS=.pytest_cache
 PARALLEL='--dist loadscope --no-loadscope-reorder -n'
-# Timed tests run at normal priority and everything else below them. The two lower levels are close on purpose: five
-# steps of niceness share a core 3:1. Fifteen share it 35:1, and then one second of work misses a 30 s product timeout.
-BUSY_NICENESS=5
-PATIENT_NICENESS=10
+# Tests that start portals, agents or browsers need their CPU time at once, so only computation runs at low priority.
+PATIENT_NICENESS=15
 failed=''
 background=''
 mkdir -p $LOGS
@@ -52,7 +50,7 @@ run_all() {
     patient=$!
     background="$background $patient"
     step machine $BIN/python -m pytest -m machine
-    step busy nice -n $BUSY_NICENESS $BIN/python -m pytest -m busy $PARALLEL 3
+    step busy $BIN/python -m pytest -m busy $PARALLEL 3
     collect patient $patient
 }
 

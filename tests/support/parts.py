@@ -8,22 +8,25 @@ import re
 PARTS = ("machine", "busy", "patient")
 QUICK = "quick"
 
-# "machine": timed traffic, or gateways that fail over after 30 ms without CPU time. These run one at a time.
+# "machine": timed traffic, or gateways that fail over after 30 ms without CPU time, or the whole demo, which
+# needs most of two cores. These run one at a time.
 MACHINE = (
     "tests/chains/live/",
     "tests/crash/",
+    "tests/demo/",
     "tests/lab/traffic/test_program.py",
     "tests/lab/traffic/test_role.py",
     "tests/lab/traffic/test_streams.py",
     "tests/lab/traffic/test_voice.py",
     "tests/mptcp/test_in_lab.py",
+    "tests/package/",
     "tests/sites/",
     "tests/wan/agent/test_failover_in_lab.py",
 )
 # "busy": browsers, agents, portals and child processes. The product's own timeouts apply to them, so they must not
 # wait long for the CPU. Everything else is "patient" and runs at the lowest priority.
 BUSY = re.compile(
-    r"tests/(browser|demo|lab|package|supervise)/|tests/cluster/(?!engine/)|/agent/|/notices/"
+    r"tests/(browser|lab|supervise)/|tests/cluster/(?!engine/)|/agent/|/notices/"
     r"|tests/plugins/test_portal|tests/compatibility/(.*/)?test_.*agent"
     r"|/test_(celery|collectors|enrolment|real_traffic|live_association|workers)\.py|/live/test_stream\.py"
     r"|/southbound/test_agent_|/lib/test_commands\.py"
@@ -75,9 +78,6 @@ BROWSER = "tests/browser/"
 FIRST = (
     BROWSER,
     "tests/crash/",
-    "tests/demo/",
-    "tests/package/",
-    "tests/plugins/test_portal",
     "tests/sites/",
     "tests/supervise/test_production.py",
 )
@@ -105,6 +105,6 @@ def marks_of(name: str) -> set[str]:
 def scope_of(test_id: str) -> str:
     """Return the name of the group that one worker runs as a whole."""
     file = test_id.partition("::")[0]
-    if file.startswith((BROWSER, "tests/package/")):
+    if file.startswith(BROWSER):
         return file.rpartition("/")[0]
     return file if WHOLE_FILES.search(file) else test_id

@@ -56,7 +56,10 @@ def test_bulk_arrives_in_bins_with_the_time_of_each_arrival() -> None:
     assert 0 < total_bytes <= 4_000_000 / 8 * 3
     filled = {start for start, size in result["bins"] if size}
     # Clocks of float: an arrival on the border of a bin may be counted on either side.
-    assert {round(int(at_s * 100 + 1e-4) / 100, 2) for at_s in result["arrivals"]} >= filled
+    sides = (-1e-4, 1e-4)
+    assert {
+        round(int((at_s + off_s) * 100) / 100, 2) for at_s in result["arrivals"] for off_s in sides
+    } >= filled
 
 
 def test_voice_without_arrivals() -> None:

@@ -20,6 +20,7 @@ from django.db import connection
 from websockets.asyncio.client import ClientConnection, unix_connect
 from websockets.exceptions import ConnectionClosed
 
+from nfvportal import __version__
 from nfvportal.agent.connection import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
@@ -39,7 +40,7 @@ from tests.support.web import WebServer, eventually, in_database, web_serve
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HELLO = {
-    "type": "hello", "protocol": 1, "device": "gw-a", "version": "0.1.0", "roles": ["test.echo"], "capabilities": {},
+    "type": "hello", "protocol": 1, "device": "gw-a", "version": __version__, "roles": ["test.echo"], "capabilities": {},
     "boot_id": "b1",
 }  # fmt: skip
 
@@ -156,7 +157,7 @@ async def test_from_hello_to_applied_and_reported(server: WebServer, token: str,
         echoed = await _event_count("test.echoed", 3)
         assert [event.data["n"] for event in echoed] == [0, 1, 2]
         device = await in_database(_device)
-        assert (device.status, device.agent_version) == ("online", "0.1.0")
+        assert (device.status, device.agent_version) == ("online", __version__)
         assert "kernel" in device.capabilities
         (told,) = await _event_count("test.echo.state", 1)
         assert told.data == {"spec": {"events": 3}}
