@@ -100,8 +100,13 @@ class Browser:
         """Open the live stream with our session."""
         cookies = "; ".join(f"{cookie.name}={cookie.value}" for cookie in self.cookies)
         address = self.base.replace("http", "ws", 1) + "/ws/live/"
+        # No limit on unread frames: with a full queue the client stops reading, and its keepalive fails.
         return connect(
-            address, additional_headers={"Cookie": cookies, "Origin": self.base}, proxy=None, max_size=None
+            address,
+            additional_headers={"Cookie": cookies, "Origin": self.base},
+            proxy=None,
+            max_size=None,
+            max_queue=None,
         )
 
 

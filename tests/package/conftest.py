@@ -10,7 +10,7 @@ import pytest
 from tests.package.installation import CHECKOUT, Installation, locked_versions, uv
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="session")
 def home():
     folder = Path(tempfile.mkdtemp(prefix="nfvhome-"))  # short: it holds Unix sockets
     folder.chmod(0o755)
@@ -18,14 +18,14 @@ def home():
     shutil.rmtree(folder)
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="session")
 def wheel(home):
     """Built through the source distribution, so that both are complete."""
     uv("build", "--python", sys.executable, "--out-dir", home / "dist", CHECKOUT)
     return next((home / "dist").glob("*.whl"))
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="session")
 def installed(home, wheel):
     """The wheel and the example plugin, in an environment that has nothing else."""
     installation = Installation(home)

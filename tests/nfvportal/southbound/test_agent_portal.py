@@ -40,8 +40,8 @@ from tests.support.web import WebServer, eventually, in_database, web_serve
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HELLO = {
-    "type": "hello", "protocol": 1, "device": "gw-a", "version": __version__, "roles": ["test.echo"], "capabilities": {},
-    "boot_id": "b1",
+    "type": "hello", "protocol": 1, "device": "gw-a", "version": __version__, "roles": ["test.echo"],
+    "capabilities": {}, "boot_id": "b1",
 }  # fmt: skip
 
 WANTED: dict[str, dict[str, Any]] = {}
