@@ -27,7 +27,7 @@ MACHINE = (
 # wait long for the CPU. Everything else is "patient" and runs at the lowest priority.
 BUSY = re.compile(
     r"tests/(browser|lab|supervise)/|tests/cluster/(?!engine/)|/agent/|/notices/"
-    r"|tests/plugins/test_portal|tests/compatibility/(.*/)?test_.*agent"
+    r"|tests/plugins/test_portal|tests/compatibility/(stored/|(.*/)?test_.*agent)"
     r"|/test_(celery|collectors|enrolment|real_traffic|live_association|workers)\.py|/live/test_stream\.py"
     r"|/southbound/test_agent_|/lib/test_commands\.py"
 )
@@ -48,7 +48,6 @@ NOT_QUICK = (
     "tests/cluster/engine/raft/test_every_order.py",
     "tests/cluster/engine/routes/test_backbones.py",
     "tests/cluster/engine/routes/test_planner.py::test_every_small_network",
-    "tests/compatibility/stored/",
     "tests/mptcp/engine/test_names.py",
     "tests/mptcp/engine/test_tshark.py",
     "tests/mptcp/engine/test_usual_frames.py",
