@@ -27,7 +27,7 @@ from tests.compatibility.history import CHECKOUT
 from tests.compatibility.stored.installation import Installation, database_url, query
 from tests.support.waiting import PATIENCE_S, wait_until
 
-# Ends only after its progress line was seen: whoever shows the line creates the file.
+# Ends only after its progress line was seen: the test creates the file when it sees the line.
 TASK = """
 import pathlib, sys, time
 print("migration 1/1", flush=True)

@@ -62,7 +62,7 @@ def _following(topic: str) -> Iterator[None]:
 
 
 def _sending() -> tuple[bool, float]:
-    """Return whether the bulk flow is unlimited, and the rate of the chains' generator, as their devices are told."""
+    """Return whether the bulk flow is unlimited, and the rate of the chains' generator, from their desired states."""
     demo_reconcile()
     marked_reconcile()
     host = DesiredState.objects.get(device__name="branch-host", role="lab.traffic").spec
