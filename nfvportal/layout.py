@@ -9,7 +9,7 @@ PACKAGE_DIR: Final = Path(__file__).resolve().parent
 # The directory that Python imports nfvportal from: the checkout, site-packages or an agent's archive.
 IMPORT_ROOT: Final = PACKAGE_DIR.parent
 IS_CHECKOUT: Final = (IMPORT_ROOT / "manage.py").is_file() and (IMPORT_ROOT / "pyproject.toml").is_file()
-# Holds templates/ and static/. The wheel carries them inside the package.
+# Holds templates/, static/ and docs/. The wheel carries them inside the package.
 RESOURCE_DIR: Final = IMPORT_ROOT if IS_CHECKOUT else PACKAGE_DIR
 # How messages name the command line.
 COMMAND: Final = ".venv/bin/nfvportal" if IS_CHECKOUT else "nfvportal"

@@ -34,6 +34,7 @@ urlpatterns = [
     path("join/agent.zip", agent_archive_file),
     path("join/<str:code>", join_script),
     path("jobs/", include("nfvportal.jobs.urls")),
+    path("manual/", include("nfvportal.manual.urls")),
     *(path(f"{app.name}/", include(app.pages)) for app in registry().apps.values() if app.pages),
     path("admin/login/", admin_login),
     path("admin/password_change/", RedirectView.as_view(pattern_name="password")),

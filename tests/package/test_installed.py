@@ -36,6 +36,7 @@ def test_the_wheel_has_every_file_of_the_product_and_no_test(wheel):
         "apps": "",
         "templates": "nfvportal/",
         "static": "nfvportal/",
+        "docs": "nfvportal/",
     }.items():
         sources = [path for path in files_in(CHECKOUT / folder) if "__pycache__" not in path.parts]
         assert {f"{prefix}{path.relative_to(CHECKOUT)}" for path in sources} <= names

@@ -1,0 +1,7 @@
+"""URLs of the manual."""
+
+from django.urls import path
+
+from nfvportal.manual.views import manual
+
+urlpatterns = [path("", manual, name="manual"), path("<path:path>", manual, name="manual-page")]
