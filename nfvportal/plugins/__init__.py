@@ -19,20 +19,29 @@ from nfvportal.plugins.manifest import (
     Topic,
     UserRole,
 )
+from nfvportal.plugins.overview import Cell, Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
 
 __all__ = [
     "AgentRole",
     "AlarmKind",
     "AppManifest",
     "Benchmark",
+    "Cell",
+    "Chart",
     "CsvTable",
     "Demo",
     "EventType",
     "JobKind",
+    "MapLink",
+    "Metric",
     "NavItem",
     "Periodic",
     "Retention",
+    "SearchHit",
     "Setting",
+    "SiteSection",
+    "State",
+    "Tile",
     "Topic",
     "UserRole",
 ]

@@ -241,6 +241,12 @@ class AppManifest:
     uploads: Mapping[str, str] = field(default_factory=dict)
     csv_tables: Mapping[str, CsvTable] = field(default_factory=dict)
 
+    # Overview, site pages and search; the functions return the types of ``overview.py``
+    tile: str = ""
+    map_links: str = ""
+    site_sections: Sequence[str] = ()
+    search: Mapping[str, str] = field(default_factory=dict)
+
     # Devices
     roles: Mapping[str, AgentRole] = field(default_factory=dict)
     agent_modules: Sequence[str] = ()

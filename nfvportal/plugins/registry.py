@@ -14,8 +14,9 @@ T = TypeVar("T")
 RESERVED_NAMES: Final = frozenset(
     {
         "account", "accounts", "admin", "alarms", "api", "audit", "auth", "bench", "devices", "events", "health",
-        "inventory", "jobs", "join", "lab", "live", "livez", "login", "logout", "metrics", "mfa", "nfvportal",
-        "notices", "overview", "readyz", "schema", "sessions", "static", "supervise", "testbed", "tokens", "ws",
+        "inventory", "jobs", "join", "lab", "live", "livez", "login", "logout", "manual", "metrics", "mfa",
+        "nfvportal", "notices", "overview", "readyz", "schema", "search", "sessions", "sites", "static", "supervise",
+        "testbed", "tokens", "ws",
     }
 )  # fmt: skip
 
@@ -38,6 +39,8 @@ class Registry:
         self.api_enums = self._merged("API enumeration", lambda app: app.api_enums)
         self.uploads = self._merged("upload path", lambda app: app.uploads)
         self.csv_tables = self._merged("CSV table", lambda app: app.csv_tables)
+        self.site_sections = self._joined(lambda app: app.site_sections)
+        self.search = self._merged("search category", lambda app: app.search)
         self.roles = self._merged("role", lambda app: app.roles)
         self.kernels = self._joined(lambda app: app.kernels)
         self.events = self._merged("event", lambda app: app.events)
@@ -86,7 +89,16 @@ def _validate(app: AppManifest) -> None:
     for name in (*app.alarms, *app.events, *app.jobs):
         if not name.startswith(f"{app.name}."):
             raise AppError(f"App {app.name!r} declares {name!r}; the name must start with '{app.name}.'.")
-    for field in ("agent_modules", "kernels", "metrics", "backup_excludes", "seeds", "demo_seeds", "checks"):
+    for field in (
+        "agent_modules",
+        "kernels",
+        "metrics",
+        "backup_excludes",
+        "seeds",
+        "demo_seeds",
+        "checks",
+        "site_sections",
+    ):
         if isinstance(getattr(app, field), str):
             raise AppError(f"In the manifest of app {app.name!r}, {field} must be a list, not a string.")
     for row in app.schedule:

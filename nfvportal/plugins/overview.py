@@ -1,0 +1,85 @@
+"""What an app's functions return for the overview, the site pages and the search. The core renders them."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+# ``idle``: nothing is configured or running, and that is no fault. ``unknown``: data is missing or stale.
+State = Literal["up", "degraded", "down", "unknown", "idle"]
+
+
+@dataclass(frozen=True, slots=True)
+class Metric:
+    """A key number of a tile; ``value`` is formatted and carries its unit."""
+
+    label: str
+    value: str
+
+
+@dataclass(frozen=True, slots=True)
+class Chart:
+    """A small time series; ``points`` are at most 120 pairs of Unix time and value, oldest first."""
+
+    title: str
+    unit: str
+    points: Sequence[tuple[float, float]]
+
+
+@dataclass(frozen=True, slots=True)
+class Tile:
+    """An app's summary on the overview.
+
+    Args:
+        status: a few words for the badge, such as ``2 links down``.
+        metrics: up to four.
+    """
+
+    state: State
+    status: str
+    metrics: Sequence[Metric] = ()
+    chart: Chart | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class MapLink:
+    """A link between two sites on the topology map. ``site_ids`` are their primary keys."""
+
+    name: str
+    site_ids: tuple[int, int]
+    state: State
+    url: str
+
+
+@dataclass(frozen=True, slots=True)
+class Cell:
+    """A table cell: a link if it has a ``url``, a badge if it has a ``state``."""
+
+    text: str
+    url: str = ""
+    state: State | Literal[""] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class SiteSection:
+    """A table on a site's page.
+
+    Args:
+        rows: the most important ones, at most 20; each has one cell per column.
+        total: how many there are in all.
+        url: the page that lists all of them.
+    """
+
+    title: str
+    columns: Sequence[str]
+    rows: Sequence[Sequence[Cell]]
+    total: int
+    url: str
+
+
+@dataclass(frozen=True, slots=True)
+class SearchHit:
+    """An object that the search found."""
+
+    title: str
+    url: str
+    detail: str = ""
