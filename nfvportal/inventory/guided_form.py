@@ -1,0 +1,123 @@
+"""Guided forms: a few numbered steps that configure devices for an app and end with their enrolment commands."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+from django import forms
+from django.db import transaction
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import render
+
+from nfvportal.inventory.enrolment import enrolment_open, join_line, portal_url
+from nfvportal.inventory.models import Device, DeviceKind, Site
+from nfvportal.inventory.services import Actor, entity_save
+from nfvportal.lib.errors import InvalidInputError
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """A group of a form's fields."""
+
+    title: str
+    fields: Sequence[str]
+    hint: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Added:
+    """What a form created.
+
+    Args:
+        devices: those that have no agent yet get an enrolment command.
+        url: the page on which the user watches the result, and ``link`` its button's label.
+        notes: what the user has to do besides enrolment, one sentence each.
+    """
+
+    title: str
+    devices: Sequence[Device]
+    url: str
+    link: str
+    notes: Sequence[str] = ()
+
+
+class GuidedForm(forms.Form):
+    """A subclass declares its fields and the class attributes, and implements ``add``."""
+
+    heading: ClassVar[str]
+    intro: ClassVar[str]
+    manual: ClassVar[str]
+    steps: ClassVar[Sequence[Step]]
+
+    def add(self, actor: Actor) -> Added:
+        """Create everything from ``cleaned_data``. It runs in one transaction.
+
+        Raises:
+            InvalidInputError: nothing is stored, and the message appears at the form field of that name.
+        """
+        raise NotImplementedError
+
+    def bound_steps(self) -> list[tuple[Step, list[forms.BoundField]]]:
+        """Return each step with its fields, for the template."""
+        return [(step, [self[name] for name in step.fields if name in self.fields]) for step in self.steps]
+
+
+def site_field(**options: Any) -> forms.CharField:
+    """Return a field for a site's name that suggests the existing sites."""
+    options.setdefault("help_text", "An existing site, or the name of a new one.")
+    widget = forms.TextInput({"list": "site-names", "autocomplete": "off"})
+    return forms.CharField(max_length=64, widget=widget, **options)
+
+
+def device_with_roles(
+    *, name: str, site: str, kind: DeviceKind, roles: Sequence[str], actor: Actor, field: str = "name"
+) -> Device:
+    """Give the device of this name these roles. The device and its site are created if they do not exist.
+
+    Raises:
+        InvalidInputError: for ``site`` or for ``field``, if a name is invalid or the device is at another site.
+    """
+    device = Device.objects.select_related("site").filter(name=name).first()
+    if device is not None and device.site.name != site:
+        raise InvalidInputError(field, f"The device {name} already exists at the site {device.site.name}.")
+    if device is None:
+        place = Site.objects.filter(name=site).first() or Site(name=site)
+        if place.pk is None:
+            _save(place, "site", actor)
+        device = Device(name=name, site=place, kind=kind)
+    device.roles = list(dict.fromkeys([*device.roles, *roles]))
+    _save(device, field, actor)
+    return device
+
+
+def _save(entity: Site | Device, field: str, actor: Actor) -> None:
+    try:
+        entity_save(entity=entity, actor=actor)
+    except InvalidInputError as error:
+        raise InvalidInputError(field, error.limit) from error
+
+
+def guided_page(request: HttpRequest, form_class: type[GuidedForm]) -> HttpResponse:
+    """Show a guided form, or what it added. The calling view checks the user's role."""
+    form = form_class(request.POST if request.method == "POST" else None)
+    if form.is_valid():
+        try:
+            with transaction.atomic():
+                added = form.add(request.user)
+                commands = [
+                    (device, _enrolment_command(request, device)) for device in dict.fromkeys(added.devices)
+                ]
+        except InvalidInputError as error:
+            name = error.field.partition("[")[0].partition(".")[0]
+            form.add_error(*((name, error.limit) if name in form.fields else (None, str(error))))
+        else:
+            shown = {"form": form, "added": added, "commands": commands}
+            return render(request, "parts/guided_done.html", shown)
+    sites = Site.objects.values_list("name", flat=True)
+    return render(request, "parts/guided_form.html", {"form": form, "site_names": sites})
+
+
+def _enrolment_command(request: HttpRequest, device: Device) -> str:
+    if device.token_hash:
+        return ""
+    return join_line(portal_url(request), enrolment_open(device=device, actor=request.user))
