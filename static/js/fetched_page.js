@@ -11,6 +11,7 @@ import { call, failureWords } from "./rest.js";
 import { showRows } from "./rows.js";
 
 const LEAST_WAIT_MS = 500;
+const TYPING_PAUSE_MS = 150;
 const SHARE = 10; // a page that takes long is fetched less often: at most a tenth of the time
 const ANYWAY_MS = 60_000; // some things change without an event: an answer is late
 
@@ -38,7 +39,7 @@ async function carryOut(button) {
     if (follows !== undefined) location.assign(`/jobs/${answer.id}/`);
     ask();
   } catch (error) {
-    find("#failure").replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", "not done"), make("span", null, failureWords(error))));
+    find("#failure").replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", "failed"), make("span", null, failureWords(error))));
   }
   button.ariaBusy = "false";
 }
@@ -60,9 +61,9 @@ function show() {
 async function fetchPage() {
   timer = null;
   const startedMs = performance.now();
-  const address = location.href;
+  const address = location.pathname + location.search;
   const answer = await fetch(address).catch(() => null); // away: the live stream says so, and asks when it is back
-  if (address !== location.href) return undefined; // whoever went on has asked again
+  if (address !== location.pathname + location.search) return undefined; // whoever went on has asked again
   if (answer?.status === 404 || answer?.redirected) return location.reload();
   if (answer?.ok) {
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
@@ -95,9 +96,20 @@ document.addEventListener("click", (event) => {
   // One after the other: each page's links hold what was chosen before.
   went = went.then(() => {
     const now = find(`[data-names="${CSS.escape(link.dataset.names)}"]`) ?? link;
-    history.pushState(null, "", now.getAttribute("href"));
+    history.pushState(null, "", now.getAttribute("href") + (now.hash ? "" : location.hash));
     return fetchPage();
   });
+});
+// The filters of a server-rendered list apply as the user types.
+const listFilters = find("form[data-list-filters]");
+let typing = null;
+listFilters?.querySelector("button").remove();
+listFilters?.addEventListener("submit", (event) => event.preventDefault());
+listFilters?.addEventListener("input", () => {
+  const query = new URLSearchParams([...new FormData(listFilters)].filter(([, value]) => value));
+  history.replaceState(null, "", `?${query}${location.hash}`);
+  clearTimeout(typing);
+  typing = setTimeout(fetchPage, TYPING_PAUSE_MS);
 });
 addEventListener("popstate", fetchPage);
 const onEvent = (event, data) => (!own || !data.device || String(data.device) === own) && ask();

@@ -2,6 +2,7 @@
 
 import { find, findAll, setText } from "./dom.js";
 import { moment, span } from "./format.js";
+import { reveal } from "./tabs.js";
 
 const store = {
   get(name) {
@@ -70,8 +71,10 @@ function shortcut(event) {
     if (link) location.assign(link.href);
     return undefined;
   }
-  const target = find(`[data-shortcut="${CSS.escape(event.key)}"]`);
+  const selector = `[data-shortcut="${CSS.escape(event.key)}"]`;
+  const target = find(`main ${selector}`) ?? find(selector);
   if (target) {
+    reveal(target);
     event.preventDefault(); // a field that takes the focus must not take the key too
     target.focus();
     target.scrollIntoView({ block: "center" });

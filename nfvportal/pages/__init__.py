@@ -1,0 +1,1 @@
+"""Parts that the pages of the core and of all apps share."""
