@@ -176,7 +176,7 @@ LOGIN_URL = "login"
 LOGIN_REDIRECT_URL = "overview"
 LOGOUT_REDIRECT_URL = "login"
 
-# Single sign-on by OpenID Connect: off without OIDC_URL. INSTALL.md says what each means.
+# Single sign-on by OpenID Connect: off without OIDC_URL. See docs/users.md.
 OIDC_URL = setting("OIDC_URL")
 OIDC_NAME = setting("OIDC_NAME", "single sign-on")
 OIDC_ROLE_CLAIM = setting("OIDC_ROLE_CLAIM")

@@ -1,4 +1,7 @@
-"""The agent as one zip file that Python imports from: the core's device code, each app's, and ``websockets``."""
+"""The agent as one zip file that Python imports from: the core's device code, each app's, and ``websockets``.
+
+One file with one digest needs no package manager on the device, and an update replaces that file.
+"""
 
 import hashlib
 import io

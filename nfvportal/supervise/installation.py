@@ -1,4 +1,9 @@
-"""What ``nfvportal install`` writes: units of the same processes as ``nfvportal up``, and a TLS proxy's site. Pure."""
+"""What ``nfvportal install`` writes: units of the same processes as ``nfvportal up``, and a TLS proxy's site. Pure.
+
+systemd supervises a production portal because operators already know how to manage units. Each web process has its own
+port instead of sharing a socket that systemd holds: requests would wait in that socket during a restart, whereas nginx
+passes a refused connection to the other process at once.
+"""
 
 import re
 import shlex
