@@ -14,16 +14,28 @@ from nfvportal.supervise.paths import Paths
 PATHS: Final = Paths.from_env(os.environ)
 
 
-def _read_json(path: Path) -> dict[str, Any]:
+def _read_json(path: Path, is_edited: bool = False) -> dict[str, Any]:
+    """Return a file's JSON object; empty if it is missing or unreadable.
+
+    Raises:
+        SystemExit: a file that administrators edit is malformed. Ignoring it would silently select the development
+            profile and another database.
+    """
     try:
-        content = json.loads(path.read_text())
-    except (OSError, ValueError):
+        content = json.loads(path.read_text().rstrip() or "{}")
+        if not isinstance(content, dict):
+            raise ValueError("the top level must be an object")
+    except OSError:
         return {}
-    return content if isinstance(content, dict) else {}
+    except ValueError as error:
+        if is_edited:
+            raise SystemExit(f"{path} is not valid JSON: {error}") from None
+        return {}
+    return content
 
 
 _instance = _read_json(PATHS.instance)
-_stored = _read_json(PATHS.secrets) | _read_json(PATHS.settings)
+_stored = _read_json(PATHS.secrets) | _read_json(PATHS.settings, is_edited=True)
 
 
 def setting(name: str, default: str = "") -> str:

@@ -1,5 +1,8 @@
 """What ``manage.py install`` does to a portal that runs."""
 
+import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -24,3 +27,16 @@ def test_a_web_process_that_cannot_start_is_not_waited_for(monkeypatch: pytest.M
     monkeypatch.setattr(Command, "_run", lambda *_: "3\n")  # how often systemd started it again
     with pytest.raises(CommandError, match="journalctl"):
         Command()._wait_for_web(9)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"), [('{\n"nfv_profile": "production",\n}', "line "), ("[]", "must be an object")]
+)
+def test_a_malformed_settings_file_stops_every_command(tmp_path: Path, text: str, cause: str) -> None:
+    (tmp_path / "settings.json").write_text(text)
+    env = {**os.environ, "NFV_STATE_DIR": str(tmp_path)}
+    command = [sys.executable, "-m", "nfvportal", "apps"]
+    done = subprocess.run(command, env=env, text=True, capture_output=True, check=False)
+    assert done.returncode == 1
+    assert done.stderr.startswith(f"{tmp_path}/settings.json is not valid JSON")
+    assert cause in done.stderr
