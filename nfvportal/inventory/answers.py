@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
+from typing import Final
 
 from nfvportal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus
 
@@ -20,6 +21,16 @@ class AnswerWord(StrEnum):
     WAITING = "waiting"
     SILENT = "silent"
     INCOMPLETE = "incomplete"
+
+
+# The names that the REST field ``apply_state`` uses.
+APPLY_STATES: Final = {
+    AnswerWord.APPLIED: "applied",
+    AnswerWord.REFUSED: "failed",
+    AnswerWord.WAITING: "applying",
+    AnswerWord.SILENT: "offline",
+    AnswerWord.INCOMPLETE: "incomplete",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +60,11 @@ class Answer:
     is_converged: bool = False
 
     @property
+    def apply_state(self) -> str:
+        """The standard name of ``word``."""
+        return APPLY_STATES[self.word]
+
+    @property
     def is_applied(self) -> bool:
         """Whether the device does what it shall do now."""
         return self.word == AnswerWord.APPLIED
@@ -63,7 +79,11 @@ def answers_of(device_ids: Iterable[int], roles: Iterable[str] = ()) -> list[Ans
         roles: only these; all when empty.
     """
     wanted = list(device_ids)
-    states = DesiredState.objects.filter(device__in=wanted).select_related("device").defer("spec")
+    states = (
+        DesiredState.objects.filter(device__in=wanted)
+        .select_related("device")
+        .defer("spec", "device__capabilities", "device__note")
+    )
     if roles := list(roles):
         states = states.filter(role__in=roles)
     marked = set(DeviceMark.objects.filter(device_id__in=wanted).values_list("device_id", flat=True))

@@ -1,60 +1,103 @@
-"""The pages of devices: all of them, those that need somebody first; and one, role by role. And how devices join."""
+"""The device list, the device page, and what an enrolment command downloads."""
 
-from typing import Any
+from collections import Counter
+from operator import attrgetter
+from typing import Final
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
-from django.views.decorators.http import require_POST, require_safe
+from django.views.decorators.http import require_http_methods, require_safe
 
 from nfvportal.accounts.access import Role, role_required, within_sites
+from nfvportal.desired import SPECS
 from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
-from nfvportal.inventory.device_words import device_lines, lines_verdict, role_lines, wires_of
-from nfvportal.inventory.enrolment import (
-    enrolment_find,
-    enrolment_open,
-    join_line,
-    portal_url,
-)
-from nfvportal.inventory.models import Device
+from nfvportal.inventory.device_status import CONDITIONS, device_lines, role_lines, wires_of
+from nfvportal.inventory.enrolment import enrolment_find, enrolment_open, join_line, portal_url
+from nfvportal.inventory.forms import DeviceForm
+from nfvportal.inventory.guided_form import guided_page
+from nfvportal.inventory.models import Device, DeviceKind
 from nfvportal.inventory.selectors import device_list
 from nfvportal.inventory.update_job import outdated_agents
+from nfvportal.pages.listing import Choice, Column, listing_of
+
+COLUMNS: Final = (
+    Column("Device", "name", attrgetter("device.name")),
+    Column("State", "state", lambda line: list(CONDITIONS).index(line.name)),
+    Column("Site", "site", lambda line: str(line.device.site)),
+    Column("Kind", "kind", attrgetter("device.kind")),
+    Column("Roles"),
+    Column("Details"),
+)
+CHOICES: Final = (
+    Choice("State", "state", "name", {name: name for name in CONDITIONS}),
+    Choice("Kind", "kind", attrgetter("device.kind"), {kind: kind for kind in DeviceKind.values}),
+    Choice("Role", "role", attrgetter("device.roles"), {role: role for role in sorted(SPECS)}),
+)
+FIND_IN: Final = tuple(
+    attrgetter(path)
+    for path in (
+        "name",
+        "device.name",
+        "device.site.name",
+        "device.site.title",
+        "device.kind",
+        "device.roles",
+    )
+)
 
 
 @role_required(Role.VIEWER, by_site=True)
 def index(request: HttpRequest) -> HttpResponse:
-    """Show all devices in a line each, or how to enter the first."""
-    lines = device_lines(within_sites(device_list(), request.user, "site"))
-    outdated = set(within_sites(outdated_agents(), request.user, "site"))
-    shown = {"lines": lines, "verdict": lines_verdict(lines), "outdated": outdated}
+    """Show the number of devices in each state and one page of devices, worst first."""
+    lines = device_lines(within_sites(device_list(), request.user, "site").defer("capabilities", "note"))
+    counts = Counter(line.name for line in lines)
+    shown = {
+        "listing": listing_of(request, lines, COLUMNS, find_in=FIND_IN, choices=CHOICES),
+        "counts": [(name, CONDITIONS[name].chip, count) for name, count in counts.items()],
+        "total": len(lines),
+        "attention_count": sum(line.needs_attention for line in lines),
+        "outdated": set(within_sites(outdated_agents(), request.user, "site").values_list("pk", flat=True)),
+    }
     return render(request, "inventory/devices.html", shown)
+
+
+@role_required(Role.ADMIN)
+def device_add(request: HttpRequest) -> HttpResponse:
+    """Add a device and show its enrolment command."""
+    return guided_page(request, DeviceForm)
 
 
 @role_required(Role.VIEWER, by_site=True)
 def device(request: HttpRequest, device_id: int) -> HttpResponse:
-    """Show what a device should do, what it does, and why they differ."""
+    """Show a device's state, roles, interfaces and agent."""
     row = get_object_or_404(within_sites(device_list(), request.user, "site"), pk=device_id)
-    return render(request, "inventory/device.html", _device_page(row))
+    return _device_page(request, row)
 
 
-@require_POST
+@require_http_methods(["GET", "POST"])
 @role_required(Role.ADMIN)
 def device_join(request: HttpRequest, device_id: int) -> HttpResponse:
-    """Show the page of a device with a new line that makes a machine this device."""
+    """Show the device's page with a new enrolment command. A GET creates none: it keeps that page up to date."""
     row = get_object_or_404(device_list(), pk=device_id)
-    line = join_line(portal_url(request), enrolment_open(device=row, actor=request.user))
-    return render(request, "inventory/device.html", {**_device_page(row), "join_line": line})
+    if request.method == "GET":
+        return _device_page(request, row)
+    code = enrolment_open(device=row, actor=request.user)
+    return _device_page(request, row, join_line(portal_url(request), code))
 
 
-def _device_page(row: Device) -> dict[str, Any]:
+def _device_page(request: HttpRequest, row: Device, command: str = "") -> HttpResponse:
     roles = role_lines(row)
     pages = sorted({page for role in roles for page in role.words.pages.values()})
-    return {
+    shown = {
         "device": row,
         "line": device_lines([row])[0],
         "roles": roles,
         "wires": wires_of(row),
         "about": " ".join([f"device:{row.pk}", *pages]),
+        "is_outdated": row.capabilities.get("archive") and row.capabilities["archive"] != agent_sha256(),
+        "command": command,
     }
+    return render(request, "inventory/device.html", shown)
 
 
 @require_safe
@@ -62,7 +105,7 @@ def join_script(request: HttpRequest, code: str) -> HttpResponse:
     """Return the shell script that makes a machine a device; it says so where the code is good no more."""
     device = enrolment_find(code)
     if device is None:
-        words = "This line was used, replaced or is older than a day: get a new one from the portal."
+        words = "This enrolment command is expired, used or revoked. Generate a new one in the portal."
         return HttpResponse(f"echo '{words}' >&2; exit 1\n", content_type="text/x-shellscript")
     shown = {
         "device": device.name,

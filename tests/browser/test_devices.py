@@ -26,7 +26,7 @@ def test_a_device_that_somebody_enters_appears_at_once(admin_page: Page, watched
     admin_page.evaluate(ENTER, ["new-gw", "branch"])
     expect(admin_page.locator("#devices tr")).to_contain_text("never connected")
     admin_page.get_by_role("link", name="new-gw").click()
-    admin_page.get_by_role("region", name="Start its agent").get_by_role(
-        "button", name="Show the line"
+    admin_page.get_by_role("region", name="Enrol this device").get_by_role(
+        "button", name="Generate enrolment command"
     ).click()
     expect(admin_page.locator("#join-line")).to_contain_text("/join/")

@@ -42,7 +42,7 @@ class CsvActions(GenericViewSet[Any]):
     @extend_schema(request=ImportSerializer, responses={202: OpenApiResponse(JobSerializer)})
     @action(detail=False, methods=["post"], url_path="import")
     def import_csv(self, request: Request) -> Response:
-        """Start a job that creates or updates rows from CSV, all or none."""
+        """Start a job that creates or updates rows from CSV. One invalid row cancels the import."""
         serializer = ImportSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         fields = serializer.validated_data

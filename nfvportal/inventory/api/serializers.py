@@ -7,7 +7,7 @@ from drf_spectacular.utils import extend_schema_field, extend_schema_serializer
 from rest_framework import serializers
 from rest_framework.relations import PKOnlyObject
 
-from nfvportal.inventory.answers import Answer, AnswerWord
+from nfvportal.inventory.answers import APPLY_STATES, Answer, AnswerWord
 from nfvportal.inventory.enrolment import MAX_INTERFACES
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.inventory.services import EDITABLE
@@ -24,14 +24,18 @@ class SiteSerializer(StrictModelSerializer):
 
 
 @extend_schema_serializer(
-    deprecate_fields=["applied_revision", "applied_ok", "applied_error", "applied_at", "is_converged"]
+    deprecate_fields=["word", "applied_revision", "applied_ok", "applied_error", "applied_at", "is_converged"]
 )
 class AnswerSerializer(serializers.Serializer[Answer]):
-    """What a device says of what it shall do in one role."""
+    """The status of a device's desired state in one role."""
 
     role = serializers.CharField()
+    apply_state = serializers.ChoiceField(
+        choices=list(APPLY_STATES.values()),
+        help_text="`incomplete`: inventory data is missing, and the previous desired state stays in effect.",
+    )
     word = serializers.ChoiceField(choices=[word.value for word in AnswerWord])
-    reason = serializers.CharField()
+    reason = serializers.CharField(help_text="Why it is not applied; empty otherwise.")
     since = serializers.DateTimeField(allow_null=True)
     revision = serializers.IntegerField()
     is_withdrawn = serializers.BooleanField()
@@ -43,7 +47,7 @@ class AnswerSerializer(serializers.Serializer[Answer]):
 
 
 class DeviceSerializer(StrictModelSerializer):
-    """A device; its token is only ever shown by ``rotate-token``."""
+    """A device. Its token is returned only by `rotate-token`."""
 
     site = serializers.SlugRelatedField(slug_field="name", queryset=Site.objects.all())
 
@@ -105,7 +109,7 @@ class InterfaceField(serializers.RelatedField[Interface, str, str]):
 
 
 class LinkSerializer(StrictModelSerializer):
-    """A link; ``capacity_bps`` in bit/s, ``delay_ms`` one way."""
+    """A link between two interfaces, each written as `device:interface`."""
 
     a = InterfaceField(queryset=Interface.objects.select_related("device"))
     b = InterfaceField(queryset=Interface.objects.select_related("device"))
@@ -116,14 +120,14 @@ class LinkSerializer(StrictModelSerializer):
 
 
 class DeviceTokenSerializer(serializers.Serializer[Any]):
-    """A new device token; shown this once."""
+    """A new device token, shown only once."""
 
     device = serializers.CharField()
     token = serializers.CharField()
 
 
 class ReportedInterfaceSerializer(StrictSerializer):
-    """An interface as a device sees it."""
+    """An interface as reported by a device."""
 
     name = serializers.CharField(max_length=15)
     mac = serializers.CharField(max_length=17, allow_blank=True)
@@ -131,17 +135,19 @@ class ReportedInterfaceSerializer(StrictSerializer):
 
 
 class JoinSerializer(StrictSerializer):
-    """What a device tells of itself when it joins."""
+    """An enrolment request."""
 
     code = serializers.CharField(max_length=64)
     # Whoever asks is a stranger until the code is looked up.
     interfaces = ReportedInterfaceSerializer(many=True, max_length=MAX_INTERFACES)  # type: ignore[call-arg]
 
 
+@extend_schema_serializer(deprecate_fields=["line"])
 class JoinLineSerializer(serializers.Serializer[Any]):
-    """The line that makes a machine a device; shown this once."""
+    """An enrolment command, shown only once."""
 
     device = serializers.CharField()
+    command = serializers.CharField(source="line", help_text="Shell command to run on the machine.")
     line = serializers.CharField()
 
 

@@ -54,7 +54,7 @@ class InventoryViewSet(CsvActions, EditViewSet):
 
 
 class SiteViewSet(InventoryViewSet):
-    """Places where devices stand."""
+    """Sites: the locations of devices."""
 
     by_site = (*READ_BY_SITE, "export")
     site_paths = ("pk",)
@@ -68,9 +68,7 @@ class SiteViewSet(InventoryViewSet):
 
 @extend_schema_view(
     list=extend_schema(
-        parameters=_filters(
-            site="name of a site", kind="kind of device", status="agent status", role="role name"
-        )
+        parameters=_filters(site="Site name", kind="Device kind", status="Agent status", role="Role name")
     )
 )
 class DeviceViewSet(InventoryViewSet):
@@ -96,7 +94,7 @@ class DeviceViewSet(InventoryViewSet):
     @extend_schema(request=None, responses=DeviceTokenSerializer)
     @action(detail=True, methods=["post"], url_path="rotate-token")
     def rotate_token(self, request: Request, pk: str) -> Response:
-        """Give the device a new token, shown this once; the old one ends at once."""
+        """Create a new device token, shown only once. The old token is revoked immediately."""
         device = self.get_object()
         token = services.device_token_rotate(device=device, actor=request.user)
         return Response({"device": device.name, "token": token})
@@ -104,15 +102,17 @@ class DeviceViewSet(InventoryViewSet):
     @extend_schema(request=None, responses=JoinLineSerializer)
     @action(detail=True, methods=["post"], url_path="join")
     def join(self, request: Request, pk: str) -> Response:
-        """Return the line that makes a machine this device, once and within a day; earlier lines end."""
+        """Generate an enrolment command, valid once within 24 hours. Earlier commands are revoked."""
         device = self.get_object()
         code = enrolment_open(device=device, actor=request.user)
-        return Response({"device": device.name, "line": join_line(portal_url(request), code)})
+        return Response(
+            JoinLineSerializer({"device": device.name, "line": join_line(portal_url(request), code)}).data
+        )
 
     @extend_schema(request=None, responses={202: OpenApiResponse(JobSerializer)})
     @action(detail=False, methods=["post"], url_path="update-agents")
     def update_agents(self, request: Request) -> Response:
-        """Start a job that updates all agents that joined by a line: one first, the others if it comes back."""
+        """Start a job that updates all enrolled agents: one first, then the others if it reconnects."""
         assert isinstance(request.user, User)
         job = job_start(kind="inventory.update_agents", params={}, user=request.user)
         return accepted(job.id, JobSerializer(job).data)
@@ -120,30 +120,30 @@ class DeviceViewSet(InventoryViewSet):
     @extend_schema(responses=AnswerSerializer(many=True), filters=False)
     @action(detail=True, url_path="desired-states", pagination_class=None)
     def desired_states(self, request: Request, pk: str) -> Response:
-        """Return what the device says of each role: applied, refused, waiting, silent, incomplete; and why."""
+        """Return, for each role, whether the device has applied its desired state, and if not, why."""
         check_filters(request, (), paged=False)
         answers = answers_of([self.get_object().pk])
         return Response([AnswerSerializer(answer).data for answer in answers])
 
 
 class JoinView(APIView):
-    """Where a machine becomes a device; its code is its right to."""
+    """Enrolment of a machine. The enrolment code is the only credential."""
 
     permission_classes = ()
 
     @extend_schema(request=JoinSerializer, responses=DeviceTokenSerializer)
     def post(self, request: Request) -> Response:
-        """Use the code up, enter the interfaces, and return the device's token."""
+        """Redeem an enrolment code, register the machine's interfaces, and return its device token."""
         serializer = JoinSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         joined = device_enrol(**serializer.validated_data)
         if joined is None:
-            raise InvalidInputError("code", "was used, replaced or is older than a day: get a new line")
+            raise InvalidInputError("code", "is expired, used or revoked: generate a new enrolment command")
         device, token = joined
         return Response({"device": device.name, "token": token})
 
 
-@extend_schema_view(list=extend_schema(parameters=_filters(device="name of a device")))
+@extend_schema_view(list=extend_schema(parameters=_filters(device="Device name")))
 class InterfaceViewSet(InventoryViewSet):
     """Network interfaces."""
 
@@ -160,7 +160,7 @@ class InterfaceViewSet(InventoryViewSet):
         )
 
 
-@extend_schema_view(list=extend_schema(parameters=_filters(kind="kind of link")))
+@extend_schema_view(list=extend_schema(parameters=_filters(kind="Link kind")))
 class LinkViewSet(InventoryViewSet):
     """Links between interfaces."""
 

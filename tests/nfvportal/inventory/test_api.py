@@ -135,13 +135,21 @@ def test_desired_states_say_how_far_the_device_is(client: Client) -> None:
     assert (answer["role"], answer["word"], answer["reason"]) == (
         "wan.gateway", "silent", "its agent never connected"
     )  # fmt: skip
+    assert answer["apply_state"] == "offline"
     assert "spec" not in answer, "it holds the probes' key"
     Device.objects.update(status="online")
     assert client.get(path).json()[0]["word"] == "waiting"
     desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=False, error="no")
-    assert client.get(path).json()[0]["reason"] == "no"
+    (answer,) = client.get(path).json()
+    assert (answer["apply_state"], answer["word"], answer["reason"]) == ("failed", "refused", "no")
     desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=True, error=None)
     assert client.get(path).json()[0]["word"] == "applied"
+
+
+def test_an_enrolment_command_is_returned_under_both_names(client: Client) -> None:
+    result = client.post(f"{API}/devices/{Device.objects.get(name='gw-b').pk}/join/").json()
+    assert result["command"].startswith("curl -fsS http://testserver/join/")
+    assert result["line"] == result["command"]
 
 
 def test_desired_states_keep_their_deprecated_fields(client: Client) -> None:

@@ -1,5 +1,6 @@
-"""The pages of devices: those that need somebody first; by role what each should do, what it does, and why not."""
+"""The device list, the device page and the form that adds a device."""
 
+import re
 from datetime import timedelta
 from typing import Any
 
@@ -15,7 +16,8 @@ from nfvportal.inventory.desired_states import (
     devices_reconcile,
     marked_reconcile,
 )
-from nfvportal.inventory.device_words import device_lines
+from nfvportal.inventory.device_status import device_lines
+from nfvportal.inventory.enrolment import enrolment_find
 from nfvportal.inventory.models import DesiredState, Device, Interface, Site
 from tests.support.demo import pairs_make
 from tests.support.people import session_client
@@ -36,6 +38,10 @@ def page_of(client: Client, device: Device | None = None) -> str:
     return " ".join(answer.content.decode().split())
 
 
+def names_in(page: str) -> list[str]:
+    return re.findall(r'scope="row"><a href="/devices/\d+/">([^<]+)<', page)
+
+
 def answer(device: Device, role: str, error: str | None = None) -> None:
     """Let a device that is online say how its newest spec went."""
     Device.objects.filter(pk=device.pk).update(status="online", status_since=timezone.now())
@@ -45,8 +51,8 @@ def answer(device: Device, role: str, error: str | None = None) -> None:
 
 def test_an_empty_portal_says_how_to_begin(viewer: Client) -> None:
     page = page_of(viewer)
-    assert "No device is entered yet" in page
-    assert "Paste that line on the device" in page
+    assert "No devices yet" in page
+    assert "Run the enrolment command on the machine" in page
     assert "/admin/" not in page
     assert "/admin/inventory/device/import/" in page_of(session_client("admin", is_staff=True))
 
@@ -83,18 +89,18 @@ def test_a_device_says_what_it_should_do_does_and_why_not(viewer: Client, pair: 
     page = page_of(viewer, device)
     assert "<h1>Device gw-a</h1>" in page
     assert 'Gateway of 1 site pair: <a href="/wan/pairs/branch-hq/">branch-hq</a>.' in page
-    assert "An administrator gets one line here" in page
+    assert "An administrator can generate it here" in page
     assert f'data-alarms="device:{device.pk} /wan/pairs/branch-hq/"' in page
     key = DesiredState.objects.get(device=device, role=GATEWAY).spec["pairs"][0]["probe"]["key"]
     assert key not in page
     answer(device, GATEWAY)
     page = page_of(viewer, device)
-    assert "Applied at" in page
-    assert "gets one line" not in page
+    assert "<dt>Applied</dt>" in page
+    assert "Enrol this device" not in page
     answer(device, GATEWAY, "interface wan-dsl: does not exist")
     page = page_of(viewer, device)
-    assert "It refuses what it should do as wan.gateway: interface wan-dsl: does not exist" in page
-    assert "tries again by itself" in page
+    assert "Could not apply wan.gateway: interface wan-dsl: does not exist" in page
+    assert "The agent retries" in page
 
 
 def test_a_host_that_misses_an_address_says_so(viewer: Client, pair: SitePair) -> None:
@@ -107,9 +113,18 @@ def test_a_host_that_misses_an_address_says_so(viewer: Client, pair: SitePair) -
     assert "needs an address in one of its site&#x27;s virtual subnets" in page_of(viewer, host)
 
 
-def test_those_that_need_somebody_come_first(pair: SitePair) -> None:
+def test_devices_are_listed_worst_first(pair: SitePair) -> None:
     site = Site.objects.create(name="order")
-    names = ("offline", "refused", "incomplete", "late", "never connected", "waiting", "online", "no role")
+    names = (
+        "offline",
+        "failed",
+        "incomplete",
+        "no response",
+        "never connected",
+        "applying",
+        "online",
+        "no role",
+    )
     rows = {
         name: Device.objects.create(
             name=f"{9 - at}", site=site, kind="host", roles=[] if name == "no role" else [GATEWAY]
@@ -125,16 +140,16 @@ def test_those_that_need_somebody_come_first(pair: SitePair) -> None:
         if name != "no role":
             state = DesiredState.objects.create(device=device, role=GATEWAY, spec={"pairs": []}, size_bytes=9)
             told: dict[str, Any] = {
-                "refused": {"applied_revision": 1, "applied_ok": False, "applied_error": "no {such} thing"},
+                "failed": {"applied_revision": 1, "applied_ok": False, "applied_error": "no {such} thing"},
                 "incomplete": {"problem": "half of it is missing"},
-                "late": {"changed_at": now - timedelta(minutes=3)},
+                "no response": {"changed_at": now - timedelta(minutes=3)},
                 "online": {"applied_revision": 1, "applied_ok": True},
             }.get(name, {"changed_at": now})
             DesiredState.objects.filter(pk=state.pk).update(**told)
     lines = device_lines(Device.objects.filter(site=site).select_related("site"))
     assert tuple(line.name for line in lines) == names
-    assert lines[1].sentence == "It refuses what it should do as wan.gateway: no {such} thing"
-    assert [line.needs_somebody for line in lines] == [True] * 5 + [False] * 3
+    assert lines[1].detail == "Could not apply wan.gateway: no {such} thing"
+    assert [line.needs_attention for line in lines] == [True] * 5 + [False] * 3
 
 
 def test_four_hundred_devices_take_as_few_queries_as_one(
@@ -148,7 +163,7 @@ def test_four_hundred_devices_take_as_few_queries_as_one(
     page_of(viewer)
     with django_assert_max_num_queries(8):
         page = page_of(viewer)
-    assert page.count("<tr") > 400
+    assert len(names_in(page)) == 50
     marked_reconcile()
     with django_assert_max_num_queries(14):
         page = page_of(viewer, Device.objects.get(name="hq-gw"))
@@ -157,8 +172,52 @@ def test_four_hundred_devices_take_as_few_queries_as_one(
 
 def test_agents_of_another_version_are_told_and_can_be_updated(pair: SitePair) -> None:
     admin = session_client("admin")
-    assert "another version" not in page_of(admin)
+    assert "different version" not in page_of(admin)
     Device.objects.filter(name="gw-a").update(status="online", capabilities={"archive": "old"})
     page = page_of(admin)
-    assert "1 agent of another version" in page
+    assert "1 agent runs a different version" in page
     assert 'data-post="/api/v1/inventory/devices/update-agents/"' in page
+
+
+def test_the_list_is_filtered_sorted_and_paged(viewer: Client) -> None:
+    east, west = (Site.objects.create(name=name, title=name.title()) for name in ("east", "west"))
+    Device.objects.bulk_create(
+        Device(name=f"host-{number:02}", site=east, kind="host") for number in range(60)
+    )
+    Device.objects.create(name="z-gw", site=west, kind="gateway", roles=[GATEWAY], status="offline")
+
+    def listed(query: str) -> list[str]:
+        return names_in(viewer.get(f"/devices/?{query}").content.decode())
+
+    assert listed("")[:2] == ["z-gw", "host-00"]
+    assert listed("page=2") == [f"host-{number}" for number in range(49, 60)]
+    assert listed("sort=name")[0] == "host-00"
+    assert listed("sort=-state&page=2")[-1] == "z-gw"
+    for query in ("state=offline", "kind=gateway", f"role={GATEWAY}", "find=WEST+offline", "find=wan.gate"):
+        assert listed(query) == ["z-gw"], query
+    page = page_of(viewer)
+    assert "1 of 61 devices needs attention" in page
+    assert 'href="?state=no%20role">60 no role</a>' in page
+    assert f'<a href="/sites/{west.pk}/">West</a>' in page
+
+
+def test_the_form_adds_a_device_with_its_site_and_shows_the_command() -> None:
+    admin = session_client("admin")
+    fields = {"name": "gw-1", "site": "paris", "kind": "gateway", "roles": [GATEWAY]}
+    assert "must be 1 to 64" in admin.post("/devices/add/", fields | {"name": "GW 1"}).content.decode()
+    assert not Site.objects.exists()
+    code = re.search(r"/join/(\w+) ", admin.post("/devices/add/", fields).content.decode())[1]
+    device = enrolment_find(code)
+    assert (device.name, device.site.name, device.roles) == ("gw-1", "paris", [GATEWAY])
+    assert "already exists" in admin.post("/devices/add/", fields).content.decode()
+
+
+def test_refreshing_the_page_of_an_enrolment_command_keeps_the_command_valid(pair: SitePair) -> None:
+    admin, device = session_client("admin"), pair.gateway_a
+    path = f"/devices/{device.pk}/join/"
+    code = re.search(r"/join/(\w+) ", admin.post(path).content.decode())[1]
+    Device.objects.filter(pk=device.pk).update(status="online", capabilities={"kernel": "6.1.0-test"})
+    page = admin.get(path).content.decode()
+    assert "6.1.0-test" in page
+    assert "Generate enrolment command" in page, "an online device can be enrolled again"
+    assert enrolment_find(code) == device

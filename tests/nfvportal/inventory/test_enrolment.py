@@ -101,7 +101,7 @@ def test_the_line_leads_to_a_script_that_says_when_it_is_too_late(gateway: Devic
     enrolment_open(device=gateway, actor=None)
     late = subprocess.run(["sh"], input=Client().get(path).content, capture_output=True, check=False)
     assert late.returncode == 1
-    assert b"get a new one" in late.stderr
+    assert b"Generate a new one" in late.stderr
 
 
 def test_the_line_installs_what_a_bare_debian_lacks(gateway: Device, tmp_path: Path) -> None:

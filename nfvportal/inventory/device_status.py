@@ -1,7 +1,6 @@
-"""Devices in words: what each should do, what it does, why they differ, and what somebody can do about it."""
+"""What the device pages show: each device's state, and per role its desired state and how far it is applied."""
 
 import json
-from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -20,32 +19,30 @@ SPEC_SHOWN: Final = 20_000  # characters: a gateway of hundreds of site pairs ha
 
 
 class Condition(NamedTuple):
-    """How a device is: its chip, whether somebody must do something, and a sentence."""
+    """A state of a device: its badge, whether an operator must act, and a diagnosis."""
 
     chip: str
-    needs_somebody: bool
-    sentence: str
+    needs_attention: bool
+    detail: str
 
 
-# TABLE: conditions of devices, in the order of the list.
+# TABLE: states of devices, worst first.
 CONDITIONS: dict[str, Condition] = {
     "offline": Condition(
-        "offline",
-        True,
-        "Its agent is silent: look whether it runs and reaches the portal. The device goes on as it was last told.",
+        "offline", True, "The agent is unreachable. The device keeps its last configuration."
     ),
-    "refused": Condition("failed", True, "It refuses what it should do as {role}: {reason}"),
-    "incomplete": Condition("warning", True, "The portal cannot say what it should do as {role}: {reason}"),
-    "late": Condition("warning", True, "It was told what to do as {role}, and has not answered."),
-    "never connected": Condition("warning", True, "Its agent has never connected: start it on the device."),
-    "waiting": Condition("connecting", False, "It is about to do what it should as {role}."),
-    "online": Condition("online", False, "It does what it should."),
-    "no role": Condition("unknown", False, "It has no role, so the portal asks nothing of it."),
+    "failed": Condition("failed", True, "Could not apply {role}: {reason}"),
+    "incomplete": Condition("warning", True, "Cannot compute the desired state of {role}: {reason}"),
+    "no response": Condition("warning", True, "The agent has not acknowledged the desired state of {role}."),
+    "never connected": Condition("warning", True, "Run the enrolment command on the device."),
+    "applying": Condition("connecting", False, "Applying {role}."),
+    "online": Condition("online", False, ""),
+    "no role": Condition("idle", False, ""),
 }
 ANSWERS: dict[AnswerWord, str] = {
-    AnswerWord.REFUSED: "refused",
+    AnswerWord.REFUSED: "failed",
     AnswerWord.INCOMPLETE: "incomplete",
-    AnswerWord.WAITING: "waiting",
+    AnswerWord.WAITING: "applying",
     AnswerWord.SILENT: "never connected",
 }
 
@@ -57,12 +54,12 @@ class DeviceLine:
     device: Device
     name: str
     chip: str
-    needs_somebody: bool
-    sentence: str
+    needs_attention: bool
+    detail: str
 
 
 def device_lines(devices: Iterable[Device]) -> list[DeviceLine]:
-    """Return devices in words, those that need somebody first. Two queries."""
+    """Return the state of each device, worst first. Two queries."""
     rows, now = list(devices), timezone.now()
     answers: dict[str, list[Answer]] = {}
     for answer in answers_of(device.pk for device in rows):
@@ -83,52 +80,41 @@ def _line(device: Device, answers: Sequence[Answer], now: datetime) -> DeviceLin
     elif device.status == DeviceStatus.UNKNOWN and answer is None:
         name = "never connected"
     condition = CONDITIONS[name]
-    told = {"role": answer.role, "reason": answer.reason} if answer else {}
+    values = {"role": answer.role, "reason": answer.reason} if answer else {}
     return DeviceLine(
-        device, name, condition.chip, condition.needs_somebody, condition.sentence.format(**told)
+        device, name, condition.chip, condition.needs_attention, condition.detail.format(**values)
     )
 
 
 def _condition(answer: Answer, now: datetime) -> str:
     is_late = answer.word == AnswerWord.WAITING and answer.since and now - answer.since > LATE_AFTER
-    return "late" if is_late else ANSWERS[answer.word]
+    return "no response" if is_late else ANSWERS[answer.word]
 
 
-def lines_verdict(lines: Sequence[DeviceLine]) -> str:
-    """Return all devices in one sentence."""
-    counts = Counter(line.name for line in lines if line.needs_somebody)
-    if not counts:
-        return "No device needs anybody."
-    named = ", ".join(f"{count} {name}" for name, count in counts.items())
-    return f"{counts.total()} of {len(lines)} devices need somebody: {named}."
-
-
-class Doing(NamedTuple):
-    """What a device does in a role, and what somebody can do about it."""
+class RoleStatus(NamedTuple):
+    """How a role's ``apply_state`` is shown: its badge, the label of its time, and the next step."""
 
     chip: str
-    words: str
+    time_label: str
     advice: str
 
 
-# TABLE: an answer in words; a time follows them.
-DOINGS: dict[AnswerWord, Doing] = {
-    AnswerWord.APPLIED: Doing("ok", "Applied at", ""),
-    AnswerWord.REFUSED: Doing(
-        "failed", "Refused at", "Mend that. The device tries again by itself, twice a minute."
+# TABLE
+ROLE_STATUSES: dict[AnswerWord, RoleStatus] = {
+    AnswerWord.APPLIED: RoleStatus("ok", "Applied", ""),
+    AnswerWord.REFUSED: RoleStatus(
+        "failed", "Failed", "Fix the cause. The agent retries at least every 30 s."
     ),
-    AnswerWord.WAITING: Doing(
-        "connecting", "Not answered since", "Wait a minute; then look into the agent's log on the device."
+    AnswerWord.WAITING: RoleStatus(
+        "connecting", "Pending since", "If this takes over two minutes, check the agent's log on the device."
     ),
-    AnswerWord.SILENT: Doing(
-        "offline",
-        "Not answered since",
-        "Start its agent; until then the device goes on as it was last told.",
+    AnswerWord.SILENT: RoleStatus(
+        "offline", "Offline since", "Check that the agent is running and can reach the portal."
     ),
-    AnswerWord.INCOMPLETE: Doing(
+    AnswerWord.INCOMPLETE: RoleStatus(
         "warning",
-        "Goes on with what it was told at",
-        "Complete the inventory; the device hears of it at once.",
+        "Last changed",
+        "Complete the inventory. Until then the previous desired state stays in effect.",
     ),
 }
 
@@ -140,12 +126,12 @@ class RoleLine:
     role: str
     words: Words
     answer: Answer | None
-    doing: Doing | None
+    status: RoleStatus | None
     spec: str
 
 
 def role_lines(device: Device) -> list[RoleLine]:
-    """Return what a device should do and does, by role. Three queries, and those of the roles' words."""
+    """Return each role's desired state and status. Three queries, plus those of the roles' summaries."""
     answers = {answer.role: answer for answer in answers_of([device.pk])}
     specs = {state.role: state.spec for state in device.desired_states.all()}
     return [
@@ -156,15 +142,15 @@ def role_lines(device: Device) -> list[RoleLine]:
 
 def _role_line(device: Device, role: str, spec: Spec | None, answer: Answer | None) -> RoleLine:
     if role not in device.roles:
-        words = Words("Nothing any more: the device has lost this role")
+        words = Words("Role removed; its configuration is being reverted")
     elif spec is None and answer and answer.word == AnswerWord.INCOMPLETE:
-        words = Words("The portal cannot say yet")
+        words = Words("Not computed yet")
     else:
         words = spec_summary(role, device, spec)
     text = "" if spec is None else json.dumps(without_secrets(spec), indent=2, ensure_ascii=False)
     if len(text) > SPEC_SHOWN:
-        text = f"{text[:SPEC_SHOWN]}\n… and {len(text) - SPEC_SHOWN} characters more"
-    return RoleLine(role, words, answer, DOINGS[answer.word] if answer else None, text)
+        text = f"{text[:SPEC_SHOWN]}\n… and {len(text) - SPEC_SHOWN} more characters"
+    return RoleLine(role, words, answer, ROLE_STATUSES[answer.word] if answer else None, text)
 
 
 @dataclass(frozen=True, slots=True)
