@@ -16,14 +16,14 @@ from nfvportal.lib.errors import InvalidInputError
 
 
 def _options(arguments: list[str]) -> AgentOptions:
-    parser = argparse.ArgumentParser(prog="nfvportal.agent", description="The agent of one device.")
+    parser = argparse.ArgumentParser(prog="nfvportal.agent", description="Run the agent of a device.")
     parser.add_argument("--device", required=True, help="name of this device in the inventory")
     parser.add_argument("--token-file", type=Path, help="file with the device token; not needed offline")
     parser.add_argument(
         "--portal", required=True, help="unix:/path, ws://host:port, wss://host, or none (offline)"
     )
     parser.add_argument(
-        "--state-dir", type=Path, required=True, help="where the agent keeps its desired state"
+        "--state-dir", type=Path, required=True, help="directory for the desired state and queued events"
     )
     parser.add_argument("--roles", default=",".join(ROLES), help="roles this device offers, comma separated")
     parser.add_argument(
@@ -35,10 +35,10 @@ def _options(arguments: list[str]) -> AgentOptions:
     except InvalidInputError as error:
         parser.error(str(error))
     if portal is not None and given.token_file is None:
-        parser.error("--token-file is required to talk to a portal")
+        parser.error("--token-file is required to connect to a portal")
     roles = tuple(role for role in given.roles.split(",") if role)
     if unknown := [role for role in roles if role not in ROLES]:
-        parser.error(f"unknown roles {', '.join(unknown)}; known are {', '.join(ROLES)}")
+        parser.error(f"unknown roles {', '.join(unknown)}; available roles: {', '.join(ROLES)}")
     return AgentOptions(given.device, given.token_file, portal, given.state_dir, roles, given.journal)
 
 

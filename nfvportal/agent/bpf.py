@@ -30,7 +30,7 @@ Instruction = tuple[int, int, int, int, int]
 def _call(command: int, attributes: bytes) -> int:
     number = _CALL_NUMBERS.get(platform.machine())
     if number is None:
-        raise OSError(38, f"no number of bpf(2) known for {platform.machine()}")
+        raise OSError(38, f"the bpf(2) system call number is unknown for {platform.machine()}")
     buffer = ctypes.create_string_buffer(attributes, len(attributes))
     answer = int(_libc.syscall(number, command, buffer, len(attributes)))
     if answer < 0:

@@ -133,7 +133,7 @@ class Connection:
                         continue
                     frame = wire.check(joined, wire.FROM_PORTAL)
             except InvalidInputError as error:
-                logger.warning("ignored a frame of the portal: %s", error)
+                logger.warning("ignored a frame from the portal: %s", error)
                 continue
             kind = frame["type"]
             if kind == "desired":
@@ -174,5 +174,5 @@ class Connection:
         while True:
             await asyncio.sleep(heartbeat_s)
             if time.monotonic() - self._heard_at > SILENT_BEATS * heartbeat_s:
-                raise ConnectionError(f"the portal was silent for {SILENT_BEATS} heartbeats")
+                raise ConnectionError(f"the portal missed {SILENT_BEATS} heartbeats")
             self.reply({"type": "ping", "at_s": time.time()})

@@ -17,14 +17,14 @@ from typing import Any
 ANSWER_WITHIN_S = 30
 UNIT = Path("/etc/systemd/system/nfvportal-agent.service")
 UNIT_TEXT = """[Unit]
-Description=Agent of nfvportal
-# Not network-online.target: one unplugged port holds that up for two minutes, and agents try again anyway.
+Description=nfvportal agent
+# Not network-online.target: one unplugged port delays it by two minutes, and the agent retries anyway.
 After=network.target
 StartLimitIntervalSec=0
 
 [Service]
 Environment=PYTHONPATH={archive}
-# An update that cannot even start makes way for the version before; see updates.py.
+# Roll back an update that fails to start; see updates.py.
 ExecStartPre=-/usr/bin/find {folder} -name agent.previous -mmin +2 -exec mv {{}} {archive} \\;
 ExecStart={command}
 Restart=always
@@ -67,16 +67,18 @@ def enrol(portal: str, code: str) -> dict[str, str]:
     except urllib.error.HTTPError as error:
         raise SystemExit(error.read().decode(errors="replace")) from error
     except OSError as error:
-        raise SystemExit(f"{portal} does not answer: {error}") from error
+        raise SystemExit(f"{portal} is unreachable: {error}") from error
 
 
 def main() -> None:
     """Enrol, store what the portal answered, and start the agent."""
-    parser = argparse.ArgumentParser(prog="join", description="Make this machine a device of a portal.")
-    parser.add_argument("portal", help="address of the portal, as in a browser")
-    parser.add_argument("code", help="from the device's page")
-    parser.add_argument("--folder", type=Path, required=True, help="where this archive lies")
-    parser.add_argument("--foreground", action="store_true", help="run the agent here, without systemd")
+    parser = argparse.ArgumentParser(prog="join", description="Enrol this machine as a device of a portal.")
+    parser.add_argument("portal", help="URL of the portal")
+    parser.add_argument("code", help="enrolment code from the device's page")
+    parser.add_argument("--folder", type=Path, required=True, help="directory that contains agent.zip")
+    parser.add_argument(
+        "--foreground", action="store_true", help="run the agent in this shell, without systemd"
+    )
     given = parser.parse_args()
     answer = enrol(given.portal, given.code)
     token = given.folder / "token"
@@ -89,12 +91,12 @@ def main() -> None:
         "--portal", given.portal.replace("http", "ws", 1), "--state-dir", str(given.folder / "state"),
     ]  # fmt: skip
     if given.foreground or not Path("/run/systemd/system").exists():
-        print(f"{answer['device']} has joined. Its agent runs in this shell, without systemd.", flush=True)
+        print(f"{answer['device']} is enrolled. The agent runs in this shell, without systemd.", flush=True)
         os.execve(sys.executable, command, {**os.environ, "PYTHONPATH": str(archive)})  # noqa: S606  # no shell
     UNIT.write_text(UNIT_TEXT.format(archive=archive, folder=given.folder, command=" ".join(command)))
     for action in (["daemon-reload"], ["enable", "nfvportal-agent"], ["restart", "nfvportal-agent"]):
         subprocess.run(["systemctl", *action], check=True)
-    print(f"{answer['device']} has joined. Its agent's log: journalctl -u nfvportal-agent")
+    print(f"{answer['device']} is enrolled. Agent log: journalctl -u nfvportal-agent")
 
 
 if __name__ == "__main__":

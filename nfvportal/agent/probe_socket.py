@@ -166,7 +166,7 @@ def _offset_s() -> float:
 def _in_words(path: ProbePath, port: int, error: OSError) -> InvalidInputError:
     """Return what is wrong with a path's place on this device, and what to do."""
     if error.errno == errno.EADDRNOTAVAIL:
-        words = f"{path.local} is not an address of this device: give it to {path.interface}, or correct the inventory"
+        words = f"{path.local} is not an address of this device: add it to {path.interface}, or correct the inventory"
         return InvalidInputError("local", words)
     if error.errno == errno.EADDRINUSE:
         return InvalidInputError(

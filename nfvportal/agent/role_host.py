@@ -99,7 +99,7 @@ class RoleHost:
             try:
                 states[name] = role.snapshot()
             except Exception:
-                logger.exception("role %s could not tell its state", name)
+                logger.exception("role %s could not report its state", name)
         return states
 
     async def close(self) -> None:
@@ -142,7 +142,7 @@ class RoleHost:
             else:
                 await self._roles[name].apply(desired.spec)
         except InvalidInputError as error:
-            logger.warning("role %s refused revision %d: %s", name, desired.revision, error)
+            logger.warning("role %s rejected revision %d: %s", name, desired.revision, error)
             return Applied(name, desired.revision, ok=False, error=str(error))
         except Exception as error:
             logger.exception("role %s failed to apply revision %d", name, desired.revision)

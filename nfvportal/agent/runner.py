@@ -103,7 +103,7 @@ class Agent:
         try:
             self._desired = self._store.load()
         except InvalidInputError as error:
-            logger.error("kept the desired state in memory: %s", error)
+            logger.error("could not reload the desired state, keeping the current one: %s", error)
             return
         for role, desired in self._desired.items():
             self._host.want(role, desired)
@@ -137,7 +137,7 @@ class Agent:
     def _on_desired(self, frame: Frame) -> None:
         assert self._host is not None
         if frame["role"] not in self._options.roles:
-            error = f"this agent offers {', '.join(self._options.roles) or 'no roles'}"
+            error = f"this agent supports only these roles: {', '.join(self._options.roles) or 'none'}"
             self._report(Applied(frame["role"], frame["revision"], ok=False, error=error))
             return
         desired = Desired(frame["revision"], frame["spec"])
@@ -151,7 +151,7 @@ class Agent:
             self._store.save(self._desired)
         except OSError as error:
             # A full disk costs the memory across a restart, not the function.
-            logger.error("could not keep the desired state on disk: %s", error)
+            logger.error("could not save the desired state: %s", error)
 
     async def _keep_events(self) -> None:
         """Now and then write down what the portal does not have yet: a restart must not lose it."""
@@ -168,7 +168,7 @@ class Agent:
             replace_json(self._events_file, events)
             self._kept_ids = ids
         except OSError as error:
-            logger.error("could not keep %d events on disk: %s", len(events), error)
+            logger.error("could not save %d events: %s", len(events), error)
 
     def _on_welcome(self) -> None:
         logger.info("connected to the portal")
@@ -188,19 +188,19 @@ class Agent:
             modules = {MAKING[role] for role in self._desired if role in MAKING}
             await updates.make_code(archive, modules)
         except (InvalidInputError, OSError) as error:
-            logger.error("not updated: %s", error)
+            logger.error("update failed: %s", error)
             return
-        self._start_again(archive, "the portal has another version")
+        self._start_again(archive, "update downloaded")
 
     async def _prove_update(self) -> None:
         """Take an update back that does not reach the portal in time."""
         if updates.before_update():
             await asyncio.sleep(updates.PROVE_WITHIN_S)
             if archive := updates.before_update():
-                self._start_again(archive, "this version did not reach the portal, the one before did")
+                self._start_again(archive, "the updated agent could not reach the portal, rolling back")
 
     def _start_again(self, archive: Path, why: str) -> None:
-        logger.warning("%s; starting again", why)
+        logger.warning("%s; restarting", why)
         self.next_archive = archive
         self.stop()
 
@@ -248,7 +248,7 @@ class Agent:
 
     def _token(self) -> str:
         if self._options.token_file is None:
-            raise InvalidInputError("token-file", "is required to talk to a portal")
+            raise InvalidInputError("token-file", "is required to connect to a portal")
         return self._options.token_file.read_text().strip()
 
     def _hello(self) -> Frame:
@@ -270,7 +270,7 @@ def _events_of(path: Path) -> list[Frame]:
     try:
         return [wire.check(frame, wire.FROM_AGENT) for frame in read_json(path, [])]
     except (InvalidInputError, AttributeError, TypeError) as error:
-        logger.error("lost the events kept in %s: %s", path, error)
+        logger.error("could not read the events queued in %s: %s", path, error)
         return []
 
 

@@ -49,12 +49,12 @@ def fetch(portal: str, sha256: str) -> Path:
     """
     archive = running_archive()
     if archive is None or not portal.startswith("ws"):
-        raise InvalidInputError("update", "needs an agent that joined by the portal's line")
+        raise InvalidInputError("update", "needs an agent installed with an enrolment command")
     url = portal.replace("ws", "http", 1).rstrip("/") + "/join/agent.zip"
     with urllib.request.urlopen(url, timeout=ANSWER_WITHIN_S) as answer:  # noqa: S310  # ws or wss became http or https
         content = answer.read(MAX_BYTES)
     if hashlib.sha256(content).hexdigest() != sha256:
-        raise InvalidInputError("update", "is not the archive that the portal promised")
+        raise InvalidInputError("update", "does not match the checksum that the portal sent")
     new = _fetched(archive)
     new.write_bytes(content)
     return new

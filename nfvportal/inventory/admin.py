@@ -94,7 +94,7 @@ class DeviceAdmin(AuditedAdmin):
         """Say beside what protects a device that it is at work, and what happens on one that is away."""
         deleted, counts, missing, protected = super().get_deleted_objects(objs, request)
         away = [
-            f"{device} is offline: what it was told stays in force there until it is connected again; then it is undone"
+            f"{device} is offline: its configuration stays in effect until it reconnects, and is removed then"
             for device in objs
             if device.status == DeviceStatus.OFFLINE
         ]
@@ -123,7 +123,7 @@ class DeviceAdmin(AuditedAdmin):
         """Give each chosen device a new token."""
         for device in queryset:
             token = services.device_token_rotate(device=device, actor=request.user)
-            text = format_html("Token of {}: <code>{}</code> It is shown this once.", device.name, token)
+            text = format_html("Token of {}: <code>{}</code> It is shown only once.", device.name, token)
             messages.warning(request, text)
 
 
@@ -189,7 +189,7 @@ class DesiredStateAdmin(ReadOnlyAdmin):
     exclude = ("spec",)
     readonly_fields = ("shown_spec",)
 
-    @admin.display(description="spec")
+    @admin.display(description="desired state")
     def shown_spec(self, state: DesiredState) -> str:
         """Return the spec without its secrets."""
         return json.dumps(without_secrets(state.spec), indent=2, ensure_ascii=False)

@@ -65,9 +65,9 @@ RESTART_CLOSE: Final = 1012
 # Shorter than the silence after which either end gives up.
 LONGEST_WAIT_S: Final = 5.0
 
-REFUSED = Counter("nfvportal_agent_refused", "Agents refused, by reason", ["code"])
+REFUSED = Counter("nfvportal_agent_refused", "Agent connections rejected, by reason", ["code"])
 FRAMES = Counter("nfvportal_agent_frames", "Frames received from agents")
-IGNORED = Counter("nfvportal_agent_frames_ignored", "Valid frames that were not the device's to send")
+IGNORED = Counter("nfvportal_agent_frames_ignored", "Valid frames ignored because the device lacks the role")
 
 _database_pool = ThreadPoolExecutor(4, thread_name_prefix="agent-database")
 _brake = RefusalBrake()
@@ -85,7 +85,7 @@ async def _alone(work: Coroutine[Any, Any, None]) -> None:
     try:
         await work
     except Exception as error:  # whatever it is: it is of one session
-        logger.warning("an agent session waits: %s", error)
+        logger.warning("an agent session is delayed: %s", error)
 
 
 class Fleet:
@@ -111,7 +111,7 @@ class Fleet:
             try:
                 await self._look()
             except (django.db.Error, redis.RedisError, OSError) as error:
-                logger.warning("%d agent sessions wait: %s", len(self._consumers), error)
+                logger.warning("%d agent sessions are delayed: %s", len(self._consumers), error)
             await asyncio.sleep(LOOK_EVERY_S)
 
     async def _look(self) -> None:
@@ -230,10 +230,10 @@ class AgentConsumer(AsyncWebsocketConsumer):
             sessions.device_gone,
             device_id=self._device.pk,
             session_id=self._session_id,
-            reason="its connection ended",
+            reason="connection closed",
         )
         if is_gone:
-            logger.info("agent of %s is gone (%s)", self._name, code)
+            logger.info("agent of %s disconnected (%s)", self._name, code)
 
     async def desired_changed(self, message: dict[str, Any]) -> None:
         """Channel layer: a desired state of this device changed."""
@@ -280,7 +280,7 @@ class AgentConsumer(AsyncWebsocketConsumer):
             try:
                 await self._carry_out(self._session.tick(time.monotonic()))
             except (django.db.Error, redis.RedisError, OSError) as error:
-                logger.warning("agent session of %s waits: %s", self._name, error)
+                logger.warning("agent session of %s is delayed: %s", self._name, error)
 
     @property
     def device_id(self) -> int:
@@ -367,7 +367,7 @@ class AgentConsumer(AsyncWebsocketConsumer):
         await self.channel_layer.group_send(group, {"type": "agent.replaced", "session": self._session_id})
         # After all that waits: the fleet sends desired states, and none may overtake the welcome.
         _fleet.join(self._session_id, self)
-        logger.info("agent of %s is here, version %s", self._name, hello.version)
+        logger.info("agent of %s connected, version %s", self._name, hello.version)
 
     async def _send_desired(self) -> None:
         """Look how the device stands in the inventory, and send it what it does not know yet."""
@@ -411,7 +411,9 @@ class AgentConsumer(AsyncWebsocketConsumer):
                         device_id=self._device.pk, device_name=self._name, frame=frame, offset_s=self._clock.offset_s,
                     )  # fmt: skip
                 except (django.db.OperationalError, django.db.InterfaceError) as error:
-                    logger.warning("%d events of %s wait: %s", len(self._events), self._name, error)
+                    logger.warning(
+                        "%d events of %s are not stored yet: %s", len(self._events), self._name, error
+                    )
                     return
                 self._events.popleft()
                 await self._carry_out(self._session.committed(frame["id"]))
@@ -438,7 +440,7 @@ class AgentConsumer(AsyncWebsocketConsumer):
     async def _refuse(self, refusal: Refuse) -> None:
         await self._greeting.aclose()  # who is refused may be slow to hang up
         REFUSED.labels(refusal.code).inc()
-        logger.warning("refused the agent of %s: %s (%s)", self._name, refusal.reason, refusal.code)
+        logger.warning("rejected the agent of %s: %s (%s)", self._name, refusal.reason, refusal.code)
         await self._send_frame(refusal.frame)
         await self.close(refusal.close_code)
         held_back_count = _brake.admit(self._name, refusal.code, time.monotonic())

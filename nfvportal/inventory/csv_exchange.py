@@ -125,7 +125,7 @@ def _check_header(header: tuple[str, ...], columns: tuple[str, ...], key: tuple[
     if unknown := [name for name in header if name not in columns]:
         raise InvalidInputError("header", f"unknown columns {', '.join(map(repr, unknown))[:200]}; {known}")
     if len(set(header)) < len(header):
-        raise InvalidInputError("header", "must not name a column twice")
+        raise InvalidInputError("header", "must not contain a column twice")
 
 
 def table_import(

@@ -52,7 +52,9 @@ def _ask(device_ids: list[int]) -> None:
     try:
         app.send_task("inventory.reconcile", kwargs={"device_ids": device_ids}, queue="control", retry=False)
     except Exception as error:  # the broker's client raises errors of several libraries
-        logger.warning("the specs of %d devices wait for the sweep: %s", len(device_ids), error)
+        logger.warning(
+            "the desired states of %d devices are deferred to the next sweep: %s", len(device_ids), error
+        )
 
 
 def marked_reconcile(device_ids: Iterable[int] | None = None) -> int:
@@ -185,9 +187,7 @@ def _spec_of(device: Device, role: str, state: DesiredState) -> tuple[Spec | Non
     try:
         text = spec_text(spec_function(role)(device))
         if len(text) > MAX_SPEC_BYTES:
-            raise InvalidInputError(
-                role, f"would take {len(text)} bytes; a device takes at most {MAX_SPEC_BYTES}"
-            )
+            raise InvalidInputError(role, f"would be {len(text)} bytes; the limit is {MAX_SPEC_BYTES}")
     except InvalidInputError as error:
         return state.spec, str(error)[:1000]
     except django.db.Error:

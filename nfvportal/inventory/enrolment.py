@@ -72,7 +72,7 @@ def device_enrol(*, code: str, interfaces: Sequence[ReportedInterface]) -> tuple
         ):
             return None
         _take_interfaces(device, interfaces)
-        return device, device_token_rotate(device=device, actor=f"{device.name} itself")
+        return device, device_token_rotate(device=device, actor=f"agent of {device.name}")
 
 
 def _take_interfaces(device: Device, reported: Sequence[ReportedInterface]) -> None:
@@ -87,7 +87,7 @@ def _take_interfaces(device: Device, reported: Sequence[ReportedInterface]) -> N
         interface.name = seen["name"]
         interface.mac = interface.mac or seen["mac"]
         interface.addresses = interface.addresses or seen["addresses"]
-        entity_save(entity=interface, actor=f"{device.name} itself")
+        entity_save(entity=interface, actor=f"agent of {device.name}")
 
 
 def _leads_there(lost: Iterable[Interface], seen: ReportedInterface) -> Interface | None:

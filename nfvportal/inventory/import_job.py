@@ -26,5 +26,5 @@ def run(job: JobHandle) -> dict[str, Any]:
         progress=progress,
     )
     words = ", ".join(f"{count} {name}" for name, count in asdict(outcome).items())
-    job.progress(1.0, f"{'would be ' if is_dry_run else ''}{words}")
+    job.progress(1.0, f"{'Dry run: ' if is_dry_run else ''}{words}")
     return {**asdict(outcome), "dry_run": is_dry_run}

@@ -66,7 +66,7 @@ class Device(models.Model):
         default=list,
         blank=True,
         validators=[validate_roles],
-        help_text="names of agent roles; `nfvportal apps` lists them",
+        help_text="Agent roles, separated by spaces in forms; `nfvportal apps` lists them.",
     )
     token_hash = models.CharField(max_length=64, unique=True, null=True, blank=True, editable=False)
     token_prefix = models.CharField(max_length=16, blank=True, default="", editable=False)
@@ -90,7 +90,7 @@ class Device(models.Model):
     # How the agent calls itself: as the device was named when it was started with its token.
     agent_name = models.CharField(max_length=64, blank=True, default="", editable=False)
     clock_offset_s = models.FloatField(
-        default=0, editable=False, help_text="portal's clock minus the device's"
+        default=0, editable=False, help_text="Portal clock minus device clock, in seconds."
     )
     capabilities = models.JSONField(default=dict, blank=True, editable=False)
     note = models.TextField(blank=True, default="", max_length=4000)
@@ -132,7 +132,7 @@ class Interface(models.Model):
     """A network interface of a device; ``addresses`` are CIDR texts."""
 
     device = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="interfaces")
-    name = models.CharField(max_length=15, help_text="as on the device, at most 15 characters")
+    name = models.CharField(max_length=15, help_text="Name on the device, at most 15 characters.")
     mac = models.CharField(max_length=17, blank=True, default="", validators=[validate_mac])
     addresses = models.JSONField(default=list, blank=True, validators=[validate_addresses])
 
@@ -164,43 +164,43 @@ class Link(models.Model):
     a = models.ForeignKey(Interface, on_delete=models.PROTECT, related_name="links_a")
     b = models.ForeignKey(Interface, on_delete=models.PROTECT, related_name="links_b")
     capacity_bps = models.BigIntegerField(
-        validators=[MinValueValidator(1), MaxValueValidator(MAX_RATE_BPS)], help_text="bit/s"
+        validators=[MinValueValidator(1), MaxValueValidator(MAX_RATE_BPS)], help_text="Bandwidth in bit/s."
     )
     upload_bps = models.BigIntegerField(
         null=True,
         blank=True,
         validators=[MinValueValidator(1), MaxValueValidator(MAX_RATE_BPS)],
-        help_text="bit/s from a branch, where that differs from the way to it, as with DSL and LTE",
+        help_text="Upstream bandwidth from the branch in bit/s, for asymmetric links such as DSL and LTE.",
     )
     delay_ms = models.FloatField(
         null=True,
         blank=True,
         validators=[MinValueValidator(0), MaxValueValidator(60_000)],
-        help_text="one way, ms",
+        help_text="One-way delay in ms.",
     )
     provider = models.CharField(max_length=100, blank=True, default="")
     cost_per_gb = models.DecimalField(
         max_digits=10, decimal_places=4, null=True, blank=True, validators=[MinValueValidator(0)]
     )
     monthly_gb = models.FloatField(
-        "GB a month",
+        "monthly data cap (GB)",
         null=True,
         blank=True,
         validators=[MinValueValidator(0.001), MaxValueValidator(1_000_000)],
-        help_text="for a metered link: the data volume of its contract; it is then probed seldom while it is idle",
+        help_text="Data allowance of a metered link. A metered link is probed less often while idle.",
     )
     tunnel_port = models.PositiveIntegerField(
         null=True,
         blank=True,
         unique=True,
         validators=[MinValueValidator(TUNNEL_PORTS[0]), MaxValueValidator(TUNNEL_PORTS[-1])],
-        help_text="for a link over the Internet: the UDP port, open at the headquarters' gateway, of its WireGuard "
-        f"tunnel, {TUNNEL_PORTS[0]} to {TUNNEL_PORTS[-1]}, another for each link; empty: routed directly",
+        help_text="For a link over the Internet: the UDP port of its WireGuard tunnel on the headquarters gateway, "
+        f"{TUNNEL_PORTS[0]} to {TUNNEL_PORTS[-1]}, unique per link. Leave empty for a directly routed link.",
     )
     is_trusted = models.BooleanField(
         "trusted provider",
         default=False,
-        help_text="its tunnel is VXLAN, without encryption; both ends need fixed addresses and the port open",
+        help_text="Use unencrypted VXLAN instead of WireGuard. Both ends need static addresses and the port open.",
     )
 
     class Meta:
@@ -216,7 +216,7 @@ class Link(models.Model):
     def clean(self) -> None:
         """Refuse a link of an interface with itself or within one device."""
         if self.a_id and self.b_id and self.a.device_id == self.b.device_id:
-            raise ValidationError({"b": "must be an interface of another device than a"})
+            raise ValidationError({"b": "must be on a different device than a"})
 
 
 class DesiredState(models.Model):

@@ -34,7 +34,7 @@ WAITING_BYTES_MAX: Final = 8_000_000
 
 DROPPED = Counter(
     "nfvportal_agent_sample_batches_dropped",
-    "Batches of samples dropped: broker away or slow, workers behind, or over the quota",
+    "Sample batches dropped: broker unavailable or slow, workers behind, or quota exceeded",
 )
 
 

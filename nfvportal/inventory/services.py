@@ -123,7 +123,7 @@ def why_kept(device: Device) -> str:
     """Say why a device cannot be deleted yet: it is at work; or nothing."""
     told = DesiredState.objects.filter(device=device, size_bytes__gt=0, role__in=device.roles)
     works = ", ".join(told.exclude(device__status=DeviceStatus.UNKNOWN).values_list("role", flat=True))
-    return f"{device.name} works as {works}: take its roles away first, then delete it" if works else ""
+    return f"{device.name} is active as {works}: remove its roles before deleting it" if works else ""
 
 
 def _device_remember(device: Device) -> None:
@@ -147,8 +147,8 @@ def entity_delete(*, entity: Site | Device | Interface | Link, actor: Actor) -> 
     with transaction.atomic():
         before, subject, concerned = editable_fields(entity), str(entity), devices_of(entity)
         if users := ", ".join(without_others([entity])[:5]):
-            words = f"{subject} is the only {kind} of {users}, and none means all"
-            raise InvalidInputError("", f"{words}; choose another there first, or delete it")
+            words = f"{subject} is the only {kind} of {users}, and an empty selection means all"
+            raise InvalidInputError("", f"{words}; select another there first, or delete that entry")
         if isinstance(entity, Device):
             if why := why_kept(entity):
                 raise InvalidInputError("roles", why)

@@ -104,8 +104,8 @@ def device_online(*, device_id: int, session_id: str, hello: GoOnline) -> None:
 def _clone_report(device: Device) -> None:
     """Say that two machines speak for one device: a process that was followed by another one is back."""
     words = (
-        f"Two machines speak for {device.name} in turn: one is a copy of the other. Enter the copy as a device of its "
-        "own, and paste the line there that its page shows."
+        f"Two machines are connecting as {device.name}; one is probably a clone. Add the clone as a separate "
+        "device and run that device's enrolment command on it."
     )
     alarm_report(
         kind="inventory.device_twice",
@@ -172,7 +172,7 @@ def devices_sweep() -> int:
     is_doubted = Q(doubted_at__gt=F("last_seen_at"))
     online.filter(~is_doubted, last_seen_at__lt=late).update(doubted_at=timezone.now())
     silent = online.filter(is_doubted, doubted_at__lt=late)
-    reason = f"no sign of life for {OFFLINE_AFTER.total_seconds():.0f} s"
+    reason = f"no heartbeat for {OFFLINE_AFTER.total_seconds():.0f} s"
 
     def gone(device: Device) -> bool:
         return device_gone(device_id=device.pk, session_id=device.session_id, reason=reason)

@@ -24,7 +24,9 @@ class CsvForm(forms.Form):
     """A CSV file to import."""
 
     file = forms.FileField()
-    dry_run = forms.BooleanField(required=False, initial=True, help_text="only check, change nothing")
+    dry_run = forms.BooleanField(
+        required=False, initial=True, help_text="Validate the file without saving anything."
+    )
 
     def clean_file(self) -> str:
         """Return the file's text."""
@@ -51,7 +53,7 @@ class WordsField(forms.JSONField):
             return list(json.loads(text))
         except (ValueError, TypeError) as error:
             raise forms.ValidationError(
-                'must be words with spaces between them, or like ["a", "b"]'
+                'must be values separated by spaces, or a JSON list like ["a", "b"]'
             ) from error
 
     def bound_data(self, data: Any, initial: Any) -> Any:
@@ -97,7 +99,7 @@ class TableAdmin(WholeAdmin):
             except InvalidInputError as error:
                 form.add_error("file", str(error))
             else:
-                verb = "Would be" if is_dry_run else "Done:"
+                verb = "Dry run:" if is_dry_run else "Imported:"
                 counts = f"{done.created} created, {done.updated} updated, {done.unchanged} unchanged."
                 messages.success(request, f"{verb} {counts}")
                 if not is_dry_run:

@@ -56,8 +56,8 @@ def _update(job: JobHandle, wave: Sequence[Device]) -> None:
         if waits_for and now_s - began_s > BACK_WITHIN_S:
             raise InvalidInputError(
                 f"the agent of {', '.join(waits_for.values())}",
-                f"did not come back updated within {BACK_WITHIN_S:.0f} s, so no other was touched; it goes on with "
-                "the version before, and journalctl -u nfvportal-agent there says why",
+                f"did not reconnect with the new version within {BACK_WITHIN_S:.0f} s, so the update was stopped. "
+                "It keeps the previous version; see journalctl -u nfvportal-agent on the device",
             )
         if now_s - told_s > TELL_EVERY_S:  # a message may be lost
             told_s = now_s

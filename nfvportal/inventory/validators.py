@@ -16,7 +16,9 @@ _MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 def validate_name(value: str) -> None:
     """Accept 1 to 64 of a-z 0-9 . _ - that start and end with a letter or digit."""
     if not _NAME.fullmatch(value):
-        raise ValidationError("must be 1 to 64 of a-z 0-9 . _ -, starting and ending with a letter or digit")
+        raise ValidationError(
+            "must be 1 to 64 characters from a-z 0-9 . _ -, starting and ending with a letter or digit"
+        )
 
 
 def validate_mac(value: str) -> None:
@@ -43,7 +45,7 @@ def validate_roles(value: object) -> None:
     if not isinstance(value, list) or not all(isinstance(role, str) for role in value):
         raise _unknown_role()
     if len(set(value)) != len(value):
-        raise ValidationError("must not name a role twice")
+        raise ValidationError("must not contain a role twice")
 
 
 def validate_new_roles(roles: Iterable[str]) -> None:

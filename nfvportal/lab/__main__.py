@@ -27,7 +27,7 @@ def main(argv: Sequence[str]) -> int:
         print(f"lab: {forbidden}", file=sys.stderr)
         return EXIT_FORBIDDEN
     if arguments.command == "probe":
-        print("lab: this machine allows it")
+        print("lab: this machine can run the lab")
         return 0
     try:
         settings = _settings(arguments)
@@ -44,18 +44,18 @@ def main(argv: Sequence[str]) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m nfvportal.lab", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
-    up = commands.add_parser("up", help="bring a topology up and stay until ended")
+    up = commands.add_parser("up", help="run a topology in the foreground")
     up.add_argument("--topology", default="branch", help="name of a topology, or path of a .yml file")
-    up.add_argument("--socket", type=Path, required=True, help="control socket to listen at")
+    up.add_argument("--socket", type=Path, required=True, help="control socket to listen on")
     up.add_argument(
-        "--agents-dir", type=Path, help="one folder per device: token, state, data of its program"
+        "--agents-dir", type=Path, help="directory for each device's token, state and program data"
     )
     up.add_argument("--portal", default="none", help="unix:/path, ws://host:port or none")
     up.add_argument("--no-agents", action="store_true", help="start no agents")
     up.add_argument(
         "--journal", action="store_true", help="agents also write events and samples to journal.jsonl"
     )
-    commands.add_parser("probe", help="say whether this machine allows the lab")
+    commands.add_parser("probe", help="check whether this machine can run the lab")
     commands.add_parser("topologies", help="list the topologies")
     return parser
 

@@ -102,7 +102,7 @@ class LabClient:
         deadline_s = time.monotonic() + timeout_s
         while self.socket_path.exists():
             if time.monotonic() > deadline_s:
-                raise LabRefused(f"the lab at {self.socket_path} is still there after {timeout_s:g} s")
+                raise LabRefused(f"the lab at {self.socket_path} is still running after {timeout_s:g} s")
             time.sleep(0.02)
 
     def ask(self, request: dict[str, Any], timeout_s: float | None = None) -> dict[str, Any]:
@@ -117,15 +117,17 @@ class LabClient:
             line = self._exchange(json.dumps(request).encode() + b"\n", timeout_s or self._timeout_s)
             answer = json.loads(line)
         except OSError as error:
-            raise LabUnavailable(f"no lab answers at {self.socket_path} ({error})") from error
+            raise LabUnavailable(f"no lab is running at {self.socket_path} ({error})") from error
         except ValueError as error:
-            raise LabUnavailable(f"the lab at {self.socket_path} ended without an answer") from error
+            raise LabUnavailable(
+                f"the lab at {self.socket_path} closed the connection without a response"
+            ) from error
         if answer.get("ok"):
             result: dict[str, Any] = answer["result"]
             return result
         if answer.get("field") is not None:
             raise InvalidInputError(answer["field"], answer["error"])
-        raise LabRefused(answer.get("error", "refused without a reason"))
+        raise LabRefused(answer.get("error", "the request failed without a reason"))
 
     def _exchange(self, request: bytes, timeout_s: float) -> bytes:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:

@@ -93,7 +93,7 @@ class Control:
         except (OSError, TimeoutError) as error:
             return {
                 "ok": False,
-                "error": f"the lab could not do it: {error or type(error).__name__}",
+                "error": f"the lab operation failed: {error or type(error).__name__}",
                 "field": None,
             }
 
@@ -182,9 +182,9 @@ class Control:
         node = self._network.topology.node(str(request.get("node")))
         argv, timeout_s = request.get("argv"), request.get("timeout_s", 10)
         if not isinstance(argv, list) or not 0 < len(argv) <= ARGUMENTS_MAX:
-            raise InvalidInputError("argv", f"must be a list of 1 to {ARGUMENTS_MAX} words")
+            raise InvalidInputError("argv", f"must be a list of 1 to {ARGUMENTS_MAX} arguments")
         if not all(isinstance(word, str) and "\0" not in word for word in argv):
-            raise InvalidInputError("argv", "must hold words without NUL")
+            raise InvalidInputError("argv", "must contain only strings without NUL")
         if (
             isinstance(timeout_s, bool)
             or not isinstance(timeout_s, int | float)

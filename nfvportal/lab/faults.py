@@ -28,11 +28,11 @@ FAULT_KINDS: dict[str, FaultKind] = {
     "blackhole": FaultKind("Drop everything, carrier stays up"),
     "blackhole_ab": FaultKind("Drop everything from a to b"),
     "blackhole_ba": FaultKind("Drop everything from b to a"),
-    "carrier": FaultKind("Take the carrier away at both ends"),
+    "carrier": FaultKind("Carrier loss at both ends"),
     "flap": FaultKind(
-        "Drop everything and nothing by turns, each for this long", unit="s", low=0.1, high=3_600
+        "Alternate between black hole and normal at this interval", unit="s", low=0.1, high=3_600
     ),
-    "loss": FaultKind("Lose frames at random", unit="ratio", low=0, high=1),
+    "loss": FaultKind("Random packet loss", unit="ratio", low=0, high=1),
     "delay": FaultKind("Set the one-way delay", unit="ms", low=0, high=10_000),
     "rate": FaultKind("Set the rate", unit="bit/s", low=8_000, high=10_000_000_000),
 }

@@ -109,7 +109,7 @@ def _forbidden_text(error: OSError) -> str:
     if os.geteuid() != 0:
         return f"this machine forbids user namespaces to ordinary users ({error.strerror}); run as root or allow them"
     return (
-        f"this container may not make namespaces ({error.strerror}); give it CAP_SYS_ADMIN and CAP_NET_ADMIN"
+        f"this container cannot create namespaces ({error.strerror}); give it CAP_SYS_ADMIN and CAP_NET_ADMIN"
     )
 
 

@@ -72,4 +72,4 @@ def wait_until_ready(process: "subprocess.Popen[bytes]", directory: Path, timeou
     words = (directory / "lab.err").read_text(errors="replace").strip()
     if code == EXIT_FORBIDDEN:
         raise LabForbidden(words)
-    raise LabUnavailable(f"the lab ended with code {code}: {words}")
+    raise LabUnavailable(f"the lab exited with code {code}: {words}")

@@ -31,7 +31,7 @@ class Nftables:
         """
         if self._library.nft_run_cmd_from_buffer(self._context, commands.encode()) != 0:
             words = self._library.nft_ctx_get_error_buffer(self._context).decode(errors="replace")
-            raise OSError(f"nftables refused a rule: {' '.join(words.split())}")
+            raise OSError(f"nftables rejected a rule: {' '.join(words.split())}")
 
 
 def open_nftables() -> Nftables | None:

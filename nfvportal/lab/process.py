@@ -60,7 +60,7 @@ def run_lab(settings: LabSettings) -> int:
         print(f"lab: could not bring up {settings.topology.name}: {error}", file=sys.stderr)
         return 1
     if network.nftables is None and any(link.is_breakable for link in settings.topology.links):
-        print("lab: wires cannot be broken here: install the package nftables", file=sys.stderr)
+        print("lab: breakable wires are unavailable: install the package nftables", file=sys.stderr)
     code = asyncio.run(_serve(settings, network, started_s))
     settings.socket_path.unlink(missing_ok=True)
     return code
@@ -122,7 +122,7 @@ def _make_program_keepers(directory: Path, network: Network) -> dict[str, Proces
         if node.program:
             argv = program_argv(network.topology, node, directory)
             if argv is None:
-                print(f"lab: {node.name} runs nothing, {MISSING}", file=sys.stderr)
+                print(f"lab: {node.name} cannot start its program: {MISSING}", file=sys.stderr)
                 continue
             log = directory / node.name / f"{node.program[0]}.log"
             keepers[node.name] = ProcessKeeper(argv, log, network.namespace_fds[node.name])

@@ -13,7 +13,7 @@ from nfvportal.lab.topology import Node, Topology
 
 PEER_PORT = 2380
 CLIENT_PORT = 2379
-MISSING = "etcd is missing: make setup installs it, or take the package etcd-server"
+MISSING = "etcd is missing: run make setup, or install the package etcd-server"
 
 
 @cache

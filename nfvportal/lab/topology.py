@@ -228,7 +228,7 @@ def load_topology(name: str, directory: Path = TOPOLOGIES) -> Topology:
     for kind, names in (("nodes", [node.name for node in nodes]), ("links", [link.name for link in links])):
         if twice := sorted({name for name in names if names.count(name) > 1}):
             raise InvalidInputError(
-                kind, f"must have names of their own in each topology, not {', '.join(twice)}"
+                kind, f"must have unique names across the topologies; duplicates: {', '.join(twice)}"
             )
     return Topology(name=name, title="; ".join(part.title for part in parts), nodes=nodes, links=links)
 
@@ -299,21 +299,21 @@ def _node(name: str, value: object, field: str) -> Node:
 def _program(tree: Mapping[str, Any], field: str) -> tuple[str, ...]:
     if "program" not in tree:
         return ()
-    words = list_of(field, tree["program"], 1, ITEMS_MAX, "words")
+    words = list_of(field, tree["program"], 1, ITEMS_MAX, "arguments")
     choice_of(f"{field}[0]", words[0], PROGRAMS)
     return tuple(text_of(f"{field}[{index}]", word, 200, 1) for index, word in enumerate(words))
 
 
 def _interface(name: str, value: object, field: str) -> Interface:
     if name in INTERFACE_WORDS_TAKEN:
-        raise InvalidInputError(field, "must not be a word that the ip command reads as its own")
+        raise InvalidInputError(field, "must not be a keyword of the ip command")
     tree = fields_of(field, {} if value is None else value, optional=("addresses", "mac"))
     addresses = []
     for index, address in enumerate(list_of(f"{field}.addresses", tree.get("addresses", []), 0, ITEMS_MAX)):
         addresses.append(str(_ipv4_interface(address, f"{field}.addresses[{index}]")))
     mac = _matching(tree["mac"], MAC_PATTERN, f"{field}.mac") if "mac" in tree else ""
     if mac and int(mac[:2], 16) & 1:
-        raise InvalidInputError(f"{field}.mac", "must not be a group address")
+        raise InvalidInputError(f"{field}.mac", "must not be a multicast address")
     return Interface(name, tuple(addresses), mac)
 
 
@@ -351,7 +351,7 @@ def _link(name: str, value: object, field: str, directory: Path) -> Link:
         raise InvalidInputError(f"{field}.mtu", f"must be at most {RELAY_MTU_MAX} on an emulated link")
     is_breakable = flag_of(f"{field}.breakable", tree.get("breakable", False))
     if shape and "breakable" in tree:
-        raise InvalidInputError(f"{field}.breakable", "must be left out: an emulated link always is")
+        raise InvalidInputError(f"{field}.breakable", "must be omitted: an emulated link is always breakable")
     a, b = _link_end(tree["a"], f"{field}.a"), _link_end(tree["b"], f"{field}.b")
     return Link(name, a, b, shape, mtu, is_breakable)
 
@@ -360,7 +360,7 @@ def _shape(tree: Mapping[str, Any], field: str, directory: Path) -> LinkShape:
     rate, trace = tree.get("rate_bps"), None
     if "trace" in tree:
         if "rate_bps" in tree:
-            raise InvalidInputError(f"{field}.rate_bps", "must be left out: the trace says it")
+            raise InvalidInputError(f"{field}.rate_bps", "must be omitted: the trace sets the rate")
         files = fields_of(f"{field}.trace", tree["trace"], required=("ab", "ba"))
         ab, ba = (read_trace(f"{field}.trace.{way}", files[way], directory) for way in ("ab", "ba"))
         trace, rate = (ab, ba), min(mean_rate_bps(ab), mean_rate_bps(ba))
@@ -390,11 +390,13 @@ def _check_plugs(nodes: tuple[Node, ...], links: tuple[Link, ...]) -> None:
             if str(end) not in known:
                 raise InvalidInputError(field, f"{end} must be an interface of a declared node")
             if str(end) in taken:
-                raise InvalidInputError(field, f"{end} already holds link {taken[str(end)]}")
+                raise InvalidInputError(field, f"{end} is already used by link {taken[str(end)]}")
             taken[str(end)] = link.name
     for end_name in sorted(known - taken.keys()):
         node_name, _, interface_name = end_name.partition("/")
-        raise InvalidInputError(f"nodes.{node_name}.interfaces.{interface_name}", "must hold a link")
+        raise InvalidInputError(
+            f"nodes.{node_name}.interfaces.{interface_name}", "must be connected to a link"
+        )
 
 
 def _named(

@@ -28,9 +28,9 @@ def drop_statements(fault: Fault | None) -> tuple[str, str]:
         InvalidInputError: only an emulated link can do this.
     """
     if fault is not None and fault.kind in _RELAY_ONLY:
-        raise InvalidInputError("kind", f"must not be {fault.kind} where the kernel carries the frames")
+        raise InvalidInputError("kind", f"must not be {fault.kind} on a wire: that needs an emulated link")
     if fault is not None and fault.seed is not None:
-        raise InvalidInputError("seed", "must be left out where the kernel carries the frames")
+        raise InvalidInputError("seed", "must be omitted on a wire: it needs an emulated link")
     if fault is not None and fault.kind == "loss":
         steps = round((fault.value or 0) * LOSS_STEPS)
         drop = "drop" if steps == LOSS_STEPS else f"numgen random mod {LOSS_STEPS} < {steps} drop"

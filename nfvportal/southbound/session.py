@@ -33,7 +33,7 @@ HEARTBEAT_S: Final = 5.0
 HELLO_WITHIN_S: Final = 5.0
 SILENT_BEATS: Final = 3
 SILENT_CLOSE: Final = 4408
-DELETED: Final = "its device was deleted from the portal"
+DELETED: Final = "the device was deleted from the portal"
 WITHDRAWAL: Final = 0  # the revision by which a deleted device is told; all others are larger
 
 RefusalCode = Literal["bad_token", "unknown_device", "bad_version", "malformed", "oversized", "replaced"]
@@ -216,7 +216,7 @@ class Session:
         self._heard_at_s = now_s
         size_bytes = len(text) if isinstance(text, bytes) else len(text.encode("utf-8", "surrogatepass"))
         if size_bytes > wire.MAX_FRAME_BYTES:
-            limit = f"a frame may have {wire.MAX_FRAME_BYTES} bytes"
+            limit = f"a frame may have at most {wire.MAX_FRAME_BYTES} bytes"
             return self._refuse("oversized", f"{limit}; this one has {size_bytes}")
         if isinstance(text, bytes):
             return self._refuse("malformed", "frames are text, not binary")
@@ -236,10 +236,10 @@ class Session:
         """Notice silence. Call about once a second."""
         silent_s = now_s - self._heard_at_s
         if self._state == SessionState.GREETING and silent_s > HELLO_WITHIN_S:
-            return self._refuse("malformed", f"it did not introduce itself within {HELLO_WITHIN_S:g} s")
+            return self._refuse("malformed", f"no hello received within {HELLO_WITHIN_S:g} s")
         if self._state == SessionState.OPEN and silent_s > SILENT_BEATS * HEARTBEAT_S:
             self._state = SessionState.CLOSED
-            return (Close(SILENT_CLOSE, f"silent for {silent_s:.0f} s"),)
+            return (Close(SILENT_CLOSE, f"no heartbeat for {silent_s:.0f} s"),)
         return ()
 
     def committed(self, event_id: int) -> tuple[Action, ...]:
@@ -259,7 +259,7 @@ class Session:
         for role, revision, spec in states:
             frames = list(split_frame({"type": "desired", "role": role, "revision": revision, "spec": spec}))
             if self._protocol == 1 and (spec is None or len(frames) > 1):
-                what = "withdraw a role" if spec is None else "take a spec of more than one frame"
+                what = "withdraw a role" if spec is None else "receive a desired state of more than one frame"
                 error = f"this agent is too old to {what}: update it"
                 answer = {"type": "applied", "role": role, "revision": revision, "ok": False, "error": error}
                 actions.append(StoreApplied(answer))
@@ -301,9 +301,9 @@ class Session:
             return self._refuse("malformed", f"the first frame must be hello, not {frame['type']}")
         if frame["protocol"] not in wire.PROTOCOLS:
             versions = " and ".join(map(str, wire.PROTOCOLS))
-            return self._refuse("bad_version", f"this portal speaks the protocols {versions}")
+            return self._refuse("bad_version", f"this portal supports protocol versions {versions}")
         if frame["device"] not in (self._identity.device, self._identity.agent_name):
-            return self._refuse("unknown_device", "the token is not that of a device of this name")
+            return self._refuse("unknown_device", "the token belongs to a device with another name")
         self._state = SessionState.OPEN
         self._seen_at_s = now_s
         self._protocol = frame["protocol"]
@@ -330,14 +330,16 @@ class Session:
         if kind == "pong":
             return ()
         if kind == "hello":
-            return self._refuse("malformed", "hello may come once")
+            return self._refuse("malformed", "hello may be sent only once")
         role = frame["role"]
         if kind == "applied" and self._undoing:
             return self._undone(frame)
         if kind == "applied":  # also of a role that was taken away: that it is withdrawn
             return (StoreApplied(frame),)
         if not self._may_speak(role, frame["event"] if kind == "event" else role):
-            ignored = Ignore(f"{kind} {frame.get('event', '')} of role {role} is not this device's to send")
+            ignored = Ignore(
+                f"{kind} {frame.get('event', '')} of role {role} is not allowed from this device"
+            )
             return (ignored, Send({"type": "ack", "id": frame["id"]})) if kind == "event" else (ignored,)
         if kind == "event":
             return (StoreEvent(frame),)
@@ -349,7 +351,7 @@ class Session:
             self._undoing.discard(applied["role"])
         if self._undoing:
             return ()
-        return self._refuse("unknown_device", f"{DELETED}; it has undone all it was told")
+        return self._refuse("unknown_device", f"{DELETED}; its configuration has been removed")
 
     def _may_speak(self, role: str, event: str) -> bool:
         """A device speaks for the roles the inventory gives it, and only within the role's own area."""

@@ -44,7 +44,7 @@ def backup_write(target: IO[bytes], paths: Paths, database_url: str) -> None:
         command = _program("pg_dump"), *options, *without, database_url
         done = subprocess.run(command, stdout=sql, stderr=subprocess.PIPE, check=False)
         if done.returncode != 0:
-            raise SuperviseError(_last_words(done.stderr))
+            raise SuperviseError(_error_message(done.stderr))
         sql.seek(0)
         archive.addfile(archive.gettarinfo(arcname=DATABASE, fileobj=sql), sql)
 
@@ -67,7 +67,7 @@ def backup_read(source: IO[bytes], paths: Paths, database_url: str) -> None:
             _restore(sql, database_url)
             fresh.rename(paths.secrets)
     except (tarfile.TarError, KeyError, EOFError, AssertionError) as error:
-        raise SuperviseError(f"This is no whole backup of a portal: {error}") from error
+        raise SuperviseError(f"The file is not a complete nfvportal backup: {error}") from error
 
 
 def _restore(sql: IO[bytes], database_url: str) -> None:
@@ -98,7 +98,7 @@ def _restore(sql: IO[bytes], database_url: str) -> None:
             psql.wait()
         said.seek(0)
         if psql.returncode != 0:
-            raise SuperviseError(_last_words(said.read()))
+            raise SuperviseError(_error_message(said.read()))
 
 
 def _program(name: str) -> str:
@@ -106,5 +106,5 @@ def _program(name: str) -> str:
     return str(path)
 
 
-def _last_words(said: bytes) -> str:
-    return "The database refused: " + "\n".join(said.decode(errors="replace").strip().splitlines()[-3:])
+def _error_message(said: bytes) -> str:
+    return "Database error: " + "\n".join(said.decode(errors="replace").strip().splitlines()[-3:])

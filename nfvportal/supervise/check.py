@@ -85,7 +85,7 @@ class Browser:
         """Return the JSON behind a path that must answer 200."""
         status, _, body = self.request("GET", path)
         if status != http.HTTPStatus.OK:
-            raise CheckError(f"GET {path} answered {status}: {body[:300].decode(errors='replace')}")
+            raise CheckError(f"GET {path} returned {status}: {body[:300].decode(errors='replace')}")
         return json.loads(body)
 
     def rows(self, path: str) -> list[dict[str, Any]]:
@@ -93,7 +93,7 @@ class Browser:
         content = self.get_json(path)
         rows = content if isinstance(content, list) else content.get("results", content.get("items"))
         if not isinstance(rows, list):
-            raise CheckError(f"GET {path} holds no list of rows: {str(content)[:200]}")
+            raise CheckError(f"GET {path} did not return a list: {str(content)[:200]}")
         return rows
 
     def live(self) -> ClientConnection:
@@ -119,7 +119,7 @@ def poll(what: str, within_s: float, ask: Callable[[], Any]) -> Any:
     deadline_s = time.monotonic() + within_s
     while not (answer := ask()):
         if time.monotonic() > deadline_s:
-            raise CheckError(f"not within {within_s:.0f} s: {what}")
+            raise CheckError(f"timed out after {within_s:.0f} s: {what}")
         time.sleep(0.25)
     return answer
 
@@ -155,7 +155,7 @@ class RoundTrip:
         """Log in through the form."""
         status, _, _ = self.browser.request("GET", "/login/")
         if status != http.HTTPStatus.OK:
-            raise CheckError(f"GET /login/ answered {status}")
+            raise CheckError(f"GET /login/ returned {status}")
         form = {
             "username": "admin",
             "password": self.password,
@@ -166,8 +166,8 @@ class RoundTrip:
             "POST", "/login/", body, "application/x-www-form-urlencoded"
         )
         if status != http.HTTPStatus.FOUND:
-            raise CheckError(f"the login form answered {status}, not a redirect: wrong password?")
-        return f"as admin, sent to {headers.get('location', '')}"
+            raise CheckError(f"the login form returned {status}, not a redirect: wrong password?")
+        return f"as admin, redirected to {headers.get('location', '')}"
 
     def subscribe(self, *topics: str) -> str:
         """Open a new live stream with these topics, and wait for their snapshots."""
@@ -190,7 +190,7 @@ class RoundTrip:
         try:
             text = self.stream.recv(timeout=max(deadline_s - time.monotonic(), 0.001))
         except TimeoutError:
-            raise CheckError(f"the live stream brought no {what} in time") from None
+            raise CheckError(f"timed out waiting for {what} on the live stream") from None
         frame = json.loads(text)
         assert isinstance(frame, dict)
         return frame
@@ -201,7 +201,7 @@ class RoundTrip:
         items += [(item.title, item.url) for item in registry().navigation]
         for _, path in items:
             if (status := self.browser.request("GET", path)[0]) != http.HTTPStatus.OK:
-                raise CheckError(f"GET {path} answered {status}")
+                raise CheckError(f"GET {path} returned {status}")
         return ", ".join(title for title, _ in items)
 
     def agents(self) -> str:
@@ -220,9 +220,9 @@ class RoundTrip:
 
 def main() -> int:
     """Run all steps; return the exit code."""
-    parser = argparse.ArgumentParser(description="Try everything once on a running portal.")
+    parser = argparse.ArgumentParser(description="Run a smoke test against a running portal.")
     parser.add_argument("--url", required=True)
-    parser.add_argument("--lab", action="store_true", help="the demo runs: also test its devices and traffic")
+    parser.add_argument("--lab", action="store_true", help="also test the demo's devices and traffic")
     options = parser.parse_args()
     trip = RoundTrip(options.url, os.environ.get("NFV_CHECK_PASSWORD", ""), options.lab)
     for name, step in trip.steps():

@@ -89,7 +89,7 @@ def _service(server: Server, description: str, argv: list[str], stop_within_s: f
 Description={description}
 PartOf={TARGET}
 After=network.target postgresql.service redis-server.service valkey-server.service
-# However long the database is away: they try again.
+# Keep restarting, however long the database is unavailable.
 StartLimitIntervalSec=0
 
 [Service]
@@ -111,7 +111,7 @@ def _proxy(server: Server) -> str:
     """Return nginx's site: TLS, and websockets that stay open."""
     upstream = "\n".join(f"    server 127.0.0.1:{port} max_fails=0;" for port in WEB_PORTS)
     uploads = "".join(_upload_location(path, size_bytes) for path, size_bytes in server.uploads.items())
-    return f"""# Written by `nfvportal install`. Put your certificate in place of the one in {TLS}.
+    return f"""# Written by `nfvportal install`. Replace the certificate in {TLS} with your own.
 map $http_upgrade $nfvportal_connection {{
     default upgrade;
     "" "";

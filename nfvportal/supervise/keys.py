@@ -21,7 +21,7 @@ def keys_ensure(paths: Paths) -> dict[str, str]:
             return {"secret_key": str(stored["secret_key"]), "field_keys": str(stored["field_keys"])}
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise SuperviseError(
-                f"{paths.secrets} is damaged ({error}). Restore it: without its keys stored secrets cannot be read."
+                f"{paths.secrets} is corrupt ({error}). Restore it: stored secrets cannot be decrypted without it."
             ) from error
     made = {
         "secret_key": secrets.token_urlsafe(50),

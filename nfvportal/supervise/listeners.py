@@ -33,7 +33,7 @@ def tcp_listen(host: str, port: int) -> socket.socket:
         else:
             reason = f"Cannot listen on {host} port {port}: {error}."
         raise SuperviseError(
-            f"{reason} Choose another with PORT=..., for example: PORT=8080 make run"
+            f"{reason} Choose another port with --port or PORT, for example PORT=8080."
         ) from error
     return listening
 

@@ -59,13 +59,13 @@ def supervisor_lock(paths: Paths, leftovers_within_s: float = 20) -> int:
             if pid and process_is_alive(pid):
                 os.close(fd)
                 raise SuperviseError(
-                    f"A portal already runs on {paths.state} (process {pid}). Stop it first, or choose another "
-                    "place for this one with NFV_STATE_DIR and another PORT."
+                    f"A portal is already running on {paths.state} (process {pid}). Stop it first, or start this "
+                    "one with a different NFV_STATE_DIR and PORT."
                 ) from None
             if time.monotonic() > deadline_s:
                 os.close(fd)
                 raise SuperviseError(
-                    f"Processes of an earlier portal on {paths.state} do not end; see its logs."
+                    f"Processes of an earlier portal on {paths.state} are still running; see its logs."
                 ) from None
             time.sleep(0.05)
     os.ftruncate(fd, 0)

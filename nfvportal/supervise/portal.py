@@ -176,14 +176,14 @@ class Portal:
     def _start_postgres(self, postgres: Postgres) -> Child:
         started_s = time.monotonic()
         if postgres.initialise():
-            self.say(f"  {'postgres data made':<18} {time.monotonic() - started_s:5.1f} s")
+            self.say(f"  {'postgres initdb':<18} {time.monotonic() - started_s:5.1f} s")
         return self.supervisor.start(postgres_spec(postgres, self._env))
 
     def _note_prepared(self, answer: bytes) -> None:
         try:
             report = json.loads(answer)
         except ValueError as error:
-            raise SuperviseError(f"prepare gave no report: {answer[:200]!r}") from error
+            raise SuperviseError(f"prepare returned no report: {answer[:200]!r}") from error
         for name, took_s in report["steps"]:
             self.say(f"  {name:<18} {took_s:5.1f} s")
         self.password = report["password"]
@@ -228,7 +228,7 @@ class Portal:
         """
         password = self.password or self._given_env.get("NFV_CHECK_PASSWORD", "")
         if not password:
-            raise SuperviseError("This portal has its administrator already: give NFV_CHECK_PASSWORD.")
+            raise SuperviseError("This portal already has an administrator. Set NFV_CHECK_PASSWORD.")
         self.say("Check:")
         command = [sys.executable, "-m", "nfvportal.supervise.check", "--url", self.url]
         if self.options.demo and self.paths.lab_socket.exists():

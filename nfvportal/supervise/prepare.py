@@ -82,8 +82,8 @@ def wait_for_servers() -> None:
 def main() -> None:
     """Do all steps and report."""
     parser = argparse.ArgumentParser(description="Prepare the portal's database.")
-    parser.add_argument("--demo", action="store_true", help="put the demo inventory in")
-    parser.add_argument("--copies", type=specs_read, default=[], help="first start these, as copies: JSON")
+    parser.add_argument("--demo", action="store_true", help="create the demo inventory")
+    parser.add_argument("--copies", type=specs_read, default=[], help="processes to fork first, as JSON")
     parser.add_argument("--progress", action="store_true", help="print progress lines before the report")
     options = parser.parse_args()
     # Standard output carries the report alone; what the steps say goes to the log.

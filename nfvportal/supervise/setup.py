@@ -31,16 +31,16 @@ SYSTEM_TOOLS = {
     "ip": ("iproute2", "the lab (emulated network) will not run"),
     "unshare": ("util-linux", "the lab, and as root the built-in PostgreSQL, will not run"),
     "nsenter": ("util-linux", "the lab (emulated network) will not run"),
-    "nft": ("nftables", "network functions and verdicts that are rules of nftables will not run"),
-    "ngrep": ("ngrep", "network functions of the type ngrep will not run"),
+    "nft": ("nftables", "nftables NFs, MPTCP block rules and breakable lab wires will not work"),
+    "ngrep": ("ngrep", "ngrep NFs will not run"),
 }
 # The same for ``test``.
 TEST_TOOLS: dict[str, tuple[str, str]] = {
-    "tshark": ("tshark", "what it finds in captures is not compared with ours"),
+    "tshark": ("tshark", "capture analysis is not compared with tshark"),
     "ovs-vswitchd": ("openvswitch-switch", "steering over OpenFlow is not tested against a real switch"),
     "nginx": ("nginx-light", "the TLS proxy of an installed portal is not tested"),
-    "keepalived": ("keepalived", "two gateways at one site are not tested"),
-    "dnsmasq": ("dnsmasq-base", "hosts that get their addresses from a gateway are not tested"),
+    "keepalived": ("keepalived", "standby gateways are not tested"),
+    "dnsmasq": ("dnsmasq-base", "DHCP on gateways is not tested"),
     "wg": ("wireguard-tools", "tunnels between gateways are not tested"),
     "wireguard-go": (
         "wireguard-go",
@@ -141,7 +141,7 @@ def apt_install(packages: list[str]) -> None:
     command = ["apt-get", "install", "-y", "-q", "--no-install-recommends", *packages]
     services = [SERVICES_OFF[package] for package in packages if package in SERVICES_OFF]
     with services_denied() if services else contextlib.nullcontext():
-        run(command, f"apt-get install {names}", f"Install {names} by hand, then try again.", env)
+        run(command, f"apt-get install {names}", f"Install {names} manually, then try again.", env)
     for service in services:
         # Nor at the next start of the machine; works with and without systemd.
         subprocess.run(["update-rc.d", service, "disable"], check=False, capture_output=True)
@@ -153,7 +153,7 @@ def want_packages(packages: list[str], without_them: str) -> None:
         try:
             apt_install(packages)
         except SetupError as error:
-            print(f"  {error}\n  Going on: without {' '.join(packages)}, {without_them}.")
+            print(f"  {error}\n  Continuing: without {' '.join(packages)}, {without_them}.")
         return
     print(f"  Missing: {' '.join(packages)}. Without it, {without_them}.")
     print(f"  As root: apt-get install {' '.join(packages)}")
@@ -316,7 +316,7 @@ def npm_command() -> list[str]:
         if works and major.isdigit() and int(major) >= NODE_MAJOR_MIN:
             return [npm]
     if not (VENV / "bin" / "npm").exists():
-        packages_install("node.txt", "Node from requirements/node.txt (this machine has no fit npm)")
+        packages_install("node.txt", "Node from requirements/node.txt (this machine has no suitable npm)")
     return [str(VENV / "bin" / "npm")]
 
 
@@ -345,12 +345,12 @@ def engines_ensure() -> None:
         try:
             run(
                 [str(VENV_PYTHON), "-m", f"{package}.warming"],
-                f"loops of {package}",
+                f"kernels of {package}",
                 "",
                 clean_environment(),
             )
         except SetupError as error:
-            print(f"  {error}\n  Going on: the first use of {package} compiles them.")
+            print(f"  {error}\n  Continuing: the first use of {package} compiles them.")
 
 
 def lock_make() -> None:
@@ -448,7 +448,7 @@ def main(arguments: list[str]) -> int:
         print(error, file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print("\nInterrupted; the next run goes on from here.", file=sys.stderr)
+        print("\nInterrupted; the next run continues from here.", file=sys.stderr)
         return 130
     return 0
 

@@ -169,21 +169,19 @@ class Supervisor:
             return
         if code is not None:
             reason = (
-                f"ended with exit code {code}" if code >= 0 else f"was ended by {signal.Signals(-code).name}"
+                f"exited with code {code}" if code >= 0 else f"was killed by {signal.Signals(-code).name}"
             )
-            raise SuperviseError(
-                f"{spec.name} {reason}. It said last:\n{child.tail()}\nLog: {child.log_path}"
-            )
+            raise SuperviseError(f"{spec.name} {reason}. Last output:\n{child.tail()}\nLog: {child.log_path}")
         if time.monotonic() - max(child.started_s, self._limits_from_s) > spec.ready_within_s:
             raise SuperviseError(
-                f"{spec.name} is not ready after {spec.ready_within_s:.0f} s. It said last:\n"
+                f"{spec.name} is not ready after {spec.ready_within_s:.0f} s. Last output:\n"
                 f"{child.tail()}\nLog: {child.log_path}"
             )
 
     def _give_up(self, child: Child) -> None:
         child.state = "gone"
         self._tell_janitor(f"-{child.pid}\n")
-        self.say(f"  {child.spec.name:<18} not on this machine:\n{child.tail()}")
+        self.say(f"  {child.spec.name:<18} unavailable on this machine:\n{child.tail()}")
 
     def begin_task(
         self,
@@ -242,7 +240,7 @@ class Supervisor:
         if task.poll() != 0:
             log = self.logs / f"{name}.log"
             tail = "\n".join(log.read_text(errors="replace").strip().splitlines()[-LOG_TAIL_LINES:])
-            raise SuperviseError(f"{name} failed. It said last:\n{tail}\nLog: {log}")
+            raise SuperviseError(f"{name} failed. Last output:\n{tail}\nLog: {log}")
         self._tell_janitor(f"-{task.pid}\n")
         return rest
 
@@ -295,7 +293,7 @@ class Supervisor:
         self._tell_janitor(f"-{child.pid}\n")
         child.note_crash(now_s)
         reason = f"exit code {code}" if code >= 0 else signal.Signals(-code).name
-        self.say(f"{child.spec.name} ended ({reason}); starts again in {child.restart_at_s - now_s:.1f} s")
+        self.say(f"{child.spec.name} exited ({reason}); restarting in {child.restart_at_s - now_s:.1f} s")
         if code >= 0 and (tail := child.tail()):
             self.say("  | " + tail.replace("\n", "\n  | "))
 
@@ -304,15 +302,15 @@ class Supervisor:
         stopped = {group for group, state in janitor.group_states() if state == "T"}
         for child in self.children:
             if child.pid in stopped & self._stopped:
-                self.say(f"{child.spec.name} was stopped by a signal; it goes on")
+                self.say(f"{child.spec.name} was stopped by a signal; resuming it")
                 os.killpg(child.pid, signal.SIGCONT)
         self._stopped = stopped
 
     def _check_restarted(self, child: Child, now_s: float) -> None:
         if child.check_ready():
-            self.say(f"{child.spec.name} is back ({child.took_s:.1f} s)")
+            self.say(f"{child.spec.name} restarted ({child.took_s:.1f} s)")
         elif now_s - child.started_s > child.spec.ready_within_s:
-            self.say(f"{child.spec.name} is not ready after {child.spec.ready_within_s:.0f} s; starts again")
+            self.say(f"{child.spec.name} is not ready after {child.spec.ready_within_s:.0f} s; restarting")
             child.kill_group()
 
     def _trim_logs(self) -> None:
@@ -326,7 +324,7 @@ class Supervisor:
                 try:
                     old.write_bytes(path.read_bytes())
                 except OSError as error:
-                    self.say(f"the old part of {path} is lost: {error}")
+                    self.say(f"could not rotate {path}: {error}")
                     old.unlink(missing_ok=True)
                 os.truncate(path, 0)
 

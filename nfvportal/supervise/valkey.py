@@ -88,5 +88,5 @@ def wait_for_url(url: str, within_s: float) -> None:
     deadline_s = time.monotonic() + within_s
     while not valkey_answers(url):
         if time.monotonic() > deadline_s:
-            raise SuperviseError(f"The server of VALKEY_URL does not answer within {within_s:.0f} s")
+            raise SuperviseError(f"The server at VALKEY_URL did not respond within {within_s:.0f} s")
         time.sleep(0.1)

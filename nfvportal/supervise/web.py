@@ -81,7 +81,7 @@ def main() -> None:
     """Import the portal, wait for the gate to open, serve until SIGTERM."""
     parser = argparse.ArgumentParser(description="Serve the portal on inherited listening sockets.")
     parser.add_argument("--fd", type=int, action="append", default=[], help="listening socket (repeatable)")
-    parser.add_argument("--port", type=int, help="listen here on 127.0.0.1, for a proxy on this machine")
+    parser.add_argument("--port", type=int, help="port on 127.0.0.1, for a local reverse proxy")
     parser.add_argument("--gate-fd", type=int, help="serve when this pipe closes (the database is ready)")
     options = parser.parse_args()
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")

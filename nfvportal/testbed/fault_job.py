@@ -20,7 +20,7 @@ def run(job: JobHandle) -> dict[str, Any]:
             link=link, kind=job.params["kind"], value=job.params.get("value"), actor=actor
         )
         if duration_s is None:
-            job.progress(1.0, f"{link} stays broken until it is restored")
+            job.progress(1.0, f"The fault on {link} lasts until it is cleared")
             return {"link": link, "started_at_s": started_s, "cleared_at_s": None}
         cleared_s = _hold(job, link, started_s, float(duration_s), actor)
     except (LabUnavailable, LabRefused) as error:
@@ -32,7 +32,7 @@ def _hold(job: JobHandle, link: str, started_s: float, duration_s: float, actor:
     """Wait with progress, mend the link also when the job is cancelled, and return when it was mended."""
     try:
         while (left_s := started_s + duration_s - time.time()) > 0:
-            job.progress(1 - left_s / max(duration_s, STEP_S), f"{link} is broken for another {left_s:.0f} s")
+            job.progress(1 - left_s / max(duration_s, STEP_S), f"The fault on {link} ends in {left_s:.0f} s")
             job.checkpoint()
             time.sleep(min(STEP_S, left_s))
     except JobCancelled:

@@ -117,7 +117,7 @@ def test_a_stopped_part_goes_on_and_nothing_is_lost(operator: Operator, name: st
     operator.stop(name)
     cut_at_s = operator.lab.fault(link, "blackhole", duration_s=BROKEN_S)["at_s"]
     wait_recorded(operator, link, cut_at_s)
-    told = f"{name} was stopped by a signal; it goes on"
+    told = f"{name} was stopped by a signal; resuming it"
     wait_until(lambda: told in operator.portal.output_path.read_text(), told)
 
 

@@ -61,7 +61,7 @@ def test_a_mistake_is_one_clear_line(branch_lab: LabClient, words: tuple[str, ..
 
 
 def test_without_a_lab_it_says_so() -> None:
-    with pytest.raises(CommandError, match="no lab answers at"):
+    with pytest.raises(CommandError, match="no lab is running at"):
         lab_command(LabClient("/nonexistent/lab.sock"), "status")
 
 

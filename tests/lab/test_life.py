@@ -72,7 +72,7 @@ def test_down_ends_it_in_order(lab: Lab) -> None:
     client.wait_until_down()
     assert process.wait(timeout=PATIENCE_S) == 0
     assert_nothing_left(directory)
-    with pytest.raises(LabUnavailable, match="no lab answers"):
+    with pytest.raises(LabUnavailable, match="no lab is running"):
         client.status()
 
 

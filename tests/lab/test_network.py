@@ -255,7 +255,7 @@ def test_exec_reports_output_code_and_time_out(branch_lab: LabClient) -> None:
 
 def test_a_client_that_leaves_takes_its_command_along(branch_lab: LabClient) -> None:
     impatient = LabClient(branch_lab.socket_path, timeout_s=0.2)
-    with pytest.raises(LabUnavailable, match="no lab answers"):
+    with pytest.raises(LabUnavailable, match="no lab is running"):
         impatient.ask({"op": "exec", "node": "gw-b", "argv": ["sleep", "77"], "timeout_s": 60})
     listing = "cat /proc/[0-9]*/cmdline | tr '\\0' ' '"
     wait_until(

@@ -68,5 +68,5 @@ def test_a_machine_without_etcd_and_nftables_is_told_and_has_the_network(
         programs_told = [node["program"] for node in status["nodes"] if node["program"]]
     assert [program["problem"] for program in programs_told] == [programs.MISSING] * 5
     words = (short_directory / "lab.err").read_text()
-    assert "ctl-1 runs nothing, etcd is missing" in words
+    assert "ctl-1 cannot start its program: etcd is missing" in words
     assert "package nftables" in words

@@ -83,7 +83,7 @@ def test_defaults_of_a_link() -> None:
         ),
         ("links.cable.a", "left", "links.cable.a", "node/interface"),
         ("links.cable.a", "left/eth7", "links.cable.a", "left/eth7 must be an interface"),
-        ("links.cable.b", "left/eth0", "links.cable.b", "already holds link cable"),
+        ("links.cable.b", "left/eth0", "links.cable.b", "already used by link cable"),
         ("nodes.left.kind", "router", "nodes.left.kind", "host, gateway, bridge"),
         ("nodes.left.interfaces", {"type": {}}, "nodes.left.interfaces.type", "ip command"),
         (
@@ -98,7 +98,7 @@ def test_defaults_of_a_link() -> None:
             "nodes.left.interfaces.eth0.addresses[0]",
             "10.1.1.10/24",
         ),
-        ("nodes.left.interfaces.eth1", {}, "nodes.left.interfaces.eth1", "must hold a link"),
+        ("nodes.left.interfaces.eth1", {}, "nodes.left.interfaces.eth1", "must be connected to a link"),
         (
             "nodes.left.routes",
             [{"to": "10.1.0.1/16", "via": "10.0.0.2"}],
@@ -109,14 +109,14 @@ def test_defaults_of_a_link() -> None:
         ("nodes.left.routes", [{"to": "default"}], "nodes.left.routes[0].via", "is required"),
         ("nodes.left.roles", ["gateway"], "nodes.left.roles[0]", "must match"),
         ("nodes.left.program", ["sleep"], "nodes.left.program[0]", "must be one of etcd"),
-        ("nodes.left.program", "etcd", "nodes.left.program", "list of 1 to 64 words"),
+        ("nodes.left.program", "etcd", "nodes.left.program", "list of 1 to 64 arguments"),
         (
             "nodes.left",
             {"kind": "host", "interfaces": {"eth0": {}}, "program": ["etcd"]},
             "nodes.left.program",
             "address",
         ),
-        ("links.cable.breakable", True, "links.cable.breakable", "an emulated link always is"),
+        ("links.cable.breakable", True, "links.cable.breakable", "an emulated link is always breakable"),
         ("nodes.Left!", {}, "nodes.Left!", "must match"),
         ("nodes", [], "nodes", "mapping of 1 to 64 names"),
         ("links", {}, "links", "mapping of 1 to 128 names"),
@@ -207,7 +207,7 @@ def test_a_recorded_link_has_the_times_of_its_files_and_the_mean_rate_of_the_slo
         ("1\n\n2", {}, "trace.ab", "line 2 of"),
         ("", {}, "trace.ab", "must end with a time after 0"),
         ("0\n0", {}, "trace.ab", "must end with a time after 0"),
-        ("1", {"rate_bps": 1_000_000}, "rate_bps", "must be left out"),
+        ("1", {"rate_bps": 1_000_000}, "rate_bps", "must be omitted"),
         ("1", {"trace": "phone.up"}, "trace", "must be an object"),
         ("1", {"trace": {"ab": "phone.up"}}, "trace.ba", "is required"),
         ("1", {"trace": {"ab": "phone.up", "ba": "phone"}}, "trace.ba", "readable text file"),
@@ -274,7 +274,7 @@ def test_topologies_are_joined_when_they_share_no_name() -> None:
         node.name for name in ("branch", "datacenter") for node in load_topology(name).nodes
     }
     assert both.host_pairs == load_topology("branch").host_pairs, "nobody reaches over to the other"
-    with pytest.raises(InvalidInputError, match="names of their own"):
+    with pytest.raises(InvalidInputError, match="unique names"):
         load_topology("branch+branch")
     with pytest.raises(InvalidInputError) as caught:
         load_topology("branch+nowhere")

@@ -122,7 +122,7 @@ class SiteOperator:
         )
         said = self.start(device, "sh", "-c", command)
         try:
-            wait_until(lambda: "has joined" in said.read_text(), f"{device} joins")
+            wait_until(lambda: "is enrolled" in said.read_text(), f"{device} joins")
         except AssertionError as error:
             raise AssertionError(f"{error}: {said.read_text()}") from None
 

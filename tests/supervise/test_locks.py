@@ -50,7 +50,7 @@ def holder(paths: Paths) -> Iterator["subprocess.Popen[str]"]:
 
 def test_second_supervisor_is_told_who_holds_the_state(paths: Paths, holder: "subprocess.Popen[str]") -> None:
     assert supervisor_pid(paths) == holder.pid
-    with pytest.raises(SuperviseError, match=f"already runs.*process {holder.pid}"):
+    with pytest.raises(SuperviseError, match=f"already running.*process {holder.pid}"):
         supervisor_lock(paths)
 
 
@@ -70,7 +70,7 @@ def test_new_supervisor_waits_for_the_leftovers_of_a_killed_one(paths: Paths) ->
     dead.wait()
     os.ftruncate(fd, 0)
     os.pwrite(fd, str(dead.pid).encode(), 0)
-    with pytest.raises(SuperviseError, match="do not end"):
+    with pytest.raises(SuperviseError, match="still running"):
         supervisor_lock(paths, leftovers_within_s=0.1)
     os.close(fd)
     os.close(supervisor_lock(paths, leftovers_within_s=0.1))
@@ -86,7 +86,7 @@ def test_zombies_are_not_alive() -> None:
 def test_port_in_use_names_the_port_and_the_way_out() -> None:
     with tcp_listen("127.0.0.1", 0) as taken:
         port = taken.getsockname()[1]
-        with pytest.raises(SuperviseError, match=rf"(?s)Port {port} .*in use.*PORT=8080 make run"):
+        with pytest.raises(SuperviseError, match=rf"(?s)Port {port} .*in use.*PORT=8080"):
             tcp_listen("127.0.0.1", port)
 
 

@@ -118,7 +118,7 @@ def test_interrupted_initialisation_starts_over(paths: Paths) -> None:
 
 def test_data_of_another_major_version_are_refused_untouched(postgres: Postgres) -> None:
     (postgres.data / "PG_VERSION").write_text("12\n")
-    with pytest.raises(SuperviseError, match="made by PostgreSQL 12"):
+    with pytest.raises(SuperviseError, match="created by PostgreSQL 12"):
         postgres.initialise()
 
 

@@ -155,7 +155,7 @@ def test_loops_that_cannot_be_compiled_now_are_told_and_stop_nothing(
     setup.engines_ensure()
     said = capsys.readouterr().out
     assert "no place" in said
-    assert "Going on: the first use of apps.demo.engine compiles them." in said
+    assert "Continuing: the first use of apps.demo.engine compiles them." in said
 
 
 def test_failed_step_shows_the_end_of_what_it_said() -> None:

@@ -74,7 +74,7 @@ def test_ready_children_are_announced_with_their_time(supervisor: Supervisor, sa
 
 def test_a_child_that_fails_to_start_is_an_error_with_its_last_words(supervisor: Supervisor) -> None:
     child = supervisor.start(spec("bad", FAILS))
-    with pytest.raises(SuperviseError, match=r"(?s)bad ended with exit code 3.*no such thing.*bad\.log"):
+    with pytest.raises(SuperviseError, match=r"(?s)bad exited with code 3.*no such thing.*bad\.log"):
         supervisor.wait_ready([child])
 
 
@@ -99,8 +99,8 @@ def test_a_killed_child_comes_back(supervisor: Supervisor, said: Said) -> None:
     os.kill(first, signal.SIGKILL)
     tick_until(supervisor, lambda: child.restart_count == 1 and child.state == "ready", "restart")
     assert child.pid != first
-    assert "one ended (SIGKILL)" in said.text()
-    assert "one is back" in said.text()
+    assert "one exited (SIGKILL)" in said.text()
+    assert "one restarted" in said.text()
 
 
 def test_what_a_killed_child_had_started_ends_with_it(supervisor: Supervisor) -> None:
@@ -120,7 +120,7 @@ def test_a_stopped_child_goes_on(supervisor: Supervisor, said: Said) -> None:
     for now_s in (0.0, STOPPED_CHECK_EVERY_S):
         supervisor.tick(time.monotonic() + now_s)
     wait_until(lambda: (child.pid, "T") not in group_states(), "it goes on")
-    assert "one was stopped by a signal; it goes on" in said.text()
+    assert "one was stopped by a signal; resuming it" in said.text()
     assert child.restart_count == 0
 
 

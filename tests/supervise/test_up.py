@@ -113,7 +113,7 @@ def test_second_start_on_the_same_data_is_refused(place: Place) -> None:
     second, second_path = place.up()
     assert second.wait(timeout=120) == 1
     place.started.remove(second)
-    assert f"already runs on {place.paths.state} (process {process.pid})" in second_path.read_text()
+    assert f"already running on {place.paths.state} (process {process.pid})" in second_path.read_text()
 
 
 def test_a_killed_portal_starts_again_at_once_and_keeps_the_data(place: Place) -> None:

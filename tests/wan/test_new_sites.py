@@ -93,7 +93,7 @@ def test_links_over_the_internet_need_an_address_at_the_headquarters(
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        ({"name": "Big Site"}, "must be 1 to 64 of a-z"),
+        ({"name": "Big Site"}, "must be 1 to 64 characters"),
         ({"name": "hq"}, "already exists"),
         ({"networks": "10.12.1.1/24"}, "the prefix is 10.12.1.0/24"),
         ({"networks": "10.12.1.0/24, 10.12.0.0/16"}, "overlaps 10.12.1.0/24"),

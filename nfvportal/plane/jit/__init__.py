@@ -19,5 +19,5 @@ A build runs in its own process, never at real-time priority, and holds the lock
 parallel. A cache key covers the kernel's file and all project files that it imports with ``from ... import``, directly
 or not, because numba's own cache watches only the first. The cache is the first writable one of ``$NFV_CACHE_DIR``,
 ``$NUMBA_CACHE_DIR/nfvportal``, ``__pycache__/kernels`` in a checkout, ``$XDG_CACHE_HOME/nfvportal`` and a private
-temporary directory. It can be deleted while nothing runs. Its files are executed, so only trusted users may write to it.
+temporary directory. It can be deleted while nothing runs. Its files are executed, so restrict write access.
 """

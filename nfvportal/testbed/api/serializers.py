@@ -9,7 +9,7 @@ MAX_DURATION_S = 3600
 
 
 class FaultSerializer(StrictSerializer):
-    """A fault to inject; without ``duration_s`` it stays until it is cleared."""
+    """A fault to inject. Without `duration_s` it lasts until it is cleared."""
 
     link = serializers.CharField(max_length=64)
     kind = serializers.ChoiceField(choices=sorted(FAULT_KINDS))

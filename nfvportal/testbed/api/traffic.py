@@ -24,7 +24,7 @@ class TrafficSenderSerializer(StrictSerializer):
     """The senders with one agent role."""
 
     role = serializers.CharField()
-    is_heavy = serializers.BooleanField(help_text="false: they send a trickle")
+    is_heavy = serializers.BooleanField(help_text="true at full rate, false at the idle rate")
     requested_until = serializers.DateTimeField(allow_null=True)
 
 

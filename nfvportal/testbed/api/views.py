@@ -30,7 +30,7 @@ class LabView(APIView):
         """Check role, switch and filters before every request."""
         super().initial(request, *args, **kwargs)
         if not settings.LAB_ENABLED:
-            raise Http404("the lab is switched off here (LAB_ENABLED)")
+            raise Http404("the lab is disabled (LAB_ENABLED)")
         check_filters(request, (), paged=False)
 
     def handle_exception(self, exc: Exception) -> Response:
@@ -54,7 +54,7 @@ class TopologyView(APIView):
 
     @extend_schema(operation_id="lab_topologies", responses=OpenApiTypes.OBJECT)
     def get(self, request: Request) -> Response:
-        """Return the names of the topologies that the lab knows."""
+        """List the built-in topologies."""
         check_filters(request, (), paged=False)
         return Response({"topologies": list_topologies()})
 
@@ -64,7 +64,7 @@ class FaultsView(LabView):
 
     @extend_schema(operation_id="lab_faults", responses=OpenApiTypes.OBJECT)
     def get(self, request: Request) -> Response:
-        """Return the faults that are active."""
+        """List the active faults."""
         status = lab().status()
         broken = [*status["links"], *status["pairs"]]
         return Response({"faults": {item["name"]: item["fault"] for item in broken if item["fault"]}})
@@ -75,7 +75,7 @@ class FaultsView(LabView):
         responses={202: OpenApiResponse(JobSerializer)},
     )
     def post(self, request: Request) -> Response:
-        """Start a job that breaks a link, for ``duration_s`` or until the fault is cleared."""
+        """Start a job that injects a fault on a link, for `duration_s` or until it is cleared."""
         serializer = FaultSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         assert isinstance(request.user, User)
@@ -88,7 +88,7 @@ class FaultView(LabView):
 
     @extend_schema(operation_id="lab_fault_clear", request=None, responses=OpenApiTypes.OBJECT)
     def delete(self, request: Request, link: str) -> Response:
-        """Restore the link; restoring a whole one does no harm."""
+        """Clear the link's fault. Succeeds also if it has none."""
         actor = request.user.get_username()
         cleared_s = fault_clear(link=link, actor=actor)
         audit_record(

@@ -54,7 +54,7 @@ def test_collector_is_told_whom_to_hear_and_says_why_it_does_not(
     expect(said.get_by_role("status")).to_contain_text("2 exporters")
     # This agent was started with other roles; who starts it without a list of roles offers all.
     expect(row.locator(".state")).to_have_text("not listening")
-    expect(row.locator(".why")).to_contain_text("this agent offers wan.gateway")
+    expect(row.locator(".why")).to_contain_text("only these roles: wan.gateway")
     assert_fits_and_reads(page, "/mptcp/ with a collector")
     assert_devices_are_read_on_a_phone(page)
     portal.manage("shell", "--command", ROLES_OF_GW_B.format("[]"))

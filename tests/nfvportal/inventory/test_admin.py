@@ -127,7 +127,7 @@ def test_changes_are_audited_with_the_name_of_who_made_them(client: Client) -> N
 def test_odd_input_comes_back_with_the_form(client: Client) -> None:
     answer = client.post("/admin/inventory/site/add/", {"name": "Not A Name"})
     assert answer.status_code == 200
-    assert "must be 1 to 64 of a-z" in answer.content.decode()
+    assert "must be 1 to 64 characters" in answer.content.decode()
     link = Link.objects.get(name="fiber")
     fields = {"name": "fiber", "kind": "wan", "a": link.a_id, "b": link.a_id, "capacity_bps": 1}
     assert client.post(f"/admin/inventory/link/{link.pk}/change/", fields).status_code == 200

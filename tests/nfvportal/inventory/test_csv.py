@@ -78,15 +78,15 @@ FAULTS: list[tuple[str, str]] = [
     ("site,kind\nhq,host\n", "header: the columns name are missing; known: name, site, kind, roles, note"),
     ("name,site\na,hq\n", "line 2 kind: This field is required"),
     (f"{HEADER},colour\n", "header: unknown columns 'colour'"),
-    (f"{HEADER},name\n", "header: must not name a column twice"),
+    (f"{HEADER},name\n", "header: must not contain a column twice"),
     (f"{HEADER}\na,hq,host,\n", "line 2: must have 5 columns"),
     (f"{HEADER}\na,hq,host,,,,\n", "line 2: must have 5 columns"),
     (f"{HEADER}\na,nowhere,host,,\n", "line 2 site: Object with name=nowhere does not exist"),
-    (f"{HEADER}\nA b,hq,host,,\n", "line 2 name: must be 1 to 64 of a-z"),
+    (f"{HEADER}\nA b,hq,host,,\n", "line 2 name: must be 1 to 64 characters"),
     (f"{HEADER}\n,hq,host,,\n", "line 2 name: "),
     (f"{HEADER}\na,hq,teapot,,\n", "line 2 kind: must be one of "),
     (f"{HEADER}\na,hq,host,brew,\n", "line 2 roles: must be a list of these"),
-    (f"{HEADER}\na,hq,host,wan.host wan.host,\n", "line 2 roles: must not name a role twice"),
+    (f"{HEADER}\na,hq,host,wan.host wan.host,\n", "line 2 roles: must not contain a role twice"),
     (f"{HEADER}\na,hq,host,,x\x00y\n", "line 2 note: Null characters are not allowed"),
     (f"{HEADER}\na,hq,host,,\ud800\n", "line 2 note: Surrogate characters are not allowed"),
     (
@@ -238,7 +238,7 @@ def test_admin_page_tells_the_faults(content: bytes, words: str) -> None:
 
 def test_admin_page_imports_with_or_without_a_rehearsal() -> None:
     content = f"\ufeff{HEADER}\nnew,hq,host,,\n".encode()
-    assert "Would be 1 created" in _upload(content, dry_run="on").content.decode()
+    assert "Dry run: 1 created" in _upload(content, dry_run="on").content.decode()
     assert Device.objects.count() == 1
     from django.contrib.auth.models import User
 

@@ -115,7 +115,7 @@ def test_a_spec_beyond_the_limit_is_refused_where_it_is_stored(monkeypatch: pyte
     marked_reconcile()
     (answer,) = answers_of([device.pk])
     assert (answer.word, answer.revision) == ("incomplete", 0)
-    assert "a device takes at most 40" in answer.reason
+    assert "the limit is 40" in answer.reason
     assert desired_frames(device.pk, {}) == []
 
 

@@ -118,14 +118,11 @@ def test_a_device_at_work_is_not_deleted_and_one_that_is_away_is_remembered(devi
 
     with pytest.raises(InvalidInputError) as refused:
         entity_delete(entity=device, actor=None)
-    assert str(refused.value) == "roles: gw works as wan.gateway: take its roles away first, then delete it"
+    assert str(refused.value) == "roles: gw is active as wan.gateway: remove its roles before deleting it"
     assert refused.value.limit in admin.post(address, {"post": "yes"}).content.decode()
     device.roles = []
     entity_save(entity=device, actor=None)
-    assert (
-        "what it was told stays in force there until it is connected again"
-        in admin.get(address).content.decode()
-    )
+    assert "its configuration stays in effect until it reconnects" in admin.get(address).content.decode()
     admin.post(address, {"post": "yes"})
     assert not Device.objects.exists()
     assert FormerDevice.objects.get().token_hash == "0" * 64

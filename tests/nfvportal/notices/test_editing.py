@@ -76,7 +76,7 @@ def test_the_only_site_of_a_recipient_is_not_deleted_since_it_would_hear_of_all(
         answer = client.delete(f"/api/v1/inventory/sites/{site.pk}/", headers={"If-Match": "*"})
         assert answer.status_code == status, answer.content
     assert (
-        "ulm is the only site of recipient noc, and none means all; choose another" in answer.content.decode()
+        "ulm is the only site of recipient noc, and an empty selection means all" in answer.content.decode()
     )
     assert (
         "recipient noc"

@@ -479,7 +479,7 @@ async def test_a_deleted_device_that_comes_back_undoes_what_it_was_told(
     assert set(json.loads(kept.read_text())) == {"test.echo"}
     async with running_agent(server, tmp_path):
         (refused,) = await _event_count("inventory.agent_refused", 1)
-        assert refused.data["reason"].endswith("it has undone all it was told")
+        assert refused.data["reason"].endswith("its configuration has been removed")
         assert json.loads(kept.read_text()) == {}
 
 

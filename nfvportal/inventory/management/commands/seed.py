@@ -12,21 +12,21 @@ from nfvportal.inventory.seeds import seed_demo, seeds_forget
 class Command(BaseCommand):
     """Safe to repeat: what users changed or deleted stays that way."""
 
-    help = "Put demo data in: the devices, links and traffic of the lab's topologies."
+    help = "Create the demo's devices, links and traffic from the lab's topologies."
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         """Declare the command's arguments."""
+        parser.add_argument("--demo", action="store_true", help="required: confirms that demo data is wanted")
         parser.add_argument(
-            "--demo", action="store_true", help="the only set there is; asked for by name on purpose"
+            "--restore", action="store_true", help="also recreate demo objects that users deleted"
         )
-        parser.add_argument("--restore", action="store_true", help="also create again what users deleted")
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Seed."""
         if not options["demo"]:
-            raise CommandError("say --demo: this writes demo devices and links into the inventory")
+            raise CommandError("--demo is required: this writes demo devices and links into the inventory")
         if options["restore"]:
             seeds_forget()
         seed_demo(settings.AGENTS_DIR, settings.LAB_TOPOLOGY)
         if options["verbosity"]:
-            self.stdout.write("demo inventory is in place")
+            self.stdout.write("Demo inventory created.")

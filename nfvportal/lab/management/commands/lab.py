@@ -19,7 +19,7 @@ from nfvportal.lib.errors import InvalidInputError
 class Command(BaseCommand):
     """Bring the lab up or ask a running one."""
 
-    help = "The test bed of network namespaces: up, down, status, exec NODE -- CMD, fault, clear, topologies."
+    help = "Control the lab, an emulated network of Linux namespaces."
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -28,31 +28,35 @@ class Command(BaseCommand):
             "--socket", type=Path, default=settings.LAB_SOCKET, help="the lab's control socket"
         )
         commands = parser.add_subparsers(dest="operation", required=True)
-        up = commands.add_parser("up", help="bring a topology up and stay until Ctrl-C")
-        up.add_argument("--topology", default="branch")
+        up = commands.add_parser("up", help="run a topology in the foreground until Ctrl-C")
+        up.add_argument("--topology", default="branch", help="topology names joined by +, or a .yml file")
         up.add_argument(
             "--portal", default=f"unix:{settings.PATHS.web_socket}", help="unix:/path, ws://host:port, none"
         )
         up.add_argument("--no-agents", action="store_true", help="start no agents")
-        commands.add_parser("down", help="end the running lab")
-        commands.add_parser("status", help="nodes, links, faults, counters").add_argument(
-            "--json", action="store_true"
+        commands.add_parser("down", help="stop the running lab")
+        commands.add_parser("status", help="show nodes, links, faults and counters").add_argument(
+            "--json", action="store_true", help="print JSON"
         )
         execute = commands.add_parser("exec", help="run a command in a node")
-        execute.add_argument("node")
-        execute.add_argument("--timeout", type=float, default=60.0, metavar="SECONDS")
+        execute.add_argument("node", help="name of the node")
+        execute.add_argument(
+            "--timeout", type=float, default=60.0, metavar="SECONDS", help="time limit (default 60)"
+        )
         execute.add_argument("argv", nargs="+", help="the command, after --")
-        fault = commands.add_parser("fault", help="start a fault on a link")
-        fault.add_argument("link")
-        fault.add_argument("kind", choices=sorted(FAULT_KINDS))
+        fault = commands.add_parser("fault", help="inject a fault on a link")
+        fault.add_argument("link", help="name of the link, or HOST~HOST")
+        fault.add_argument("kind", choices=sorted(FAULT_KINDS), help="type of fault")
         fault.add_argument(
             "value", type=float, nargs="?", help="ratio for loss, ms for delay, bit/s for rate, s for flap"
         )
         fault.add_argument(
-            "--duration", type=float, metavar="SECONDS", help="restore the link after this time"
+            "--duration", type=float, metavar="SECONDS", help="clear the fault after this time"
         )
-        fault.add_argument("--seed", type=int, help="seed of random losses")
-        commands.add_parser("clear", help="restore a link").add_argument("link")
+        fault.add_argument("--seed", type=int, help="seed for random packet loss")
+        commands.add_parser("clear", help="clear a link's fault").add_argument(
+            "link", help="name of the link"
+        )
         commands.add_parser("topologies", help="list the topologies")
 
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -66,7 +70,7 @@ class Command(BaseCommand):
 
     def _up(self, options: dict[str, Any]) -> None:
         if not settings.LAB_ENABLED:
-            raise CommandError("the lab is switched off: set LAB_ENABLED=1")
+            raise CommandError("the lab is disabled: set LAB_ENABLED=1")
         settings.PATHS.make_directories()
         argv = [sys.executable, "-m", "nfvportal.lab", "up", "--topology", options["topology"]]
         argv += [
@@ -100,7 +104,7 @@ class Command(BaseCommand):
         self.stdout.write(result["stdout"], ending="")
         self.stderr.write(result["stderr"], ending="", style_func=str)
         if result["timed_out"]:
-            raise CommandError(f"ended after {options['timeout']:g} s", returncode=124)
+            raise CommandError(f"timed out after {options['timeout']:g} s", returncode=124)
         if result["exit_code"]:
             sys.exit(result["exit_code"] if result["exit_code"] > 0 else 128 - result["exit_code"])
 
@@ -123,7 +127,7 @@ def format_status(status: dict[str, Any]) -> str:
     """Return the lab's status as text for people."""
     self_test = status["self_test"]
     verdict = "ok" if self_test["ok"] else f"FAILED for {', '.join(self_test['failed'])}"
-    scheduling = "real-time" if status["realtime"] else "ordinary"
+    scheduling = "real-time" if status["realtime"] else "normal"
     lines = [
         f"{status['topology']}: {status['title']}",
         f"reachability {verdict} ({self_test['checked']} directed pairs), {scheduling} scheduling",

@@ -21,7 +21,7 @@ class Command(BaseCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Declare the command's arguments."""
-        parser.add_argument("name", nargs="?", help="only this app")
+        parser.add_argument("name", nargs="?", help="show only this app")
         parser.add_argument("--json", action="store_true", help="print the complete manifests as JSON")
 
     def handle(self, *args: Any, **options: Any) -> None:

@@ -16,11 +16,11 @@ from nfvportal.supervise.errors import SuperviseError
 class Command(BaseCommand):
     """May run at any time. The file is as secret as the portal itself: only its owner can read it."""
 
-    help = "Write the database and the keys of this portal into one file, while it runs."
+    help = "Back up the database and keys to one file. The portal can keep running."
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         """Declare the command's argument."""
-        parser.add_argument("file", type=Path, help="for example portal.tar.gz")
+        parser.add_argument("file", type=Path, help="the file to write, for example portal.tar.gz")
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Write beside the old file, then take its place: a full disk costs no backup."""

@@ -50,26 +50,26 @@ class Command(BaseCommand):
 
     help = (
         "Set up the production portal on this machine: user, database, keys, systemd units, TLS proxy (nginx). "
-        "Repeat it after an update: processes are then replaced one by one."
+        "Run it again after an upgrade to migrate the database and restart the services one at a time."
     )
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Declare the command's arguments."""
         parser.add_argument(
-            "name", nargs="?", default=socket.getfqdn(), help="how browsers and agents call it"
+            "name", nargs="?", default=socket.getfqdn(), help="the portal's DNS name (default: this host's)"
         )
         parser.add_argument(
-            "--database-url", default="", help="PostgreSQL elsewhere; default: the one of this machine"
+            "--database-url", default="", help="URL of an external PostgreSQL database (default: local)"
         )
         parser.add_argument(
-            "--valkey-url", default="", help="Valkey or Redis elsewhere; default: the one of this machine"
+            "--valkey-url", default="", help="URL of an external Valkey or Redis server (default: local)"
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Do all steps, and say each."""
         if os.getuid() != 0:
-            raise CommandError("This changes the system: run it as root, for example with sudo.")
+            raise CommandError("This command changes the system. Run it as root, for example with sudo.")
         name = options["name"]
         if os.environ.get("NFV_STATE_DIR", str(SERVER_STATE_DIR)) != str(SERVER_STATE_DIR):
             raise CommandError(f"A server keeps its data in {SERVER_STATE_DIR}. Unset NFV_STATE_DIR.")
@@ -158,7 +158,7 @@ class Command(BaseCommand):
             "-days", str(CERTIFICATE_DAYS), "-subj", f"/CN={name}", "-addext", f"subjectAltName=DNS:{name}",
             "-keyout", str(TLS / "key.pem"), "-out", str(TLS / "certificate.pem"),
         )  # fmt: skip
-        self._say(f"Browsers will warn of the certificate that was made now: put your own into {TLS}.")
+        self._say(f"Created a self-signed certificate. Replace it with your own in {TLS}.")
 
     def _prepare(self) -> str | None:
         """Bring the tables up to date; return the first administrator's password if there was none."""
@@ -173,7 +173,7 @@ class Command(BaseCommand):
         Workers come first: they throw away tasks whose names they do not know, and the others would send new ones.
         """
         if not Path("/run/systemd/system").exists():
-            self._say(f"systemd does not run here. Start {TARGET} and nginx where it does.")
+            self._say(f"systemd is not running, so nothing was started. Start {TARGET} and nginx once it is.")
             return
         self._run("systemctl", "daemon-reload")
         self._run("systemctl", "enable", "--now", TARGET)
@@ -194,7 +194,7 @@ class Command(BaseCommand):
                 directly.open(f"http://127.0.0.1:{port}/livez", timeout=5).close()
                 return
             time.sleep(0.5)
-        raise CommandError(f"Port {port} does not answer: journalctl -u nfvportal-web@{port} says why.")
+        raise CommandError(f"No response on port {port}. See journalctl -u nfvportal-web@{port}.")
 
     def _write(self, path: Path, text: str) -> None:
         if path.exists() and path.read_text() == text:

@@ -17,15 +17,13 @@ from nfvportal.supervise.errors import SuperviseError
 class Command(BaseCommand):
     """A portal in which somebody worked already needs ``--replace``."""
 
-    help = (
-        "Put a backup in the place of this portal's database and keys. Start its processes again afterwards."
-    )
+    help = "Replace the database and keys with those of a backup. Restart the portal afterwards."
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         """Declare the command's arguments."""
-        parser.add_argument("file", type=Path, help="what manage.py backup wrote")
+        parser.add_argument("file", type=Path, help="a file written by `nfvportal backup`")
         parser.add_argument(
-            "--replace", action="store_true", help="although this portal has devices or users"
+            "--replace", action="store_true", help="overwrite a portal that already has devices or users"
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -34,7 +32,7 @@ class Command(BaseCommand):
         if any(counts.values()) and not options["replace"]:
             found = " and ".join(f"{count} {name}" for name, count in counts.items() if count)
             raise CommandError(
-                f"This portal has {found}, which would be lost. If that is meant, add --replace."
+                f"This portal has {found}, which would be lost. To overwrite them, add --replace."
             )
         connection.close()
         try:
@@ -42,4 +40,6 @@ class Command(BaseCommand):
                 backup_read(file, settings.PATHS, settings.DATABASE_URL)
         except (SuperviseError, OSError) as error:
             raise CommandError(str(error)) from error
-        self.stdout.write("Restored. Start the portal's processes again: its keys changed.")
+        self.stdout.write(
+            "Restored. Run `nfvportal install NAME`, or restart `nfvportal up`, to load the restored keys."
+        )

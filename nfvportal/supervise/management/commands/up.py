@@ -19,7 +19,7 @@ from nfvportal.supervise.setup import SYSTEM_TOOLS, tools_ensure
 
 def _port(text: str) -> int:
     if not text.isdigit() or not 0 <= int(text) <= 65535:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a port: a number from 0 (any free one) to 65535")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a port: use 1 to 65535, or 0 for any free port")
     return int(text)
 
 
@@ -33,9 +33,7 @@ def _absolute(topology: str) -> str:
 class Command(BaseCommand):
     """Exit code 0 after a wanted stop, 1 when something could not start or the check failed."""
 
-    help = (
-        "Start the portal: servers, migrations, web, workers, beat, lab and agents. Ctrl-C stops all of it."
-    )
+    help = "Run the portal in the foreground, with its own PostgreSQL and Valkey. Ctrl-C stops everything."
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
@@ -45,23 +43,26 @@ class Command(BaseCommand):
             "--host", default=host, help="address to listen on (HOST_ADDRESS; default 127.0.0.1)"
         )
         parser.add_argument(
-            "--port", type=_port, default=os.environ.get("PORT") or "8000", help="default PORT or 8000"
+            "--port",
+            type=_port,
+            default=os.environ.get("PORT") or "8000",
+            help="port to listen on (PORT; default 8000)",
         )
         parser.add_argument(
             "--lab",
             action="store_true",
-            help="with the demo: an emulated network with live traffic (LAB_ENABLED=1)",
+            help="start the demo: an emulated network with live traffic (LAB_ENABLED=1)",
         )
         parser.add_argument(
             "--no-lab",
             action="store_true",
-            help="without the emulated network and its agents",
+            help="do not start the emulated network and its agents",
         )
-        parser.add_argument("--no-demo", action="store_true", help="without the demo inventory")
+        parser.add_argument("--no-demo", action="store_true", help="do not create the demo inventory")
         parser.add_argument(
             "--topology",
-            help="with an emulated network and its demo inventory: topologies joined by +, for example "
-            f"{PortalOptions().topology}, which --lab and `make run` start",
+            help="start the lab with these topologies, joined by +; "
+            f"--lab and `make run` use {PortalOptions().topology}",
         )
         parser.add_argument(
             "--check",
@@ -95,7 +96,7 @@ class Command(BaseCommand):
     def _run(self, options: PortalOptions) -> None:
         portal = Portal(Paths.from_env(os.environ), options, os.environ, self._say)
         with portal.running():
-            self._say("Ctrl-C stops it.")
+            self._say("Press Ctrl-C to stop.")
             portal.serve()
 
     def _check(self, options: PortalOptions) -> None:
@@ -110,7 +111,7 @@ class Command(BaseCommand):
             portal = Portal(Paths.from_env(env), replace(options, port=0), env, self._say)
             with portal.running():
                 portal.check()
-        self._say("Check passed; everything has ended again.")
+        self._say("Check passed. All processes have stopped.")
 
     def _say(self, text: str) -> None:
         self.stdout.write(text)
