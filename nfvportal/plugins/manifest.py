@@ -37,6 +37,8 @@ class AgentRole:
         has_urgent_samples: whether samples take the control queue, so that bulk telemetry cannot delay them.
         kernels: a module that compiles the role's kernels. An agent runs it before it switches to a new version.
         has_mergeable_samples: whether the task may receive a device's batches with the same columns as one batch.
+        description: what the role does, as Markdown for the manual.
+        requires: what the device needs for it, as Markdown for the manual.
     """
 
     implementation: str
@@ -47,6 +49,8 @@ class AgentRole:
     has_urgent_samples: bool = False
     kernels: str = ""
     has_mergeable_samples: bool = False
+    description: str = ""
+    requires: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +66,7 @@ class AlarmKind:
         flaps: this many occurrences within an hour open the alarm however short each was; 0: never.
         silence_s: the condition ends when it has not been reported for this long.
         impact: completes a sentence that starts with the names of the affected sites, one or many.
+        description: when the condition holds, as Markdown for the manual.
     """
 
     title: str
@@ -72,6 +77,7 @@ class AlarmKind:
     flaps: int = 5
     silence_s: float = inf
     impact: str = ""
+    description: str = ""
 
 
 @dataclass(frozen=True, slots=True)
