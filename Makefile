@@ -3,7 +3,7 @@ SETUP := @sh nfvportal/supervise/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test quick test-long lint check bench paper lock clean
+.PHONY: help setup run test quick test-long lint check bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
@@ -42,6 +42,10 @@ bench: ## measure every figure beside its goal
 paper: ## claim, paper, peer, ours: the figures of the papers beside ours
 	$(SETUP) test
 	@exec $(PYTHON) manage.py paper
+
+screenshots: ## regenerate the manual's screenshots from the demo
+	$(SETUP) test
+	@exec $(PYTHON) -m tests.manual.screenshots
 
 lock: ## make the hashed locks again from pyproject.toml, requirements/*.in and package.json
 	$(SETUP) lock

@@ -1,10 +1,16 @@
 """The default demo on a whole portal: all four apps become live without help, and traffic follows the browser."""
 
 import json
+import os
+import subprocess
+import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
+from markdown_it import MarkdownIt
 
+from nfvportal.manual.pages import DOCS_DIR
 from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.portal import PortalOptions
 from tests.support.live_demo import LIVE, alarms_opened, chains_pps, live_apps, wan_bps
@@ -44,3 +50,35 @@ def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
         stream.send(json.dumps({"subscribe": ["wan_pair:branch-hq", "chain:inspection"]}))
         wait_until(lambda: wan_bps(portal.ask) > HEAVY_BPS, "the WAN is loaded", every_s=0.5)
         wait_until(lambda: chains_pps(portal.ask) > HEAVY_PPS, "the chains are loaded", every_s=0.5)
+
+
+NEW_TOKEN = """
+from nfvportal.accounts.services import api_token_create
+print(api_token_create(user=User.objects.get(username="admin"), name="tour", days=1, can_write=True)[1])
+"""
+# A fragment of each of the tour's commands, in order, and a query that becomes true once it has had its effect.
+TOUR = {
+    "fiber blackhole": "SELECT count(*) > 0 FROM wan_failover",
+    "etcd3-ring3 blackhole": "SELECT count(*) > 0 FROM alarms_alarm WHERE kind LIKE 'cluster.%'",
+    "clear etcd3-ring3": LIVE["cluster"],
+    "/api/v1/": "SELECT last_used_at IS NOT NULL FROM accounts_apitoken",
+}
+
+
+def test_the_commands_of_the_tour(portal: WholePortal) -> None:
+    environment = {
+        **portal.environment,
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "PORTAL": portal.url.rstrip("/"),
+        "TOKEN": portal.manage("shell", "-v", "0", "-c", NEW_TOKEN).strip(),
+        "no_proxy": "localhost",
+    }
+    tokens = MarkdownIt().parse((DOCS_DIR / "tour.md").read_text())
+    scripts = [token.content for token in tokens if token.type == "fence"]
+    for script, (fragment, effect) in zip(scripts, TOUR.items(), strict=True):
+        assert fragment in script
+        done = subprocess.run(
+            ["sh", "-ec", script], env=environment, text=True, capture_output=True, timeout=120, check=False
+        )
+        assert done.returncode == 0, script + done.stderr
+        wait_until(lambda effect=effect: portal.ask(effect) == [(True,)], fragment, every_s=0.5)
