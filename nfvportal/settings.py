@@ -258,6 +258,10 @@ SPECTACULAR_SETTINGS = {
     "REDOC_DIST": "SIDECAR",
     "COMPONENT_SPLIT_REQUEST": True,
     "ENUM_NAME_OVERRIDES": registry().api_enums,
+    "POSTPROCESSING_HOOKS": [
+        "drf_spectacular.hooks.postprocess_schema_enums",
+        "nfvportal.rest.renamed.describe_renamed_fields",
+    ],
 }
 
 MAX_UPLOAD_BYTES = 10 * 1024 * 1024
