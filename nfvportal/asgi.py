@@ -18,7 +18,7 @@ from django.core.wsgi import get_wsgi_application
 _wsgi = get_wsgi_application()
 if not (settings.FIELD_KEYS and settings.SECRET_KEY):
     raise ImproperlyConfigured(
-        "production needs SECRET_KEY and FIELD_KEYS: run manage.py install, or set both"
+        "production needs SECRET_KEY and FIELD_KEYS: run nfvportal install, or set both"
     )
 
 from nfvportal.bodies import PromptBodies  # noqa: E402  # after django.setup(): consumers import models

@@ -47,28 +47,30 @@ MANIFEST = AppManifest(
     },
     events={
         "alarms.opened": EventType("Alarm opened", "Alarm for {subject}: {words}"),
-        "alarms.closed": EventType("Alarm closed", "The alarm for {subject} is over."),
-        "inventory.device_online": EventType("Device connected", "{device} is connected."),
+        "alarms.closed": EventType("Alarm closed", "The alarm for {subject} closed."),
+        "inventory.device_online": EventType("Device online", "{device} is online."),
         "inventory.device_offline": EventType(
-            "Device silent", "{device} is silent: {reason}.", severity="warning", timeline="unknown"
+            "Device offline", "{device} is offline: {reason}.", severity="warning", timeline="unknown"
         ),
         "inventory.agent_refused": EventType(
-            "Agent refused", "An agent that calls itself {device} was refused: {reason}.", severity="warning"
+            "Agent rejected",
+            "An agent that identified itself as {device} was rejected: {reason}.",
+            severity="warning",
         ),
         "lab.fault_started": EventType(
-            "Fault made in the lab", "{actor} broke {subject} in the lab: {kind}.", timeline="info"
+            "Lab fault injected", "{actor} injected a fault on {subject}: {kind}.", timeline="info"
         ),
-        "lab.fault_cleared": EventType("Fault mended in the lab", "{actor} mended {subject} in the lab."),
+        "lab.fault_cleared": EventType("Lab fault cleared", "{actor} cleared the fault on {subject}."),
     },
     alarms={
         # While both machines run, both reconnect within a minute.
         "inventory.device_twice": AlarmKind(
-            "Two machines speak for one device", "warning", 0, 0, "/devices/{device}/", flaps=0, silence_s=300
+            "Duplicate device identity", "warning", 0, 0, "/devices/{device}/", flaps=0, silence_s=300
         ),
         "notices.not_taken": AlarmKind(
-            "Alarms do not reach somebody", "warning", 60, 0, "/admin/notices/recipient/{recipient}/change/"
+            "Notification delivery failed", "warning", 60, 0, "/admin/notices/recipient/{recipient}/change/"
         ),
-        "jobs.rows_failed": AlarmKind("Work that repeats fails for some things", "warning", 30, 60, "/jobs/"),
+        "jobs.rows_failed": AlarmKind("Periodic task failed", "warning", 30, 60, "/jobs/"),
     },
     metrics=["nfvportal.notices.selectors:alarm_metrics"],
     schedule=[
@@ -94,12 +96,12 @@ MANIFEST = AppManifest(
         Periodic("health.heartbeat_telemetry", 5, "telemetry", "show that the telemetry queue works"),
     ],
     jobs={
-        "lab.fault": JobKind("nfvportal.testbed.fault_job:run", "Fault in the lab"),
+        "lab.fault": JobKind("nfvportal.testbed.fault_job:run", "Lab fault"),
         "inventory.import_csv": JobKind(
-            "nfvportal.inventory.import_job:run", "Import of the inventory", minimum=UserRole.ADMIN
+            "nfvportal.inventory.import_job:run", "Inventory import", minimum=UserRole.ADMIN
         ),
         "inventory.update_agents": JobKind(
-            "nfvportal.inventory.update_job:run", "Update of agents", minimum=UserRole.ADMIN
+            "nfvportal.inventory.update_job:run", "Agent update", minimum=UserRole.ADMIN
         ),
     },
     retention={
@@ -157,6 +159,6 @@ MANIFEST = AppManifest(
     benchmarks={
         "lab": Benchmark("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),
         "demo": Benchmark("tests.benchmarks.demo", "Start-up time and idle CPU of the demo"),
-        "live": Benchmark("tests.benchmarks.live", "From publish to a hundred browsers"),
+        "live": Benchmark("tests.benchmarks.live", "Live stream latency with 100 browsers"),
     },
 )

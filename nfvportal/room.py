@@ -17,8 +17,8 @@ FOLDERS: Final = (
 )
 DISK_FULL: Final = "53100"  # PostgreSQL's code of the error
 _GOES_ON: Final = (
-    "Make room there: all goes on by itself then, without a restart. Until then changes may fail. "
-    "Gateways go on by themselves, and devices keep what they have to tell."
+    "Free some disk space; the portal then recovers without a restart. Until then, changes may fail. "
+    "Devices keep forwarding and buffer their events."
 )
 
 
@@ -40,6 +40,6 @@ def trouble_words(error: BaseException | None) -> str:
     if words := full_disk_words():
         return words
     if getattr(error.__cause__, "pgcode", None) == DISK_FULL:
-        return f"The disk of the database’s server is full. {_GOES_ON}"
+        return f"The database server’s disk is full. {_GOES_ON}"
     server = "Valkey" if isinstance(error, redis.RedisError) else "PostgreSQL"
-    return f"{server} does not answer as it should; the reason is in the portal’s log. Gateways go on by themselves."
+    return f"{server} is unavailable; see the portal’s log. Devices keep forwarding."

@@ -249,7 +249,7 @@ REST_FRAMEWORK = {
 }
 SPECTACULAR_SETTINGS = {
     "TITLE": "nfvportal",
-    "DESCRIPTION": "Automate the network: inventory, alarms, jobs, the lab and the enabled apps.",
+    "DESCRIPTION": "REST API for inventory, alarms, notifications, jobs, the lab and the enabled apps.",
     "VERSION": __version__,
     "SCHEMA_PATH_PREFIX": "/api/v1",
     "SERVE_INCLUDE_SCHEMA": False,

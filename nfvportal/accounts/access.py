@@ -99,7 +99,7 @@ def role_required(
             if not has_role(request.user, minimum, by_site=by_site):
                 if request.path == "/" and sites_of(request.user) is not None:
                     return redirect("devices")  # the start page is about the whole network
-                raise PermissionDenied(f"this needs the role {minimum.value}")
+                raise PermissionDenied(f"this requires the role {minimum.value}")
             return view(request, *args, **kwargs)
 
         return guarded  # type: ignore[return-value]  # login_required forgets the parameters

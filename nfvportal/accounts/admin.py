@@ -79,7 +79,8 @@ class SiteLimitInline(admin.TabularInline[SiteLimit, User]):
 
     model = SiteLimit
     extra = 0
-    verbose_name_plural = "limited to these sites (none: the whole network)"
+    verbose_name_plural = "site restrictions (none: access to all sites)"
+    verbose_name = "site restriction"
 
 
 @admin.register(User)

@@ -27,7 +27,7 @@ class LoginForm(AuthenticationForm):
         )
         if services.login_is_throttled(username=username, client=client):
             minutes = int(services.ATTEMPT_WINDOW.total_seconds() // 60)
-            raise ValidationError(f"Too many failed logins from here. Wait {minutes} minutes and try again.")
+            raise ValidationError(f"Too many failed logins. Wait {minutes} minutes and try again.")
         try:
             cleaned: dict[str, Any] = super().clean()
         except ValidationError:
@@ -58,11 +58,12 @@ def browser_remember(response: HttpResponse, username: str) -> None:
 class TokenForm(forms.Form):
     """What a new API token should be."""
 
-    name = forms.CharField(max_length=100, help_text="what it is for")
+    name = forms.CharField(max_length=100, help_text="What the token is used for.")
     days = forms.IntegerField(
         min_value=1,
         max_value=services.MAX_TOKEN_DAYS,
         initial=30,
-        help_text="days until it expires, 1 to 365",
+        label="Lifetime (days)",
+        help_text="1 to 365.",
     )
-    can_write = forms.BooleanField(required=False, help_text="may change things, as far as your role allows")
+    can_write = forms.BooleanField(required=False, label="Write access", help_text="Limited by your role.")

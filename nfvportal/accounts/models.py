@@ -51,4 +51,4 @@ class SiteLimit(models.Model):
         constraints = [models.UniqueConstraint(fields=["user", "site"], name="site_limit_once")]
 
     def __str__(self) -> str:
-        return f"the rights of {self.user}"
+        return f"site restriction of {self.user}"

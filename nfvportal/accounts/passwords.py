@@ -17,4 +17,4 @@ class NewPasswordEndsAccess:
 
     def get_help_text(self) -> str:
         """Say so where passwords are set."""
-        return "A new password ends all API tokens and all other sessions."
+        return "Changing the password revokes all API tokens and logs out all other sessions."

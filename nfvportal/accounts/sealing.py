@@ -86,7 +86,7 @@ def unseal(sealed: str) -> str:
         return _keys().decrypt(sealed.encode()).decode()
     except InvalidToken as error:
         raise ImproperlyConfigured(
-            "no key of FIELD_KEYS opens this secret; was a key removed too early?"
+            "no key in FIELD_KEYS decrypts this secret; was a key removed too early?"
         ) from error
 
 

@@ -146,7 +146,7 @@ def _access_tell(user_id: int) -> None:
         with redis.Redis.from_url(settings.VALKEY_URL, socket_timeout=1, socket_connect_timeout=1) as valkey:
             valkey.publish(ACCESS_CHANNEL, user_id)
     except redis.RedisError as error:  # the live stream looks by itself, twice a minute
-        logger.warning("could not tell that the rights of a user changed: %s", error)
+        logger.warning("could not publish a permission change: %s", error)
 
 
 def login_client(*, address: str, browser: str) -> str:

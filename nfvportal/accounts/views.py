@@ -54,7 +54,7 @@ class OwnPasswordView(PasswordChangeView):
             after=None,
             request=self.request,
         )
-        messages.success(self.request, "Your password is changed.")
+        messages.success(self.request, "Your password has been changed.")
         return response
 
 

@@ -7,7 +7,7 @@ An app reports that a cause lasts and clears it when it is over; when that becom
         kind="myapp.link_down",
         key=f"router:{router.pk}/link:{link.pk}",
         subject=str(link),
-        words="The link is down; the site's traffic takes the others. Ask the provider.",
+        words="The link is down; traffic uses the remaining links. Contact the provider.",
         at=event.at,
     )
     alarm_clear(kind="myapp.link_down", key=f"router:{router.pk}/link:{link.pk}", at=event.at)

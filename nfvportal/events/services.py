@@ -86,7 +86,12 @@ def event_dispatch(event: Event) -> bool:
         for task in registry().reactions.get(event.type, ()):
             app.send_task(task, kwargs={"event_id": event.pk}, queue="control", retry=False)
     except Exception as error:  # the broker's client raises errors of several libraries
-        logger.warning("reactions of event %d (%s) wait for the broker: %s", event.pk, event.type, error)
+        logger.warning(
+            "tasks for event %d (%s) are deferred until the broker is reachable: %s",
+            event.pk,
+            event.type,
+            error,
+        )
         return False
     Event.objects.filter(pk=event.pk).update(dispatched_at=timezone.now())
     return True

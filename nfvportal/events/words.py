@@ -47,4 +47,4 @@ def _plain(value: Any) -> str:
         return f"{value:.1f}".removesuffix(".0")
     if isinstance(value, list | Mapping):
         return ", ".join(map(str, value))
-    return "nothing" if value is None else str(value)
+    return "none" if value is None else str(value)

@@ -9,7 +9,7 @@ from prometheus_client import Counter, Histogram
 from nfvportal.health import views
 
 REQUESTS = Counter("nfvportal_http_requests", "HTTP requests", ["method", "view", "status"])
-LATENCY = Histogram("nfvportal_http_request_seconds", "Time to answer HTTP requests", ["view"])
+LATENCY = Histogram("nfvportal_http_request_seconds", "HTTP request duration", ["view"])
 METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
 
 

@@ -41,7 +41,7 @@ class OutageFilter(logging.Filter):
                 return False
             self.watch = threading.Thread(target=self._wait, name="database-outage", daemon=True)
             self.watch.start()
-        logger.error("the database is away: %s", str(error).strip())
+        logger.error("the database is unreachable: %s", str(error).strip())
         return False
 
     def _wait(self) -> None:
@@ -54,4 +54,4 @@ class OutageFilter(logging.Filter):
                 is_back = True
                 connection.close()
         count, self._left_out_count = self._left_out_count, 0
-        logger.warning("the database answers again; %d messages of the outage were left out", count)
+        logger.warning("the database is reachable again; %d log messages were suppressed", count)

@@ -1,4 +1,4 @@
-# Example rules for Prometheus, for whoever already has an Alertmanager; the portal tells people by itself as well.
+# Example rules for Prometheus, for use with Alertmanager, in addition to the portal's own notifications.
 # Scrape /metrics with the token of a viewer:
 #
 #   scrape_configs:
@@ -10,12 +10,12 @@
 groups:
   - name: nfvportal
     rules:
-      - alert: PortalAway
+      - alert: PortalDown
         expr: up{job="nfvportal"} == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The portal does not answer. Sites go on as they are, but nobody hears of their alarms."
+          summary: "The portal is unreachable. Sites keep forwarding, but no notifications are sent."
       - alert: SiteCutOff
         expr: nfvportal_site_up == 0
         for: 1m
@@ -33,7 +33,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.link }} of {{ $labels.site }} is down; its traffic takes the other links."
+          summary: "{{ $labels.link }} of {{ $labels.site }} is down; its traffic uses the other links."
       - alert: LinkFull
         expr: >
           ((nfvportal_link_received_bytes_per_second > nfvportal_link_sent_bytes_per_second)
@@ -41,10 +41,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.link }} of {{ $labels.site }} carries {{ $value | humanizePercentage }} of its capacity."
-      - alert: AlarmsReachNobody
+          summary: "{{ $labels.link }} of {{ $labels.site }} is at {{ $value | humanizePercentage }} of its capacity."
+      - alert: NotificationsPending
         expr: max(nfvportal_notices_waiting) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} messages of alarms were not taken for ten minutes."
+          summary: "{{ $value }} notifications have been waiting for ten minutes."

@@ -38,7 +38,7 @@ class PartData(TypedDict):
 
 def part_health() -> list[PartData]:
     """Return the health of every part; never raises, a part that cannot be asked is down."""
-    parts = [_part("web", "Web", lambda: ("ok", "answers pages, REST and websockets"))]
+    parts = [_part("web", "Web", lambda: ("ok", "serving pages, REST and WebSockets"))]
     parts.append(_part("postgres", "PostgreSQL", _postgres))
     parts.append(_part("valkey", "Valkey", _valkey))
     parts.append(_part("disk", "Disk", _disk))
@@ -72,7 +72,7 @@ def _part(name: str, title: str, check: Callable[[], tuple[PartState, str]]) -> 
     try:
         state, detail = check()
     except (DatabaseError, redis.RedisError, OSError) as error:
-        state, detail = "down", f"does not answer: {type(error).__name__}"
+        state, detail = "down", f"unreachable: {type(error).__name__}"
     return {"name": name, "title": title, "state": state, "detail": detail}
 
 
@@ -81,7 +81,7 @@ def _postgres() -> tuple[PartState, str]:
     with connection.cursor() as cursor:
         cursor.execute("SELECT current_setting('server_version')")
         (version,) = cursor.fetchone()
-    return "ok", f"version {version}, answers in {(time.perf_counter() - started_s) * 1000:.1f} ms"
+    return "ok", f"version {version}, response time {(time.perf_counter() - started_s) * 1000:.1f} ms"
 
 
 def _valkey() -> tuple[PartState, str]:
@@ -89,7 +89,7 @@ def _valkey() -> tuple[PartState, str]:
     # redis-py types one answer for its blocking and its asyncio client.
     info = cast("dict[str, str]", valkey().info("server"))
     version = info.get("valkey_version") or info.get("redis_version", "?")
-    return "ok", f"version {version}, answers in {(time.perf_counter() - started_s) * 1000:.1f} ms"
+    return "ok", f"version {version}, response time {(time.perf_counter() - started_s) * 1000:.1f} ms"
 
 
 def _disk() -> tuple[PartState, str]:
@@ -97,8 +97,10 @@ def _disk() -> tuple[PartState, str]:
         return "down", full
     state = settings.PATHS.state
     disk = shutil.disk_usage(next(path for path in (state, *state.parents) if path.exists()))
-    words = f"{disk.free / 1e9:.1f} GB of {disk.total / 1e9:.0f} GB are free at {state}"
-    return ("ok", words) if disk.free > FREE_MIN * disk.total else ("degraded", f"{words}; make room")
+    words = f"{disk.free / 1e9:.1f} GB of {disk.total / 1e9:.0f} GB free at {state}"
+    return (
+        ("ok", words) if disk.free > FREE_MIN * disk.total else ("degraded", f"{words}; free some disk space")
+    )
 
 
 def _migrations() -> tuple[PartState, str]:
@@ -107,7 +109,7 @@ def _migrations() -> tuple[PartState, str]:
     return (
         ("ok", "applied")
         if not missing
-        else ("down", f"{missing} migrations are not applied: manage.py migrate")
+        else ("down", f"{missing} migrations are not applied: run nfvportal migrate")
     )
 
 
@@ -123,15 +125,18 @@ def _workers() -> list[PartData]:
         if age_s is None:
             # Beat sends its first tasks seconds after the start.
             state = "degraded" if time.time() - STARTED_S < STALE_S else "down"
-            detail = "no sign of life yet"
+            detail = "no heartbeat yet"
         elif age_s > STALE_S and queue == "jobs" and (count := _jobs_running()):
-            detail = f"busy; jobs that run now: {count}"
+            detail = f"busy; running jobs: {count}"
         elif age_s > STALE_S:
-            state, detail = "down", f"silent for {age_s:.0f} s: it, or beat, is busy or does not run"
+            state, detail = (
+                "down",
+                f"no heartbeat for {age_s:.0f} s: the worker or the scheduler is busy or stopped",
+            )
         else:
-            detail = f"last sign of life {age_s:.0f} s ago"
+            detail = f"last heartbeat {age_s:.0f} s ago"
         if backlog := waiting.get(queue, 0):
-            detail += f"; tasks that wait: {backlog}"
+            detail += f"; queued tasks: {backlog}"
             state = "degraded" if state == "ok" and backlog > WAITING_MAX else state
         parts.append(
             PartData(name=f"worker-{queue}", title=f"Worker, queue {queue}", state=state, detail=detail)
@@ -163,18 +168,18 @@ def _agents() -> tuple[PartState, str]:
     if not gone:
         return "ok", f"all {total} online"
     state: PartState = "degraded" if states["online"] else "down"
-    return state, f"{states['online']} of {total} online; not: {', '.join(gone[:5])}"
+    return state, f"{states['online']} of {total} online; offline: {', '.join(gone[:5])}"
 
 
 def _lab() -> tuple[PartState, str]:
     if not settings.LAB_ENABLED:
-        return "off", "switched off (LAB_ENABLED)"
+        return "off", "disabled (LAB_ENABLED)"
     try:
         status = LabClient(settings.LAB_SOCKET, timeout_s=1.0).status()
     except (LabUnavailable, LabRefused):
         return "off", "not running; this machine may forbid user namespaces, see the start-up messages"
     if not status["self_test"]["ok"]:
-        return "degraded", f"topology {status['topology']}: not all hosts reach each other"
+        return "degraded", f"topology {status['topology']}: the connectivity self-test failed"
     faults = [item["name"] for item in (*status["links"], *status["pairs"]) if item["fault"]]
     words = f"; fault on {', '.join(faults)}" if faults else ""
     return "ok", f"topology {status['topology']}, {len(status['nodes'])} nodes{words}"

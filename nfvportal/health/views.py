@@ -51,7 +51,9 @@ def metrics(request: HttpRequest) -> HttpResponse:
     token_user = user_for_token(raw.strip()) if scheme.lower() == "bearer" else None
     if not has_role(token_user or request.user or AnonymousUser(), Role.VIEWER):
         return HttpResponse(
-            "a viewer's session or bearer token is needed\n", status=401, content_type="text/plain"
+            "a session or bearer token with the role viewer is required\n",
+            status=401,
+            content_type="text/plain",
         )
     network = CollectorRegistry()
     network.register(NetworkCollector())

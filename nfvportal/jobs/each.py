@@ -9,7 +9,7 @@ from prometheus_client import Counter
 from nfvportal.alarms.services import alarm_clear, alarm_report
 
 logger = logging.getLogger(__name__)
-FAILED = Counter("nfvportal_rows_failed", "Rows that periodic work could not serve", ["task"])
+FAILED = Counter("nfvportal_rows_failed", "Objects that a periodic task failed to process", ["task"])
 SHOWN: Final = 3
 Row = TypeVar("Row")
 Result = TypeVar("Result")
@@ -37,7 +37,9 @@ def for_each(rows: Iterable[Row], do: Callable[[Row], Result], *, task: str) -> 
     key = f"task:{task}"
     if faults:
         more = f" and {len(faults) - SHOWN} more" if len(faults) > SHOWN else ""
-        words = f"failed for {'; '.join(faults[:SHOWN])}{more}. The others were served; the workers' log says more."
+        words = (
+            f"Failed for {'; '.join(faults[:SHOWN])}{more}. Other objects were processed. See the worker log."
+        )
         alarm_report(kind="jobs.rows_failed", key=key, subject=task, words=words)
     else:
         alarm_clear(kind="jobs.rows_failed", key=key)

@@ -81,7 +81,7 @@ def job_claim(*, job_id: str) -> Job | None:
             return None
         if job.attempt >= ATTEMPTS_MAX:
             job.state, job.finished_at = JobState.FAILED, now
-            job.error = f"{job.attempt} workers died while they ran it; it may need more memory than there is"
+            job.error = f"{job.attempt} workers died while running this job; it may have run out of memory"
             job.save(update_fields=["state", "finished_at", "error"])
             transaction.on_commit(lambda: _announce(job))
             return None

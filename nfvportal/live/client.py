@@ -12,7 +12,7 @@ QUEUE_LENGTH: Final = 256
 
 DROPPED = Counter("nfvportal_live_dropped", "Frames dropped because a browser was slow")
 OVERFLOWS = Counter(
-    "nfvportal_live_overflows", "Times a slow browser lost its queue and started from a new snapshot"
+    "nfvportal_live_overflows", "Queue overflows that made a slow browser restart from a snapshot"
 )
 
 

@@ -40,7 +40,7 @@ CLOSE_MALFORMED: Final = 4400
 CLOSE_STRANGER: Final = 4401
 CLOSE_FORBIDDEN: Final = 4403
 
-REFUSED = Counter("nfvportal_live_refused", "Live websockets refused, by reason", ["reason"])
+REFUSED = Counter("nfvportal_live_refused", "Live stream connections rejected, by reason", ["reason"])
 
 _pool = ThreadPoolExecutor(4, thread_name_prefix="live-access")
 
@@ -109,11 +109,9 @@ class LiveConsumer:
         if row is None:
             client.offer(error_text(topic, "unknown_topic", "there is no such topic"))
         elif not row.by_site and sites_of(client.user) is not None:
-            client.offer(
-                error_text(topic, "forbidden", "you are limited to some sites, and this is about more")
-            )
+            client.offer(error_text(topic, "forbidden", "not available to site-restricted users"))
         elif not has_role(client.user, row.min_role, by_site=row.by_site):
-            client.offer(error_text(topic, "forbidden", f"this needs the role {row.min_role.value}"))
+            client.offer(error_text(topic, "forbidden", f"this requires the role {row.min_role.value}"))
         elif topic not in client.topics and len(client.topics) >= MAX_TOPICS:
             client.offer(error_text(topic, "too_many", f"at most {MAX_TOPICS} topics at a time"))
         else:
@@ -129,7 +127,7 @@ class LiveConsumer:
             try:
                 user = await self._user_again()
             except Exception as error:  # the database may be away; access is not lost by that
-                logger.warning("could not check a live user again: %s", error)
+                logger.warning("could not recheck the permissions of a live stream user: %s", error)
                 continue
             if user is None or (role_of(user), sites_of(user)) != (
                 role_of(client.user),

@@ -45,7 +45,7 @@ IDLE_TOPIC_S: Final = 30.0
 
 CLIENTS = Gauge("nfvportal_live_clients", "Browsers connected to the live stream")
 SNAPSHOTS = Counter("nfvportal_live_snapshots", "Snapshots taken from the database")
-RESYNCS = Counter("nfvportal_live_resyncs", "Times all browsers of a topic needed a new snapshot", ["reason"])
+RESYNCS = Counter("nfvportal_live_resyncs", "Resynchronisations of all subscribers of a topic", ["reason"])
 
 _snapshot_pool = ThreadPoolExecutor(4, thread_name_prefix="live-snapshot")
 

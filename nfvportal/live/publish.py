@@ -32,7 +32,9 @@ TIMEOUT_S: Final = 1.0
 REPAIR_EVERY_S: Final = 0.25
 
 PUBLISHED = Counter("nfvportal_live_published", "Changes published to the live stream")
-LOST = Counter("nfvportal_live_unpublished", "Changes that could not be published because Valkey was away")
+LOST = Counter(
+    "nfvportal_live_unpublished", "Changes that could not be published because Valkey was unreachable"
+)
 
 # The number is put between the two halves of the frame, and before it for the hubs.
 _NUMBER_AND_PUBLISH = """

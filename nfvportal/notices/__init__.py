@@ -1,9 +1,10 @@
-"""Notices: what people are told of alarms, by mail, chat, pager or signed webhook.
+"""Notifications of alarms by e-mail, chat, pager or signed webhook.
 
-Alarms that one cause seems to lie behind are an incident (``alarms/incidents.py``). Each recipient hears of an incident
-once, again only when it grows, and when it is over::
+Alarms with a likely common cause form an incident (``alarms/incidents.py``). A recipient is notified when an incident
+opens, when it grows, and when it is resolved::
 
-    alarms -> incidents -> notices_write (database alone) -> notice_send (network alone) -> Apprise | webhook
+    alarms -> incidents -> notices_write (database only) -> notice_send (network only) -> Apprise | webhook
 
-A notice is a row before it is a message: who is killed, or finds nobody at the other end, leaves it to the next.
+A notification is stored before it is sent, so a killed worker or a failed delivery leaves it for the next attempt.
+Sending has its own threaded worker: a flood of telemetry must not delay an alarm.
 """

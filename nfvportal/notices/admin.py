@@ -1,4 +1,4 @@
-"""Who is told of alarms, and what was sent."""
+"""Recipients and the delivery log in the admin."""
 
 from typing import Any
 
@@ -14,9 +14,9 @@ from nfvportal.notices.models import Notice, Recipient
 from nfvportal.notices.selectors import notice_state, notice_wait
 
 ADDRESS_HELP = (
-    "Mail: mailtos://USER:PASSWORD@mail.example.net?to=noc@example.net. Chats, pagers and texts: an address of Apprise "
-    "(appriseit.com/services). https://...: a signed webhook; to an internal address it needs the setting "
-    "webhook_networks. It is never shown again; leave it empty to keep it."
+    "E-mail: mailtos://USER:PASSWORD@mail.example.net?to=noc@example.net. Chat, pager or SMS: an Apprise URL "
+    "(appriseit.com/services). Signed webhook: https://...; internal addresses need the setting webhook_networks. "
+    "The address is not shown again; leave this field empty to keep it."
 )
 WIDE = forms.TextInput(attrs={"size": 90, "autocomplete": "off", "spellcheck": "false"})
 
@@ -28,7 +28,10 @@ class RecipientForm(forms.ModelForm[Recipient]):
         label="Address", required=False, max_length=1000, help_text=ADDRESS_HELP, widget=WIDE
     )
     new_secret = forms.CharField(
-        label="Secret", required=False, max_length=200, help_text="signs webhooks; leave it empty to keep it"
+        label="Secret",
+        required=False,
+        max_length=200,
+        help_text="Webhook signing secret, at least 16 characters. Leave empty to keep it.",
     )
 
     def clean(self) -> dict[str, Any]:
@@ -89,9 +92,11 @@ class RecipientAdmin(WholeAdmin):
         if notice := getattr(request, "test_notice", None):
             error = notice_wait(notice)
             if error:
-                messages.error(request, f"The test did not arrive: {error}")
+                messages.error(request, f"The test notification failed: {error}")
             else:
-                messages.success(request, f"The test was taken by {notice.recipient.address_shown}.")
+                messages.success(
+                    request, f"The test notification was delivered to {notice.recipient.address_shown}."
+                )
         return response
 
 

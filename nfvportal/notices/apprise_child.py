@@ -47,7 +47,7 @@ def main() -> None:
             is_sent = apprise.notify(
                 asked["text"], asked["title"], asked["type"], body_format=NotifyFormat.TEXT
             )
-            answer["error"] = "" if is_sent else "; ".join(complaints.lines) or "not taken"
+            answer["error"] = "" if is_sent else "; ".join(complaints.lines) or "delivery failed"
     json.dump(answer, sys.stdout)
 
 

@@ -8,3 +8,4 @@ class NoticesConfig(AppConfig):
 
     name = "nfvportal.notices"
     label = "notices"
+    verbose_name = "Notifications"

@@ -133,7 +133,7 @@ def _notice(
         assert last is not None
         assert situation.incident.closed_at is not None
         row.severity, row.title, row.felt_by = last.severity, last.title, last.felt_by
-        row.text = f"All is well since {moment(situation.incident.closed_at)}."
+        row.text = f"All alarms have been closed since {moment(situation.incident.closed_at)}."
         return row
     known = last.felt_by if last else []
     row.severity = severity_of(situation.alarms)

@@ -30,10 +30,10 @@ class SilenceForm(forms.ModelForm[Silence]):
     """A silence or maintenance window; who is limited to some sites chooses one of them."""
 
     kinds = forms.MultipleChoiceField(
-        choices=_kind_choices, required=False, label="Alarms", help_text="none chosen: all"
+        choices=_kind_choices, required=False, label="Alarms", help_text="Select none for all alarms."
     )
-    starts_at = MomentField(label="From", initial=timezone.now)
-    ends_at = MomentField(label="Until")
+    starts_at = MomentField(label="Start", initial=timezone.now)
+    ends_at = MomentField(label="End")
 
     class Meta:
         model = Silence
@@ -45,5 +45,5 @@ class SilenceForm(forms.ModelForm[Silence]):
         site = self.fields["site"]
         assert isinstance(site, forms.ModelChoiceField)
         site.required = sites_of(user) is not None
-        site.empty_label = None if site.required else "the whole network"
+        site.empty_label = None if site.required else "all sites"
         site.queryset = within_sites(Site.objects.all(), user, "pk")

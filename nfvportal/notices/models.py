@@ -16,7 +16,7 @@ from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
 
 MAX_DELAY_S = 86_400
-KINDS_HELP = "which alarms, e.g. inventory or inventory.device_twice; empty: all"
+KINDS_HELP = "Apps or alarm kinds, e.g. inventory or inventory.device_twice. Empty: all."
 
 
 def validate_kinds(value: Any) -> None:
@@ -25,7 +25,7 @@ def validate_kinds(value: Any) -> None:
     if not isinstance(value, list) or not all(
         name in known or _is_of_disabled_app(name) for name in map(str, value)
     ):
-        raise ValidationError(f"must be among {', '.join(sorted(known))}")
+        raise ValidationError(f"must be one of {', '.join(sorted(known))}")
 
 
 def _is_of_disabled_app(kind: str) -> bool:
@@ -56,26 +56,26 @@ class Recipient(models.Model):
     ``service`` and ``address_shown`` say what is behind it.
     """
 
-    name = models.CharField(max_length=64, unique=True, help_text="a person, a team, a channel")
+    name = models.CharField(max_length=64, unique=True, help_text="A person, team or channel.")
     address = SealedJSONField(editable=False)
     service = models.CharField(max_length=100, editable=False)
-    address_shown = models.CharField(max_length=300, editable=False)
+    address_shown = models.CharField("destination", max_length=300, editable=False)
     secret = SealedJSONField(editable=False, default="")
     severity = models.CharField(max_length=16, choices=Severity.choices, default=Severity.WARNING)
     kinds = models.JSONField(default=list, blank=True, validators=[validate_kinds], help_text=KINDS_HELP)
     sites = models.ManyToManyField(
-        Site, blank=True, help_text="only alarms of these sites; none chosen: all alarms"
+        Site, blank=True, help_text="Only alarms of these sites. Empty: all alarms."
     )
     delay_s = models.PositiveIntegerField(
         "delay",
         default=30,
         validators=[MaxValueValidator(MAX_DELAY_S)],
-        help_text="s from the alarm to the message, at most 86400. What has one cause comes together meanwhile.",
+        help_text="Seconds from alarm to notification, at most 86400. Related alarms are grouped meanwhile.",
     )
     only_untaken = models.BooleanField(
-        "only if nobody took it",
+        "only if unacknowledged",
         default=False,
-        help_text="escalation: told only if nobody took the alarm until the delay is over",
+        help_text="Escalation: notify only if the alarm is still unacknowledged after the delay.",
     )
     is_active = models.BooleanField("active", default=True)
 
@@ -93,9 +93,9 @@ class Recipient(models.Model):
 class Silence(models.Model):
     """No messages of some alarms from ``starts_at`` to ``ends_at``; what still is an alarm then is told then."""
 
-    reason = models.CharField(max_length=200, help_text="e.g. new router")
+    reason = models.CharField(max_length=200, help_text="For example: router replacement.")
     site = models.ForeignKey(
-        Site, null=True, blank=True, on_delete=models.CASCADE, help_text="none chosen: the whole network"
+        Site, null=True, blank=True, on_delete=models.CASCADE, help_text="Empty: all sites."
     )
     kinds = models.JSONField(default=list, blank=True, validators=[validate_kinds], help_text=KINDS_HELP)
     starts_at = models.DateTimeField("start", default=timezone.now, help_text="UTC")
@@ -104,14 +104,14 @@ class Silence(models.Model):
 
     class Meta:
         ordering = ("-starts_at", "-id")
-        verbose_name = "silence or maintenance window"
-        verbose_name_plural = "silences and maintenance windows"
+        verbose_name = "maintenance window"
+        verbose_name_plural = "maintenance windows"
         constraints = [
             models.CheckConstraint(condition=models.Q(ends_at__gt=models.F("starts_at")), name="silence_ends")
         ]
 
     def __str__(self) -> str:
-        return f"{self.reason} ({self.site or 'the whole network'})"
+        return f"{self.reason} ({self.site or 'all sites'})"
 
     def clean(self) -> None:
         """Refuse an end before the start."""
@@ -133,8 +133,8 @@ class What(models.TextChoices):
     """What a notice says of its incident."""
 
     OPENED = "opened"
-    GROWN = "grown"
-    OVER = "over"
+    GROWN = "grown", "Updated"
+    OVER = "over", "Resolved"
     TEST = "test"
 
 
@@ -146,11 +146,11 @@ class Notice(models.Model):
 
     recipient = models.ForeignKey(Recipient, on_delete=models.CASCADE, related_name="notices")
     incident = models.ForeignKey(Incident, null=True, blank=True, on_delete=models.CASCADE, related_name="+")
-    what = models.CharField(max_length=16, choices=What.choices)
+    what = models.CharField("event", max_length=16, choices=What.choices)
     severity = models.CharField(max_length=16)
     title = models.CharField(max_length=500)
     text = models.TextField()
-    felt_by = models.JSONField(default=list)
+    felt_by = models.JSONField("affected", default=list)
     created_at = models.DateTimeField(db_default=Now())
     sent_at = models.DateTimeField(null=True, blank=True)
     retry_at = models.DateTimeField(null=True, blank=True)
@@ -159,6 +159,7 @@ class Notice(models.Model):
 
     class Meta:
         ordering = ("-id",)
+        verbose_name = "notification"
         constraints = [
             models.UniqueConstraint(
                 fields=["recipient", "incident", "what"],
@@ -172,3 +173,8 @@ class Notice(models.Model):
 
     def __str__(self) -> str:
         return self.title
+
+    @property
+    def event(self) -> str:
+        """The standard name of ``what``: opened, updated, resolved or test."""
+        return What(self.what).label.lower()

@@ -17,9 +17,9 @@ LOOKS_EVERY_S = 0.2
 def notice_state(notice: Notice) -> str:
     """Return in words what became of a message."""
     if notice.sent_at is not None:
-        return f"taken at {notice.sent_at:%H:%M:%S} UTC"
-    trouble = f", {notice.failure_count} times not taken: {notice.error}" if notice.error else ""
-    return ("waits" if notice.retry_at else "given up") + trouble
+        return f"delivered at {notice.sent_at:%H:%M:%S} UTC"
+    trouble = f" (failed attempts: {notice.failure_count}): {notice.error}" if notice.error else ""
+    return ("pending" if notice.retry_at else "failed") + trouble
 
 
 def notice_wait(notice: Notice, within_s: float = 40.0) -> str:
@@ -30,7 +30,7 @@ def notice_wait(notice: Notice, within_s: float = 40.0) -> str:
         if notice.sent_at is not None or notice.retry_at is None:
             return notice.error
         time.sleep(LOOKS_EVERY_S)
-    return f"no answer within {within_s:.0f} s; is the worker of notices running?"
+    return f"no result within {within_s:.0f} s; check that the notification worker is running"
 
 
 def alarm_metrics() -> Iterator[Metric]:
@@ -43,6 +43,6 @@ def alarm_metrics() -> Iterator[Metric]:
     yield alarms
     yield GaugeMetricFamily(
         "nfvportal_notices_waiting",
-        "Messages of alarms that nobody took yet",
+        "Notifications that are waiting for delivery",
         Notice.objects.filter(retry_at__isnull=False).count(),
     )

@@ -28,7 +28,7 @@ APPRISE_WITHIN_S: Final = 30
 DISPATCHED_AT_ONCE: Final = 1000
 GIVE_UP_AFTER: Final = timedelta(days=1)
 UNREACHABLE: Final = "notices.not_taken"
-TYPES: Final = {"critical": "failure", "warning": "warning", "over": "success", "test": "info"}
+TYPES: Final = {"critical": "failure", "warning": "warning", "resolved": "success", "test": "info"}
 Actor = AbstractBaseUser | AnonymousUser
 RECIPIENT_FIELDS: Final = (
     "name", "service", "address_shown", "severity", "kinds", "delay_s", "only_untaken", "is_active",
@@ -49,7 +49,7 @@ def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
     if not address:
         if not recipient.address:
             raise InvalidInputError(
-                "address", "is needed, e.g. mailto://USER:PASSWORD@mail.example.net?to=noc@example.net"
+                "address", "is required, e.g. mailto://USER:PASSWORD@mail.example.net?to=noc@example.net"
             )
         if not secret:
             return
@@ -65,11 +65,13 @@ def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
             raise InvalidInputError("address", error.limit) from error
         if len(secret or recipient.secret) < SECRET_LENGTH_MIN:
             raise InvalidInputError(
-                "secret", f"a webhook needs one of at least {SECRET_LENGTH_MIN} characters"
+                "secret", f"must have at least {SECRET_LENGTH_MIN} characters for a webhook"
             )
         recipient.service, recipient.address_shown = WEBHOOK, "/".join(address.split("/")[:3])
     else:
-        raise InvalidInputError("address", f"Apprise does not take it: {known['error'][:200]}")
+        raise InvalidInputError(
+            "address", f"is neither an Apprise URL nor a webhook URL: {known['error'][:200]}"
+        )
     recipient.address, recipient.secret = address, secret or recipient.secret
 
 
@@ -84,7 +86,9 @@ def recipient_save(*, recipient: Recipient, sites: Iterable[Site] | None, actor:
         if sites is not None:
             recipient.sites.set(sites)
         if not recipient.is_active:
-            recipient.notices.filter(retry_at__isnull=False).update(retry_at=None, error="switched off")
+            recipient.notices.filter(retry_at__isnull=False).update(
+                retry_at=None, error="recipient deactivated"
+            )
             alarm_clear(kind=UNREACHABLE, key=f"recipient:{recipient.pk}")
         _audit(recipient, before, _told(recipient, RECIPIENT_FIELDS), actor)
     return recipient
@@ -98,7 +102,7 @@ def silence_save(*, silence: Silence, actor: Actor) -> Silence:
     """
     sites = sites_of(actor)
     if sites is not None and silence.site_id not in sites:
-        raise InvalidInputError("site", "must be one of those that you are limited to")
+        raise InvalidInputError("site", "must be one of the sites that your account is restricted to")
     with transaction.atomic():
         before = _told(Silence.objects.filter(pk=silence.pk).first(), SILENCE_FIELDS)
         silence.created_by = silence.created_by or actor.get_username()
@@ -124,8 +128,8 @@ def recipient_test(*, recipient: Recipient, actor: Actor) -> Notice:
             recipient=recipient,
             what=What.TEST,
             severity="test",
-            title="Test: alarms of nfvportal arrive here",
-            text=f"{actor.get_username()} asked for this message. Nothing is wrong.",
+            title="Test notification from nfvportal",
+            text=f"{actor.get_username()} requested this test. No action is needed.",
             retry_at=timezone.now(),
         )
         transaction.on_commit(lambda: notice_dispatch(notice.pk), robust=True)
@@ -174,7 +178,7 @@ def notice_send(pk: int) -> bool:
             kind=UNREACHABLE,
             key=f"recipient:{notice.recipient_id}",
             subject=name,
-            words=f"Alarms do not reach {name}: {error[:300]}. Mend the address, then send a test.",
+            words=f"Cannot deliver notifications to {name}: {error[:300]}. Check the address, then send a test.",
         )
     return False
 
@@ -182,17 +186,19 @@ def notice_send(pk: int) -> bool:
 def _deliver(notice: Notice) -> str:
     """Send a message; return why it was not taken, empty when it was."""
     recipient = notice.recipient
-    word = What.OVER.value if notice.what == What.OVER else notice.severity
+    word = notice.event if notice.what == What.OVER else notice.severity
     if recipient.service == WEBHOOK:
         body = {
             "id": notice.pk,
-            "what": notice.what,
+            "event": notice.event,
             "incident": notice.incident_id,
             "severity": notice.severity,
             "title": notice.title,
             "text": notice.text,
-            "felt_by": notice.felt_by,
+            "affected": notice.felt_by,
             "created_at_s": notice.created_at.timestamp(),
+            "what": notice.what,  # deprecated
+            "felt_by": notice.felt_by,  # deprecated
         }
         return webhook_post(recipient.address, recipient.secret, json.dumps(body).encode())
     title = notice.title if notice.what == What.TEST else f"{word.capitalize()}: {notice.title}"
@@ -212,7 +218,7 @@ def _apprise(**asked: str) -> dict[str, str]:
             check=True,
         )
     except subprocess.TimeoutExpired:
-        return {**nothing, "error": f"not taken within {APPRISE_WITHIN_S} s"}
+        return {**nothing, "error": f"timed out after {APPRISE_WITHIN_S} s"}
     except subprocess.CalledProcessError as error:
         return {
             **nothing,

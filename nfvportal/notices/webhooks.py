@@ -82,10 +82,10 @@ def webhook_post(url: str, secret: str, body: bytes, within_s: float = TAKEN_WIT
         return error.limit
     except (OSError, http.client.HTTPException, ValueError) as error:  # ValueError: a name that cannot be
         if time.monotonic() >= deadline_s:
-            return f"no answer within {within_s:g} s"
+            return f"no response within {within_s:g} s"
         is_plain = isinstance(error, OSError) and not isinstance(error, http.client.HTTPException)
-        return f"{type(error).__name__}: {error}" if is_plain else "did not answer in HTTP"
-    return "" if 200 <= status < 300 else f"answered {status}"
+        return f"{type(error).__name__}: {error}" if is_plain else "the response is not HTTP"
+    return "" if 200 <= status < 300 else f"HTTP status {status}"
 
 
 def signature(secret: str, at: str, body: bytes) -> str:
@@ -147,8 +147,8 @@ def _is_allowed(address: str) -> bool:
 
 def _forbidden(address: str) -> str:
     return (
-        f"{address} is an internal address. Whoever runs the portal can allow it: add "
-        f'"webhook_networks": "{address}" to its var/settings.json and restart it, '
+        f"{address} is an internal address. To allow it, add "
+        f'"webhook_networks": "{address}" to settings.json and restart the portal, '
         f"or set WEBHOOK_NETWORKS={address} in its environment"
     )
 

@@ -56,7 +56,7 @@ def text_of(alarms: Sequence[Alarm], places: Places, takers: Iterable[str]) -> s
     """Return what stands below the sentence: since when, who has it, each alarm, where to look."""
     since = min(alarm.began_at for alarm in alarms if alarm.began_at)
     holder = names_line(sorted(set(takers)))
-    lines = [f"Since {moment(since)}. " + (f"Taken by {holder}." if holder else "Nobody has taken it yet.")]
+    lines = [f"Since {moment(since)}. " + (f"Acknowledged by {holder}." if holder else "Not acknowledged.")]
     lines += [f"- {felt_by(alarm, places)}: {alarm.words}" for alarm in _worst_first(alarms)[:ALARMS_SHOWN]]
     if len(alarms) > ALARMS_SHOWN:
         lines.append(f"- and {len(alarms) - ALARMS_SHOWN} more alarms")

@@ -26,7 +26,7 @@ class BearerAuthentication(BaseAuthentication):
             return None
         token = api_token_authenticate(raw.strip())
         if token is None:
-            raise AuthenticationFailed("this token is unknown, expired or revoked")
+            raise AuthenticationFailed("the token is unknown, expired or revoked")
         return token.user, token
 
     def authenticate_header(self, request: Request) -> str:

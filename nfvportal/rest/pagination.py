@@ -86,7 +86,7 @@ class KeysetPagination(BasePagination):
                 "name": "cursor",
                 "in": "query",
                 "schema": {"type": "string"},
-                "description": "from next; opaque",
+                "description": "Opaque; follow the `next` URL of the previous page.",
             },
         ]
 
@@ -119,6 +119,10 @@ class KeysetPagination(BasePagination):
             fields = [queryset.model._meta.get_field(name) for name in self._fields]
             return [field.to_python(text) for field, text in zip(fields, texts, strict=True)]
         except (ValueError, TypeError, binascii.Error, RecursionError) as error:
-            raise InvalidInputError("cursor", "must be the cursor of an answer's next") from error
+            raise InvalidInputError(
+                "cursor", "must be the cursor from the next URL of a previous page"
+            ) from error
         except Exception as error:  # a field's own ValidationError
-            raise InvalidInputError("cursor", "must be the cursor of an answer's next") from error
+            raise InvalidInputError(
+                "cursor", "must be the cursor from the next URL of a previous page"
+            ) from error

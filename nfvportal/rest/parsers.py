@@ -24,4 +24,4 @@ class BoundedJSONParser(JSONParser):
         try:
             return super().parse(stream, media_type, parser_context)
         except RecursionError as error:
-            raise ParseError("the body is nested too deep") from error
+            raise ParseError("the body is nested too deeply") from error

@@ -26,15 +26,15 @@ class RolePermission(BasePermission):
         asked = getattr(view, "action", None) or str(request.method).lower()
         by_site = asked in getattr(view, "by_site", ())
         if not by_site and sites_of(request.user) is not None:
-            self.message = "you are limited to some sites, and this is about more"
+            self.message = "not available to site-restricted users"
             return False
         if request.method in SAFE_METHODS:
-            self.message = f"this needs the role {self.reads.value}"
+            self.message = f"this requires the role {self.reads.value}"
             return has_role(request.user, self.reads, by_site=by_site)
         if isinstance(request.auth, ApiToken) and not request.auth.can_write:
-            self.message = "this token may only read; create one with the write flag"
+            self.message = "the token is read-only; create one with write access"
             return False
-        self.message = f"this needs the role {self.writes.value}"
+        self.message = f"this requires the role {self.writes.value}"
         return has_role(request.user, self.writes, by_site=by_site)
 
 
@@ -63,6 +63,6 @@ class OwnTokens(RolePermission):
     def has_permission(self, request: Request, view: "APIView") -> bool:
         """Decide before the view runs."""
         if request.method == "POST" and isinstance(request.auth, ApiToken):
-            self.message = "a token makes no tokens; log in and make one under your name"
+            self.message = "a token cannot create tokens; log in and open the page API tokens"
             return False
         return super().has_permission(request, view)

@@ -23,19 +23,19 @@ CONTENT_TYPE = "application/problem+json"
 
 TITLES = {
     400: "Invalid input",
-    401: "Not logged in",
-    403: "Not allowed",
+    401: "Authentication required",
+    403: "Permission denied",
     404: "Not found",
     405: "Method not allowed",
     406: "Not acceptable",
     409: "Conflict",
-    412: "Changed by somebody else",
+    412: "Precondition failed",
     413: "Too large",
     415: "Unsupported media type",
     428: "If-Match required",
     429: "Too many requests",
     500: "Internal error",
-    503: "Not available now",
+    503: "Service unavailable",
 }
 
 
@@ -53,7 +53,7 @@ class PreconditionFailedError(exceptions.APIException):
     default_code = "precondition_failed"
 
     def __init__(self, current_tag: str, current: Mapping[str, Any] | None = None) -> None:
-        super().__init__(f"it changed since you read it; its entity tag is now {current_tag}")
+        super().__init__(f"the object has changed since you read it; its ETag is now {current_tag}")
         self.current_tag = current_tag
         self.current = current
 
@@ -63,7 +63,7 @@ class PreconditionRequiredError(exceptions.APIException):
 
     status_code = status.HTTP_428_PRECONDITION_REQUIRED
     default_code = "precondition_required"
-    default_detail = "send If-Match with the entity tag of the version that you change"
+    default_detail = "send If-Match with the ETag from a GET of this object"
 
 
 class UnavailableError(exceptions.APIException):
@@ -103,7 +103,7 @@ def problem_handler(error: Exception, context: dict[str, Any]) -> Response:
             body["current"] = error.current
         headers["ETag"] = error.current_tag
     elif isinstance(error, Http404):
-        body = problem(404, str(error) or "there is nothing at this address")
+        body = problem(404, str(error) or "no such object")
     elif isinstance(error, RequestDataTooBig):
         body = problem(413, f"the body must be at most {settings.DATA_UPLOAD_MAX_MEMORY_SIZE} bytes")
     elif isinstance(error, PermissionDenied):
@@ -118,7 +118,7 @@ def problem_handler(error: Exception, context: dict[str, Any]) -> Response:
         body = problem(503, words)
     else:
         logger.exception("unexpected error in %s", context.get("view"), exc_info=error)
-        body = problem(500, "something went wrong on our side; it has been logged")
+        body = problem(500, "internal error; see the portal's log")
     return Response(body, status=body["status"], headers=headers, content_type=CONTENT_TYPE)
 
 
@@ -148,5 +148,5 @@ def field_errors(path: str, detail: Any) -> Any:
 
 def not_found(request: HttpRequest, exception: Exception | None = None) -> JsonResponse:
     """Answer an address below ``/api/`` that does not exist."""
-    body = problem(404, f"there is nothing at {request.path}")
+    body = problem(404, f"no such endpoint: {request.path}")
     return JsonResponse(body, status=404, content_type=CONTENT_TYPE)

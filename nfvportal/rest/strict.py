@@ -44,7 +44,7 @@ class StrictSerializerMixin:
             known = {name for name, field in fields.items() if not field.read_only}
             unknown = sorted(set(data.keys()) - known)
             if unknown:
-                message = f"is not a field that can be set; these can: {', '.join(sorted(known))}"
+                message = f"is not a writable field; writable fields: {', '.join(sorted(known))}"
                 raise serializers.ValidationError({str(name)[:64]: [message] for name in unknown})
         return super().to_internal_value(data)  # type: ignore[misc]
 
@@ -72,7 +72,7 @@ def check_filters(request: Request, known: Iterable[str], *, paged: bool = True)
     for name in request.query_params:
         if name not in allowed:
             choices = ", ".join(sorted(allowed)) or "none"
-            raise InvalidInputError(name[:64], f"is not a known filter; known are {choices}")
+            raise InvalidInputError(name[:64], f"is not a known filter; known filters: {choices}")
 
 
 def choice_filter(request: Request, name: str, choices: Iterable[str]) -> str:

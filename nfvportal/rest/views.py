@@ -31,7 +31,7 @@ class ReadViewSet(mixins.ListModelMixin, mixins.RetrieveModelMixin, viewsets.Gen
     filters: ClassVar[tuple[str, ...]] = ()
 
     def list(self, request: Request, *args: Any, **kwargs: Any) -> Response:
-        """Return one page."""
+        """List the objects, one page at a time."""
         check_filters(request, self.filters)
         return super().list(request, *args, **kwargs)
 
@@ -41,7 +41,7 @@ class ReadViewSet(mixins.ListModelMixin, mixins.RetrieveModelMixin, viewsets.Gen
         return within_sites(rows, self.request.user, *self.site_paths, device=self.site_device)
 
     def retrieve(self, request: Request, *args: Any, **kwargs: Any) -> Response:
-        """Return one row with its entity tag."""
+        """Return one object with its ETag."""
         check_filters(request, (), paged=False)
         return tagged(self.get_serializer(self.get_object()).data)
 
@@ -80,7 +80,7 @@ class EditViewSet(ReadViewSet):
         return rows.select_for_update(of=("self",)) if is_change else rows
 
     def create(self, request: Request, *args: Any, **kwargs: Any) -> Response:
-        """Create one and answer 201 with its tag."""
+        """Create an object."""
         serializer = self.get_serializer(data=request.data)
         assert isinstance(serializer, ModelSerializer)
         serializer.is_valid(raise_exception=True)
@@ -89,16 +89,16 @@ class EditViewSet(ReadViewSet):
         return tagged(self.get_serializer(entity).data, status.HTTP_201_CREATED)
 
     def update(self, request: Request, *args: Any, **kwargs: Any) -> Response:
-        """Replace all fields."""
+        """Replace all fields. Requires `If-Match`."""
         return self._change(request, is_partial=False)
 
     def partial_update(self, request: Request, *args: Any, **kwargs: Any) -> Response:
-        """Change some fields."""
+        """Update the given fields. Requires `If-Match`."""
         return self._change(request, is_partial=True)
 
     @transaction.atomic
     def destroy(self, request: Request, *args: Any, **kwargs: Any) -> Response:
-        """Delete one."""
+        """Delete the object. Requires `If-Match`."""
         entity = self.get_object()
         check_match(request, entity_tag(self.get_serializer(entity).data))
         self.delete_entity(entity)

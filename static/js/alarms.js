@@ -8,7 +8,7 @@ import { iso, moment, span } from "./format.js";
 import { call, failureWords } from "./rest.js";
 
 const CLOSED_SHOWN = 50;
-const STEPS = { opened: "opened", closed: "closed", taken: "taken by", released: "given back by" };
+const STEPS = { opened: "opened", closed: "closed", acknowledged: "acknowledged by", unacknowledged: "unacknowledged by" };
 const alarms = new Map();
 
 /** Whether an alarm's key begins with one of some things, or its page is one of them. */
@@ -85,7 +85,7 @@ function boxOf(alarm, holder) {
     stateChip(alarm.severity),
     make("div", { class: "alarm-text" }, make("strong"), make("div", { class: "alarm-words" }), make("div", { class: "alarm-facts small" }), historyOf()));
   if (alarm.page && !alarm.page.startsWith(location.pathname)) {
-    box.append(make("a", { class: "button", href: alarm.page }, "Look", make("span", { class: "visually-hidden" }, ` at ${alarm.subject}`)));
+    box.append(make("a", { class: "button", href: alarm.page }, "Details", make("span", { class: "visually-hidden" }, ` of ${alarm.subject}`)));
   }
   if (holder.dataset.operator) {
     const button = make("button", { class: "button", type: "button", "data-shortcut": "k" }, make("span"), make("span", { class: "visually-hidden" }, ` ${alarm.title}: ${alarm.subject}`));
@@ -97,17 +97,17 @@ function boxOf(alarm, holder) {
 
 function updateBox(box, alarm, operator) {
   setText(find("strong", box), `${alarm.title}: ${alarm.subject}`);
-  setText(find(".alarm-words", box), alarm.words);
+  setText(find(".alarm-words", box), alarm.message);
   setText(find(".alarm-facts", box), factsOf(alarm));
-  setData(box, "taken", String(Boolean(alarm.taken_by)));
-  setText(find("button > span", box), !alarm.taken_by ? "Take" : alarm.taken_by === operator ? "Give back" : `Take over from ${alarm.taken_by}`);
+  setData(box, "taken", String(Boolean(alarm.acknowledged_by)));
+  setText(find("button > span", box), !alarm.acknowledged_by ? "Acknowledge" : alarm.acknowledged_by === operator ? "Unacknowledge" : `Take over from ${alarm.acknowledged_by}`);
   updateHistory(box, alarm);
 }
 
 function factsOf(alarm) {
-  const times = alarm.count > 1 ? `, ${alarm.count} times, last at ${moment(alarm.began_at_s)}` : "";
-  const now = alarm.lasts ? "" : "; over for now";
-  return `since ${moment(alarm.opened_at_s)}${times}${now}; ${alarm.taken_by ? `taken by ${alarm.taken_by} at ${moment(alarm.taken_at_s)}` : "nobody has taken it"}`;
+  const times = alarm.count > 1 ? ` · ${alarm.count} occurrences, last at ${moment(alarm.began_at_s)}` : "";
+  const now = alarm.is_active ? "" : " · currently clear";
+  return `Since ${moment(alarm.opened_at_s)}${times}${now} · ${alarm.acknowledged_by ? `acknowledged by ${alarm.acknowledged_by} at ${moment(alarm.acknowledged_at_s)}` : "not acknowledged"}`;
 }
 
 const historyOf = () => make("details", { class: "alarm-history small" }, make("summary", null, "History"), make("ol"));
@@ -116,23 +116,23 @@ function updateHistory(root, alarm) {
   const list = find(".alarm-history ol", root);
   if (list.childElementCount === alarm.history.length && root.dataset.version === String(alarm.version)) return;
   setData(root, "version", String(alarm.version));
-  list.replaceChildren(...alarm.history.map((step) => make("li", null, make("time", { datetime: iso(step.at_s) }, moment(step.at_s)), ` ${STEPS[step.what]} ${step.by}`)));
+  list.replaceChildren(...alarm.history.map((step) => make("li", null, make("time", { datetime: iso(step.at_s) }, moment(step.at_s)), ` ${STEPS[step.action]} ${step.by}`)));
 }
 
-/** Take an alarm, from whoever has it, or give back one's own. The button stays enabled meanwhile: a disabled one loses the keyboard's focus. */
+/** Acknowledge an alarm, take it over, or withdraw one's own acknowledgement. The button stays enabled meanwhile: a disabled one loses the keyboard's focus. */
 async function handOver(id, operator, button) {
   if (button.ariaBusy === "true") return;
   button.ariaBusy = "true";
   const box = button.closest("[data-alarm]");
   find(".alarm-failure", box)?.remove();
   try {
-    const holder = alarms.get(id).taken_by;
-    const [verb, body] = holder === operator ? ["release"] : ["take", { taken_from: holder }];
+    const holder = alarms.get(id).acknowledged_by;
+    const [verb, body] = holder === operator ? ["unacknowledge"] : ["acknowledge", { previous_user: holder }];
     const alarm = await call("POST", `/api/v1/alarms/${id}/${verb}/`, body);
     take(alarm);
     show();
   } catch (error) {
-    find(".alarm-text", box).append(make("div", { class: "alarm-failure", role: "alert" }, `Not done: ${failureWords(error)}`));
+    find(".alarm-text", box).append(make("div", { class: "alarm-failure", role: "alert" }, `Failed: ${failureWords(error)}`));
   } finally {
     button.ariaBusy = "false";
   }
@@ -153,7 +153,7 @@ const rowOf = (alarm) =>
     make("th", { role: "rowheader", scope: "row", class: "wrap" }, alarm.page ? make("a", { href: alarm.page }, `${alarm.title}: ${alarm.subject}`) : `${alarm.title}: ${alarm.subject}`),
     makeCell("", null, stateChip(alarm.severity)),
     makeCell("opened", null, make("time", { datetime: iso(alarm.opened_at_s) }, moment(alarm.opened_at_s))),
-    makeCell("lasted", "figure", span(alarm.closed_at_s - alarm.opened_at_s)),
-    makeCell("times", "figure", String(alarm.count)),
-    makeCell("taken by", null, alarm.taken_by || "nobody"),
-    makeCell("", "wrap", alarm.words, historyOf()));
+    makeCell("duration", "figure", span(alarm.closed_at_s - alarm.opened_at_s)),
+    makeCell("occurrences", "figure", String(alarm.count)),
+    makeCell("acknowledged by", null, alarm.acknowledged_by || "–"),
+    makeCell("", "wrap", alarm.message, historyOf()));

@@ -9,7 +9,7 @@ const LIST_LIMIT = 50;
 
 function fail(error) {
   find("#job-failure").replaceChildren(
-    make("div", { class: "notice", "data-level": "error" }, stateChip("error", "not done"), make("span", null, failureWords(error))),
+    make("div", { class: "notice", "data-level": "error" }, stateChip("error", "failed"), make("span", null, failureWords(error))),
   );
 }
 
@@ -42,7 +42,7 @@ function row(job) {
     make("th", { scope: "row" }, make("a", { href: `/jobs/${job.id}/` }, job.title)),
     make("td", null, stateChip(job.state)),
     make("td", { class: "job-progress" }, make("progress", { max: 1, value: 0, "aria-label": "Progress" }), make("div", { class: "small soft" })),
-    make("td", null, job.created_by || "the portal"),
+    make("td", null, job.created_by || "system"),
     make("td", null, timeOf(job.created_at_s)),
     make("td", { class: "figure" }),
     make("td"),
@@ -96,7 +96,7 @@ function showJob(panel, job) {
   for (const name of ["created", "started", "finished"]) find(`#job-${name}`).replaceChildren(timeOf(job[`${name}_at_s`]));
   setText(find("#job-took"), tookWords(job));
   setText(find("#job-params"), JSON.stringify(job.params, null, 2));
-  setText(find("#job-result"), job.error || (job.result === null ? "none yet" : JSON.stringify(job.result, null, 2)));
+  setText(find("#job-result"), job.error || (job.result === null ? "–" : JSON.stringify(job.result, null, 2)));
   setData(panel, "state", job.state);
   const actions = find("#job-actions");
   const canCancel = panel.dataset.canOperate === "true" && job.can_cancel;

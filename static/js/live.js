@@ -110,7 +110,7 @@ export class LiveStream {
     const limit = Date.now() - QUIET_LIMIT_MS;
     const isUnanswered = [...this.topics.values()].some((topic) => topic.seq === null && !topic.isRefused && topic.askedAt < limit);
     if (this.lastFrameMs > limit && !isUnanswered) return;
-    this.setState("stale", "the portal is silent");
+    this.setState("stale", "the portal is not responding");
     const socket = this.socket;
     this.socket = null;
     socket?.close();

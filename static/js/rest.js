@@ -4,7 +4,7 @@
 export class ProblemError extends Error {
   constructor(status, problem) {
     const fields = (problem?.errors ?? []).map((error) => `${error.field}: ${error.limit}`);
-    const detail = problem?.detail || problem?.title || `the portal answered ${status}`;
+    const detail = problem?.detail || problem?.title || `HTTP status ${status}`;
     super([detail, ...fields.filter((words) => !detail.includes(words))].join("; "));
     this.status = status;
     this.problem = problem;
@@ -34,7 +34,7 @@ export async function call(method, path, body, { headers: more = {}, signal } = 
   try {
     data = text ? JSON.parse(text) : null;
   } catch {
-    data = { detail: `the portal answered ${answer.status} with something that is not JSON` };
+    data = { detail: `HTTP status ${answer.status}; the response is not JSON` };
   }
   if (!answer.ok) throw new ProblemError(answer.status, data);
   return data;
@@ -42,5 +42,5 @@ export async function call(method, path, body, { headers: more = {}, signal } = 
 
 /** Words for any failure of a call. */
 export function failureWords(error) {
-  return error instanceof TypeError ? "the portal cannot be reached" : error.message; // what fetch throws
+  return error instanceof TypeError ? "the portal is unreachable" : error.message; // what fetch throws
 }

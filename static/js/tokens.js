@@ -10,7 +10,7 @@ if (button && navigator.clipboard) {
       await navigator.clipboard.writeText(find("#new-token").textContent);
       setText(button, "Copied");
     } catch {
-      setText(button, "Copy it by hand");
+      setText(button, "Copy manually");
     }
   });
 }

@@ -35,15 +35,15 @@ def alarm(holder: str, number: int) -> dict[str, Any]:
     """Return an open alarm as the live stream tells it."""
     told = {
         "title": "A link is down",
-        "words": "",
+        "message": "",
         "page": "",
         "severity": "warning",
         "state": "open",
         "history": [],
     }
-    times = {"opened_at_s": -number, "began_at_s": 0, "taken_at_s": 0, "count": 1, "lasts": True}
+    times = {"opened_at_s": -number, "began_at_s": 0, "acknowledged_at_s": 0, "count": 1, "is_active": True}
     return (
-        {"id": number, "key": f"link:{number}", "subject": "dsl", "version": 1, "taken_by": holder}
+        {"id": number, "key": f"link:{number}", "subject": "dsl", "version": 1, "acknowledged_by": holder}
         | told
         | times
     )
@@ -59,12 +59,15 @@ def test_what_others_have_is_taken_over_and_only_ones_own_given_back(module_page
     module_page.route("**/api/v1/alarms/**", answer)
     module_page.evaluate(FOLLOW, [alarm("", 1), alarm("otto", 2), alarm("anna", 3)])
     buttons = module_page.locator("button > span:first-child")
-    expect(buttons).to_have_text(["Take", "Give back", "Take over from anna"])
+    expect(buttons).to_have_text(["Acknowledge", "Unacknowledge", "Take over from anna"])
     buttons.last.click()
-    expect(buttons.last).to_have_text("Give back")
+    expect(buttons.last).to_have_text("Unacknowledge")
     buttons.last.click()
     expect(module_page.locator("[aria-busy=true]")).to_have_count(0)
-    assert asked == [("/api/v1/alarms/3/take/", {"taken_from": "anna"}), ("/api/v1/alarms/3/release/", None)]
+    assert asked == [
+        ("/api/v1/alarms/3/acknowledge/", {"previous_user": "anna"}),
+        ("/api/v1/alarms/3/unacknowledge/", None),
+    ]
     module_page.reload()  # others begin with an empty page
 
 
@@ -76,7 +79,7 @@ def test_an_alarm_is_seen_taken_and_closed(
     portal.manage("shell", "--command", REPORT)
     boxes = admin_page.locator(".alarm")
     worst = boxes.filter(has_text="b1-hq")
-    expect(worst).to_contain_text("nobody has taken it")
+    expect(worst).to_contain_text("not acknowledged")
     others = boxes.filter(has_text="Ask the provider.")
     expect(others.get_by_role("button", name="Take over from otto")).to_be_visible()
     expect(admin_page.locator("#alarm-count b")).to_have_text(str(boxes.count()))
@@ -86,10 +89,10 @@ def test_an_alarm_is_seen_taken_and_closed(
     admin_page.keyboard.press("k")
     expect(worst.get_by_role("button")).to_be_focused()
     admin_page.keyboard.press("Enter")
-    expect(worst).to_contain_text("taken by admin")
-    expect(worst.get_by_role("button", name="Give back")).to_be_focused()
+    expect(worst).to_contain_text("acknowledged by admin")
+    expect(worst.get_by_role("button", name="Unacknowledge")).to_be_focused()
     others.get_by_role("button").click()
-    expect(others.get_by_role("button", name="Give back")).to_be_focused()
+    expect(others.get_by_role("button", name="Unacknowledge")).to_be_focused()
 
     portal.manage("shell", "--command", GONE)
     expect(worst).to_have_count(0)

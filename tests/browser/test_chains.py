@@ -260,7 +260,7 @@ def test_a_failed_save_and_a_reload_lose_nothing(
         lambda route: route.abort() if route.request.method == "PUT" else route.continue_(),
     )
     admin_page.locator("#save").click()
-    expect(admin_page.locator("#editor-notice")).to_contain_text("the portal cannot be reached")
+    expect(admin_page.locator("#editor-notice")).to_contain_text("the portal is unreachable")
     drawn(admin_page, "vpn", "monitor")
     asked: list[str] = []
 
@@ -397,13 +397,13 @@ def test_viewers_see_everything_and_no_control(
         expect(viewer.page.locator("#main").get_by_role("button")).to_have_count(0)
         viewer.expected.append("status of 403")
         viewer.open("/chains/new/")
-        expect(viewer.page.get_by_role("heading", level=1)).to_have_text("Not allowed")
+        expect(viewer.page.get_by_role("heading", level=1)).to_have_text("Permission denied")
 
 
 def test_an_unknown_chain_says_so(watched: WatchedPage, admin_page: Page) -> None:
     watched.expected.append("status of 404")
     watched.open("/chains/no-such-chain/")
-    expect(admin_page.get_by_role("heading", level=1)).to_have_text("Nothing here")
+    expect(admin_page.get_by_role("heading", level=1)).to_have_text("Page not found")
 
 
 def test_pages_fit_and_read(admin_page: Page, watched: WatchedPage) -> None:

@@ -11,14 +11,16 @@ def test_a_recipient_is_added_and_hears_a_test(
     admin_page: Page, watched: WatchedPage, mailbox: Mailbox
 ) -> None:
     watched.open("/alarms/")
-    expect(admin_page.get_by_text("Nobody is told when an alarm opens.")).to_be_visible()
+    expect(admin_page.get_by_text("No notification recipient is configured.")).to_be_visible()
     admin_page.get_by_role("link", name="Add a recipient").click()
     admin_page.get_by_label("Name:").fill("On call")
     admin_page.get_by_label("Address:").fill(mailbox.address)
     admin_page.get_by_role("button", name="Save and send a test").click()
-    expect(admin_page.get_by_text("The test was taken by mailto://127.0.0.1")).to_be_visible()
+    expect(
+        admin_page.get_by_text("The test notification was delivered to mailto://127.0.0.1")
+    ).to_be_visible()
     assert mailbox.mails[0]["To"] == "noc@example.org"
     admin_page.get_by_role("link", name="On call").first.click()
     expect(admin_page.get_by_label("Address:")).to_have_value("")
     watched.open("/alarms/")
-    expect(admin_page.get_by_role("link", name="Who is told")).to_be_visible()
+    expect(admin_page.get_by_role("link", name="Recipients")).to_be_visible()

@@ -81,7 +81,7 @@ def test_pages_of_others_load_without_complaint(admin_page: Page, watched: Watch
 def test_unknown_address_says_so(admin_page: Page, watched: WatchedPage) -> None:
     watched.expected.append("status of 404")
     watched.open("/nowhere/")
-    expect(admin_page.get_by_role("heading", level=1)).to_have_text("Nothing here")
+    expect(admin_page.get_by_role("heading", level=1)).to_have_text("Page not found")
 
 
 def test_viewer_sees_no_control(watched: WatchedPage) -> None:
@@ -90,7 +90,7 @@ def test_viewer_sees_no_control(watched: WatchedPage) -> None:
     expect(watched.page.locator("[data-fault], .alarm button")).to_have_count(0)
     watched.expected.append("status of 403")
     watched.open("/audit/")
-    expect(watched.page.get_by_role("heading", level=1)).to_have_text("Not allowed")
+    expect(watched.page.get_by_role("heading", level=1)).to_have_text("Permission denied")
 
 
 def test_wrong_password_is_refused_in_words(watched: WatchedPage) -> None:

@@ -64,7 +64,7 @@ def test_what_is_not_taken_comes_again_after_a_pause(listener: Listener, answer:
     listener.answers = [answer]
     assert changes_deliver() == 0
     row = Subscription.objects.get()
-    assert (row.failure_count, row.last_error) == (1, f"answered {answer}")
+    assert (row.failure_count, row.last_error) == (1, f"HTTP status {answer}")
     assert changes_deliver() == 0
     assert len(listener.got) == 1, "not before the pause is over"
     Subscription.objects.update(retry_at=timezone.now())
@@ -142,4 +142,4 @@ def test_a_subscriber_that_answers_a_byte_now_and_then_holds_nobody(listener: Li
     happened("connection_found")
     listener.answers = [DRIP]
     changes_deliver()  # without a limit on the whole request, the response would end in success
-    assert Subscription.objects.get().last_error == "no answer within 10 s"
+    assert Subscription.objects.get().last_error == "no response within 10 s"

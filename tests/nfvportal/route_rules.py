@@ -26,6 +26,31 @@ VIEWER, OPERATOR, ADMIN = Role.VIEWER, Role.OPERATOR, Role.ADMIN
 EDITED = {"GET": Rule(VIEWER), "PUT": Rule(ADMIN, 428), "PATCH": Rule(ADMIN, 428), "DELETE": Rule(ADMIN, 428)}
 LISTED = {"GET": Rule(VIEWER), "POST": Rule(ADMIN, 400)}
 READ = {"GET": Rule(VIEWER)}
+ALARM_VERBS = ("acknowledge", "unacknowledge", "take", "release")
+NOTIFICATIONS = {
+    "/api/v1/notifications/recipients/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
+    "/api/v1/notifications/recipients/{pk}/": {
+        "GET": Rule(ADMIN),
+        "PUT": Rule(ADMIN, 428),
+        "PATCH": Rule(ADMIN, 428),
+        "DELETE": Rule(ADMIN, 428),
+    },
+    "/api/v1/notifications/recipients/{pk}/test/": {"POST": Rule(ADMIN, 202)},
+    "/api/v1/notifications/maintenance-windows/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
+    "/api/v1/notifications/maintenance-windows/{pk}/": {
+        "GET": Rule(VIEWER),
+        "PUT": Rule(OPERATOR, 428),
+        "PATCH": Rule(OPERATOR, 428),
+        "DELETE": Rule(OPERATOR, 428),
+    },
+    "/api/v1/notifications/messages/": READ,
+    "/api/v1/notifications/messages/{pk}/": READ,
+}
+
+
+def deprecated_notices_path(path: str) -> str:
+    return path.replace("notifications", "notices").replace("maintenance-windows", "silences")
+
 
 REST: dict[str, dict[str, Rule]] = {
     "/api/docs/": {"GET": Rule(None)},
@@ -36,31 +61,18 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/audit/{pk}/": {"GET": Rule(ADMIN)},
     "/api/v1/alarms/": READ,
     "/api/v1/alarms/{pk}/": READ,
-    "/api/v1/alarms/hand-over/": {"POST": Rule(OPERATOR, 400)},
-    "/api/v1/alarms/{pk}/take/": {"POST": Rule(OPERATOR)},
-    "/api/v1/alarms/{pk}/release/": {"POST": Rule(OPERATOR)},
+    **{
+        f"/api/v1/alarms/{verb}/": {"POST": Rule(OPERATOR, 400)}
+        for verb in ("acknowledge", "unacknowledge", "hand-over")
+    },
+    **{f"/api/v1/alarms/{{pk}}/{verb}/": {"POST": Rule(OPERATOR)} for verb in ALARM_VERBS},
     "/api/v1/events/": READ,
     "/api/v1/events/{pk}/": READ,
     "/api/v1/jobs/": READ,
     "/api/v1/jobs/{pk}/": READ,
     "/api/v1/jobs/{pk}/cancel/": {"POST": Rule(OPERATOR)},
-    "/api/v1/notices/recipients/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
-    "/api/v1/notices/recipients/{pk}/": {
-        "GET": Rule(ADMIN),
-        "PUT": Rule(ADMIN, 428),
-        "PATCH": Rule(ADMIN, 428),
-        "DELETE": Rule(ADMIN, 428),
-    },
-    "/api/v1/notices/recipients/{pk}/test/": {"POST": Rule(ADMIN, 202)},
-    "/api/v1/notices/silences/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
-    "/api/v1/notices/silences/{pk}/": {
-        "GET": Rule(VIEWER),
-        "PUT": Rule(OPERATOR, 428),
-        "PATCH": Rule(OPERATOR, 428),
-        "DELETE": Rule(OPERATOR, 428),
-    },
-    "/api/v1/notices/messages/": READ,
-    "/api/v1/notices/messages/{pk}/": READ,
+    **NOTIFICATIONS,
+    **{deprecated_notices_path(path): rules for path, rules in NOTIFICATIONS.items()},
     "/api/v1/inventory/sites/": LISTED,
     "/api/v1/inventory/sites/{pk}/": EDITED,
     "/api/v1/inventory/devices/": LISTED,
@@ -267,9 +279,13 @@ BY_SITE = {
     *("GET /api/v1/wan/failovers/{pk}/", "GET /api/v1/wan/site-pairs/export/", "PUT /api/v1/wan/map/"),
     *(f"GET /api/v1/{app}/alarms/{one}" for app in ("chains", "mptcp") for one in ("", "{pk}/")),
     *(f"POST /api/v1/{table}/{{pk}}/acknowledge/" for table in ("mptcp/alarms", "wan/failovers")),
-    *(f"POST /api/v1/alarms/{{pk}}/{verb}/" for verb in ("take", "release")),
-    *(f"{method} /api/v1/notices/silences/" for method in ("GET", "POST")),
-    *(f"{method} /api/v1/notices/silences/{{pk}}/" for method in ("GET", "PUT", "PATCH", "DELETE")),
+    *(f"POST /api/v1/alarms/{{pk}}/{verb}/" for verb in ALARM_VERBS),
+    *(
+        f"{method} {path}"
+        for path, rules in REST.items()
+        if path.startswith(("/api/v1/notifications/maintenance-windows/", "/api/v1/notices/silences/"))
+        for method in rules
+    ),
     *(f"{method} /alarms/silences/{path}" for method in ("GET", "POST") for path in ("", "{pk}/")),
     "POST /alarms/silences/{pk}/delete/",
     *(

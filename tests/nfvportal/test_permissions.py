@@ -33,7 +33,7 @@ from nfvportal.audit.models import AuditEntry
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.jobs.models import Job
 from nfvportal.notices.models import Notice, Recipient, Silence
-from tests.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule
+from tests.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule, deprecated_notices_path
 from tests.support.alarms import alarm_make
 from tests.support.demo import failed_event, failover_make
 from tests.support.people import session_client, token_client
@@ -104,6 +104,7 @@ def address(pair: SitePair) -> Address:
         "/api/v1/wan/failovers/": failover_make(),
     }
     ids |= _notices_things()
+    ids |= {deprecated_notices_path(path): thing for path, thing in ids.items()}
     ids["/jobs/"] = ids["/api/v1/jobs/"]
     ids["/cluster/"] = ids["/api/v1/cluster/clusters/"]
     ids["/devices/"] = ids["/api/v1/inventory/devices/"]
@@ -161,10 +162,10 @@ def _notices_things() -> dict[str, Any]:
         ends_at=now + timedelta(hours=1),
     )
     return {
-        "/api/v1/notices/recipients/": recipient,
-        "/api/v1/notices/silences/": silence,
+        "/api/v1/notifications/recipients/": recipient,
+        "/api/v1/notifications/maintenance-windows/": silence,
         "/alarms/silences/": silence,
-        "/api/v1/notices/messages/": Notice.objects.create(recipient=recipient, what="test"),
+        "/api/v1/notifications/messages/": Notice.objects.create(recipient=recipient, what="test"),
     }
 
 

@@ -41,5 +41,5 @@ def test_provider_that_takes_three_sites_down_is_one_mail(
             assert notice_send(notice.pk)
     [mail] = mailbox.mails
     assert mail["Subject"] == "Critical: b1, b2 and b3 lost every link (provider Telco)"
-    assert "Nobody has taken it yet." in text_of(mail)
+    assert "Not acknowledged." in text_of(mail)
     assert "/alarms/" in text_of(mail)

@@ -158,7 +158,7 @@ REFUSED: list[tuple[dict[str, Any], str, str]] = [
     ({"class_matches": ["voice=5004"]}, "class_matches", "'5004' must be like udp:5060-5061"),
     ({"name": "b2-hq"}, "name", "already exists"),
     ({"probe_port": 99999}, "probe_port", "less than or equal to 65535"),
-    ({"colour": "red"}, "colour", "is not a field that can be set"),
+    ({"colour": "red"}, "colour", "is not a writable field"),
 ]
 
 

@@ -115,7 +115,7 @@ def test_pair_that_is_incomplete_says_so_and_the_others_go_on() -> None:
     assert [pair.get("problem", "") for pair in pairs] == [
         "interface b1-gw:wan1: needs an IPv4 address in the inventory",
         "site pair b2-hq: needs at least one link and one virtual subnet",
-        "no key of FIELD_KEYS opens this secret; was a key removed too early?",
+        "no key in FIELD_KEYS decrypts this secret; was a key removed too early?",
         "",
     ]
     assert pairs[0].keys() == {"number", "name", "problem"}

@@ -18,7 +18,7 @@ from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
 
 
 class TokenSerializer(serializers.Serializer[ApiToken]):
-    """A token; never its text. Times are epoch seconds."""
+    """An API token, without its secret. Times are epoch seconds."""
 
     id = serializers.IntegerField()
     name = serializers.CharField()
@@ -35,7 +35,7 @@ class TokenSerializer(serializers.Serializer[ApiToken]):
 
 
 class TokenCreateSerializer(StrictSerializer):
-    """What a new token should be."""
+    """A new API token."""
 
     name = serializers.CharField(max_length=100)
     days = serializers.IntegerField(min_value=1, max_value=services.MAX_TOKEN_DAYS, default=30)
@@ -43,13 +43,13 @@ class TokenCreateSerializer(StrictSerializer):
 
 
 class NewTokenSerializer(TokenSerializer):
-    """A new token with its text, shown this once."""
+    """A new API token with its secret, which is returned only once."""
 
     token = serializers.CharField()
 
 
 class TokenViewSet(ReadViewSet):
-    """One's own API tokens."""
+    """Your API tokens."""
 
     by_site = (*READ_BY_SITE, "create", "destroy")
     permission_classes = (OwnTokens,)
@@ -69,7 +69,7 @@ class TokenViewSet(ReadViewSet):
 
     @extend_schema(request=TokenCreateSerializer, responses={201: NewTokenSerializer})
     def create(self, request: Request) -> Response:
-        """Create a token and return its text, this once."""
+        """Create a token. Requires a browser session; the secret is returned only once."""
         serializer = TokenCreateSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         assert isinstance(request.user, User)
@@ -78,7 +78,7 @@ class TokenViewSet(ReadViewSet):
 
     @extend_schema(responses={204: None})
     def destroy(self, request: Request, pk: int) -> Response:
-        """End a token; ending it twice does no harm."""
+        """Revoke a token. Idempotent."""
         assert isinstance(request.user, User)
         services.api_token_revoke(token=self.get_object(), actor=request.user)
         return Response(status=status.HTTP_204_NO_CONTENT)

@@ -2,69 +2,95 @@
 
 from typing import Any
 
+from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from nfvportal.alarms.kinds import KINDS, SEVERITIES
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import alarm_data
+from nfvportal.rest.renamed import renamed_fields
 from nfvportal.rest.strict import BIGGEST_KEY, StrictSerializer
 
-HANDED_OVER_MAX = 1000
+BULK_MAX = 1000
 
 
+def _alarm_ids() -> serializers.ListField:
+    return serializers.ListField(
+        child=serializers.IntegerField(min_value=1, max_value=BIGGEST_KEY),
+        min_length=1,
+        max_length=BULK_MAX,
+        help_text="Alarm IDs.",
+    )
+
+
+@extend_schema_serializer(deprecate_fields=["what"])
 class AlarmStepSerializer(serializers.Serializer[Any]):
-    """One step of an alarm's history; ``by`` is empty for the portal."""
+    """One step of an alarm's history."""
 
     at_s = serializers.FloatField()
-    what = serializers.ChoiceField(choices=["opened", "closed", "taken", "released"])
-    by = serializers.CharField()
+    action = serializers.ChoiceField(choices=["opened", "closed", "acknowledged", "unacknowledged"])
+    what = serializers.ChoiceField(
+        choices=["opened", "closed", "taken", "released"], help_text="Use `action`."
+    )
+    by = serializers.CharField(help_text="User name; empty for automatic steps.")
 
 
-class TakeSerializer(StrictSerializer):
-    """Whom somebody takes an alarm from."""
+@renamed_fields(taken_from="previous_user")
+class AcknowledgementSerializer(StrictSerializer):
+    """An acknowledgement."""
 
     taken_from = serializers.CharField(
         default="",
         allow_blank=True,
         max_length=150,
-        help_text="who has it now; without, only what nobody has is taken",
+        help_text="To take over an acknowledged alarm, the current `acknowledged_by`.",
     )
 
 
-class HandOverSerializer(TakeSerializer):
-    """Alarms that somebody takes or gives back together."""
+class AlarmIdsSerializer(StrictSerializer):
+    """Alarms to change in one transaction."""
 
-    alarms = serializers.ListField(
-        child=serializers.IntegerField(min_value=1, max_value=BIGGEST_KEY),
-        min_length=1,
-        max_length=HANDED_OVER_MAX,
-    )
+    alarms = _alarm_ids()
+
+
+class BulkAcknowledgementSerializer(AcknowledgementSerializer):
+    """Alarms to acknowledge in one transaction."""
+
+    alarms = _alarm_ids()
+
+
+class HandOverSerializer(BulkAcknowledgementSerializer):
+    """Alarms to acknowledge (`take`) or unacknowledge (`release`) in one transaction."""
+
     verb = serializers.ChoiceField(choices=["take", "release"])
 
 
+@renamed_fields(
+    words="message", lasts="is_active", taken_by="acknowledged_by", taken_at_s="acknowledged_at_s"
+)
 class AlarmSerializer(serializers.Serializer[Alarm]):
-    """An alarm; times are epoch seconds, ``count`` is how often its cause began."""
+    """An alarm. Times are epoch seconds."""
 
     id = serializers.IntegerField()
-    version = serializers.IntegerField(help_text="grows with every change")
+    version = serializers.IntegerField(help_text="Increases with every change.")
     kind = serializers.ChoiceField(choices=sorted(KINDS))
     title = serializers.CharField()
     severity = serializers.ChoiceField(choices=SEVERITIES)
     state = serializers.ChoiceField(choices=["open", "closed"])
     key = serializers.CharField()
     subject = serializers.CharField()
-    words = serializers.CharField()
+    message = serializers.CharField()
     data = serializers.JSONField()  # type: ignore[assignment]  # the stubs know Serializer.data only
     device_id = serializers.IntegerField(allow_null=True)
     site_id = serializers.IntegerField(allow_null=True)
-    page = serializers.CharField()
-    count = serializers.IntegerField()
-    lasts = serializers.BooleanField(help_text="whether the cause is there now")
-    began_at_s = serializers.FloatField(help_text="when the cause last began")
+    page = serializers.CharField(help_text="Path of the page with the details.")
+    count = serializers.IntegerField(help_text="Occurrences since the last quiet hour.")
+    is_active = serializers.BooleanField(help_text="Whether the condition holds now; closing is delayed.")
+    began_at_s = serializers.FloatField(help_text="When the condition last began.")
     opened_at_s = serializers.FloatField()
     closed_at_s = serializers.FloatField(allow_null=True)
-    taken_by = serializers.CharField()
-    taken_at_s = serializers.FloatField(allow_null=True)
+    acknowledged_by = serializers.CharField()
+    acknowledged_at_s = serializers.FloatField(allow_null=True)
     history = AlarmStepSerializer(many=True)
 
     def to_representation(self, instance: Alarm) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""REST of alarms: read, take, release."""
+"""REST of alarms: read, acknowledge, unacknowledge."""
 
 from typing import ClassVar
 
@@ -11,11 +11,17 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 
 from nfvportal.alarms import services
-from nfvportal.alarms.api.serializers import AlarmSerializer, HandOverSerializer, TakeSerializer
+from nfvportal.alarms.api.serializers import (
+    AcknowledgementSerializer,
+    AlarmIdsSerializer,
+    AlarmSerializer,
+    BulkAcknowledgementSerializer,
+    HandOverSerializer,
+)
 from nfvportal.alarms.kinds import KINDS, SEVERITIES
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import alarm_data, alarm_list
-from nfvportal.rest.strict import choice_filter, text_filter
+from nfvportal.rest.strict import StrictSerializer, choice_filter, text_filter
 from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
 
 STATES = ("open", "closed")
@@ -27,14 +33,14 @@ STATES = ("open", "closed")
             OpenApiParameter("state", OpenApiTypes.STR, enum=STATES),
             OpenApiParameter("severity", OpenApiTypes.STR, enum=SEVERITIES),
             OpenApiParameter("kind", OpenApiTypes.STR, enum=sorted(KINDS)),
-            OpenApiParameter("about", OpenApiTypes.STR, description="the thing, e.g. device:12"),
+            OpenApiParameter("about", OpenApiTypes.STR, description="The affected object, e.g. device:12."),
         ]
     )
 )
 class AlarmViewSet(ReadViewSet):
     """Alarms of all apps, newest first."""
 
-    by_site = (*READ_BY_SITE, "take", "release")
+    by_site = (*READ_BY_SITE, "acknowledge", "unacknowledge", "take", "release")
     site_paths = ("site_id",)
     site_device = "device_id"
     serializer_class = AlarmSerializer
@@ -53,32 +59,67 @@ class AlarmViewSet(ReadViewSet):
             about=text_filter(self.request, "about"),
         )
 
-    @extend_schema(request=TakeSerializer, responses=AlarmSerializer)
+    @extend_schema(request=AcknowledgementSerializer, responses=AlarmSerializer)
     @action(detail=True, methods=["post"])
-    def take(self, request: Request, pk: str) -> Response:
-        """Say that you look after it; ``taken_by`` of the answer says who does. A closed alarm stays as it is."""
-        asked = TakeSerializer(data=request.data)
-        asked.is_valid(raise_exception=True)
+    def acknowledge(self, request: Request, pk: str) -> Response:
+        """Acknowledge an open alarm. The first user wins: check `acknowledged_by` in the response."""
+        body = AcknowledgementSerializer(data=request.data)
+        body.is_valid(raise_exception=True)
         assert isinstance(request.user, User)
-        row = services.alarm_take(alarm=self.get_object(), user=request.user, **asked.validated_data)
+        row = services.alarm_take(alarm=self.get_object(), user=request.user, **body.validated_data)
         return Response(AlarmSerializer(row).data)
 
     @extend_schema(request=None, responses=AlarmSerializer)
     @action(detail=True, methods=["post"])
-    def release(self, request: Request, pk: str) -> Response:
-        """Give it back, so that somebody else can take it. What others have stays with them: take it over."""
+    def unacknowledge(self, request: Request, pk: str) -> Response:
+        """Withdraw your acknowledgement of an open alarm. Another user's acknowledgement is not changed."""
         assert isinstance(request.user, User)
-        return Response(
-            AlarmSerializer(services.alarm_release(alarm=self.get_object(), user=request.user)).data
-        )
+        row = services.alarm_release(alarm=self.get_object(), user=request.user)
+        return Response(AlarmSerializer(row).data)
 
-    @extend_schema(request=HandOverSerializer, responses=AlarmSerializer(many=True))
+    @extend_schema(
+        operation_id="alarms_bulk_acknowledge",
+        request=BulkAcknowledgementSerializer,
+        responses=AlarmSerializer(many=True),
+    )
+    @action(detail=False, methods=["post"], url_path="acknowledge", pagination_class=None)
+    def bulk_acknowledge(self, request: Request) -> Response:
+        """Acknowledge several alarms in one transaction."""
+        return _change_several(request, BulkAcknowledgementSerializer, verb="take")
+
+    @extend_schema(
+        operation_id="alarms_bulk_unacknowledge",
+        request=AlarmIdsSerializer,
+        responses=AlarmSerializer(many=True),
+    )
+    @action(detail=False, methods=["post"], url_path="unacknowledge", pagination_class=None)
+    def bulk_unacknowledge(self, request: Request) -> Response:
+        """Withdraw your acknowledgement of several alarms in one transaction."""
+        return _change_several(request, AlarmIdsSerializer, verb="release")
+
+    @extend_schema(request=AcknowledgementSerializer, responses=AlarmSerializer, deprecated=True)
+    @action(detail=True, methods=["post"])
+    def take(self, request: Request, pk: str) -> Response:
+        """Use `POST alarms/{id}/acknowledge/` instead."""
+        return self.acknowledge(request, pk)
+
+    @extend_schema(request=None, responses=AlarmSerializer, deprecated=True)
+    @action(detail=True, methods=["post"])
+    def release(self, request: Request, pk: str) -> Response:
+        """Use `POST alarms/{id}/unacknowledge/` instead."""
+        return self.unacknowledge(request, pk)
+
+    @extend_schema(request=HandOverSerializer, responses=AlarmSerializer(many=True), deprecated=True)
     @action(detail=False, methods=["post"], url_path="hand-over", pagination_class=None)
     def hand_over(self, request: Request) -> Response:
-        """Take alarms that belong together, or give them back: all or none."""
-        asked = HandOverSerializer(data=request.data)
-        asked.is_valid(raise_exception=True)
-        assert isinstance(request.user, User)
-        told = asked.validated_data
-        rows = services.alarms_hand_over(ids=told.pop("alarms"), user=request.user, **told)
-        return Response([alarm_data(row) for row in rows])
+        """Use `POST alarms/acknowledge/` or `POST alarms/unacknowledge/` instead."""
+        return _change_several(request, HandOverSerializer)
+
+
+def _change_several(request: Request, serializer: type[StrictSerializer], **fixed: str) -> Response:
+    body = serializer(data=request.data)
+    body.is_valid(raise_exception=True)
+    assert isinstance(request.user, User)
+    values = {**body.validated_data, **fixed}
+    rows = services.alarms_hand_over(ids=values.pop("alarms"), user=request.user, **values)
+    return Response([alarm_data(row) for row in rows])

@@ -15,7 +15,7 @@ from nfvportal.rest.views import ReadViewSet
 
 
 class AuditEntrySerializer(serializers.Serializer[AuditEntry]):
-    """One change that somebody made."""
+    """One audit log entry. An empty `actor` means an automatic change."""
 
     id = serializers.IntegerField()
     at_s = serializers.FloatField()
@@ -37,7 +37,7 @@ class AuditEntrySerializer(serializers.Serializer[AuditEntry]):
     )
 )
 class AuditViewSet(ReadViewSet):
-    """Who changed what, newest first."""
+    """The audit log, newest first."""
 
     permission_classes = (AdminOnly,)
     serializer_class = AuditEntrySerializer

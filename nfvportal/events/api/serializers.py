@@ -9,7 +9,7 @@ from nfvportal.events.selectors import event_data
 
 
 class EventSerializer(serializers.Serializer[Event]):
-    """An event; ``at_s`` is epoch seconds by the clock of the source."""
+    """An event. `at_s` is in epoch seconds, by the clock of its source."""
 
     id = serializers.IntegerField()
     type = serializers.CharField()

@@ -18,12 +18,12 @@ from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
         parameters=[
             OpenApiParameter("type", OpenApiTypes.STR, description="e.g. inventory.device_offline"),
             OpenApiParameter("severity", OpenApiTypes.STR, enum=Severity.values),
-            OpenApiParameter("device", OpenApiTypes.STR, description="name of the device that reported it"),
+            OpenApiParameter("device", OpenApiTypes.STR, description="Name of the reporting device."),
         ]
     )
 )
 class EventViewSet(ReadViewSet):
-    """What happened, newest first."""
+    """The event log, newest first in order of arrival, so that a poller misses none."""
 
     by_site = READ_BY_SITE
     site_device = "device_id"

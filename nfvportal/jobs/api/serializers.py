@@ -9,7 +9,7 @@ from nfvportal.jobs.selectors import job_data
 
 
 class JobSerializer(serializers.Serializer[Job]):
-    """A job; times are epoch seconds, ``progress_ratio`` is 0..1."""
+    """A background job. Times are epoch seconds; `progress_ratio` is from 0 to 1."""
 
     id = serializers.UUIDField()
     kind = serializers.CharField()

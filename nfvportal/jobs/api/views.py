@@ -30,7 +30,7 @@ from nfvportal.rest.views import ReadViewSet
     )
 )
 class JobViewSet(ReadViewSet):
-    """Long work."""
+    """Background jobs, newest first."""
 
     serializer_class = JobSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-created_at", "-id")
@@ -49,10 +49,10 @@ class JobViewSet(ReadViewSet):
     @extend_schema(request=None, responses=JobSerializer)
     @action(detail=True, methods=["post"])
     def cancel(self, request: Request, pk: str) -> Response:
-        """Ask the job to stop; a finished one stays as it is."""
+        """Request cancellation. A finished job is not changed."""
         job = self.get_object()
         kind = JOB_KINDS.get(job.kind)
         if kind is not None and not has_role(request.user, kind.minimum):
-            raise PermissionDenied(f"this needs the role {kind.minimum.value}")
+            raise PermissionDenied(f"this requires the role {kind.minimum.value}")
         assert isinstance(request.user, User)
         return Response(JobSerializer(services.job_cancel(job=job, user=request.user)).data)

@@ -1,23 +1,29 @@
-"""REST shapes of notices."""
+"""REST shapes of notifications."""
 
+from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from nfvportal.inventory.models import Site
 from nfvportal.notices.models import Notice, Recipient, Silence
+from nfvportal.rest.renamed import renamed_fields
 from nfvportal.rest.strict import StrictModelSerializer
 
 
+@renamed_fields(only_untaken="only_unacknowledged")
 class RecipientSerializer(StrictModelSerializer):
-    """Who is told; ``address`` and ``secret`` go in and never come out."""
+    """A recipient of notifications. `address` and `secret` are write-only."""
 
     address = serializers.CharField(
         write_only=True,
         required=False,
         max_length=1000,
-        help_text="of Apprise, e.g. mailtos://USER:PASSWORD@mail.example.net?to=noc@example.net; https://: a webhook",
+        help_text="An Apprise URL such as mailtos://USER:PASSWORD@HOST?to=ADDRESS, or the URL of a webhook.",
     )
     secret = serializers.CharField(
-        write_only=True, required=False, max_length=200, help_text="signs webhooks"
+        write_only=True,
+        required=False,
+        max_length=200,
+        help_text="Webhook signing secret, at least 16 characters.",
     )
     sites = serializers.SlugRelatedField(
         many=True, slug_field="name", queryset=Site.objects.all(), required=False
@@ -33,7 +39,7 @@ class RecipientSerializer(StrictModelSerializer):
 
 
 class SilenceSerializer(StrictModelSerializer):
-    """When nobody is told."""
+    """A maintenance window, during which notifications are suppressed."""
 
     site = serializers.SlugRelatedField(
         slug_field="name", queryset=Site.objects.all(), required=False, allow_null=True
@@ -45,15 +51,17 @@ class SilenceSerializer(StrictModelSerializer):
         read_only_fields = ("created_by",)
 
 
+@extend_schema_serializer(component_name="Notification", deprecate_fields=["what"])
 class NoticeSerializer(StrictModelSerializer):
-    """A message; it waits while ``retry_at`` is set."""
+    """A notification. It is pending while `retry_at` is set."""
 
+    event = serializers.CharField(read_only=True, help_text="opened, updated, resolved or test.")
     recipient = serializers.SlugRelatedField[Recipient](slug_field="name", read_only=True)
 
     class Meta:
         model = Notice
         fields = (
-            "id", "recipient", "incident", "what", "severity", "title", "text", "created_at", "sent_at", "retry_at",
-            "failure_count", "error",
+            "id", "recipient", "incident", "event", "what", "severity", "title", "text", "created_at", "sent_at",
+            "retry_at", "failure_count", "error",
         )  # fmt: skip
         read_only_fields = fields

@@ -1,4 +1,4 @@
-"""REST addresses of notices."""
+"""REST addresses of notifications."""
 
 from rest_framework.routers import SimpleRouter
 
@@ -6,6 +6,6 @@ from nfvportal.notices.api.views import NoticeViewSet, RecipientViewSet, Silence
 
 router = SimpleRouter(use_regex_path=False)
 router.register("recipients", RecipientViewSet, basename="recipient")
-router.register("silences", SilenceViewSet, basename="silence")
+router.register("maintenance-windows", SilenceViewSet, basename="silence")
 router.register("messages", NoticeViewSet, basename="notice")
 urlpatterns = router.urls

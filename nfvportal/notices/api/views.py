@@ -1,4 +1,4 @@
-"""REST of notices: who is told, when nobody is, and what was sent."""
+"""REST of notifications: recipients, maintenance windows and the delivery log."""
 
 from collections.abc import Mapping
 from typing import Any, ClassVar
@@ -35,7 +35,7 @@ class NoticesEditViewSet(EditViewSet):
 
 
 class RecipientViewSet(NoticesEditViewSet):
-    """Who is told of alarms, where, and after which time."""
+    """Recipients of alarm notifications."""
 
     serializer_class = RecipientSerializer
     permission_classes = (AdminOnly,)
@@ -58,17 +58,17 @@ class RecipientViewSet(NoticesEditViewSet):
     @extend_schema(request=None, responses={202: NoticeSerializer})
     @action(detail=True, methods=["post"])
     def test(self, request: Request, pk: int) -> Response:
-        """Send a test; the message that is returned tells later what became of it."""
+        """Send a test notification. Poll the URL in `Location` for the result."""
         notice = services.recipient_test(recipient=self.get_object(), actor=self.actor)
         return Response(
             NoticeSerializer(notice).data,
             status=status.HTTP_202_ACCEPTED,
-            headers={"Location": f"/api/v1/notices/messages/{notice.pk}/"},
+            headers={"Location": f"/api/v1/notifications/messages/{notice.pk}/"},
         )
 
 
 class SilenceViewSet(NoticesEditViewSet):
-    """Silences and maintenance windows: no messages between start and end."""
+    """Maintenance windows. Notifications are suppressed between start and end."""
 
     by_site = (*READ_BY_SITE, "create", "update", "partial_update", "destroy")
     site_paths = ("site",)
@@ -86,7 +86,7 @@ class SilenceViewSet(NoticesEditViewSet):
 
 
 class NoticeViewSet(ReadViewSet):
-    """Messages, newest first."""
+    """Notifications and their delivery state, newest first."""
 
     serializer_class = NoticeSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-id",)

@@ -103,7 +103,7 @@ def test_link_that_stays_down_is_an_alarm_and_a_failover_alone_is_none(
     expect(alarm).to_have_count(0)
     expect(alarm).to_contain_text("A link is down: dsl")
     lab.clear("dsl")
-    expect(alarm).to_contain_text("over for now")
+    expect(alarm).to_contain_text("currently clear")
 
 
 def test_failover_table_has_the_parts(wan_page: Page, lab: LabClient) -> None:

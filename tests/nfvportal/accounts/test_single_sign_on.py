@@ -118,7 +118,7 @@ def test_names_that_are_taken_are_connected_by_their_person_only(provider: str) 
     _person(provider)
     stranger = Client()
     answer = _log_in(stranger)
-    assert (answer.status_code, "already a user" in answer.content.decode()) == (403, True)
+    assert (answer.status_code, "already exists" in answer.content.decode()) == (403, True)
     assert stranger.get("/jobs/").status_code == 302
 
     person = Client()
@@ -127,7 +127,7 @@ def test_names_that_are_taken_are_connected_by_their_person_only(provider: str) 
     assert answer.headers["Location"].startswith("/login/again/"), "the password is asked again"
     answer = person.post(answer.headers["Location"], {"password": PASSWORD})
     assert answer.headers["Location"] == "/second-factor/"
-    assert "You can log in with it" in person.get("/second-factor/").content.decode()
+    assert "You can log in with this provider" in person.get("/second-factor/").content.decode()
     again = Client()
     _log_in(again)
     assert again.get("/audit/").status_code == 200
@@ -147,7 +147,7 @@ def test_a_wrong_answer_of_the_provider_opens_nothing(provider: str) -> None:
     client = Client()
     client.get("/login/sso/")
     answer = client.get("/login/sso/callback/?code=guessed&state=guessed")
-    assert (answer.status_code, "did not confirm" in answer.content.decode()) == (401, True)
+    assert (answer.status_code, "rejected the login" in answer.content.decode()) == (401, True)
     assert client.get("/jobs/").status_code == 302
 
 

@@ -139,7 +139,7 @@ def test_tokens_make_and_prolong_no_tokens() -> None:
     client = token_client("admin", can_write=True)
     token = ApiToken.objects.get()
     answer = client.post(API, {"name": "x", "days": 365}, content_type="application/json")
-    assert (answer.status_code, "makes no tokens" in answer.json()["detail"]) == (403, True)
+    assert (answer.status_code, "cannot create tokens" in answer.json()["detail"]) == (403, True)
     for method in (client.put, client.patch):
         answer = method(f"{API}{token.pk}/", {"days": 365}, content_type="application/json")
         assert answer.status_code == 405

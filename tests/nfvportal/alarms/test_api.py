@@ -47,7 +47,27 @@ def test_list_filters_pages_and_refuses() -> None:
         assert client.get(f"/api/v1/alarms/{query}").status_code == 400
 
 
-def test_an_operator_takes_and_releases_and_another_takes_over() -> None:
+def test_an_operator_acknowledges_one_or_several_and_another_takes_over() -> None:
+    ann, bob = (session_client("operator", name=name) for name in ("ann", "bob"))
+    ids = [alarm_make(f"link:{number}").pk for number in range(2)]
+
+    def post(client: Client, path: str, **body: object) -> Data:
+        return client.post(f"/api/v1/alarms/{path}/", body, content_type="application/json").json()
+
+    def users(alarms: Data) -> list[str]:
+        return [alarm["acknowledged_by"] for alarm in alarms]
+
+    assert post(ann, f"{ids[0]}/acknowledge")["acknowledged_by"] == "ann"
+    assert users(post(bob, "acknowledge", alarms=ids)) == ["ann", "bob"]
+    assert users(post(bob, "unacknowledge", alarms=ids)) == ["ann", ""]
+    assert users(post(bob, "acknowledge", alarms=ids, previous_user="ann")) == ["bob", ""]
+    alarm = post(bob, f"{ids[0]}/unacknowledge")
+    assert [step["action"] for step in alarm["history"]] == ["acknowledged", "acknowledged", "unacknowledged"]
+    assert (alarm["message"], alarm["is_active"]) == (alarm["words"], alarm["lasts"])
+    assert users(post(ann, "hand-over", alarms=ids, verb="take")) == ["ann", "ann"]
+
+
+def test_deprecated_routes_take_and_release() -> None:
     ann, bob = (session_client("operator", name=name) for name in ("ann", "bob"))
     path = f"/api/v1/alarms/{alarm_make().pk}/"
 

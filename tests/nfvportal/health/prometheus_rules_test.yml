@@ -32,15 +32,15 @@ tests:
         alertname: LinkFull
         exp_alerts:
           - exp_labels: {severity: warning, site: trier, link: trier-lte}
-            exp_annotations: {summary: "trier-lte of trier carries 95% of its capacity."}
+            exp_annotations: {summary: "trier-lte of trier is at 95% of its capacity."}
       - eval_time: 17m
-        alertname: AlarmsReachNobody
+        alertname: NotificationsPending
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations: {summary: "2 messages of alarms were not taken for ten minutes."}
+            exp_annotations: {summary: "2 notifications have been waiting for ten minutes."}
       - eval_time: 19m
-        alertname: PortalAway
+        alertname: PortalDown
         exp_alerts:
           - exp_labels: {severity: critical, job: nfvportal}
             exp_annotations:
-              summary: "The portal does not answer. Sites go on as they are, but nobody hears of their alarms."
+              summary: "The portal is unreachable. Sites keep forwarding, but no notifications are sent."

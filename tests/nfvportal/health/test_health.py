@@ -75,7 +75,7 @@ def test_not_ready_names_valkey(no_valkey: None) -> None:
     answer = Client().get("/readyz")
     assert (answer.status_code, answer.json()["status"]) == (503, "not ready")
     assert answer.json()["parts"] == {
-        "postgres": "ok", "valkey": "does not answer: ConnectionError", "migrations": "ok",
+        "postgres": "ok", "valkey": "unreachable: ConnectionError", "migrations": "ok",
     }  # fmt: skip
 
 
@@ -83,7 +83,7 @@ def test_not_ready_names_postgres(no_postgres: None) -> None:
     answer = Client().get("/readyz")
     assert answer.status_code == 503
     parts = answer.json()["parts"]
-    assert (parts["postgres"], parts["valkey"]) == ("does not answer: OperationalError", "ok")
+    assert (parts["postgres"], parts["valkey"]) == ("unreachable: OperationalError", "ok")
 
 
 def test_a_page_that_cannot_be_made_says_why(no_postgres: None, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -96,10 +96,10 @@ def test_a_page_that_cannot_be_made_says_why(no_postgres: None, monkeypatch: pyt
 
     status, text = page()
     assert status == 503
-    assert "PostgreSQL does not answer as it should" in text
+    assert "PostgreSQL is unavailable" in text
     monkeypatch.setattr(room, "FULL_BYTES", 1 << 60)
-    assert "is full. Make room there" in page()[1]
-    assert "is full. Make room there" in Client().get("/login/").content.decode()
+    assert "is full. Free some disk space" in page()[1]
+    assert "is full. Free some disk space" in Client().get("/login/").content.decode()
     assert _parts()["disk"][0] == "down"
 
 
@@ -109,7 +109,7 @@ def test_not_ready_while_migrations_are_missing() -> None:
     MigrationRecorder.Migration.objects.filter(app="wan").delete()
     answer = Client().get("/readyz")
     assert answer.status_code == 503
-    assert "migrations are not applied: manage.py migrate" in answer.json()["parts"]["migrations"]
+    assert "migrations are not applied: run nfvportal migrate" in answer.json()["parts"]["migrations"]
 
 
 @pytest.mark.parametrize("method", ["post", "put", "delete"])
@@ -141,7 +141,7 @@ def test_a_scanner_makes_no_metrics_of_its_own() -> None:
 def test_parts_never_raise_and_say_what_is_down(no_valkey: None, no_postgres: None) -> None:
     parts = _parts()
     assert parts["web"][0] == "ok"
-    assert parts["valkey"] == ("down", "does not answer: ConnectionError")
+    assert parts["valkey"] == ("down", "unreachable: ConnectionError")
     assert parts["postgres"][0] == "down"
     assert {parts[f"worker-{queue}"][0] for queue in QUEUES} <= {"degraded", "down"}
 
@@ -149,7 +149,7 @@ def test_parts_never_raise_and_say_what_is_down(no_valkey: None, no_postgres: No
 def test_pages_live_without_valkey(no_valkey: None) -> None:
     answer = session_client("viewer").get("/")
     assert answer.status_code == 200
-    assert "does not answer" in answer.content.decode()
+    assert "unreachable" in answer.content.decode()
 
 
 @pytest.mark.parametrize(("age_s", "state"), [(0.0, "ok"), (STALE_S - 2, "ok"), (STALE_S + 5, "down")])
@@ -162,7 +162,7 @@ def test_workers_are_as_old_as_their_last_sign(age_s: float, state: str) -> None
 def test_a_worker_busy_with_jobs_is_not_down() -> None:
     valkey().set(heartbeats.PREFIX + "jobs", time.time() - STALE_S - 5)
     Job.objects.create(kind="mptcp.capture", state=JobState.RUNNING, heartbeat_at=timezone.now())
-    assert _parts()["worker-jobs"] == ("ok", "busy; jobs that run now: 1")
+    assert _parts()["worker-jobs"] == ("ok", "busy; running jobs: 1")
 
 
 @pytest.mark.parametrize(("up_s", "state"), [(1.0, "degraded"), (STALE_S + 1, "down")])
@@ -170,7 +170,7 @@ def test_silence_after_the_start_is_patience_first(
     up_s: float, state: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(selectors, "STARTED_S", time.time() - up_s)
-    assert _parts()["worker-control"] == (state, "no sign of life yet")
+    assert _parts()["worker-control"] == (state, "no heartbeat yet")
 
 
 def test_every_queue_has_a_sign_of_life_in_the_schedule() -> None:
@@ -212,9 +212,7 @@ def test_agents(states: tuple[str, ...], state: str, words: str) -> None:
     assert _parts()["agents"] == (state, words)
 
 
-@pytest.mark.parametrize(
-    ("is_enabled", "words"), [(False, "switched off (LAB_ENABLED)"), (True, "not running")]
-)
+@pytest.mark.parametrize(("is_enabled", "words"), [(False, "disabled (LAB_ENABLED)"), (True, "not running")])
 def test_lab_that_is_off_is_no_fault(is_enabled: bool, words: str, settings: Any) -> None:
     settings.LAB_ENABLED = is_enabled
     state, detail = _parts()["lab"]

@@ -34,10 +34,10 @@ def test_an_outage_is_told_when_it_begins_and_when_it_is_over(
         still.setattr(outages, "connection", ConnectionProxy(away, "default"))
         for _ in range(3):
             fail(away, "SELECT 1")
-        assert [line.partition(":")[0] for line in caplog.messages] == ["the database is away"]
+        assert [line.partition(":")[0] for line in caplog.messages] == ["the database is unreachable"]
     assert silent.watch is not None
     silent.watch.join(120)
-    assert caplog.messages[1:] == ["the database answers again; 6 messages of the outage were left out"]
+    assert caplog.messages[1:] == ["the database is reachable again; 6 log messages were suppressed"]
     assert passed == []
     here = ConnectionHandler({"default": connection.settings_dict})
     fail(here, "SELECT nonsense")

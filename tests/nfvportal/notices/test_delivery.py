@@ -72,7 +72,7 @@ def test_a_mail_server_that_says_nothing_holds_nobody(monkeypatch: pytest.Monkey
         notice = notice_make(f"mailto://127.0.0.1:{port}?from=portal@example.org&to=noc@example.org")
         assert not notice_send(notice.pk)
     notice.refresh_from_db()
-    assert notice.error == "not taken within 5 s"
+    assert notice.error == "timed out after 5 s"
 
 
 def test_webhook_is_signed(listener: Listener) -> None:
@@ -81,7 +81,8 @@ def test_webhook_is_signed(listener: Listener) -> None:
     [(headers, body)] = listener.got
     assert headers["X-Nfvportal-Signature"] == signature(SECRET, headers["X-Nfvportal-Timestamp"], body)
     told = json.loads(body)
-    assert (told["id"], told["what"], told["felt_by"]) == (notice.pk, "opened", ["Köln", "Ulm"])
+    assert (told["id"], told["event"], told["affected"]) == (notice.pk, "opened", ["Köln", "Ulm"])
+    assert (told["what"], told["felt_by"]) == ("opened", ["Köln", "Ulm"]), "deprecated names"
 
 
 @pytest.mark.parametrize("answer", [DRIP, HANG])
@@ -104,7 +105,7 @@ def test_who_does_not_answer_holds_neither_worker_nor_transaction(listener: List
         assert not notice_send(notice.pk), "somebody sends it"
         assert not sending.result(PATIENCE_S)
     notice.refresh_from_db()
-    assert notice.error == "no answer within 10 s"
+    assert notice.error == "no response within 10 s"
 
 
 def test_killed_worker_neither_loses_nor_doubles_a_message(
@@ -134,4 +135,4 @@ def test_internal_addresses_are_called_only_where_that_is_allowed(listener: List
 @pytest.mark.parametrize("answer", [302, 404, 503])
 def test_answers_are_not_shown(listener: Listener, answer: int) -> None:
     listener.answers = [answer]
-    assert webhook_post(listener.url, SECRET, b"{}") == f"answered {answer}"
+    assert webhook_post(listener.url, SECRET, b"{}") == f"HTTP status {answer}"

@@ -18,7 +18,7 @@ from tests.support.receivers import Mailbox
 from tests.support.receivers import mailbox as mailbox
 
 pytestmark = pytest.mark.django_db(transaction=True)
-URL = "/api/v1/notices/recipients/"
+URL = "/api/v1/notifications/recipients/"
 MAIL = "mailtos://noc:hidden-word@mail.example.org?to=noc@example.org"
 
 
@@ -50,11 +50,11 @@ def test_address_and_secret_go_in_and_never_come_out() -> None:
 @pytest.mark.parametrize(
     ("fields", "field", "words"),
     [
-        ({}, "address", "is needed"),
-        ({"address": "nonsense"}, "address", "Apprise does not take it"),
+        ({}, "address", "is required"),
+        ({"address": "nonsense"}, "address", "is neither an Apprise URL"),
         ({"address": "https://hooks.example.org/x"}, "secret", "at least 16 characters"),
         ({"address": "http://169.254.169.254/"}, "address", "internal address"),
-        ({"address": MAIL, "kinds": ["wann"]}, "kinds", "must be among"),
+        ({"address": MAIL, "kinds": ["wann"]}, "kinds", "must be one of"),
         ({"address": MAIL, "delay_s": 90_000}, "delay_s", "86400"),
     ],
 )
@@ -85,10 +85,21 @@ def test_the_only_site_of_a_recipient_is_not_deleted_since_it_would_hear_of_all(
     assert list(recipient.sites.all()) == [ulm]
 
 
+@pytest.mark.parametrize(
+    ("url", "name"), [(URL, "only_unacknowledged"), ("/api/v1/notices/recipients/", "only_untaken")]
+)
+def test_escalation_is_set_by_either_name(url: str, name: str) -> None:
+    recipient = Recipient.objects.create(name="noc", address=MAIL)
+    changed = session_client("admin").patch(
+        f"{url}{recipient.pk}/", {name: True}, content_type="application/json", headers={"If-Match": "*"}
+    )
+    assert changed.json()["only_unacknowledged"] is changed.json()["only_untaken"] is True
+
+
 def test_silences_end_after_they_start() -> None:
     client, now = session_client("operator"), timezone.now()
     body = {"reason": "new router", "starts_at": now, "ends_at": now + timedelta(hours=1)}
-    path = "/api/v1/notices/silences/"
+    path = "/api/v1/notifications/maintenance-windows/"
     assert client.post(path, body, content_type="application/json").status_code == 201
     answer = client.post(path, {**body, "ends_at": now}, content_type="application/json")
     assert "must be after the start" in answer.content.decode()
@@ -106,7 +117,7 @@ def test_operators_plan_maintenance_for_their_sites_alone() -> None:
         answer = client.post(
             "/api/v1/notices/silences/", body | {"site": name}, content_type="application/json"
         )
-        assert "must be one of those that you are limited to" in answer.content.decode()
+        assert "must be one of the sites that your account is restricted to" in answer.content.decode()
     assert client.post("/alarms/silences/", body | {"site": ulm.pk, "kinds": ["wan"]}).status_code == 302
     silence = Silence.objects.get()
     assert (silence.site, silence.kinds, silence.created_by) == (ulm, ["wan"], "otto")
@@ -132,12 +143,12 @@ def test_admin_saves_and_waits_for_the_test(
         "is_active": "on",
     }
     page = admin_client.post("/admin/notices/recipient/add/", {**fields, "_test": "1"}, follow=True)
-    assert "The test was taken by mailto://127.0.0.1" in page.content.decode()
-    assert mailbox.mails[0]["Subject"] == "Test: alarms of nfvportal arrive here"
+    assert "The test notification was delivered to mailto://127.0.0.1" in page.content.decode()
+    assert mailbox.mails[0]["Subject"] == "Test notification from nfvportal"
     mailbox.refusals = ["550 nobody here"]
     path = f"/admin/notices/recipient/{Recipient.objects.get().pk}/change/"
     page = admin_client.post(path, {**fields, "new_address": "", "_test": "1"}, follow=True)
-    assert "The test did not arrive" in page.content.decode()
+    assert "The test notification failed" in page.content.decode()
     assert Notice.objects.filter(retry_at=None).count() == 2
     page = admin_client.post(path, {**fields, "new_address": "nonsense"})
-    assert "Apprise does not take it" in page.content.decode()
+    assert "is neither an Apprise URL" in page.content.decode()

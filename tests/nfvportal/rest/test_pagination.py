@@ -121,7 +121,7 @@ def test_no_cursor_raises_anything_but_a_clear_refusal(cursor: str) -> None:
         try:
             _page(rows, keyset, {"cursor": cursor})
         except InvalidInputError as error:
-            assert (error.field, "answer's next" in error.limit) == ("cursor", True)  # noqa: PT017  may also pass
+            assert (error.field, "next URL" in error.limit) == ("cursor", True)  # noqa: PT017  may also pass
 
 
 def test_odd_cursors_are_refused() -> None:
@@ -201,7 +201,7 @@ def test_unknown_filters_are_refused_everywhere(path: str) -> None:
     answer = client.get(f"/api/v1/{path}/?colour=red&page_size=5")
     assert answer.status_code == 400
     assert answer.json()["errors"][0]["field"] == "colour"
-    assert "known are" in answer.json()["detail"]
+    assert "known filters:" in answer.json()["detail"]
 
 
 class TestEntityTags:

@@ -59,7 +59,7 @@ ERRORS: list[tuple[Exception, int, dict[str, Any]]] = [
     (exceptions.PermissionDenied("no"), 403, {"detail": "no"}),
     (PermissionDenied(), 403, {"detail": "your role does not allow this"}),
     (Http404("no such job"), 404, {"detail": "no such job"}),
-    (Http404(), 404, {"detail": "there is nothing at this address"}),
+    (Http404(), 404, {"detail": "no such object"}),
     (exceptions.MethodNotAllowed("GET"), 405, {}),
     (exceptions.NotAcceptable(), 406, {}),
     (ConflictError("busy"), 409, {"detail": "busy"}),

@@ -43,7 +43,7 @@ def test_lab_that_does_not_run_is_a_503_in_words(method: str, path: str, client:
     answer = getattr(client, method)(API + path)
     assert answer.status_code == 503
     assert answer.headers["Content-Type"] == "application/problem+json"
-    assert answer.json()["title"] == "Not available now"
+    assert answer.json()["title"] == "Service unavailable"
     assert "lab" in answer.json()["detail"]
     assert not Event.objects.exists()
 
@@ -66,7 +66,7 @@ def test_topologies_are_known_without_a_lab(client: Client, settings: Any) -> No
 
 def test_fault_is_for_operators() -> None:
     refused = _post(token_client("viewer", can_write=True), FAULT)
-    assert (refused.status_code, refused.json()["detail"]) == (403, "this needs the role operator")
+    assert (refused.status_code, refused.json()["detail"]) == (403, "this requires the role operator")
     assert _post(token_client("operator"), FAULT).status_code == 403
     assert (
         token_client("viewer", can_write=True, name="other").delete(f"{API}faults/fiber/").status_code == 403
@@ -115,7 +115,7 @@ def test_viewers_cannot_end_a_fault_and_operators_no_import(client: Client) -> N
     refused = client.post(f"/api/v1/jobs/{upload.pk}/cancel/")
     assert (refused.status_code, refused.json()["detail"]) == (
         403,
-        f"this needs the role {JOB_KINDS[upload.kind].minimum.value}",
+        f"this requires the role {JOB_KINDS[upload.kind].minimum.value}",
     )
     assert not Job.objects.exclude(cancel_requested_at=None).exists()
     assert client.post(f"/api/v1/jobs/{fault.pk}/cancel/").json()["state"] == "cancelled"
