@@ -59,7 +59,7 @@ def test_wrong_words_are_refused_without_saying_which(door: str, username: str, 
     assert answer.status_code == 200
     assert "sessionid" not in answer.cookies
     text = answer.content.decode()
-    assert "refused" in text
+    assert ">failed<" in text
     assert PASSWORD not in text
 
 

@@ -202,8 +202,8 @@ def _device(name: str, status: str, roles: list[str]) -> None:
 @pytest.mark.parametrize(
     ("states", "state", "words"),
     [((), "off", "no device has a role yet"), (("online", "online"), "ok", "all 2 online"),
-     (("online", "offline"), "degraded", "1 of 2 online; not: d1"),
-     (("offline", "unknown"), "down", "0 of 2 online; not: d0, d1")],
+     (("online", "offline"), "degraded", "1 of 2 online; offline: d1"),
+     (("offline", "unknown"), "down", "0 of 2 online; offline: d0, d1")],
 )  # fmt: skip
 def test_agents(states: tuple[str, ...], state: str, words: str) -> None:
     _device("without-role", "offline", [])
