@@ -3,27 +3,61 @@
 from typing import Any
 
 from django.apps import apps
+from django.db.models import Case, F, QuerySet, Value, When
 from django.db.models.functions import Now
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from nfvportal.accounts.access import Role, role_required, within_sites
-from nfvportal.alarms.selectors import CLOSED_SHOWN, alarms_snapshot, open_alarms
+from nfvportal.alarms.kinds import KINDS, SEVERITIES
+from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.selectors import OPEN_SHOWN, alarm_data, alarm_list, alarms_snapshot, open_alarms
 from nfvportal.alarms.services import KEEP
+from nfvportal.pages.durations import duration_text
+from nfvportal.pages.listing import Choice, Column, listing_of
+
+COLUMNS = (
+    Column("Alarm", "alarm", "title"),
+    Column("Severity", "severity", "severity"),
+    Column("Opened", "opened", "opened_at"),
+    Column("Duration", "duration", "duration", is_number=True),
+    Column("Count", "count", "count", is_number=True),
+    Column("Acknowledged by", "acknowledged", "taken_by"),
+    Column("Message"),
+)
+
+
+def _listed(request: HttpRequest) -> QuerySet[Alarm]:
+    """Return the user's alarms, annotated with what the list filters and sorts by."""
+    rows: QuerySet[Alarm] = within_sites(alarm_list(), request.user, "site_id", device="device_id").annotate(
+        title=Case(*(When(kind=name, then=Value(kind.title)) for name, kind in KINDS.items())),
+        severity=Case(*(When(kind=name, then=Value(kind.severity)) for name, kind in KINDS.items())),
+        state=Case(When(closed_at=None, then=Value("open")), default=Value("closed")),
+        duration=F("closed_at") - F("opened_at"),
+    )
+    return rows
 
 
 @role_required(Role.VIEWER, by_site=True)
 def index(request: HttpRequest) -> HttpResponse:
-    """Show open alarms, worst first, then those that closed last."""
+    """Show the open alarms, worst first, and a list of all alarms."""
+    choices = (
+        Choice("State", "state", "state", {"open": "Open", "closed": "Closed"}),
+        Choice("Severity", "severity", "severity", {name: name.capitalize() for name in SEVERITIES}),
+    )
+    find_in = ("title", "kind", "subject", "words", "taken_by")
+    listing = listing_of(request, _listed(request), COLUMNS, find_in=find_in, choices=choices)
     # By name: alarms stand below who is told of them.
     silences = apps.get_model("notices", "Silence")._default_manager.filter(
         starts_at__lte=Now(), ends_at__gt=Now()
     )
     shown = {
         "alarms": alarms_snapshot(request.user, "alarms"),
-        "closed_shown": CLOSED_SHOWN,
+        "open_shown": OPEN_SHOWN,
+        "listing": listing,
+        "rows": [(alarm_data(row), duration_text(row.duration)) for row in listing.page],
         "keep_days": KEEP.days,
-        "is_anybody_told": apps.get_model("notices", "Recipient").objects.filter(is_active=True).exists(),
+        "has_recipient": apps.get_model("notices", "Recipient").objects.filter(is_active=True).exists(),
         "silences": within_sites(silences, request.user, "site") | silences.filter(site=None),
     }
     return render(request, "alarms/index.html", shown)

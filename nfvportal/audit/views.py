@@ -1,36 +1,37 @@
 """The page of the audit log, for administrators."""
 
-from contextlib import suppress
-from urllib.parse import urlencode
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from nfvportal.accounts.access import Role, role_required
 from nfvportal.audit.selectors import audit_data, audit_list
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.strict import BIGGEST_KEY, whole_number
+from nfvportal.pages.listing import Choice, Column, listing_of
 
-PAGE_SIZE = 100
-FILTERS = ("actor", "action", "subject")
+COLUMNS = (
+    Column("Time", "time", "id"),
+    Column("User", "user", "actor"),
+    Column("Action", "action", "action"),
+    Column("Object", "object", "subject"),
+    Column("Before"),
+    Column("After"),
+    Column("Address", "address", "address"),
+)
+
+
+def _choice(title: str, field: str) -> Choice:
+    values = audit_list().order_by(field).values_list(field, flat=True).distinct()
+    return Choice(title, field, field, {value: value for value in values if value})
 
 
 @role_required(Role.ADMIN)
 def index(request: HttpRequest) -> HttpResponse:
-    """List who changed what, newest first, ``PAGE_SIZE`` at a time."""
-    filters = {name: request.GET.get(name, "")[:200].replace("\x00", "") for name in FILTERS}
-    before = request.GET.get("before", "")
-    entries = audit_list(**filters)
-    with suppress(InvalidInputError):  # an address that somebody mistyped shows the newest
-        entries = entries.filter(id__lt=whole_number(before, "before", 1, BIGGEST_KEY))
-    page = list(entries[: PAGE_SIZE + 1])
-    next_url = ""
-    if len(page) > PAGE_SIZE:
-        query = {name: value for name, value in filters.items() if value}
-        next_url = f"?{urlencode({**query, 'before': page[PAGE_SIZE - 1].pk})}"
-    context = {
-        "entries": [audit_data(entry) for entry in page[:PAGE_SIZE]],
-        "filters": filters,
-        "next_url": next_url,
-    }
-    return render(request, "audit/index.html", context)
+    """List the entries, newest first; ``?subject=`` limits them to one object."""
+    listing = listing_of(
+        request,
+        audit_list(subject=request.GET.get("subject", "").replace("\x00", "")),
+        COLUMNS,
+        find_in=("actor", "action", "subject", "address"),
+        choices=(_choice("User", "actor"), _choice("Action", "action")),
+    )
+    entries = [audit_data(entry) for entry in listing.page]
+    return render(request, "audit/index.html", {"listing": listing, "entries": entries})

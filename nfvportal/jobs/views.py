@@ -2,20 +2,46 @@
 
 from uuid import UUID
 
+from django.db.models import Case, F, Value, When
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
 from nfvportal.accounts.access import Role, has_role, role_required
-from nfvportal.jobs.selectors import SNAPSHOT_JOBS, job_data, job_list
+from nfvportal.jobs.kinds import JOB_KINDS
+from nfvportal.jobs.models import JobState
+from nfvportal.jobs.selectors import job_data, job_list
+from nfvportal.pages.durations import duration_text
+from nfvportal.pages.listing import Choice, Column, listing_of
+
+COLUMNS = (
+    Column("Job", "job", "title"),
+    Column("State", "state", "state"),
+    Column("Started by", "user", "created_by__username"),
+    Column("Created", "created", "created_at"),
+    Column("Duration", "duration", "duration", is_number=True),
+    Column("Result"),
+)
 
 
 @role_required(Role.VIEWER)
 def index(request: HttpRequest) -> HttpResponse:
-    """List the newest jobs."""
-    jobs = [job_data(job) for job in job_list()[:SNAPSHOT_JOBS]]
-    return render(
-        request, "jobs/index.html", {"jobs": jobs, "can_operate": has_role(request.user, Role.OPERATOR)}
+    """List the jobs, newest first."""
+    titles = (When(kind=name, then=Value(kind.title)) for name, kind in JOB_KINDS.items())
+    jobs = job_list().annotate(
+        title=Case(*titles, default="kind"), duration=F("finished_at") - F("started_at")
     )
+    subjects = sorted({f"params__{kind.about}" for kind in JOB_KINDS.values() if kind.about})
+    listing = listing_of(
+        request,
+        jobs,
+        COLUMNS,
+        find_in=["title", "kind", "message", "error", "created_by__username", *subjects],
+        choices=[
+            Choice("State", "state", "state", {state.value: state.name.capitalize() for state in JobState})
+        ],
+    )
+    rows = [(job_data(job), duration_text(job.duration)) for job in listing.page]
+    return render(request, "jobs/index.html", {"listing": listing, "rows": rows})
 
 
 @role_required(Role.VIEWER)

@@ -10,6 +10,17 @@ from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.notices.forms import SilenceForm
 from nfvportal.notices.models import Silence
 from nfvportal.notices.services import entity_delete, silence_save
+from nfvportal.pages.listing import Column, listing_of
+
+COLUMNS = (
+    Column("Reason", "reason", "reason"),
+    Column("Site", "site", "site__name"),
+    Column("Start", "start", "starts_at"),
+    Column("End", "end", "ends_at"),
+    Column("Alarms"),
+    Column("Created by", "user", "created_by"),
+    Column("Actions"),
+)
 
 
 def _planned(request: HttpRequest) -> QuerySet[Silence]:
@@ -26,7 +37,8 @@ def silences(request: HttpRequest, pk: int | None = None) -> HttpResponse:
     if form.is_valid():
         silence_save(silence=form.instance, actor=request.user)
         return redirect("silences")
-    return render(request, "notices/silences.html", {"silences": _planned(request), "form": form})
+    listing = listing_of(request, _planned(request), COLUMNS, find_in=("reason", "site__name", "created_by"))
+    return render(request, "notices/silences.html", {"listing": listing, "form": form})
 
 
 @require_POST

@@ -3,11 +3,10 @@
 // A page includes "alarms/boxes.html" with what it is about ("chain:12"; "connection:" for all connections; several with
 // spaces between; the address of a page; nothing for all alarms) and opens its live stream: no script of its own is needed.
 
-import { find, findAll, make, makeCell, setData, setText, stateChip } from "./dom.js";
-import { iso, moment, span } from "./format.js";
+import { find, findAll, make, setData, setText, stateChip } from "./dom.js";
+import { iso, moment } from "./format.js";
 import { call, failureWords } from "./rest.js";
 
-const CLOSED_SHOWN = 50;
 const STEPS = { opened: "opened", closed: "closed", acknowledged: "acknowledged by", unacknowledged: "unacknowledged by" };
 const alarms = new Map();
 
@@ -21,9 +20,6 @@ const worstFirst = (one, other) =>
 /** The open alarms about something, worst first, then newest. */
 export const openAlarms = (about = "") =>
   [...alarms.values()].filter((alarm) => alarm.state === "open" && isAbout(alarm, about)).sort(worstFirst);
-
-const closedAlarms = () =>
-  [...alarms.values()].filter((alarm) => alarm.state === "closed").sort((one, other) => other.closed_at_s - one.closed_at_s).slice(0, CLOSED_SHOWN);
 
 /** Take a change; two workers may tell theirs in the wrong order. */
 function take(alarm) {
@@ -57,8 +53,6 @@ function show() {
     setData(badge, "severity", all[0]?.severity ?? "");
   }
   for (const holder of findAll("[data-alarms]")) showBoxes(holder, openAlarms(holder.dataset.alarms));
-  const past = find("#alarms-closed");
-  if (past) showRows(past, closedAlarms());
   dispatchEvent(new CustomEvent("alarmschange"));
 }
 
@@ -137,23 +131,3 @@ async function handOver(id, operator, button) {
     button.ariaBusy = "false";
   }
 }
-
-function showRows(body, closed) {
-  const known = new Map([...body.rows].map((row) => [row.dataset.past, row]));
-  body.replaceChildren(...closed.map((alarm) => {
-    const row = known.get(String(alarm.id)) ?? rowOf(alarm);
-    updateHistory(row, alarm);
-    return row;
-  }));
-  find("#alarms-closed-none").hidden = closed.length > 0;
-}
-
-const rowOf = (alarm) =>
-  make("tr", { role: "row", "data-past": alarm.id },
-    make("th", { role: "rowheader", scope: "row", class: "wrap" }, alarm.page ? make("a", { href: alarm.page }, `${alarm.title}: ${alarm.subject}`) : `${alarm.title}: ${alarm.subject}`),
-    makeCell("", null, stateChip(alarm.severity)),
-    makeCell("opened", null, make("time", { datetime: iso(alarm.opened_at_s) }, moment(alarm.opened_at_s))),
-    makeCell("duration", "figure", span(alarm.closed_at_s - alarm.opened_at_s)),
-    makeCell("occurrences", "figure", String(alarm.count)),
-    makeCell("acknowledged by", null, alarm.acknowledged_by || "–"),
-    makeCell("", "wrap", alarm.message, historyOf()));

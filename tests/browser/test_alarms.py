@@ -96,8 +96,13 @@ def test_an_alarm_is_seen_taken_and_closed(
 
     portal.manage("shell", "--command", GONE)
     expect(worst).to_have_count(0)
-    past = admin_page.locator("#alarms-closed tr").filter(has_text="b1-hq")
+    admin_page.get_by_role("tab", name="All alarms").click()
+    admin_page.get_by_label("State", exact=True).select_option("closed")
+    admin_page.get_by_label("Filter").fill("Nothing reaches")
+    past = admin_page.locator("#alarm-rows tr")
+    expect(past).to_have_count(1)
+    expect(past).not_to_contain_text("still open")
     past.get_by_text("History").click()
     expect(past.get_by_role("listitem")).to_have_count(3)
-    box = admin_page.get_by_role("region", name="Closed alarms")
+    box = admin_page.get_by_role("region", name="List of alarms")
     assert box.evaluate("box => box.scrollWidth <= box.clientWidth"), "cut off on a narrow page"

@@ -29,9 +29,11 @@ def running_job(admin_page: Page, watched: WatchedPage, portal: WholePortal) -> 
 def test_job_appears_and_moves(admin_page: Page, running_job: str) -> None:
     row = admin_page.locator(f'[data-job="{running_job}"]')
     expect(row.locator(".state")).to_have_text("running")
-    first = float(row.locator("progress").evaluate("(element) => element.value"))
+    first = float(
+        admin_page.locator(f'[data-progress="{running_job}"] progress').evaluate("(element) => element.value")
+    )
     admin_page.wait_for_function(
-        "([id, first]) => document.querySelector(`[data-job='${id}'] progress`).value > first",
+        "([id, first]) => document.querySelector(`[data-progress='${id}'] progress`).value > first",
         arg=[running_job, first],
     )
     row.get_by_role("button", name="Cancel").click()

@@ -112,23 +112,24 @@ def test_rest_lists_newest_first_with_filters() -> None:
         assert getattr(writer, method)(f"/api/v1/audit/{rows[0]['id']}/").status_code == 405
 
 
-def test_page_walks_back_by_hundreds_and_bears_odd_filters() -> None:
+def test_page_walks_back_and_bears_odd_filters() -> None:
     for number in range(205):
         _entry(subject=f"s{number}")
+    _entry(actor="bob")
     client = session_client("admin")
     seen, url = [], "/audit/?actor=ann"
     while url:
         page = client.get(url)
         seen += [entry["subject"] for entry in page.context["entries"]]
-        url = page.context["next_url"] and f"/audit/{page.context['next_url']}"
+        url = page.context["listing"].next_url and f"/audit/{page.context['listing'].next_url}"
     assert seen == [f"s{number}" for number in reversed(range(205))]
     for query in (
-        "before=x",
-        "before=-1",
-        "before=" + "9" * 40,
+        "page=x",
+        "subject=%00",
+        "page=" + "9" * 40,
         "actor=%00",
         "actor=" + "x" * 999,
-        "before=²",
+        "page=²",
     ):
         assert client.get(f"/audit/?{query}").status_code == 200
 
