@@ -41,9 +41,9 @@ _PAYLOAD: Final = frozenset({Field.PAYLOAD})
 _FLOW: Final = FIVE_TUPLE | {Field.IP_ID}
 _CONNECTION: Final = _FLOW | {Field.TCP_FLAGS}
 _INSPECTED: Final = _CONNECTION | {Field.TCP_SEQ} | _PAYLOAD
-_NFP: Final = "NFP (SIGCOMM 2017), table of action profiles, with the protocol and TCP flags added"
-_OURS: Final = "Declared by us from what our implementation does; checked while it runs"
-_DESIGN: Final = "Declared by us from how such devices work; conservative"
+_NFP: Final = "Action profile table of NFP (SIGCOMM 2017), plus protocol and TCP flags"
+_OURS: Final = "Derived from the built-in implementation; checked at run time"
+_DESIGN: Final = "Conservative estimate for this class of device"
 
 _BOTH: Final = frozenset({Flag.BOTH_WAYS})
 
@@ -57,7 +57,7 @@ _TYPES: Final = (
     NfType(
         "firewall",
         "Firewall",
-        "Lets packets pass or drops them by rules on addresses, ports and connection state.",
+        "Stateful firewall: allows or denies packets by address, protocol, port and connection state.",
         _FIREWALL,
         ServiceTime(20.0, 0.5),
         _NFP,
@@ -66,7 +66,7 @@ _TYPES: Final = (
     NfType(
         "monitor",
         "Flow monitor",
-        "Counts packets and bytes per flow (NetFlow); times are those of the classifier.",
+        "Counts packets and bytes per flow. It does not export flow records.",
         ActionProfile(reads=_CONNECTION | {Field.LENGTH}, state=StateScope.FLOW),
         ServiceTime(15.0, 0.3),
         _NFP,
@@ -75,7 +75,7 @@ _TYPES: Final = (
     NfType(
         "ids",
         "Intrusion detection (passive)",
-        "Searches payloads for signatures and reports; never drops.",
+        "Searches payloads for literal signatures and counts matches. It never drops and raises no alarm.",
         _IDS,
         ServiceTime(60.0, 1.0),
         _NFP,
@@ -84,7 +84,7 @@ _TYPES: Final = (
     NfType(
         "ips",
         "Intrusion prevention",
-        "Searches payloads for signatures and drops what matches.",
+        "Searches payloads for literal signatures; drops the matching packet and the rest of its flow.",
         ActionProfile(
             reads=_INSPECTED, drops=True, drop_reads=_INSPECTED, flags=_BOTH, state=StateScope.FLOW
         ),
@@ -95,7 +95,7 @@ _TYPES: Final = (
     NfType(
         "load_balancer",
         "Load balancer",
-        "Spreads connections over servers: rewrites source and destination addresses.",
+        "Distributes connections to a virtual address over weighted backends, without health checks.",
         ActionProfile(
             reads=_CONNECTION, writes=_IPS, flags=_BOTH | {Flag.WRITES_CHECKSUM}, state=StateScope.FLOW
         ),
@@ -106,7 +106,7 @@ _TYPES: Final = (
     NfType(
         "nat",
         "Network address translation",
-        "Translates addresses and ports from a pool that all its flows share.",
+        "IPv4 source NAT for TCP, UDP and ICMP: maps an inside prefix to one public address.",
         ActionProfile(
             reads=_CONNECTION,
             writes=_IPS | _PORTS,
@@ -117,13 +117,13 @@ _TYPES: Final = (
             shared_state="nat-pool",
         ),
         ServiceTime(25.0, 0.5),
-        f"{_NFP}; drops fragments that came without their first",
+        f"{_NFP}; drops fragments whose first fragment is missing",
         "nat",
     ),
     NfType(
         "vpn",
         "VPN (payload cipher)",
-        "Encrypts payloads and adds an authentication header.",
+        "Encrypts payloads and adds an authentication header. Not IPsec-compatible; no NF type decrypts.",
         ActionProfile(
             reads=_IPS | _PAYLOAD | {Field.IP_ID},
             writes=_PAYLOAD,
@@ -132,13 +132,13 @@ _TYPES: Final = (
             state=StateScope.SHARED,
         ),
         ServiceTime(80.0, 0.5),
-        f"{_NFP}; the nonce also takes the IP identification",
+        f"{_NFP}; the nonce also uses the IP identification",
         "vpn",
     ),
     NfType(
         "url_filter",
         "URL filter",
-        "Drops requests for listed host names and paths.",
+        "Blocks listed domains and paths, by HTTP request or TLS server name (SNI).",
         ActionProfile(
             reads=_CONNECTION | _PAYLOAD,
             drops=True,
@@ -152,7 +152,7 @@ _TYPES: Final = (
     NfType(
         "rate_limiter",
         "Rate limiter",
-        "Drops what exceeds a rate, measured on the classifier's clock.",
+        "Token-bucket policer: drops packets above a bit rate.",
         ActionProfile(reads=_RATE, drops=True, drop_reads=_RATE, state=StateScope.SHARED),
         ServiceTime(10.0, 0.2),
         _OURS,
@@ -161,7 +161,7 @@ _TYPES: Final = (
     NfType(
         "header_enrichment",
         "Header enrichment (DSCP)",
-        "Marks packets that match with a DSCP; reads the mark too, as what does not match keeps its own.",
+        "Sets the DSCP value of packets that match a rule.",
         ActionProfile(
             reads=_FLOW | {Field.IP_TOS},
             writes=frozenset({Field.IP_TOS}),
@@ -175,7 +175,7 @@ _TYPES: Final = (
     NfType(
         "dpi",
         "Deep packet inspection",
-        "Classifies flows by their payload; passive.",
+        "Counts payload signatures, with the same implementation as the passive IDS.",
         _IDS,
         ServiceTime(50.0, 1.0),
         _OURS,
@@ -183,8 +183,8 @@ _TYPES: Final = (
     ),
     NfType(
         "waiter",
-        "Waiter (for tests)",
-        "Waits for a fixed time and looks at nothing, like a lookup on another machine.",
+        "Delay (for tests)",
+        "Delays each packet without reading it, to simulate a remote lookup.",
         ActionProfile(),
         ServiceTime(1000.0, 0.0, is_waiting=True),
         _OURS,
@@ -192,50 +192,49 @@ _TYPES: Final = (
     ),
     NfType(
         "nftables",
-        "nftables firewall (foreign)",
-        "The kernel's own firewall behind an identity proxy, with a rule set of yours for its bridge.",
+        "nftables firewall (third-party)",
+        "Runs your stateless nftables rule set in the server's kernel. Requires nft on the server.",
         ActionProfile(
             reads=frozenset(Field), drops=True, drop_reads=frozenset(Field), state=StateScope.SHARED
         ),
         ServiceTime(5.0, 0.5),
-        "Declared by us: rules that do anything else are refused on the server. Which header fields they read is left "
-        "open; payload, as nft compares a packet's size with its header",
+        "Enforced: the server rejects rules that do more. Includes the payload because nft checks the packet length",
         "nftables",
     ),
     NfType(
         "ngrep",
-        "Payload search with ngrep (foreign)",
-        "Debian's ngrep behind an identity proxy: finds a regular expression in payloads; never drops.",
+        "Payload search with ngrep (third-party)",
+        "Counts payloads that match a regular expression; never drops. Requires ngrep on the server.",
         ActionProfile(reads=_CONNECTION | _PAYLOAD, state=StateScope.SHARED),
         ServiceTime(26.0, 0.5),
-        "Declared by us: it listens beside the packets' way, so it can change none",
+        "Passive capture, which cannot modify packets",
         "ngrep",
     ),
     NfType(
         "media_gateway",
         "Media gateway",
-        "Relays media by address.",
+        "Relays media streams by address.",
         _GATEWAY,
         ServiceTime(20.0, 0.5),
         _NFP,
     ),
-    NfType("gateway", "Gateway", "Forwards by address.", _GATEWAY, ServiceTime(10.0, 0.3), _NFP),
+    NfType("gateway", "Gateway", "Forwards packets by address.", _GATEWAY, ServiceTime(10.0, 0.3), _NFP),
     NfType(
         "cache",
         "Cache",
-        "Answers requests itself where it can.",
+        "Serves requests from stored responses.",
         ActionProfile(
             reads=frozenset({Field.IP_DST, Field.DST_PORT}) | _PAYLOAD,
             flags=frozenset({Flag.TERMINATES, Flag.GENERATES}),
             state=StateScope.SHARED,
         ),
         ServiceTime(40.0, 1.0),
-        f"{_NFP}; a barrier, as it answers by itself",
+        f"{_NFP}; never parallel, because it generates responses",
     ),
     NfType(
         "proxy",
         "Proxy",
-        "Ends connections and opens its own.",
+        "Terminates connections and opens new ones.",
         ActionProfile(
             reads=_IPS | _PAYLOAD,
             writes=_IPS,
@@ -248,7 +247,7 @@ _TYPES: Final = (
     NfType(
         "compression",
         "Compression (WAN optimiser)",
-        "Compresses streams of payloads.",
+        "Compresses payload streams.",
         ActionProfile(
             reads=_PAYLOAD,
             writes=_PAYLOAD,
@@ -261,7 +260,7 @@ _TYPES: Final = (
     NfType(
         "tcp_optimiser",
         "TCP optimiser",
-        "Splits TCP connections, acknowledges early and sends again by itself.",
+        "Splits TCP connections, acknowledges early and retransmits.",
         ActionProfile(
             reads=_INSPECTED | {Field.TCP_ACK, Field.TCP_WINDOW},
             writes=frozenset({Field.TCP_SEQ, Field.TCP_ACK, Field.TCP_WINDOW}),
@@ -274,7 +273,7 @@ _TYPES: Final = (
     NfType(
         "shaper",
         "Traffic shaper",
-        "Delays packets to a rate; drops when its queue is full.",
+        "Queues packets to enforce a rate; drops when the queue is full.",
         ActionProfile(drops=True, drop_reads=_RATE, flags=frozenset({Flag.DELAYS}), state=StateScope.SHARED),
         ServiceTime(10.0, 1.0, is_waiting=True),
         _DESIGN,
@@ -282,7 +281,7 @@ _TYPES: Final = (
     NfType(
         "rate_ids",
         "Rate-sensitive intrusion detection",
-        "Detects scans and floods by the rate at which packets arrive.",
+        "Detects scans and floods from packet arrival rates.",
         ActionProfile(reads=_CONNECTION, flags=frozenset({Flag.TIME_DEPENDENT}), state=StateScope.FLOW),
         ServiceTime(30.0, 1.0),
         _DESIGN,
