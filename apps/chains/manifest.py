@@ -42,6 +42,8 @@ MANIFEST = AppManifest(
             "apps.chains.agent.classifier:Classifier",
             spec="apps.chains.specs:classifier_spec",
             summary="apps.chains.specs:classifier_words",
+            description="Forwards traffic inline between two interfaces and sends matching packets through service chains.",
+            requires="Interfaces named `ingress`, `egress` and `fabric`; the Python package numba. Not on a chain server.",
             samples_task="chains.ingest_classifier_samples",
             has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
@@ -50,6 +52,8 @@ MANIFEST = AppManifest(
             "apps.chains.agent.server:Server",
             spec="apps.chains.specs:server_spec",
             summary="apps.chains.specs:server_words",
+            description="Runs the network functions of service chains.",
+            requires="An interface named `fabric`; the Python package numba; `nft` or `ngrep` for those NF types.",
             samples_task="chains.ingest_server_samples",
             has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
@@ -58,11 +62,15 @@ MANIFEST = AppManifest(
             "apps.chains.agent.switch:Switch",
             spec="apps.chains.specs:switch_spec",
             summary="apps.chains.specs:switch_words",
+            description="Replicates frames on the fabric for parallel branches that run on several servers. Optional.",
+            requires="A Linux bridge (Linux 5.11 or newer for multicast groups) or Open vSwitch.",
         ),
         "chains.traffic": AgentRole(
             "apps.chains.agent.traffic:Traffic",
             spec="apps.chains.specs:traffic_spec",
             summary="apps.chains.specs:traffic_words",
+            description="Sends or receives the demo's chain traffic.",
+            requires="Demo only.",
         ),
     },
     agent_modules=["apps.chains.agent", "apps.chains.engine", "apps.chains.formats"],
@@ -117,20 +125,50 @@ MANIFEST = AppManifest(
     alarms={
         # A busy machine delays packets for seconds, in bursts: only a lasting miss is an alarm.
         "chains.slo_missed": AlarmKind(
-            "A chain misses its latency target", "warning", 60, 60, "/chains/{chain}/", flaps=0
+            "A chain misses its latency target",
+            "warning",
+            60,
+            60,
+            "/chains/{chain}/",
+            flaps=0,
+            description="The p99 latency exceeded the chain's target in more than half of the last 16 one-second samples. "
+            "Check the latency per NF, then plan again or raise the target.",
         ),
         "chains.undeclared_write": AlarmKind(
-            "A network function writes what it does not declare", "warning", 0, 0, "/chains/{chain}/"
+            "A network function writes what it does not declare",
+            "warning",
+            0,
+            0,
+            "/chains/{chain}/",
+            description="An NF modified a packet field that its action profile does not declare. "
+            "Correct the profile, then plan and apply the chain again.",
         ),
         # No longer raised; declared so that alarms migrated from earlier versions stay visible.
         "chains.drift": AlarmKind(
-            "A chain's latency differs from its plan", "warning", 0, 0, "/chains/{chain}/"
+            "A chain's latency differs from its plan",
+            "warning",
+            0,
+            0,
+            "/chains/{chain}/",
+            description="No longer raised.",
         ),
         "chains.function_silent": AlarmKind(
-            "A network function answers nothing", "critical", 0, 3, "/chains/{chain}/"
+            "A network function answers nothing",
+            "critical",
+            0,
+            3,
+            "/chains/{chain}/",
+            description="An NF has held packets for 3 s without returning any. Check the agent's log on its server.",
         ),
         "chains.overshadowed": AlarmKind(
-            "Another chain takes all packets of a chain", "warning", 5, 0, "/chains/{chain}/", flaps=0
+            "Another chain takes all packets of a chain",
+            "warning",
+            5,
+            0,
+            "/chains/{chain}/",
+            flaps=0,
+            description="A chain with higher precedence matches all traffic of this live chain. "
+            "Change the match or the priority of one of them.",
         ),
     },
     reactions={
