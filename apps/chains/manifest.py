@@ -42,8 +42,8 @@ MANIFEST = AppManifest(
             "apps.chains.agent.classifier:Classifier",
             spec="apps.chains.specs:classifier_spec",
             summary="apps.chains.specs:classifier_words",
-            description="Forwards traffic inline between two interfaces and sends matching packets through service chains.",
-            requires="Interfaces named `ingress`, `egress` and `fabric`; the Python package numba. Not on a chain server.",
+            description="Forwards traffic between two interfaces and sends matching packets through chains.",
+            requires="Interfaces named `ingress`, `egress` and `fabric`; numba. Not on a chain server.",
             samples_task="chains.ingest_classifier_samples",
             has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
@@ -131,7 +131,7 @@ MANIFEST = AppManifest(
             60,
             "/chains/{chain}/",
             flaps=0,
-            description="The p99 latency exceeded the chain's target in more than half of the last 16 one-second samples. "
+            description="The p99 latency exceeded the chain's target in most of the last 16 one-second samples. "
             "Check the latency per NF, then plan again or raise the target.",
         ),
         "chains.undeclared_write": AlarmKind(
