@@ -1,6 +1,6 @@
 """Suite ``wan``: what a black hole of the busiest link costs on topology ``branch``, and whether failovers are true.
 
-Definitions (apps/wan/README.md): *lost* is the capacity of the surviving links not delivered in the two seconds after
+Definitions (docs/wan/concepts.md): *lost* is the capacity of the surviving links not delivered in the two seconds after
 the cut, in milliseconds of those links; *stall* the longest time without in-order bytes while the link is broken.
 *Stall healed* is the same afterwards, when links lose packets only because they are full. Cases are interleaved.
 """

@@ -39,7 +39,7 @@ would vouch with its last word). A pause of ours, of the peer or of all links is
 (``shared_pauses.py``): arrival times come from the kernel, and all that arrived is fed before ``tick``.
 
 Source: RFC 5880 section 6.8.4 (detection time); what a silence costs, hold-down with doubling: our own design
-(apps/wan/README.md). Deviation from RFC 5880: remote state is carried over the other links, so that a one-way failure
+(docs/wan/concepts.md). Deviation from RFC 5880: remote state is carried over the other links, so that a one-way failure
 is known at both ends within one detection time plus one one-way delay.
 """
 
