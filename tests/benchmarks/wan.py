@@ -27,6 +27,7 @@ from tests.benchmarks.wan_bed import HOME, HOST, Arrivals, WanBed, wait_for, wan
 from tests.benchmarks.wan_branches import branches_rows
 from tests.benchmarks.wan_cellular import cellular_rows
 from tests.benchmarks.wan_classes import classes_rows
+from tests.benchmarks.wan_link_types import link_type_rows
 from tests.benchmarks.wan_probing import probing_rows
 from tests.benchmarks.wan_proxy import proxy_rows
 from tests.benchmarks.wan_replay import replay_rows
@@ -340,6 +341,7 @@ PARTS = {
     "mptcp": mptcp_rows,
     "tcp": tcp_rows,
     "udp": udp_rows,
+    "links": link_type_rows,
     "pipe": pipe_rows,
     "proxy": proxy_rows,
     "classes": classes_rows,
