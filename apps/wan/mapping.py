@@ -74,6 +74,12 @@ def worst_state(states: Iterable[LinkState]) -> LinkState | None:
     return max(states, key=lambda row: (_RANK.get(row.state, _RANK["unknown"]), row.since), default=None)
 
 
+def worst_state_name(names: Iterable[str]) -> str:
+    """Return the worst of the states that gateways report for one link; ``unknown`` if there is none."""
+    known = (name if name in _RANK else "unknown" for name in names)
+    return max(known, key=_RANK.__getitem__, default="unknown")
+
+
 def merged_direction(reports: dict[str, dict[str, object]]) -> str:
     """Return which direction failed, from what each gateway saw.
 

@@ -44,6 +44,36 @@ SERIES = {
     """,
 }
 
+# Resolution -> seconds per point, and the query for each link's rate in each such period.
+_LINK_RATES = {
+    "raw": (5, """
+        SELECT wan_link_id, floor(extract(epoch FROM at) / 5) * 5 AS at_s, avg(greatest(rx_bps, tx_bps)) AS bps
+        FROM wan_linksample WHERE at >= %s GROUP BY 1, 2
+    """),
+    "1m": (60, """
+        SELECT own.id AS wan_link_id, m.* FROM wan_wanlink own CROSS JOIN LATERAL (
+            SELECT extract(epoch FROM minute) AS at_s, greatest(rx_bps_avg, tx_bps_avg) AS bps
+            FROM wan_linkminute WHERE wan_link_id = own.id AND minute >= %s
+            OFFSET 0 -- keeps the lookup by key: the table has no index on time alone
+        ) m
+    """),
+}  # fmt: skip
+
+
+def total_throughput(since: datetime, until: datetime, resolution: str) -> list[tuple[float, float]]:
+    """Return (epoch seconds, bit/s) over all links, each capped at its bandwidth. Only finished periods count.
+
+    Args:
+        resolution: ``raw`` for a point every 5 s from the samples, or ``1m``.
+    """
+    period_s, rates = _LINK_RATES[resolution]
+    statement = f"""
+        SELECT r.at_s::float8 AS at_s, sum(least(r.bps, l.capacity_bps))::float8 AS bps FROM ({rates}) r
+        JOIN wan_wanlink w ON w.id = r.wan_link_id JOIN inventory_link l ON l.id = w.link_id
+        WHERE r.bps IS NOT NULL AND r.at_s <= %s GROUP BY 1 ORDER BY 1
+    """  # noqa: S608  # composed of constants
+    return [(row["at_s"], row["bps"]) for row in _rows(statement, [since, until.timestamp() - period_s])]
+
 
 def link_series(wan_link_id: int, since: datetime, resolution: str, limit: int) -> list[dict[str, Any]]:
     """Return a link's samples (side ``a``) from ``since`` on, ascending, at most ``limit``.
