@@ -60,11 +60,11 @@ class FailoverTest:
         )
         if status != http.HTTPStatus.ACCEPTED:
             raise CheckError(
-                f"POST /api/v1/lab/faults/ answered {status}: {answer[:300].decode(errors='replace')}"
+                f"POST /api/v1/lab/faults/ returned {status}: {answer[:300].decode(errors='replace')}"
             )
         self.job_path = headers.get("location", "")
         if not self.job_path:
-            raise CheckError("the accepted fault names no job (no Location)")
+            raise CheckError("the response has no Location header for the job")
         return f"black hole on {self.fault_link}"
 
     def failover(self) -> str:

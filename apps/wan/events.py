@@ -124,7 +124,8 @@ class FailoverData(TypedDict):
     lost_ms: float | None
     stall_ms: float | None
     counted_by: str
-    is_drill: bool
+    is_test: bool
+    is_drill: bool  # deprecated
     moves: list[dict[str, Any]]
     reported_by: list[str]
     restored_at_s: float | None
@@ -133,14 +134,15 @@ class FailoverData(TypedDict):
 
 
 class DrillData(TypedDict):
-    """A link that is cut on purpose; ``state`` as in ``DrillState``, ``words`` why it did not go as planned."""
+    """A link that is cut on purpose; ``state`` as in ``DrillState``, ``message`` why it ended early."""
 
     id: int
     link: str
     starts_at_s: float
     duration_s: int
     state: str
-    words: str
+    message: str
+    words: str  # deprecated
     actor: str
 
 
@@ -180,13 +182,14 @@ class PairLink(TypedDict):
 
 
 class PairData(TypedDict):
-    """A site pair in one line. ``words`` say why ``state`` is what it is, as the gateways last told it."""
+    """A site pair in one line. ``message`` explains ``state``, from the gateways' last reports."""
 
     name: str
     a: PairEnd
     b: PairEnd
     state: PairStateName
-    words: str
+    message: str
+    words: str  # deprecated
     since_s: float | None
     links: list[PairLink]
 
@@ -233,7 +236,8 @@ class ClassData(TypedDict):
     """
 
     name: str
-    words: str
+    description: str
+    words: str  # deprecated
     match: list[str]
     is_on: bool
     copies: str

@@ -22,9 +22,9 @@ class FirstSiteForm(forms.Form):
     """A site without links yet."""
 
     name = forms.CharField(
-        max_length=60, help_text="short, in small letters, for example lyon; its gateway is called lyon-gw"
+        max_length=60, help_text="Short and lowercase, e.g. lyon. Its gateway is named lyon-gw."
     )
-    title = forms.CharField(max_length=200, required=False, help_text="as people say it; may stay empty")
+    title = forms.CharField(label="Display name", max_length=200, required=False, help_text="Optional.")
 
     def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
         super().__init__(data)
@@ -55,25 +55,26 @@ class FirstSiteForm(forms.Form):
 class BranchForm(FirstSiteForm):
     """A branch: for each interface of the headquarters' gateway, whether a link leads there."""
 
-    headquarters = forms.ChoiceField(help_text="the gateway at the other end of its links")
+    headquarters = forms.ChoiceField(label="Headquarters gateway")
     networks = forms.CharField(
+        label="Branch subnets",
         max_length=500,
-        help_text="of the branch, with commas between, for example 10.12.1.0/24, 10.12.2.0/24; one for each link lets "
-        "hosts use all links at once",
+        help_text="Comma-separated, ideally one per link, e.g. 10.12.1.0/24, 10.12.2.0/24.",
     )
 
     remote_networks = forms.CharField(
-        label="Networks at the headquarters", max_length=500, help_text="which the branch shall reach"
+        label="Headquarters subnets",
+        max_length=500,
+        help_text="Comma-separated prefixes that the branch can reach.",
     )
     internet_links = forms.CharField(
-        label="Links over the Internet",
+        label="Internet uplinks",
         max_length=500,
         required=False,
-        help_text="interfaces of the branch's gateway to its providers with their Mbit/s, for example eth1 50, wwan0 "
-        "20; each gets an encrypted tunnel",
+        help_text="Branch interface and Mbit/s of each, e.g. eth1 50, wwan0 20.",
     )
     internet_end = forms.ChoiceField(
-        label="They lead to", required=False, help_text="the headquarters' interface with a public address"
+        label="Tunnel endpoint", required=False, help_text="The headquarters interface with a public address."
     )
 
     def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
@@ -87,14 +88,14 @@ class BranchForm(FirstSiteForm):
         self.fields["internet_end"].choices = ends  # type: ignore[attr-defined]
         for end in self.ends:
             self.fields[f"rate_{end.pk}"] = forms.FloatField(
-                label=f"Mbit/s to {end.name}",
+                label=f"Bandwidth to {end.name} (Mbit/s)",
                 required=False,
                 min_value=0.001,
                 max_value=MAX_RATE_BPS / 1e6,
-                help_text=f"{', '.join(end.addresses)}; empty: no link there",
+                help_text=", ".join(end.addresses),
             )
             self.fields[f"provider_{end.pk}"] = forms.CharField(
-                label=f"Provider of the link to {end.name}", max_length=100, required=False
+                label=f"Provider to {end.name}", max_length=100, required=False
             )
 
     def clean_internet_links(self) -> list[tuple[str, int]]:
@@ -106,11 +107,11 @@ class BranchForm(FirstSiteForm):
                 links.append((name, round(float(rate_mbps) * 1e6)))
             except (ValueError, OverflowError) as error:
                 raise forms.ValidationError(
-                    "Write an interface and its Mbit/s, for example: eth1 50"
+                    "Enter an interface and its Mbit/s, for example: eth1 50"
                 ) from error
         if links and not self.ends:
             raise forms.ValidationError(
-                "Give an interface of the headquarters' gateway its public address first."
+                "Add the public address to an interface of the headquarters gateway first."
             )
         return links
 
@@ -122,7 +123,7 @@ class BranchForm(FirstSiteForm):
             and not self.cleaned_data.get("internet_links")
             and "internet_links" not in self.errors
         ):
-            raise forms.ValidationError("Give the rate of at least one link to the headquarters.")
+            raise forms.ValidationError("Add at least one Internet uplink or direct link.")
         return self.cleaned_data
 
     def uplinks(self) -> list[tuple[forms.BoundField, forms.BoundField]]:
@@ -155,9 +156,9 @@ class BranchForm(FirstSiteForm):
 
 
 class UplinkSerializer(StrictSerializer):
-    """A link of a new branch: to which interface of the headquarters' gateway, and how fast.
+    """A link from a new branch to an ``interface`` of the headquarters gateway.
 
-    ``over`` is the branch gateway's interface to a provider of Internet access; empty: both are in one network.
+    ``over`` is the branch gateway's Internet interface, which gets a WireGuard tunnel. Omit it for a direct link.
     """
 
     interface = serializers.CharField(max_length=15)
@@ -193,10 +194,10 @@ class BranchTableForm(forms.Form):
     """Many branches, as a spreadsheet saves them."""
 
     table = forms.CharField(
-        label="Rows with commas",
+        label="CSV",
         widget=forms.Textarea(attrs={"rows": 5, "spellcheck": "false"}),
-        help_text="The first line names the columns: name, headquarters, networks, remote_networks and links. "
-        "Several networks or links have spaces between.",
+        help_text="The header row lists the columns: name, headquarters, networks, remote_networks and links. "
+        "Separate several networks or links with spaces.",
     )
 
     def save(self, actor: Actor) -> list[tuple[SitePair, str]]:

@@ -14,6 +14,8 @@ from nfvportal.plugins import (
     Topic,
 )
 
+PAIR_PAGE = "/wan/pairs/{pair}/"
+
 MANIFEST = AppManifest(
     name="wan",
     title="WAN",
@@ -22,7 +24,7 @@ MANIFEST = AppManifest(
     api="apps.wan.api.urls",
     navigation=[NavItem("WAN", "/wan/", key="w", by_site=True)],
     first_steps=[NavItem("Add a site", "/wan/sites/add/")],
-    shortcuts={"1…9": "go to the card of that link"},
+    shortcuts={"1…9": "focus that link"},
     topics={
         "wan": Topic("apps.wan.selectors:wan_snapshot", by_site=True),
         "wan_pair": Topic("apps.wan.selectors:pair_snapshot", has_key=True, by_site=True),
@@ -35,6 +37,14 @@ MANIFEST = AppManifest(
             save="apps.wan.services.pairs:pair_fields_save",
         )
     },
+    tile="apps.wan.overview:tile",
+    map_links="apps.wan.overview:map_links",
+    site_sections=("apps.wan.overview:site_links",),
+    search={
+        "Site pairs": "apps.wan.overview:search_pairs",
+        "WAN links": "apps.wan.overview:search_links",
+        "Virtual subnets": "apps.wan.overview:search_subnets",
+    },
     roles={
         "wan.gateway": AgentRole(
             "apps.wan.agent.gateway:Gateway",
@@ -42,12 +52,18 @@ MANIFEST = AppManifest(
             summary="apps.wan.specs:gateway_words",
             bulk_spec="apps.wan.specs:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
+            description="SD-WAN gateway: builds tunnels, probes links, routes virtual subnets and fails over.",
+            requires="`wireguard-tools` for Internet links, and `wireguard-go` if the kernel has no WireGuard. "
+            "Optional: `keepalived` and `openssl` for a standby, `dnsmasq-base` for DHCP, kernel MPTCP and "
+            "`nft_tproxy` for the TCP proxy.",
         ),
         "wan.host": AgentRole(
             "apps.wan.agent.host:Host",
             spec="apps.wan.specs:host_spec",
             summary="apps.wan.specs:host_words",
             samples_task="wan.ingest_host_samples",
+            description="Configures an address and an MPTCP endpoint per virtual subnet, and reports subflows.",
+            requires="Kernel MPTCP. At a branch, an address in one of the virtual subnets.",
         ),
         "lab.traffic": AgentRole(
             "nfvportal.lab.traffic.role:Traffic",
@@ -55,69 +71,92 @@ MANIFEST = AppManifest(
             summary="apps.wan.specs:traffic_words",
             samples_task="wan.ingest_traffic_samples",
             has_mergeable_samples=True,
+            description="Sends and receives the demo's WAN traffic.",
+            requires="Demo only.",
         ),
     },
     agent_modules=["apps.wan.agent", "apps.wan.engine", "apps.wan.formats"],
     events={
         "wan.link_failed": EventType(
             "Link failed",
-            "{link} failed: {device} noticed within {detection_ms} ms, acted after {action_ms} ms more.",
+            "{link} failed: {device} detected it in {detection_ms} ms and rerouted in {action_ms} ms.",
             severity="alarm",
             timeline="warning",
         ),
         "wan.link_restored": EventType(
-            "Link works again", "{link} works again, {device} says, after {down_s} s."
+            "Link restored", "{link} was restored after {down_s} s, reported by {device}."
         ),
         "wan.all_silent": EventType(
-            "Other end silent", "{device} hears nothing on any link of {pair}.", severity="alarm"
+            "Peer unreachable", "{device} receives no probes on any link of {pair}.", severity="alarm"
         ),
-        "wan.hearing_again": EventType(
-            "Other end heard again", "{device} hears the other end of {pair} again."
-        ),
-        "wan.gateway_took_over": EventType("Other gateway took over", "{subject} took over from {former}."),
-        "wan.map_changed": EventType(
-            "Traffic spread anew", "The traffic of {subject} was spread over its links anew: {reason}."
-        ),
+        "wan.hearing_again": EventType("Peer reachable", "{device} receives probes for {pair} again."),
+        "wan.gateway_took_over": EventType("Gateway takeover", "{subject} took over from {former}."),
+        "wan.map_changed": EventType("Subnet map changed", "The subnet map of {subject} changed: {reason}."),
     },
     alarms={
         "wan.site_cut_off": AlarmKind(
-            "No link between two sites works",
+            "Site unreachable",
             "critical",
             3,
             30,
-            "/wan/pairs/{pair}/",
-            impact="lost every link",
+            PAIR_PAGE,
+            impact="lost all links",
+            description="All links of a site pair are down, or neither probes nor traffic arrive. "
+            "Check the gateways and their uplinks.",
         ),
         "wan.link_down": AlarmKind(
-            "A link is down",
+            "Link down",
             "warning",
             30,
             60,
-            "/wan/pairs/{pair}/",
-            impact="lost a link, traffic takes the others",
+            PAIR_PAGE,
+            impact="lost a link and failed over",
+            description="A link delivers no probes in one or both directions, outside a failover test. "
+            "Check the modem and the provider.",
         ),
         "wan.link_lossy": AlarmKind(
-            "A link loses packets",
+            "High packet loss",
             "warning",
             60,
             300,
-            "/wan/pairs/{pair}/",
-            impact="had a link that lost packets, traffic took the others",
+            PAIR_PAGE,
+            impact="had a lossy link and failed over",
+            description="A link loses so many probes that the gateways avoid it. Check the line quality.",
         ),
         "wan.failover_off": AlarmKind(
-            "Failover is off",
+            "Failover unavailable",
             "warning",
             20,
             30,
-            "/wan/pairs/{pair}/",
-            impact="would not survive one more failure",
+            PAIR_PAGE,
+            impact="cannot fail over",
+            description="Only one of three or more links works, or a gateway receives no probes although traffic "
+            "arrives. Check the failed links, and that firewalls allow the probe port.",
         ),
         "wan.both_active": AlarmKind(
-            "Two gateways claim one site", "critical", 20, 10, "/wan/gateways/{gateway}/"
+            "Both HA gateways active",
+            "critical",
+            20,
+            10,
+            "/wan/gateways/{gateway}/",
+            description="A gateway and its standby both hold the shared addresses. Allow VRRP on their LAN.",
         ),
-        "wan.proxy_off": AlarmKind("The TCP proxy cannot work", "warning", 30, 0, "/wan/pairs/{pair}/"),
+        "wan.proxy_off": AlarmKind(
+            "TCP proxy misconfigured",
+            "warning",
+            30,
+            0,
+            PAIR_PAGE,
+            description="The TCP proxy is enabled, but the inventory has no LAN address for one of the gateways.",
+        ),
         "wan.pair_incomplete": AlarmKind(
-            "A site pair cannot be set up", "warning", 30, 0, "/wan/pairs/{pair}/"
+            "Site pair incomplete",
+            "warning",
+            30,
+            0,
+            PAIR_PAGE,
+            description="The portal cannot compute the pair's configuration, for example because an interface has "
+            "no address. The message names what is missing.",
         ),
     },
     metrics=["apps.wan.selectors:wan_metrics"],
@@ -132,11 +171,14 @@ MANIFEST = AppManifest(
     },
     schedule=[
         Periodic(
-            "wan.reconcile", 10, "control", "compare map and desired states with what the gateways report"
+            "wan.reconcile",
+            10,
+            "control",
+            "reconcile subnet maps, alarms and failover tests with gateway reports",
         ),
-        Periodic("wan.rollup", 60, "telemetry", "one row per link and minute from the samples"),
+        Periodic("wan.rollup", 60, "telemetry", "aggregate link samples by minute and hour"),
         Periodic(
-            "wan.partitions", 3600, "telemetry", "make tomorrow's partitions, drop those past retention"
+            "wan.partitions", 3600, "telemetry", "create upcoming sample partitions and drop expired ones"
         ),
     ],
     retention={
@@ -174,9 +216,9 @@ MANIFEST = AppManifest(
     benchmarks={
         "wan": Benchmark(
             "tests.benchmarks.wan",
-            "Failover on topology branch: stall, lost milliseconds, aggregation",
+            "SD-WAN failover time, lost throughput and link aggregation",
             needs_exact_timers=True,
         ),
-        "paint": Benchmark("tests.benchmarks.paint", "From a fault to the change painted in Chromium"),
+        "paint": Benchmark("tests.benchmarks.paint", "Time from a link fault until Chromium shows it"),
     },
 )

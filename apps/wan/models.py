@@ -30,9 +30,9 @@ def validate_prefix(value: object) -> None:
     except ValueError:
         network = None
     if network is None or "%" in str(value):
-        raise ValidationError(f"{value!r} must be an IPv4 prefix like 10.1.1.0/24, or one of IPv6")
+        raise ValidationError(f"{value!r} must be an IPv4 prefix like 10.1.1.0/24, or an IPv6 prefix")
     if str(network) != value:
-        raise ValidationError(f"{value!r} is an address within a prefix; the prefix is {network}")
+        raise ValidationError(f"{value!r} has host bits set; the prefix is {network}")
 
 
 def validate_prefixes(value: object) -> None:
@@ -44,7 +44,7 @@ def validate_prefixes(value: object) -> None:
     for prefix in value:
         validate_prefix(prefix)
     if len(set(value)) < len(value):
-        raise ValidationError("must not name a prefix twice")
+        raise ValidationError("must not list a prefix twice")
 
 
 def validate_bypass(value: object) -> None:
@@ -55,7 +55,7 @@ def validate_bypass(value: object) -> None:
         )
     for item in value:
         if ":" in str(item):
-            raise ValidationError(f"{item!r} need not be named: the proxy takes no IPv6")
+            raise ValidationError(f"{item!r} is IPv6, which always bypasses the proxy")
         if not is_port(item):
             validate_prefix(item)
 
@@ -64,7 +64,7 @@ def validate_classes(value: object) -> None:
     """Accept a list of classes of traffic that can be switched on."""
     known = [name for name in SWITCHES if isinstance(value, list) and value.count(name) == 1]
     if not isinstance(value, list) or len(known) < len(value):
-        raise ValidationError(f"must be a list of some of {', '.join(SWITCHES)}")
+        raise ValidationError(f"must be a list of values from: {', '.join(SWITCHES)}")
 
 
 def validate_matches(value: object) -> None:
@@ -86,7 +86,7 @@ def validate_avoids(value: object) -> None:
     """Accept a list of classes of traffic with a link that each avoids; the service knows the links."""
     names = [each.name for each in CLASSES]
     if not isinstance(value, list) or any(str(item).partition("=")[0] not in names for item in value):
-        raise ValidationError(f'must be a list like ["backup=lte"], of some of {", ".join(names)}')
+        raise ValidationError(f'must be a list like ["backup=lte"], with classes from: {", ".join(names)}')
 
 
 def validate_limits(value: object) -> None:
@@ -133,98 +133,110 @@ class SitePair(models.Model):
         verbose_name="branch gateway (a)",
         on_delete=models.PROTECT,
         related_name="pairs_a",
-        help_text="the gateway in front of the virtual subnets, e.g. b1-gw",
+        help_text="The gateway of the virtual subnets, e.g. b1-gw.",
     )
     gateway_b = models.ForeignKey(
         Device,
         verbose_name="headquarters gateway (b)",
         on_delete=models.PROTECT,
         related_name="pairs_b",
-        help_text="the gateway in front of the remote prefixes, e.g. hq-gw; it may have many site pairs",
+        help_text="The gateway of the remote prefixes, e.g. hq-gw. It can serve many site pairs.",
     )
     remote_prefixes = models.JSONField(
         default=list,
         blank=True,
         validators=[validate_prefixes],
-        help_text='what the branch reaches behind gateway b, e.g. ["10.20.0.0/24"]',
+        help_text='Prefixes that the branch reaches through the headquarters, e.g. ["10.20.0.0/24"].',
     )
     probe_interval_ms = models.FloatField(
-        default=10, validators=[MinValueValidator(1), MaxValueValidator(1000)]
+        "probe interval (ms)",
+        default=10,
+        validators=[MinValueValidator(1), MaxValueValidator(1000)],
+        help_text="Raised automatically on gateways with many links.",
     )
     probe_multiplier = models.PositiveIntegerField(
-        default=3, validators=[MinValueValidator(2), MaxValueValidator(50)]
+        "detect multiplier",
+        default=3,
+        validators=[MinValueValidator(2), MaxValueValidator(50)],
+        help_text="A link fails after this many probe intervals without a probe.",
     )
     probe_port = models.PositiveIntegerField(
-        default=3784, validators=[MinValueValidator(1), MaxValueValidator(65535)]
+        default=3784,
+        validators=[MinValueValidator(1), MaxValueValidator(65535)],
+        help_text="UDP port of the probes, and TCP port of the proxy.",
     )
     probe_key_sealed = models.TextField(editable=False)
-    hold_base_s = models.FloatField(default=1, validators=[MinValueValidator(0), MaxValueValidator(600)])
-    hold_max_s = models.FloatField(default=60, validators=[MinValueValidator(0), MaxValueValidator(3600)])
+    hold_base_s = models.FloatField(
+        "initial hold-down (s)", default=1, validators=[MinValueValidator(0), MaxValueValidator(600)]
+    )
+    hold_max_s = models.FloatField(
+        "maximum hold-down (s)", default=60, validators=[MinValueValidator(0), MaxValueValidator(3600)]
+    )
     has_tcp_proxy = models.BooleanField(
         "TCP proxy",
         default=False,
-        help_text="let TCP of hosts without Multipath TCP use all links at once; the gateways carry it",
+        help_text="Relay plain TCP connections over MPTCP, so that they use all links.",
     )
     tcp_bypass = models.JSONField(
-        "past the TCP proxy",
+        "TCP proxy bypass",
         default=list,
         blank=True,
         validators=[validate_bypass],
-        help_text='ports and prefixes of servers whose connections it leaves alone, e.g. ["22", "10.20.0.7/32"]',
+        help_text='Server ports and prefixes that are not proxied, e.g. ["22", "10.20.0.7/32"].',
     )
 
     traffic_classes = models.JSONField(
-        "classes of traffic",
+        "QoS classes",
         default=list,
         blank=True,
         validators=[validate_classes],
-        help_text=f'which wait in queues of their own: some of {", ".join(SWITCHES)}, e.g. ["voice", "backup"]',
+        help_text=f'Enabled classes, from {", ".join(SWITCHES)}, e.g. ["voice", "backup"].',
     )
     class_matches = models.JSONField(
-        "what else belongs to them",
+        "additional class matches",
         default=list,
         blank=True,
         validators=[validate_matches],
-        help_text='besides the usual ports and DSCP values, e.g. ["voice=udp:5004-5010", "backup=10.20.0.7/32", '
-        '"interactive=name:erp.example.com"]',
+        help_text='Added to the built-in ports and DSCP values, e.g. ["voice=udp:5004-5010", "backup=10.20.0.7/32", '
+        '"interactive=name:erp.example.com"].',
     )
 
     class_avoids = models.JSONField(
-        "links only when needed",
+        "last-resort links",
         default=list,
         blank=True,
         validators=[validate_avoids],
-        help_text='class and link that it uses only while nothing else works, e.g. ["backup=lte", "other=lte"]',
+        help_text='A class uses such a link only if no other works, e.g. ["backup=lte", "other=lte"].',
     )
     class_limits = models.JSONField(
-        "what they ask of a link",
+        "link thresholds",
         default=list,
         blank=True,
         validators=[validate_limits],
-        help_text='round trip, loss, price, volume a month on metered links, e.g. ["voice=150ms", "voice=1%", '
-        '"bulk=0.5/GB", "backup=20GB"]; a link beyond that is used only when needed',
+        help_text='Maximum RTT, loss, price or monthly metered volume, e.g. ["voice=150ms", "voice=1%", '
+        '"bulk=0.5/GB", "backup=20GB"]. A link beyond a threshold becomes a last resort.',
     )
     # ``class=link`` -> why the link does not keep the limits of the class now.
     shortfalls = models.JSONField(default=dict, blank=True, editable=False)
     call_copies = models.CharField(
-        "calls on a second link, too",
+        "voice packet duplication",
         max_length=8,
         default="doubtful",
         blank=True,
         choices=[
             ("never", "never"),
-            ("doubtful", "while theirs is doubtful"),
-            ("always", "always: no gap when a link fails"),
+            ("doubtful", "while the link is degraded"),
+            ("always", "always"),
         ],
-        help_text="each datagram of class voice travels twice; the other gateway drops the second",
+        help_text="Send each voice packet over two links. The other gateway drops the duplicate.",
     )
     name_servers = models.JSONField(
-        "give hosts addresses, and these name servers",
+        "DHCP name servers",
         default=list,
         blank=True,
         validators=[validate_name_servers],
-        help_text='e.g. ["10.20.0.53"]: the branch gateway then serves DHCP from the upper half of the default subnet, '
-        "and advertises all subnets of IPv6; empty: it does neither",
+        help_text='If set, e.g. ["10.20.0.53"], the branch gateway serves DHCP from the upper half of the '
+        "default subnet and advertises all IPv6 subnets.",
     )
 
     # The newest map and its number, on rows of ``specs.described_pairs``; ``None``: there is none yet.
@@ -253,14 +265,14 @@ class SitePair(models.Model):
         if None in gateways.values():
             return  # the field says so itself
         if self.gateway_a_id == self.gateway_b_id:
-            raise ValidationError({"gateway_b": "must be another device than the branch gateway"})
+            raise ValidationError({"gateway_b": "must differ from the branch gateway"})
         for field in gateways:
             device = getattr(self, field)
             if Standby.objects.filter(device=device).exists():
-                raise ValidationError({field: f"{device.name} stands by for another gateway: name that one"})
+                raise ValidationError({field: f"{device.name} is a standby gateway: select its primary"})
             if "wan.gateway" not in device.roles:
                 raise ValidationError(
-                    {field: f"{device.name} needs the role wan.gateway; give it in the inventory"}
+                    {field: f"{device.name} needs the role wan.gateway; assign it in the inventory"}
                 )
 
     def matches_of(self, name: str) -> list[str]:
@@ -281,11 +293,12 @@ class WanLink(models.Model):
         Link,
         on_delete=models.PROTECT,
         related_name="wan",
-        help_text="a link of the inventory that ends at both gateways",
+        help_text="An inventory link between the two gateways.",
         error_messages={"unique": "This link already belongs to a site pair; a link can only be in one."},
     )
 
     class Meta:
+        verbose_name = "WAN link"
         ordering = ("pair__name", "-link__capacity_bps", "link__name")
 
     def __str__(self) -> str:
@@ -304,12 +317,12 @@ class Standby(models.Model):
         Device, null=True, blank=True, on_delete=models.SET_NULL, related_name="stands_by"
     )
     addresses = models.JSONField(
-        help_text='that move to the one at work, e.g. ["lan0=10.1.1.1/24"]; the LAN first'
+        help_text='Shared addresses, held by the active gateway, LAN first, e.g. ["lan0=10.1.1.1/24"].'
     )
     told = models.JSONField(default=dict, blank=True, editable=False)
 
     def __str__(self) -> str:
-        return f"second gateway of {self.gateway}"
+        return f"standby gateway of {self.gateway}"
 
     def word_of(self, device: Device | None) -> dict[str, Any]:
         """Return what one of the two last said; empty: nothing yet."""
@@ -347,10 +360,11 @@ class Drill(models.Model):
     actor = models.CharField(max_length=150)
 
     class Meta:
+        verbose_name = "failover test"
         ordering = ("-starts_at", "-id")
 
     def __str__(self) -> str:
-        return f"drill of {self.wan_link.link.name}"
+        return f"failover test of {self.wan_link.link.name}"
 
     @property
     def ends_at(self) -> datetime:
@@ -406,11 +420,16 @@ class VirtualSubnet(models.Model):
     pair = models.ForeignKey(SitePair, on_delete=models.CASCADE, related_name="subnets")
     index = models.PositiveSmallIntegerField(validators=[MinValueValidator(1), MaxValueValidator(255)])
     prefix = models.CharField(
-        max_length=43, validators=[validate_prefix], help_text="a subnet of the branch, e.g. 10.1.1.0/24"
+        max_length=43, validators=[validate_prefix], help_text="A subnet of the branch, e.g. 10.1.1.0/24."
     )
-    is_default = models.BooleanField(default=False, help_text="where hosts without Multipath TCP live")
+    is_default = models.BooleanField(default=False, help_text="The subnet of hosts without MPTCP.")
     home = models.ForeignKey(
-        WanLink, null=True, blank=True, on_delete=models.SET_NULL, related_name="home_of"
+        WanLink,
+        verbose_name="preferred link",
+        null=True,
+        blank=True,
+        on_delete=models.SET_NULL,
+        related_name="home_of",
     )
 
     class Meta:
@@ -432,6 +451,7 @@ class MapEpoch(models.Model):
     actor = models.CharField(max_length=150)
 
     class Meta:
+        verbose_name = "subnet map"
         ordering = ("-id",)
         constraints = [models.UniqueConstraint(fields=["pair", "number"], name="epoch_number_once_per_pair")]
 

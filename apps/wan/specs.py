@@ -147,17 +147,17 @@ def _twin_spec(standby: Standby, device: Device) -> dict[str, Any]:
 def gateway_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``wan.gateway`` in words."""
     if spec is None:
-        return Words("Nothing yet: no site pair names it as a gateway")
+        return Words("Not configured: no site pair uses this gateway")
     pairs = spec["pairs"]
     text = f"Gateway of {len(pairs)} site pair{pluralize(pairs)}"
     if "twin" in spec and not spec["twin"]["is_first"]:
-        text += " when the site's other gateway fails"
+        text += " (standby)"
     if odd_count := sum("problem" in pair for pair in pairs):
-        text += f", of which {odd_count} cannot be set up yet"
+        text += f", {odd_count} incomplete"
     if proxied_count := sum("proxy" in pair for pair in pairs):
-        text += f"; carries TCP of hosts without Multipath TCP for {proxied_count}"
+        text += f"; TCP proxy on {proxied_count}"
     if sorted_count := sum("classes" in pair for pair in pairs):
-        text += f"; sorts traffic into classes for {sorted_count}"
+        text += f"; QoS on {sorted_count}"
     return Words(text, _pages(pair["name"] for pair in pairs))
 
 
@@ -451,12 +451,12 @@ def host_files(device: Device) -> list[SettingsFile]:
 def host_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``wan.host`` in words. One query."""
     if spec is None:
-        return Words("Nothing yet: its site is in no site pair")
+        return Words("Not configured: its site belongs to no site pair")
     pages = _pages(pairs_of_device(device).values_list("name", flat=True))
     text = f"Host of {len(pages)} site pair{pluralize(pages)}"
-    pages["the same without an agent"] = f"/wan/hosts/{device.name}/"
+    pages["agentless configuration"] = f"/wan/hosts/{device.name}/"
     if not spec["addresses"]:
-        return Words(f"{text}, accepts the subflows that hosts of other sites open", pages)
+        return Words(f"{text}, accepts MPTCP subflows from other sites", pages)
     addresses = [one["address"].partition("/")[0] for one in spec["addresses"]]
     count = f"{len(addresses)} address{pluralize(addresses, 'es')}"
     return Words(f"{text}, with {count} for Multipath TCP ({', '.join(addresses)})", pages)
@@ -473,7 +473,7 @@ def _host_addresses(
                 continue
             number = int(own.ip) - int(home.network_address)
             if small := [network for network in networks if number >= network.num_addresses - 1]:
-                words = f"is number {number} in {home}, for which {small[0]} is too small"
+                words = f"has host number {number} in {home}, which does not fit in {small[0]}"
                 raise InvalidInputError(f"device {host.name}", words)
             return interface.name, [
                 ip_interface(f"{network[number]}/{network.prefixlen}") for network in networks
@@ -496,7 +496,9 @@ def _check_free(
             with contextlib.suppress(InvalidInputError):  # that device's own problem
                 taken |= {address.ip for address in _host_addresses(device, interfaces, networks)[1]}
         if device != host and (both := sorted(wanted & taken, key=int)):
-            words = f"would get {both[0]}, which {device.name} has or gets; give one of them another address"
+            words = (
+                f"would get {both[0]}, which conflicts with {device.name}; change the address of one of them"
+            )
             raise InvalidInputError(f"device {host.name}", words)
 
 
@@ -552,7 +554,7 @@ def traffic_spec(device: Device) -> dict[str, Any] | None:
 def traffic_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``lab.traffic`` in words."""
     if spec is None:
-        return Words("Nothing: its site needs no demo traffic")
+        return Words("Idle: its site has no demo traffic")
     flows = spec["flows"]
     verb = "Receives" if any(flow["part"] == "receiver" for flow in flows) else "Sends"
     names = ", ".join(flow["name"] for flow in flows)

@@ -47,7 +47,7 @@ def record_restore(event_id: int) -> None:
     """A gateway trusts a link again: write that down, then plan with it."""
     link = failovers.restore_record(event=_as_of_gateway(Event.objects.get(pk=event_id)))
     if link is not None:
-        _follow(link.pair_id, f"{link.link.name} is back")
+        _follow(link.pair_id, f"{link.link.name} restored")
         drills.drills_advance()
 
 
@@ -69,7 +69,7 @@ def reconcile_state(event_id: int) -> None:
 def reconcile() -> None:
     """Make up for whatever was missed, and do what is due."""
     pairs = list(_pairs_now())
-    maps.maps_compare(pairs, reason="periodic comparison", task="wan.reconcile")
+    maps.maps_compare(pairs, reason="periodic reconciliation", task="wan.reconcile")
     alarms.alarms_compare(pairs)
     classes.limits_compare(pairs)
     standbys.standbys_compare()

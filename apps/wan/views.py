@@ -10,7 +10,7 @@ from apps.wan.forms import BranchForm, BranchTableForm, FirstSiteForm
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors import pairs_of, site_addresses
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
-from apps.wan.specs import host_files
+from apps.wan.specs import host_files, link_counts, probe_interval_ms
 from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.inventory.enrolment import join_line, portal_url
 from nfvportal.inventory.models import Device
@@ -120,5 +120,13 @@ def _gateways_page(
 
 def _pair_page(request: HttpRequest, pair: SitePair) -> HttpResponse:
     links = set(pair.links.values_list("link__name", flat=True))
-    shown = {"pair": pair, "about": f"site_pair:{pair.pk}", "has_lab": not links.isdisjoint(lab_links())}
+    counts = link_counts({pair.gateway_a_id, pair.gateway_b_id})
+    interval_ms = probe_interval_ms(pair.probe_interval_ms, max(counts.values(), default=0))
+    shown = {
+        "pair": pair,
+        "about": f"site_pair:{pair.pk}",
+        "has_lab": not links.isdisjoint(lab_links()),
+        "interval_ms": interval_ms,
+        "detection_ms": interval_ms * pair.probe_multiplier,
+    }
     return render(request, "wan/pair.html", shown)

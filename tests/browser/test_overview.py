@@ -39,7 +39,7 @@ def test_bad_night_then_quiet_again(watched: WatchedPage, scene: WholePortal) ->
     page.reload()
     expect(page.locator("#verdict")).to_contain_text("Lyon is in trouble now")
     problem = page.locator(".alarm", has_text="provider Nordlink")
-    expect(problem).to_contain_text("Lyon lost every link; Nice and Paris lost a link")
+    expect(problem).to_contain_text("Lyon lost all links; Nice and Paris lost a link")
     take = problem.get_by_role("button")
     press_until_focused(page, take)  # nothing but the keyboard
     page.keyboard.press("Enter")

@@ -159,6 +159,8 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/site-pairs/{pk}/": EDITED,
     "/api/v1/wan/standbys/": LISTED,
     "/api/v1/wan/standbys/{pk}/": EDITED,
+    "/api/v1/wan/failover-tests/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
+    "/api/v1/wan/failover-tests/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(OPERATOR, 204)},
     "/api/v1/wan/drills/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
     "/api/v1/wan/drills/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(OPERATOR, 204)},
     "/api/v1/wan/links/": READ,
@@ -275,6 +277,8 @@ BY_SITE = {
         for table in ("site-pairs", "links", "virtual-subnets", "map-epochs")
     ),
     *(f"GET /api/v1/wan/{table}/{one}" for table in ("standbys", "drills") for one in ("", "{pk}/")),
+    *(f"{method} /api/v1/wan/failover-tests/" for method in ("GET", "POST")),
+    *(f"{method} /api/v1/wan/failover-tests/{{pk}}/" for method in ("GET", "DELETE")),
     *("POST /api/v1/wan/drills/", "DELETE /api/v1/wan/drills/{pk}/", "GET /wan/gateways/{name}/"),
     *("GET /api/v1/wan/failovers/{pk}/", "GET /api/v1/wan/site-pairs/export/", "PUT /api/v1/wan/map/"),
     *(f"GET /api/v1/{app}/alarms/{one}" for app in ("chains", "mptcp") for one in ("", "{pk}/")),

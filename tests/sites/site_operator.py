@@ -140,7 +140,7 @@ class SiteOperator:
         def at_work() -> str | None:
             page = self.browser.request("GET", f"/wan/gateways/{site}-gw/")[2].decode()
             found = {word: name for name, word in re.findall(r">(\S+)</a>\s+<span[^>]+>([^<]+)", page)}
-            return found.get("at work") if "stands by" in found else None
+            return found.get("active") if "standby" in found else None
 
         return str(wait_until(at_work, f"a gateway of {site} stands by", every_s=0.2))
 

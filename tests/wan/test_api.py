@@ -138,7 +138,7 @@ def test_failover_shape_and_filter(client: Client) -> None:
         "last_heard_at_s": at.timestamp(), "detected_at_s": at.timestamp(), "acted_at_s": at.timestamp(),
         "detection_ms": 30.0, "action_ms": 2.0,
         "transport_ms": 50.0, "lost_ms": 12.5, "stall_ms": 40.0, "counted_by": "",
-        "is_drill": False, "moves": [], "reported_by": ["gw-b"],
+        "is_test": False, "is_drill": False, "moves": [], "reported_by": ["gw-b"],
         "restored_at_s": None,
     }  # fmt: skip
     assert _get(client, f"failovers/{failover.pk}/") == row

@@ -63,7 +63,7 @@ def test_a_class_leaves_what_is_slow_lossy_or_dear_and_the_page_says_why(pair: S
     tell(pair.gateway_a_id, link="dsl", rtt_ms=30, loss_ratio=0.02)
     assert avoided(pair) == {"voice": ["dsl", "lte"], "backup": ["fiber"]}
     reasons = [link["shortfall"] for link in class_list(pair_list().get())[0]["links"]]
-    assert reasons == ["", "loss over 1 %", "round trip over 150 ms"]
+    assert reasons == ["", "loss over 1 %", "RTT over 150 ms"]
     tell(pair.gateway_a_id, 3, link="lte", rtt_ms=140, loss_ratio=0)
     assert "lte" in avoided(pair)["voice"], "just below the limit is not good enough to return"
     tell(pair.gateway_a_id, 9, link="lte", rtt_ms=60, loss_ratio=0)

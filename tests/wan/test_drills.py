@@ -13,6 +13,7 @@ from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.demo import failed_event, restored_event
+from tests.support.people import token_client
 from tests.wan.test_alarms import _lasting, _say
 
 pytestmark = pytest.mark.django_db
@@ -56,9 +57,9 @@ def test_gateways_hear_of_a_drill_at_its_time_and_by_their_own_clocks() -> None:
 @pytest.mark.parametrize(
     ("down", "silent", "words"),
     [
-        (["fiber", "lte"], "", "only link that works"),
+        (["fiber", "lte"], "", "only working link"),
         (["dsl"], "", "not up"),
-        (["lte"], "gw-b", "not connected"),
+        (["lte"], "gw-b", "is offline"),
     ],
 )
 def test_a_site_that_would_not_bear_it_is_left_alone(down: list[str], silent: str, words: str) -> None:
@@ -79,7 +80,7 @@ def test_a_drill_that_missed_its_time_is_not_made_up_for() -> None:
 
 def test_one_drill_at_a_time_until_it_is_called_off() -> None:
     drill = planned()
-    with pytest.raises(InvalidInputError, match="another drill"):
+    with pytest.raises(InvalidInputError, match="another failover test"):
         planned("lte")
     drill_cancel(drill=drill, actor="bob")
     assert not cut_until_s()
@@ -94,3 +95,14 @@ def test_a_link_that_stays_down_after_its_drill_has_failed() -> None:
     assert _lasting() == {"wan.link_down": "dsl"}
     record_restore(restored_event("dsl").pk)
     assert not FailoverEvent.objects.get().is_drill
+
+
+@pytest.mark.parametrize("route", ["failover-tests", "drills"])
+def test_the_standard_and_the_deprecated_route_start_and_stop_a_test(route: str) -> None:
+    client, path = token_client("operator", can_write=True), f"/api/v1/wan/{route}/"
+    started = client.post(path, {"link": "dsl"}, content_type="application/json").json()
+    assert cut_until_s()
+    assert client.delete(f"{path}{started['id']}/").status_code == 204
+    (stopped,) = client.get(path).json()["results"]
+    assert stopped["message"].startswith("stopped by")
+    assert stopped["words"] == stopped["message"]

@@ -69,7 +69,7 @@ def test_report_of_one_gateway_moves_the_subnet_and_back(device: str, pair: Site
     assert MapEpoch.objects.count() == 2, "told twice, nothing new"
     record_restore(restored_event("dsl", device).pk)
     last = MapEpoch.objects.get(number=3)
-    assert (last.mapping, last.reason) == (HOME, "dsl is back")
+    assert (last.mapping, last.reason) == (HOME, "dsl restored")
 
 
 @pytest.mark.parametrize("state", ["down", "hold_down"])

@@ -54,7 +54,7 @@ def test_the_first_site_is_the_headquarters(admin: Client) -> None:
     join(code, lan0="10.20.0.1/24")
     page = admin.get(ADD).content.decode()
     assert "Add a branch" in page
-    assert "Mbit/s to lan0" in page
+    assert "Bandwidth to lan0" in page
 
 
 def test_a_branch_is_complete_once_its_gateway_joins(admin: Client, branch: dict[str, str]) -> None:
@@ -87,7 +87,7 @@ def test_links_over_the_internet_need_an_address_at_the_headquarters(
     here = {name: value for name, value in branch.items() if not name.startswith("rate_")}
     Interface.objects.update(addresses=[])
     page, _ = add(admin, **here, internet_links="eth1 50")
-    assert "public address first" in page
+    assert "Add the public address" in page
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_what_cannot_be_is_said_at_the_field_and_nothing_is_kept(
 
 def test_a_branch_without_links_is_refused(admin: Client, branch: dict[str, str]) -> None:
     page, _ = add(admin, **{name: value for name, value in branch.items() if not name.startswith("rate")})
-    assert "Give the rate of at least one link" in page
+    assert "Add at least one Internet uplink or direct link" in page
 
 
 TABLE = """name,headquarters,networks,remote_networks,links

@@ -116,14 +116,14 @@ REFUSED: list[tuple[dict[str, Any], str, str]] = [
     (
         _with({"prefix": "10.200.0.0/25"}),
         "virtual_subnets[1].prefix",
-        "overlaps 10.200.0.0/24 of interface hq-gw:lan0; each virtual subnet needs addresses of its own",
+        "overlaps 10.200.0.0/24 of interface hq-gw:lan0; virtual subnets must not overlap",
     ),
-    (_with({"index": 1}), "virtual_subnets[1].index", "1 is given twice"),
+    (_with({"index": 1}), "virtual_subnets[1].index", "1 is listed twice"),
     (_with({"index": 0}), "virtual_subnets[1].index", "greater than or equal to 1"),
     (
         _with({"is_default": True}),
         "virtual_subnets[1].is_default",
-        "only one virtual subnet can be the default",
+        "only one virtual subnet per IP version can be the default",
     ),
     (_with({"home": "b2-dsl"}), "virtual_subnets[1].home", "must be one of b1-fiber, b1-dsl"),
     ({"virtual_subnets": []}, "virtual_subnets", "must be 1 to 64 subnets of the branch"),
@@ -133,10 +133,10 @@ REFUSED: list[tuple[dict[str, Any], str, str]] = [
         "links[1]",
         "b2-dsl connects b2-gw and hq-gw; it must connect b1-gw and hq-gw",
     ),
-    ({"links": ["b1-dsl", "b1-dsl"]}, "links[1]", "b1-dsl is named twice"),
+    ({"links": ["b1-dsl", "b1-dsl"]}, "links[1]", "b1-dsl is listed twice"),
     ({"links": ["b1-dsl", "nothing"]}, "links", "does not exist"),
     ({"gateway_a": "b1-host"}, "gateway_a", "b1-host needs the role wan.gateway"),
-    ({"gateway_a": "hq-gw"}, "gateway_b", "must be another device"),
+    ({"gateway_a": "hq-gw"}, "gateway_b", "must differ"),
     ({"remote_prefixes": ["10.200.0.1/24"]}, "remote_prefixes", "the prefix is 10.200.0.0/24"),
     ({"remote_prefixes": "10.200.0.0/24"}, "remote_prefixes", 'like ["10.20.0.0/24"]'),
     ({"remote_prefixes": [["10.200.0.0/24"]]}, "remote_prefixes", "must be an IPv4 prefix"),
@@ -148,9 +148,9 @@ REFUSED: list[tuple[dict[str, Any], str, str]] = [
         "has_tcp_proxy",
         "needs an address of the headquarters' gateway in one of the remote prefixes",
     ),
-    ({"traffic_classes": ["video"]}, "traffic_classes", "some of voice, interactive, bulk, backup"),
-    ({"traffic_classes": ["voice", "voice"]}, "traffic_classes", "some of voice"),
-    ({"traffic_classes": "voice"}, "traffic_classes", "some of voice"),
+    ({"traffic_classes": ["video"]}, "traffic_classes", "from: voice, interactive, bulk, backup"),
+    ({"traffic_classes": ["voice", "voice"]}, "traffic_classes", "from: voice"),
+    ({"traffic_classes": "voice"}, "traffic_classes", "from: voice"),
     ({"class_avoids": ["games=b1-dsl"]}, "class_avoids", 'like ["backup=lte"]'),
     ({"class_avoids": ["backup=b2-dsl"]}, "class_avoids", "must be one of b1-fiber, b1-dsl"),
     ({"call_copies": "twice"}, "call_copies", "must be one of never, doubtful, always"),
@@ -292,7 +292,7 @@ def test_admin_s_form_saves_by_the_same_service(hq: Device) -> None:
     client = session_client("admin", is_staff=True, is_superuser=True)
     page = client.get(f"{ADMIN}add/").content.decode()
     assert "Branch gateway (a)" in page
-    assert "the gateway in front of the virtual subnets" in page
+    assert "The gateway of the virtual subnets" in page
     answer = client.post(f"{ADMIN}add/", _form(_save="Save"), follow=True)
     assert "was added successfully" in answer.content.decode()
     pair = SitePair.objects.get()
@@ -312,7 +312,7 @@ def test_admin_s_form_saves_by_the_same_service(hq: Device) -> None:
 TYPED: list[tuple[dict[str, Any], str]] = [
     ({"subnets-1-prefix": "10.100.1.0/24"}, "overlaps 10.100.1.0/25 of this site pair"),
     ({"subnets-1-prefix": "somewhere"}, "must be an IPv4 prefix like 10.1.1.0/24"),
-    ({"subnets-1-is_default": "on"}, "only one virtual subnet can be the default"),
+    ({"subnets-1-is_default": "on"}, "only one virtual subnet per IP version can be the default"),
     ({"links-TOTAL_FORMS": 0}, "must be 1 to 32 links that end at both gateways"),
     ({"remote_prefixes": '["10.200.0.7/24"]'}, "the prefix is 10.200.0.0/24"),
     ({"has_tcp_proxy": "on", "remote_prefixes": "10.9.0.0/24"}, "needs an address of the headquarters"),

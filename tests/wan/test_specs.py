@@ -193,7 +193,7 @@ def test_host_of_a_site_with_two_pairs_has_a_seat_in_each_subnet_once() -> None:
 
 
 WRONG_HOSTS = [
-    ("branch-legacy", ["10.1.2.10/24"], "would get 10.1.1.10, which branch-host has or gets"),
+    ("branch-legacy", ["10.1.2.10/24"], "would get 10.1.1.10, which conflicts with branch-host"),
     (
         "branch-legacy",
         ["10.9.9.9/24"],
@@ -202,7 +202,7 @@ WRONG_HOSTS = [
     (
         "branch-legacy",
         ["10.1.1.200/24"],
-        r"is number 200 in 10\.1\.1\.0/24, for which 10\.1\.3\.0/26 is too small",
+        r"has host number 200 in 10\.1\.1\.0/24, which does not fit in 10\.1\.3\.0/26",
     ),
 ]
 
@@ -217,7 +217,7 @@ def test_host_that_cannot_be_seated_is_told_why_and_the_others_go_on(
         VirtualSubnet.objects.filter(index=3).update(prefix="10.1.3.0/26")
     with pytest.raises(InvalidInputError, match=words):
         host_spec(_device(name))
-    if "belongs" not in words and "has or gets" not in words:
+    if "belongs" not in words and "conflicts with" not in words:
         assert host_spec(_device("branch-host"))
 
 

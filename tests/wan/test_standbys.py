@@ -91,7 +91,7 @@ def test_two_that_both_work_are_an_alarm_but_not_one_that_died_at_work(standby: 
 
 def test_the_second_one_goes_first_and_its_key_with_it(standby: Standby) -> None:
     tell("gw-a2", False)
-    with pytest.raises(InvalidInputError, match="take gw-a2 away first"):
+    with pytest.raises(InvalidInputError, match="remove gw-a2 first"):
         standby_delete(standby=standby, actor="ada")
     standby.device = None
     standby_save(standby=standby, actor="ada")

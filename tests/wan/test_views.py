@@ -42,5 +42,13 @@ def test_faults_are_offered_only_where_the_lab_has_the_links(viewer: Client, pai
 
 
 def test_an_empty_portal_says_how_to_begin(viewer: Client) -> None:
-    assert "An administrator adds sites here" in _page(viewer, "/wan/")
+    assert "Ask an administrator to add a site" in _page(viewer, "/wan/")
     assert 'href="/wan/sites/add/"' in _page(session_client("admin"), "/wan/")
+
+
+def test_settings_show_the_probe_interval_that_gateways_really_use(viewer: Client, pair: SitePair) -> None:
+    assert "<dd>30 ms (multiplier 3)" in _page(viewer, "/wan/pairs/branch-hq/")
+    pairs_make(11)
+    page = _page(viewer, "/wan/pairs/b001-hq/")
+    assert "20 ms, raised from 10 ms" in page
+    assert "<dd>60 ms (multiplier 3)" in page

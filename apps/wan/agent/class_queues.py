@@ -116,7 +116,9 @@ class ClassQueues:
                 self._plant(name, lanes, is_there=name in roots)
         self._rule([lane for lanes in self._lanes.values() for lane in lanes])
         if foreign:
-            words = f"need {foreign[0]} without queues of its own: tc qdisc delete dev {foreign[0]} root"
+            words = (
+                f"QoS needs {foreign[0]} without a custom qdisc; run: tc qdisc delete dev {foreign[0]} root"
+            )
             raise InvalidInputError("classes", words)
 
     def rates(self) -> list[ClassRate]:

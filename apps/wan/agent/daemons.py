@@ -25,7 +25,7 @@ def start_outside(name: str, *command: str, packages: str) -> None:
         try:
             run_command(*scope, *command, packages="systemd")
         except (OSError, InvalidInputError) as error:
-            logger.warning("%s will end with the agent: %s", name, error)
+            logger.warning("%s will stop when the agent stops: %s", name, error)
         else:
             return
     run_command(*command, packages=packages)
@@ -85,5 +85,5 @@ class Daemon:
         until_s = time.monotonic() + COMMAND_TIMEOUT_S
         while not is_done():
             if time.monotonic() > until_s:
-                raise OSError(f"{self._command[0]} does not {what}; the system's log says why")
+                raise OSError(f"{self._command[0]} did not {what}; see the system log")
             time.sleep(0.02)

@@ -238,7 +238,7 @@ class Gateway:
                             if self._kept.is_due and self._twin.is_active:
                                 await asyncio.to_thread(self._kept.save, prober.habits)
                     except Exception:
-                        logger.exception("a look at the gateway failed")
+                        logger.exception("the periodic gateway check failed")
             finally:
                 loop.remove_reader(watch)
 

@@ -87,7 +87,7 @@ class Hedger:
         for at_s, data, is_whole in () if self.is_resting else ring.unread():
             self._read_count += 1 + len(data) // (FRAME_BYTES + 1)
             if self._read_count > MAX_PACKETS_PER_S:
-                logger.info("too many packets on %s: no copies for %g s", interface, REST_S)
+                logger.info("packet rate too high on %s: hedging paused for %g s", interface, REST_S)
                 self.is_resting, self._outstanding = True, Outstanding()
                 return
             if is_whole and (hedge := self._hedge_of(interface, data)):

@@ -54,10 +54,10 @@ class HostService:
         try:
             self._daemon.follow("\n".join([*GENERAL, *dict.fromkeys(lines), ""]) if lines else "")
         except OSError as error:
-            raise InvalidInputError("name_servers", f"hosts get no addresses: {error}") from error
+            raise InvalidInputError("name_servers", f"DHCP is not running: {error}") from error
         if missing := ", ".join(str(network) for network in served if network not in own):
             raise InvalidInputError(
-                "name_servers", f"hosts get no addresses in {missing}: this device has none there"
+                "name_servers", f"cannot serve {missing}: this device has no address there"
             )
 
 

@@ -30,7 +30,7 @@ class KeptHabits:
                 for name, (interval_s, observed_s, counts) in read_json(self._path, {}).items()
             }
         except (OSError, ValueError, TypeError, AttributeError) as error:
-            logger.warning("could not read what was learned of links: %s", error)
+            logger.warning("could not read the stall profiles: %s", error)
 
     def hand_to(self, habits: Mapping[str, SilenceHabit], running: Mapping[str, SilenceHabit]) -> None:
         """Let new habits go on from those that run until now, else from the file."""
@@ -53,4 +53,4 @@ class KeptHabits:
             replace_json(self._path, kept)
             self._saved = kept
         except OSError as error:
-            logger.warning("could not keep what was learned of links: %s", error)
+            logger.warning("could not save the stall profiles: %s", error)

@@ -143,7 +143,7 @@ def numbering() -> str:
     except OSError as error:
         if "not permitted" not in str(error):
             raise
-        logger.warning("calls travel on one link only: in a user namespace nobody may change packets")
+        logger.warning("packet duplication is disabled: packets cannot be modified in a user namespace")
         return ""
     return f"{rule} << 16" if "hton(reg 1, 4" in read else rule
 

@@ -159,7 +159,7 @@ class Prober(threading.Thread):
             pair.turn(time.monotonic())
         except Exception:
             # A gateway that stops judging is worse than one that skips a turn.
-            logger.exception("a turn of %s failed", pair.spec.name)
+            logger.exception("probing cycle of %s failed", pair.spec.name)
             pair.wake_s = time.monotonic() + pair.spec.detector.interval_ms / 1000
         if pair.wake_s != before_s:
             heapq.heappush(self._due, (pair.wake_s, number))

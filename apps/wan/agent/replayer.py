@@ -133,10 +133,10 @@ class Replayer(threading.Thread):
             try:
                 order()
             except OSError as error:
-                logger.warning("could not send packets again: %s", error)
+                logger.warning("could not retransmit packets: %s", error)
             except Exception:
                 # Site pairs rely on the copies: one strange packet must not end them.
-                logger.exception("could not send packets again")
+                logger.exception("could not retransmit packets")
 
     def _pause_s(self) -> float:
         is_idle = all(4 * ring.held() < ring.block_count for ring in self._rings.values())
@@ -179,7 +179,7 @@ class Replayer(threading.Thread):
             try:
                 self._rings[key] = ReplayRing(key[0], rates_bps[key])
             except OSError as error:
-                logger.warning("what is under way on %s cannot be sent again: %s", key[0], error)
+                logger.warning("retransmission is unavailable on %s: %s", key[0], error)
 
     def _carry_out(self, order: _Order) -> None:
         """Replay what the ring holds, then what the kernel hands over a moment later."""
@@ -211,7 +211,7 @@ class Replayer(threading.Thread):
             if packets:
                 done_s = packets[-1].at_s
             if is_last:
-                logger.info("sent %d packets of %s again", count, order.interface)
+                logger.info("retransmitted %d packets of %s", count, order.interface)
                 return
             time.sleep(LATE_BLOCK_S / 8)
 

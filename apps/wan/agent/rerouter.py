@@ -140,7 +140,7 @@ class Rerouter:
             try:
                 return not any(self._fast.send([message for message in messages if message])) and is_complete
             except OSError as error:
-                logger.warning("a flip was not answered: %s", error)
+                logger.warning("the kernel did not acknowledge a reroute: %s", error)
                 self._fast.close()  # late answers must not be taken for those of the next flip
                 self._fast = Netlink()
                 return False
@@ -162,7 +162,7 @@ class Rerouter:
                     ]
                 )
             except OSError as error:
-                logger.warning("a limit was not answered: %s", error)
+                logger.warning("the kernel did not acknowledge an MTU change: %s", error)
                 self._fast.close()
                 self._fast = Netlink()
 
@@ -201,7 +201,7 @@ class Rerouter:
             try:
                 count += add_missing(self._slow, held.get(number, KernelRoutes()), pair)
             except NetlinkError as error:
-                refused[number] = f"the kernel refused a route: {error.strerror}"
+                refused[number] = f"the kernel rejected a route: {error.strerror}"
         count += remove_unwanted(self._slow, held, wanted, kept)
-        logger.info("changed %d kernel entries, %d pairs were refused some", count, len(refused))
+        logger.info("changed %d kernel entries, %d site pairs had entries rejected", count, len(refused))
         return Reconciled(count, refused)

@@ -231,7 +231,7 @@ class SitePair:
             self._send_one(link, opened, self._exchange.send_sized(name, time.monotonic(), size_bytes))
         if link.way.limit_bytes != before:
             logger.info(
-                "%s: %s takes packets of %s bytes", self.spec.name, name, link.way.limit_bytes or "all"
+                "%s: path MTU of %s is %s", self.spec.name, name, link.way.limit_bytes or "unrestricted"
             )
             limits = [each.way.limit_bytes for each in self._links.values() if each.way.limit_bytes]
             self._mtu_bytes = min(limits, default=0)
@@ -357,7 +357,7 @@ class SitePair:
             spec.subnets, spec.single_path, spec.weights, self._riding, spec.home, current, spec.advice
         ).moves
         if moves and not self._surface.rerouter.flip(spec.number, moves):
-            logger.warning("the kernel refused a part of %s; the reconciler will try again", moves)
+            logger.warning("the kernel rejected part of %s; the reconciler will retry", moves)
         self._hedge()
         return moves
 

@@ -150,7 +150,7 @@ class TcpProxy:
                 logger.warning("the proxy could not start: %s", error)
             if self._line == NOTHING:
                 return
-            logger.warning("the proxy ended; the connections that it carried are reset")
+            logger.warning("the TCP proxy exited; its connections were reset")
             await asyncio.sleep(RESTART_PAUSE_S)
 
     async def _run_once(self) -> None:
@@ -260,8 +260,8 @@ def _way_around() -> str:
     others = [table for table in tables if not re.match(r"table \w+ nfvportal_", table)]
     if any(map(FORWARD_FILTER.search, others)) and not any(f"{int(MARK):#x}" in table for table in others):
         return (
-            "takes no TCP: this device's firewall filters what it forwards, and carried connections pass its input "
-            f"chains instead. Say there what is allowed of packets with mark {int(MARK):#x}"
+            "is inactive: this device's firewall filters forwarded traffic, and proxied connections use its input "
+            f"chains instead. Add input rules for packets with mark {int(MARK):#x}"
         )
     return ""
 
@@ -272,8 +272,8 @@ def _firewall_words(shut_out: Sequence[tuple[str, int]]) -> str:
     told = ", ".join(f"{port} from {name}" for name, port in shut_out[:MAX_PORTS_TOLD])
     more = f" and {len(shut_out) - MAX_PORTS_TOLD} more" if len(shut_out) > MAX_PORTS_TOLD else ""
     return (
-        f"leaves TCP to port {told}{more} alone: this device's firewall refuses it. "
-        f"Accept packets with mark {int(MARK):#x} in its input chain, then switch the proxy off and on"
+        f"bypasses TCP to port {told}{more}: this device's firewall rejects it. "
+        f"Accept packets with mark {int(MARK):#x} in its input chain, then disable and enable the proxy"
     )
 
 

@@ -63,7 +63,7 @@ class Carried:
                     try:
                         connection, _ = await loop.sock_accept(listener)
                     except OSError as error:  # too many files, for example
-                        sys.stderr.write(f"cannot take a connection: {error}\n")
+                        sys.stderr.write(f"cannot accept a connection: {error}\n")
                         await asyncio.sleep(TAKE_AGAIN_S)
                         continue
                     self.start(serve(connection))

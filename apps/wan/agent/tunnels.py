@@ -215,7 +215,7 @@ def _create(name: str) -> None:
         try:
             start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, packages=PACKAGES)
         except OSError as error:
-            logger.warning("cannot make %s: %s", name, error)
+            logger.warning("cannot create %s: %s", name, error)
             words = "need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
             raise InvalidInputError("links", words) from error
 

@@ -155,7 +155,7 @@ def _settings(spec: TwinSpec, own: Collection[tuple[str, str]]) -> str:
     for interface, shared in spec.addresses:
         found = of_version(version_of(shared), sorted(address for name, address in own if name == interface))
         if not found and version_of(shared) == 4:
-            words = f"needs an address of this device's own on {interface}, beside the site's {shared}"
+            words = f"needs its own address on {interface}, in addition to the shared {shared}"
             raise InvalidInputError("standby", words)
         sources += found
     first, *others = (f"{address} dev {interface} no_track" for interface, address in spec.addresses)

@@ -19,7 +19,7 @@ class FailoverAcknowledgement(GenericViewSet[Any]):
     @extend_schema(request=None, responses=FailoverSerializer, deprecated=True)
     @action(detail=True, methods=["post"])
     def acknowledge(self, request: Request, pk: str) -> Response:
-        """Acknowledge a failover and the open alarm of its link. Use `POST alarms/{id}/take/` instead."""
+        """Acknowledge a failover and the open alarm of its link. Use `POST alarms/{id}/acknowledge/` instead."""
         assert isinstance(request.user, User)
         failover = failover_acknowledge(failover=self.get_object(), user=request.user)
         return Response(FailoverSerializer(failover).data)

@@ -23,7 +23,7 @@ from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
 
 
 class TunnelSerializer(serializers.Serializer[Any]):
-    """A link's WireGuard tunnel; ``endpoint`` is where the headquarters sees the branch."""
+    """A link's WireGuard tunnel; ``endpoint`` is the branch's address as seen by the headquarters."""
 
     is_up = serializers.BooleanField()
     endpoint = serializers.CharField()
@@ -31,7 +31,7 @@ class TunnelSerializer(serializers.Serializer[Any]):
 
 
 class MeteringSerializer(serializers.Serializer[Any]):
-    """Probing of an idle metered link: GB a month, seconds; a failure is known after ``detection_s`` at most."""
+    """Probing of an idle metered link. Volumes are GB per month; ``detection_s`` is the longest detection time."""
 
     monthly_gb = serializers.FloatField()
     probing_gb = serializers.FloatField()
@@ -50,7 +50,9 @@ class WanLinkSerializer(serializers.Serializer[WanLink]):
     state = serializers.ChoiceField(choices=LINK_STATES)
     direction = serializers.CharField()
     since_s = serializers.FloatField(allow_null=True)
-    mtu_bytes = serializers.IntegerField(allow_null=True, help_text="where large packets get lost on the way")
+    mtu_bytes = serializers.IntegerField(
+        allow_null=True, help_text="Path MTU, if lower than the interface's."
+    )
     tunnel = TunnelSerializer(allow_null=True)
     metering = MeteringSerializer(allow_null=True)
     fault = serializers.CharField()
@@ -71,7 +73,7 @@ class WanLinkSerializer(serializers.Serializer[WanLink]):
 
 
 class SubnetSerializer(StrictModelSerializer):
-    """A virtual subnet within its site pair; ``home`` is a link, null where the planner chooses."""
+    """A virtual subnet of a site pair. ``home`` is its preferred link; null selects one automatically."""
 
     home = serializers.SlugRelatedField(
         source="home.link", slug_field="name", queryset=Link.objects.all(), required=False, allow_null=True
@@ -83,7 +85,7 @@ class SubnetSerializer(StrictModelSerializer):
 
 
 class VirtualSubnetSerializer(SubnetSerializer):
-    """A virtual subnet in the list of all."""
+    """A virtual subnet. ``home`` is its preferred link."""
 
     pair = serializers.SlugRelatedField[SitePair](slug_field="name", read_only=True)
     home = serializers.SlugRelatedField(
@@ -95,7 +97,7 @@ class VirtualSubnetSerializer(SubnetSerializer):
 
 
 class SitePairSerializer(StrictModelSerializer):
-    """A site pair: ``gateway_a`` is the branch's, where the virtual subnets are; links by their names."""
+    """A site pair. ``gateway_a`` is at the branch, ``gateway_b`` at the headquarters; links are given by name."""
 
     gateway_a = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
     gateway_b = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
@@ -114,7 +116,7 @@ class SitePairSerializer(StrictModelSerializer):
 
 
 class MapSerializer(serializers.Serializer[MapEpoch]):
-    """Which link each virtual subnet rides on: index -> link."""
+    """A subnet map: the link of each virtual subnet, by subnet index."""
 
     number = serializers.IntegerField()
     mapping = serializers.DictField(child=serializers.CharField())
@@ -128,7 +130,7 @@ class MapSerializer(serializers.Serializer[MapEpoch]):
 
 
 class MapChangeSerializer(StrictSerializer):
-    """Where virtual subnets shall be at home; those left out stay."""
+    """New preferred links by subnet index. Omitted subnets keep theirs."""
 
     mapping = serializers.DictField(child=serializers.CharField(max_length=64), allow_empty=False)
     reason = serializers.CharField(max_length=200, required=False, default="")
@@ -141,9 +143,9 @@ class MapChangeSerializer(StrictSerializer):
         return {int(key): link for key, link in mapping.items()}
 
 
-@extend_schema_serializer(deprecate_fields=["acknowledged_at_s", "acknowledged_by"])
+@extend_schema_serializer(deprecate_fields=["acknowledged_at_s", "acknowledged_by", "is_drill"])
 class FailoverSerializer(serializers.Serializer[FailoverEvent]):
-    """A failover and what it cost; null is not known (yet)."""
+    """A failover and its effect on traffic. Null means not measured."""
 
     id = serializers.IntegerField()
     link = serializers.CharField()
@@ -158,9 +160,10 @@ class FailoverSerializer(serializers.Serializer[FailoverEvent]):
     lost_ms = serializers.FloatField(allow_null=True)
     stall_ms = serializers.FloatField(allow_null=True)
     counted_by = serializers.CharField(
-        help_text="who counted transport, lost and stall: hosts, gateways or nobody"
+        help_text="Source of transport_ms, lost_ms and stall_ms: hosts, gateways, or empty."
     )
-    is_drill = serializers.BooleanField()
+    is_test = serializers.BooleanField(help_text="Whether a failover test caused it.")
+    is_drill = serializers.BooleanField(help_text="Use is_test.")
     moves = serializers.ListField(child=serializers.DictField())
     reported_by = serializers.ListField(child=serializers.CharField())
     restored_at_s = serializers.FloatField(allow_null=True)
@@ -172,35 +175,39 @@ class FailoverSerializer(serializers.Serializer[FailoverEvent]):
         return dict(failover_data(instance))
 
 
+@extend_schema_serializer(deprecate_fields=["at_work"])
 class StandbySerializer(StrictModelSerializer):
-    """A site's second gateway, ``device``; null: the first one holds the addresses alone."""
+    """An HA pair. ``device`` is the standby; if it is null, ``gateway`` holds the shared addresses alone."""
 
     gateway = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
     device = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all(), allow_null=True)
-    at_work = serializers.CharField(read_only=True)
+    active = serializers.CharField(source="at_work", read_only=True, help_text="The active gateway.")
+    at_work = serializers.CharField(read_only=True, help_text="Use active.")
 
     class Meta:
         model = Standby
-        fields = ("id", "gateway", "device", "addresses", "at_work")
+        fields = ("id", "gateway", "device", "addresses", "active", "at_work")
 
 
-class NewDrillSerializer(StrictSerializer):
-    """Which link is cut, for how long, and when; now where that is left out."""
+class NewFailoverTestSerializer(StrictSerializer):
+    """A new failover test. Without ``starts_at`` it starts now."""
 
     link = serializers.CharField(max_length=64)
     duration_s = serializers.IntegerField(min_value=3, max_value=MAX_DRILL_S, default=30)
     starts_at = serializers.DateTimeField(default=None, allow_null=True)
 
 
-class DrillSerializer(serializers.Serializer[Drill]):
-    """A link that is cut on purpose; what that cost is among the failovers."""
+@extend_schema_serializer(deprecate_fields=["words"])
+class FailoverTestSerializer(serializers.Serializer[Drill]):
+    """A failover test. Its result is listed among the failovers."""
 
     id = serializers.IntegerField()
     link = serializers.CharField()
     starts_at_s = serializers.FloatField()
     duration_s = serializers.IntegerField()
     state = serializers.CharField(help_text="planned, running, over or cancelled")
-    words = serializers.CharField(help_text="why it did not go as planned")
+    message = serializers.CharField(help_text="Why the test was cancelled or stopped early.")
+    words = serializers.CharField(help_text="Use message.")
     actor = serializers.CharField()
 
     def to_representation(self, instance: Drill) -> dict[str, Any]:

@@ -12,6 +12,7 @@ router.register("virtual-subnets", views.VirtualSubnetViewSet, basename="virtual
 router.register("map-epochs", views.MapEpochViewSet, basename="map-epoch")
 router.register("failovers", views.FailoverViewSet, basename="failover")
 router.register("standbys", views.StandbyViewSet, basename="standby")
+router.register("failover-tests", views.FailoverTestViewSet, basename="failover-test")
 router.register("drills", views.DrillViewSet, basename="drill")
 urlpatterns = [
     *router.urls,

@@ -17,11 +17,11 @@ from rest_framework.views import APIView
 from apps.wan import selectors
 from apps.wan.api.deprecated import FailoverAcknowledgement
 from apps.wan.api.serializers import (
-    DrillSerializer,
     FailoverSerializer,
+    FailoverTestSerializer,
     MapChangeSerializer,
     MapSerializer,
-    NewDrillSerializer,
+    NewFailoverTestSerializer,
     SitePairSerializer,
     StandbySerializer,
     VirtualSubnetSerializer,
@@ -96,7 +96,7 @@ class SitePairViewSet(CsvActions, EditViewSet):
 
 
 class StandbyViewSet(EditViewSet):
-    """Second gateways of sites."""
+    """Standby gateways for high availability."""
 
     by_site = READ_BY_SITE
     site_paths = ("gateway__site",)
@@ -116,12 +116,12 @@ class StandbyViewSet(EditViewSet):
 
 
 @_filters(pair="name of a site pair")
-class DrillViewSet(ReadViewSet):
-    """Links that are cut on purpose, newest first."""
+class FailoverTestViewSet(ReadViewSet):
+    """Failover tests, newest first. A test blocks one link for a set time."""
 
     by_site = (*READ_BY_SITE, "create", "destroy")
     site_paths = ("wan_link__pair__gateway_a__site", "wan_link__pair__gateway_b__site")
-    serializer_class = DrillSerializer
+    serializer_class = FailoverTestSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-id",)
     filters: ClassVar[tuple[str, ...]] = ("pair",)
 
@@ -129,31 +129,36 @@ class DrillViewSet(ReadViewSet):
         """Return all drills, filtered in lists."""
         return _listed(self, Drill.objects.select_related("wan_link__link"), pair="wan_link__pair__name")
 
-    @extend_schema(request=NewDrillSerializer)
+    @extend_schema(request=NewFailoverTestSerializer)
     def create(self, request: Request) -> Response:
-        """Cut a link, unless no other one works."""
-        asked = NewDrillSerializer(data=request.data)
+        """Start or schedule a failover test. It starts only if another link is up."""
+        asked = NewFailoverTestSerializer(data=request.data)
         asked.is_valid(raise_exception=True)
         link = links_of_user(request.user).filter(link__name=asked.validated_data.pop("link")).first()
         if link is None:
             raise InvalidInputError("link", "must be the name of a WAN link")
         drill = drill_plan(link=link, **asked.validated_data, actor=request.user)
-        return Response(DrillSerializer(drill).data, status=201)
+        return Response(FailoverTestSerializer(drill).data, status=201)
 
     def destroy(self, request: Request, pk: str) -> Response:
-        """Call a drill off, or end it now."""
+        """Cancel a scheduled test, or stop a running one."""
         drill_cancel(drill=self.get_object(), actor=request.user)
         return Response(status=204)
 
 
+@extend_schema(deprecated=True, description="Use `wan/failover-tests/` instead.")
+class DrillViewSet(FailoverTestViewSet):
+    """The former route of failover tests."""
+
+
 class BranchesView(APIView):
-    """Where branches are added."""
+    """Bulk creation of branches."""
 
     permission_classes = (ViewerReadsAdminWrites,)
 
     @extend_schema(request=BranchSerializer(many=True), responses={201: JoinLineSerializer(many=True)})
     def post(self, request: Request) -> Response:
-        """Add branches, all or none; return for each gateway the line that makes a machine that gateway."""
+        """Add branches in one transaction, and return the enrolment command of each gateway."""
         rows = BranchSerializer(data=request.data, many=True, allow_empty=False)
         rows.is_valid(raise_exception=True)
         pairs = branches_add(branches=rows.validated_data, actor=request.user)
@@ -161,12 +166,12 @@ class BranchesView(APIView):
             {"device": pair.gateway_a.name, "line": join_line(portal_url(request), code)}
             for pair, code in pairs
         ]
-        return Response(lines, status=201)
+        return Response(JoinLineSerializer(lines, many=True).data, status=201)
 
 
 @_filters(pair="name of a site pair")
 class WanLinkViewSet(ReadViewSet):
-    """WAN links with state and newest measurement."""
+    """WAN links with their state and latest measurement."""
 
     by_site = READ_BY_SITE
     site_paths = ("pair__gateway_a__site", "pair__gateway_b__site")
@@ -194,7 +199,7 @@ class VirtualSubnetViewSet(ReadViewSet):
 
 @_filters(pair="name of a site pair")
 class MapEpochViewSet(ReadViewSet):
-    """Maps over time, newest first."""
+    """History of subnet maps, newest first."""
 
     by_site = READ_BY_SITE
     site_paths = ("pair__gateway_a__site", "pair__gateway_b__site")
@@ -224,13 +229,13 @@ class FailoverViewSet(FailoverAcknowledgement, ReadViewSet):
 
 
 class MapView(APIView):
-    """The map that holds now."""
+    """The current subnet map."""
 
     by_site = ("get", "put")
 
     @extend_schema(responses=MapSerializer, parameters=[OpenApiParameter("pair", OpenApiTypes.STR)])
     def get(self, request: Request) -> Response:
-        """Return the map of a site pair; the pair may be left out when there is only one."""
+        """Return the subnet map of a site pair. ``pair`` is optional if there is only one."""
         check_filters(request, ("pair",), paged=False)
         return _map_answer(_newest(_pair(request)))
 
@@ -240,7 +245,7 @@ class MapView(APIView):
         parameters=[OpenApiParameter("pair", OpenApiTypes.STR)],
     )
     def put(self, request: Request) -> Response:
-        """Set where virtual subnets are at home; needs ``If-Match`` with the tag of the map that was read."""
+        """Set the preferred links of virtual subnets. Requires ``If-Match`` with the map's ETag."""
         check_filters(request, ("pair",), paged=False)
         pair = _pair(request)
         check_match(request, _tag(_newest(pair)))
@@ -267,7 +272,7 @@ class SampleView(APIView):
         ],
     )
     def get(self, request: Request) -> Response:
-        """Return samples from ``since`` on, ascending, at most 10 000."""
+        """Return samples from ``since`` on, ascending, at most 10,000."""
         check_filters(request, ("link", "since", "resolution"), paged=False)
         name = text_filter(request, "link")
         known = links_of_user(request.user).filter(link__name=name)
@@ -287,11 +292,11 @@ class SampleView(APIView):
 
 
 class ReportView(APIView):
-    """How each link did in a month, from first to last second in UTC."""
+    """Monthly availability report; months are in UTC."""
 
     by_site = ("get",)
     parameters: ClassVar = [
-        OpenApiParameter("month", OpenApiTypes.STR, description="like 2026-12; this one by default")
+        OpenApiParameter("month", OpenApiTypes.STR, description="e.g. 2026-12; the current month by default")
     ]
 
     @extend_schema(responses=OpenApiTypes.OBJECT, parameters=parameters)
@@ -316,7 +321,7 @@ class ReportView(APIView):
 
 
 class HostSettingsView(APIView):
-    """The files that let a host use all links without our agent."""
+    """MPTCP configuration files for a host without an agent."""
 
     by_site = ("get",)
 
@@ -335,7 +340,7 @@ class HostSettingsView(APIView):
 
 
 class ReportExportView(ReportView):
-    """The same for a spreadsheet."""
+    """The availability report as CSV."""
 
     @extend_schema(responses={(200, "text/csv"): OpenApiTypes.STR}, parameters=ReportView.parameters)
     def get(self, request: Request) -> HttpResponse:  # type: ignore[override]  # a file
@@ -346,7 +351,7 @@ class ReportExportView(ReportView):
 
 
 class ChartView(APIView):
-    """Plotly figures, for dashboards of your own."""
+    """Plotly figures for external dashboards."""
 
     @extend_schema(
         responses=OpenApiTypes.OBJECT,
@@ -359,7 +364,7 @@ class ChartView(APIView):
         check_filters(request, (), paged=False)
         figures: dict[str, Any] = {"goodput": _goodput_figure, "failovers": _failover_figure}
         if name not in figures:
-            raise Http404(f"no chart {name}; there are {', '.join(figures)}")
+            raise Http404(f"no chart {name}; available: {', '.join(figures)}")
         return Response(figures[name]())
 
 

@@ -45,9 +45,7 @@ def parse_shared(field: str, value: object) -> tuple[tuple[str, str], ...]:
     """
     found = tuple(dict.fromkeys(_one(field, item) for item in list_of(field, value, 1, MAX_SHARED)))
     if ":" in found[0][1]:
-        raise InvalidInputError(
-            field, "must begin with an IPv4 address: the gateways talk over its interface"
-        )
+        raise InvalidInputError(field, "must begin with an IPv4 address: VRRP runs on its interface")
     return found
 
 

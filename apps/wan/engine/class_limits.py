@@ -9,10 +9,10 @@ from nfvportal.lib.errors import InvalidInputError
 
 # TABLE: unit of a limit -> what is said of a link beyond it.
 UNITS: Final = {
-    "ms": "round trip over {} ms",
+    "ms": "RTT over {} ms",
     "%": "loss over {} %",
-    "/GB": "costs more than {} a GB",
-    "GB": "its {} GB of this month are used up",
+    "/GB": "cost over {} per GB",
+    "GB": "monthly quota of {} GB used",
 }
 # What is measured goes up and down. A link that was beyond such a limit must come back to this share of it.
 MEASURED, RETURN_SHARE = ("ms", "%"), 0.8
@@ -55,7 +55,7 @@ def shortfall(limits: Iterable[Limit], figures: Mapping[str, float | None], befo
     >>> limits = [Limit("voice", 150, "ms")]
     >>> why = shortfall(limits, {"ms": 160}, "")
     >>> why, shortfall(limits, {"ms": 140}, why) == why, shortfall(limits, {"ms": 110}, why)
-    ('round trip over 150 ms', True, '')
+    ('RTT over 150 ms', True, '')
     """
     reasons = []
     for _, most, unit in limits:

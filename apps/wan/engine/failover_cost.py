@@ -1,6 +1,6 @@
 """What a failover cost the traffic, from the bytes a receiver counted in bins.
 
-Source: definitions of our own (docs/wan/concepts.md): *lost* is the capacity of the surviving links that was not used in
+Source: our own definitions (docs/wan/concepts.md): *lost* is the capacity of the surviving links that was not used in
 the window after the cut, in milliseconds of those links; *stall* is the longest time without in-order bytes.
 """
 

@@ -48,29 +48,29 @@ def pair_verdict(
     >>> told = {"b1-gw": ("up", ""), "hq-gw": ("up", "")}
     >>> dsl, lte = ToldLink("dsl", "up", 5.0, told), ToldLink("lte", "down", 9.0, told)
     >>> pair_verdict(("b1-gw", "hq-gw"), 3784, [dsl, lte], ["dsl"])
-    Verdict(state='degraded', words='lte is down, traffic rides on dsl.', since_s=9.0)
+    Verdict(state='degraded', words='lte is down, traffic uses dsl.', since_s=9.0)
     """
     if not links:
-        return Verdict("unknown", "No WAN link belongs to this site pair yet.")
+        return Verdict("unknown", "This site pair has no links.")
     if silence := _silence(gateways, port, links):
-        return Verdict("unknown", f"Failover is off: {silence}", _latest(links))
+        return Verdict("unknown", f"Failover is suspended: {silence}", _latest(links))
     up = [link.name for link in links if link.state in ("up", "pausing")]
     bad = [link for link in links if link.name not in up]
     if all(link.state == "down" for link in links):
-        return Verdict("down", f"No link between {gateways[0]} and {gateways[1]} works.", _latest(links))
+        return Verdict("down", f"All links between {gateways[0]} and {gateways[1]} are down.", _latest(links))
     if bad:
         carrying = [name for name in up if name in riding] or up
-        rest = f"traffic rides on {_listed(carrying)}" if carrying else "no link carries traffic"
+        rest = f"traffic uses {_listed(carrying)}" if carrying else "no link carries traffic"
         since_s = min((link.since_s for link in bad if link.since_s is not None), default=None)
         return Verdict("degraded", f"{_troubles(bad)}, {rest}.", since_s)
     if len(links) == 1:
         return Verdict("up", f"{up[0]} is up; there is no second link to fail over to.", _latest(links))
     pausing = [link.name for link in links if link.state == "pausing"]
     count = "Both" if len(links) == 2 else f"All {len(links)}"
-    verb = "pauses" if len(pausing) == 1 else "pause"
-    rest = f"; {_listed(pausing)} at times {verb}, so only Multipath TCP rides there" if pausing else ""
+    verb, pronoun = ("stalls", "it") if len(pausing) == 1 else ("stall", "them")
+    rest = f"; {_listed(pausing)} {verb} intermittently, so only MPTCP uses {pronoun}" if pausing else ""
     if len(pausing) == len(links):
-        rest = ", but each pauses at times: calls will notice. A gateway that is too busy looks the same"
+        rest = ", but each stalls intermittently, which affects VoIP. An overloaded gateway can cause this"
     return Verdict("up", f"{count} links are up{rest}.", _latest(links))
 
 
@@ -78,7 +78,7 @@ def _silence(gateways: tuple[str, str], port: int, links: Sequence[ToldLink]) ->
     """Return who does not hear whom, empty while both ends hear each other."""
     mute = [name for name in gateways if not any(name in link.told for link in links)]
     if mute:
-        return f"no word from {_listed(mute)} yet."
+        return f"no report from {_listed(mute)} yet."
     deaf = set()
     for name, peer in (gateways, gateways[::-1]):
         told = [link.told.get(name, ("unknown", "")) for link in links]
@@ -87,23 +87,23 @@ def _silence(gateways: tuple[str, str], port: int, links: Sequence[ToldLink]) ->
             deaf.add(peer if all(direction == "tx" for direction in unheard) else name)
     if len(deaf) == 2:
         return (
-            f"{gateways[0]} and {gateways[1]} hear nothing of each other; "
-            f"every link is cut, or UDP port {port} is closed between them."
+            f"{gateways[0]} and {gateways[1]} receive no probes from each other; "
+            f"all links are down, or UDP port {port} is blocked."
         )
     for name, peer in (gateways, gateways[::-1]):
         if name in deaf:
-            return f"{name} hears nothing of {peer}; is UDP port {port} open between them?"
+            return f"{name} receives no probes from {peer}; check that UDP port {port} is open."
     return ""
 
 
 def _troubles(links: Sequence[ToldLink]) -> str:
-    words = {"down": "down", "hold_down": "back and on trial", "lossy": "losing packets"}
+    words = {"down": "down", "hold_down": "in hold-down", "lossy": "losing packets"}
     groups = {
         state: [link.name for link in links if link.state == state]
         for state in ("down", "hold_down", "lossy", "unknown")
     }
     return ", ".join(
-        f"{_listed(names)} {'is' if len(names) == 1 else 'are'} {words.get(state, 'not heard yet')}"
+        f"{_listed(names)} {'is' if len(names) == 1 else 'are'} {words.get(state, 'not reported yet')}"
         for state, names in groups.items()
         if names
     )

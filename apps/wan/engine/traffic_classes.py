@@ -39,19 +39,19 @@ class TrafficClass:
 CLASSES: Final = (
     TrafficClass(
         "voice",
-        "Calls and video meetings",
+        "VoIP and video conferencing",
         # EF, VOICE-ADMIT, CS5 and AF4x of RFC 4594; SIP, STUN, and the usual ports of RTP.
         ("dscp:46", "dscp:44", "dscp:40", "dscp:34-38", "udp:3478-3481", "udp:5060-5061", "udp:16384-32767"),
         0.3,
     ),
     TrafficClass(
         "interactive",
-        "Remote desktops, terminals, tills, names",
+        "Remote desktops, SSH, DNS",
         # CS3, AF3x, CS4 and AF2x; SSH, Telnet, DNS, RDP, Citrix, VNC.
         ("dscp:18-32", "tcp:22-23", "udp:53", "tcp:53", "tcp:3389", "udp:3389", "tcp:1494", "tcp:5900"),
         0.25,
     ),
-    TrafficClass("other", "Everything else", (), 0.25),
+    TrafficClass("other", "All other traffic", (), 0.25),
     TrafficClass(
         "bulk",
         "File shares, mail, updates",
@@ -61,7 +61,7 @@ CLASSES: Final = (
     ),
     TrafficClass(
         "backup",
-        "Backups: what nobody else needs",
+        "Backups, lowest priority",
         # CS1 and LE (RFC 8622); rsync, Bacula, Proxmox, NetBackup, NDMP.
         ("dscp:8", "dscp:1", "tcp:873", "tcp:9101-9103", "tcp:8007", "tcp:13724", "tcp:10000"),
         0.05,

@@ -66,12 +66,12 @@ ARRIVALS = "arrivals:"
 PROXY_FRESH = timedelta(seconds=30)  # it tells at least every ten
 # Name -> what it says; each begins with ``nfvportal_``.
 METRICS = {
-    "site_up": "1 while a site reaches the other end of its pair over any link",
-    "link_up": "1 while both gateways hear each other over the link",
-    "link_capacity_bytes_per_second": "Capacity as entered in the inventory",
-    "link_received_bytes_per_second": "Traffic that arrives at the site",
-    "link_sent_bytes_per_second": "Traffic that leaves the site",
-    "link_loss_ratio": "Lost probes, 0 to 1",
+    "site_up": "1 if at least one link of the site pair works",
+    "link_up": "1 if both gateways receive probes over the link",
+    "link_capacity_bytes_per_second": "Bandwidth configured in the inventory",
+    "link_received_bytes_per_second": "Traffic received by the branch",
+    "link_sent_bytes_per_second": "Traffic sent by the branch",
+    "link_loss_ratio": "Probe loss, 0 to 1",
     "link_round_trip_seconds": "Round-trip time of probes",
 }
 
@@ -170,6 +170,7 @@ def failover_data(row: FailoverEvent) -> FailoverData:
         "lost_ms": row.lost_ms,
         "stall_ms": row.stall_ms,
         "counted_by": row.counted_by,
+        "is_test": row.is_drill,
         "is_drill": row.is_drill,
         "moves": row.moves,
         "reported_by": sorted(row.reports),
@@ -193,6 +194,7 @@ def drill_data(row: Drill) -> DrillData:
         "starts_at_s": row.starts_at.timestamp(),
         "duration_s": row.duration_s,
         "state": row.state,
+        "message": row.words,
         "words": row.words,
         "actor": row.actor,
     }
@@ -327,6 +329,7 @@ def pair_data(row: SitePair) -> PairData:
         "a": _end_data(row.gateway_a),
         "b": _end_data(row.gateway_b),
         "state": verdict.state,
+        "message": verdict.words,
         "words": verdict.words,
         "since_s": verdict.since_s,
         "links": [_pair_link(link) for link in row.links.all()],
@@ -467,6 +470,7 @@ def class_list(pair: SitePair) -> list[ClassData]:
     return [
         {
             "name": each.name,
+            "description": each.words,
             "words": each.words,
             "match": [*pair.matches_of(each.name), *each.match],
             "is_on": each.name in pair.traffic_classes,

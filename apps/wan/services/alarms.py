@@ -87,10 +87,10 @@ def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> 
     if is_unprobed and any(one.status == "unknown" and one.pk not in reporting for one in gateways):
         return  # a new branch, whose gateway has not joined yet, wakes nobody
     if problem := pair_problem(pair):
-        words = f"{problem}. Until that is mended its gateways go on as they did."
+        words = f"{problem}. The gateways keep their previous configuration."
         yield Cause("wan.pair_incomplete", key, pair.name, words)
     if problem := proxy_problem(pair, interfaces):
-        words = f"The TCP proxy {problem}. Until then each new TCP connection uses one link at a time."
+        words = f"The TCP proxy {problem}. Until then, new TCP connections use one link at a time."
         yield Cause("wan.proxy_off", key, pair.name, words)
     bad = {
         row: state for row, state in states.items() if state is not None and state.state in ("down", "lossy")
@@ -99,12 +99,12 @@ def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> 
     for row in bad.keys() - drilled:
         state = bad[row]
         kind, providers = f"wan.link_{state.state}", _providers([row])
-        yield Cause(kind, f"{key}/{row.pk}", row.link.name, seen["words"], state.since, providers)
+        yield Cause(kind, f"{key}/{row.pk}", row.link.name, seen["message"], state.since, providers)
     down = [row for row, state in bad.items() if state.state == "down"]
     up_count = sum(link["state"] in WORKING for link in seen["links"])
     is_unknown = seen["state"] == "unknown"
     cause = partial(
-        Cause, key=key, subject=pair.name, words=seen["words"], is_unconfirmed=is_unknown and not down
+        Cause, key=key, subject=pair.name, words=seen["message"], is_unconfirmed=is_unknown and not down
     )
     if seen["state"] == "down" or (is_unknown and any(states.values()) and not _is_carrying(pair)):
         yield cause("wan.site_cut_off", providers=_providers(down))

@@ -114,4 +114,4 @@ def _free_port() -> int:
     taken = set(Link.objects.exclude(tunnel_port=None).values_list("tunnel_port", flat=True))
     if port := next((port for port in TUNNEL_PORTS if port not in taken), None):
         return port
-    raise InvalidInputError("links", f"must be at most {len(TUNNEL_PORTS)} over the Internet")
+    raise InvalidInputError("links", f"no tunnel port is free: all {len(TUNNEL_PORTS)} are in use")

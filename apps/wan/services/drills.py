@@ -35,11 +35,11 @@ def drill_plan(*, link: WanLink, duration_s: int, starts_at: datetime | None, ac
     """
     now = timezone.now()
     if starts_at and not now - LATE / 2 <= starts_at <= now + AHEAD:
-        raise InvalidInputError("starts_at", "must be within the coming year, or left out for now")
+        raise InvalidInputError("starts_at", "must be within the next year; omit it to start now")
     with transaction.atomic():
         _lock(link.pair_id)
         if Drill.objects.filter(wan_link__pair=link.pair_id, state__in=OPEN).count() >= MAX_OPEN:
-            raise InvalidInputError("link", f"a site pair has at most {MAX_OPEN} drills ahead")
+            raise InvalidInputError("link", f"a site pair can have at most {MAX_OPEN} pending failover tests")
         if starts_at is None and (why := _why_not(link)):
             raise InvalidInputError("link", why)
         drill = Drill(wan_link=link, starts_at=starts_at or now, duration_s=duration_s, actor=str(actor))
@@ -75,11 +75,11 @@ def _advance(drill: Drill, now: datetime) -> None:
         if now >= drill.ends_at:
             _save(drill, DrillState.OVER)
         elif not _working(drill.wan_link.pair) - {drill.wan_link}:
-            _end(drill, "stopped: no other link worked")
+            _end(drill, "stopped: no other link was up")
         elif drill.wan_link.failovers.filter(is_drill=True, restored_at__gt=drill.starts_at).exists():
-            _end(drill, "stopped by the gateways: the other links were silent")
+            _end(drill, "stopped by the gateways: the other links were unreachable")
     elif now > drill.starts_at + LATE:
-        _end(drill, "the portal did not run at its time")
+        _end(drill, "the portal was not running at the scheduled time")
     elif why := _why_not(drill.wan_link):
         _end(drill, why)
     else:
@@ -91,13 +91,13 @@ def _why_not(link: WanLink) -> str:
     """Return why a link must not be cut now; empty: it may."""
     pair, working = link.pair, _working(link.pair)
     if Drill.objects.filter(wan_link__pair=pair, state=DrillState.RUNNING).exists():
-        return "another drill of this site pair is running"
+        return "another failover test of this site pair is running"
     if link not in working:
         return f"{link.link.name} is not up"
     if working == {link}:
-        return f"{link.link.name} is the only link that works: the site would be cut off"
+        return f"{link.link.name} is the only working link: the site would be disconnected"
     gateways = map(at_work, (pair.gateway_a, pair.gateway_b))
-    return next((f"{each} is not connected" for each in gateways if each.status != DeviceStatus.ONLINE), "")
+    return next((f"{each} is offline" for each in gateways if each.status != DeviceStatus.ONLINE), "")
 
 
 def _working(pair: SitePair) -> set[WanLink]:

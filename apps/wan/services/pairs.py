@@ -82,7 +82,7 @@ def pair_save(
         if before != after:
             action = "wan.pair_update" if before else "wan.pair_create"
             audit_record(actor=actor, action=action, subject=pair.name, before=before, after=after)
-        map_replan(pair_id=pair.pk, reason="the site pair was changed" if before else "first map")
+        map_replan(pair_id=pair.pk, reason="site pair changed" if before else "initial map")
         with_standbys_mark(touched | _repaced(counts))
         if stored and stored.name != saved.name:
             announce_removed(stored.name)
@@ -154,7 +154,7 @@ def links_check(pair: SitePair, links: Sequence[Link]) -> None:
                 f"links[{at}]", f"{link.name} already belongs to site pair {owners[link.pk]}"
             )
         if link in links[:at]:
-            raise InvalidInputError(f"links[{at}]", f"{link.name} is named twice")
+            raise InvalidInputError(f"links[{at}]", f"{link.name} is listed twice")
 
 
 def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Link]) -> None:
@@ -165,9 +165,7 @@ def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Lin
             address of the gateway in one of them.
     """
     if not 1 <= len(subnets) <= MAX_SUBNETS:
-        words = (
-            f"must be 1 to {MAX_SUBNETS} subnets of the branch, e.g. 1: 10.1.1.0/24; better one for each link"
-        )
+        words = f"must be 1 to {MAX_SUBNETS} subnets of the branch, e.g. 10.1.1.0/24, ideally one per link"
         raise InvalidInputError("virtual_subnets", words)
     others = VirtualSubnet.objects.filter(pair__gateway_b=pair.gateway_b_id).exclude(pair=pair.pk)
     taken = others.order_by().values_list("prefix", "pair__name")
@@ -184,12 +182,10 @@ def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Lin
         _clean(partial(row.clean_fields, exclude=["pair"]), f"{field}.")
         network = ip_network(subnet.prefix)
         if clash := next((item for item in known if item[0].overlaps(network)), None):
-            words = (
-                f"{network} overlaps {clash[0]} of {clash[1]}; each virtual subnet needs addresses of its own"
-            )
+            words = f"{network} overlaps {clash[0]} of {clash[1]}; virtual subnets must not overlap"
             raise InvalidInputError(f"{field}.prefix", words)
         if subnet.index in indexes:
-            raise InvalidInputError(f"{field}.index", f"{subnet.index} is given twice")
+            raise InvalidInputError(f"{field}.index", f"{subnet.index} is listed twice")
         if subnet.home is not None and subnet.home not in links:
             raise InvalidInputError(
                 f"{field}.home", f"must be one of {', '.join(link.name for link in links)}"
@@ -198,12 +194,10 @@ def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Lin
             network.version, (other.prefix for other in subnets[:at] if other.is_default)
         ):
             raise InvalidInputError(
-                f"{field}.is_default", "only one virtual subnet can be the default, for each version of IP"
+                f"{field}.is_default", "only one virtual subnet per IP version can be the default"
             )
         if pair.name_servers and network.version == 6 and network.prefixlen != 64:
-            raise InvalidInputError(
-                f"{field}.prefix", "must be a /64, for hosts to make their addresses of it"
-            )
+            raise InvalidInputError(f"{field}.prefix", "must be a /64 for address autoconfiguration (SLAAC)")
         known.append((network, "this site pair"))
         indexes.add(subnet.index)
     _needs_check(pair, subnets, links)
@@ -214,11 +208,11 @@ def _needs_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Link
     routed = (end for link in links if link.tunnel_port is None for end in (link.a, link.b))
     for end in routed if of_version(6, (subnet.prefix for subnet in subnets)) else ():
         if not of_version(6, end.addresses):
-            words = f"for IPv6, {end} needs an IPv6 address in the inventory, or its link a tunnel"
+            words = f"for IPv6, {end} needs an IPv6 address in the inventory, or its link needs a tunnel"
             raise InvalidInputError("virtual_subnets", words)
     if pair.name_servers and not any(subnet.is_default for subnet in subnets):
         raise InvalidInputError(
-            "name_servers", "need a default virtual subnet, of which hosts get their addresses"
+            "name_servers", "DHCP needs a default virtual subnet to assign addresses from"
         )
     if pair.has_tcp_proxy:
         proxy_addresses(pair, [subnet.prefix for subnet in subnets], interfaces_of([pair]))

@@ -71,7 +71,7 @@ def report_of(batch: Batch, event: Event) -> dict[str, Any] | None:
     """Return what an event says, ``None`` when it breaks a limit."""
     if keeps_limits(batch, event.data):
         return dict(event.data)
-    logger.warning("event %s of %s is no %s", event.pk, event.device_name, batch.name)
+    logger.warning("event %s from %s is not a valid %s", event.pk, event.device_name, batch.name)
     return None
 
 

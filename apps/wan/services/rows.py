@@ -15,7 +15,7 @@ NAME = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _ADDRESS = re.compile(r"[0-9A-Fa-f.:]{2,45}")
 
 REFUSED = Counter(
-    "nfvportal_wan_rows_refused", "Rows of samples that break a limit of their column", ["batch"]
+    "nfvportal_wan_rows_refused", "Sample rows rejected because a value is out of range", ["batch"]
 )
 
 

@@ -52,9 +52,7 @@ def standby_save(*, standby: Standby, actor: Actor) -> Standby:
             raise InvalidInputError("gateway", "cannot be changed")
         is_needed = stored and stored.at_work not in (standby.gateway, standby.device)
         if is_needed and standby.gateway.status != DeviceStatus.ONLINE:
-            raise InvalidInputError(
-                "device", f"is the only one that works: {standby.gateway} is not connected"
-            )
+            raise InvalidInputError("device", f"is the only working gateway: {standby.gateway} is offline")
         _check(standby)
         standby.addresses = ["=".join(each) for each in parse_shared("addresses", standby.addresses)]
         standby.save(update_fields=["device", "addresses"] if stored else None)
@@ -82,10 +80,12 @@ def standby_delete(*, standby: Standby, actor: Actor) -> None:
         InvalidInputError: there is a second gateway yet, which would take them.
     """
     if standby.device is not None:
-        raise InvalidInputError("device", f"take {standby.device} away first: it would take the addresses")
+        raise InvalidInputError("device", f"remove {standby.device} first, or it would claim the addresses")
     for state in DesiredState.objects.filter(device__in=list(standby.told), role="wan.gateway"):
         if state.applied_revision != state.revision or (state.spec or {}).get("twin", {}).get("peer_key"):
-            words = f"{state.device} has not heard yet that they are two no more: wait, or delete it if it is gone"
+            words = (
+                f"{state.device} has not applied the removal yet: wait, or delete the device if it is gone"
+            )
             raise InvalidInputError("device", words)
     with transaction.atomic():
         alarm_clear(kind=BOTH_ACTIVE, key=f"device:{standby.gateway_id}")
@@ -98,13 +98,13 @@ def _check(standby: Standby) -> None:
     others = Standby.objects.exclude(pk=standby.pk)
     for field, each in (("gateway", gateway), ("device", device)):
         if each and "wan.gateway" not in each.roles:
-            raise InvalidInputError(field, f"{each} needs the role wan.gateway; give it in the inventory")
+            raise InvalidInputError(field, f"{each} needs the role wan.gateway; assign it in the inventory")
         if each and others.filter(Q(gateway=each) | Q(device=each)).exists():
-            raise InvalidInputError(field, f"{each} is one of two gateways already")
+            raise InvalidInputError(field, f"{each} is already part of an HA pair")
     if device and (device == gateway or device.site_id != gateway.site_id):
         raise InvalidInputError("device", f"must be another device of {gateway.site}")
     if device and SitePair.objects.filter(Q(gateway_a=device) | Q(gateway_b=device)).exists():
-        raise InvalidInputError("device", f"{device} has site pairs of its own")
+        raise InvalidInputError("device", f"{device} already belongs to a site pair")
 
 
 def _tell(before: Standby | None, after: Standby | None, actor: Actor) -> None:
@@ -166,8 +166,8 @@ def standbys_compare() -> None:
             alarm_clear(kind=BOTH_ACTIVE, key=key)
             continue
         words = (
-            f"{gateway} and {standby.device} both hold the site's addresses. Let VRRP (IP protocol 112, to 224.0.0.18) "
-            f"pass between them on {standby.addresses[0].partition('=')[0]}, or switch one off."
+            f"{gateway} and {standby.device} both hold the site's addresses. Allow VRRP (IP protocol 112, "
+            f"to 224.0.0.18) between them on {standby.addresses[0].partition('=')[0]}, or shut one down."
         )
         alarm_report(
             kind=BOTH_ACTIVE, key=key, subject=gateway.name, words=words, data={"gateway": gateway.name},

@@ -1,11 +1,13 @@
-// One card per link: state, goodput against capacity, RTT, loss, jitter, what rides on it now, fault buttons.
+// One card per link: state, throughput, RTT, loss, jitter, its subnets and subflows, fault buttons.
 
 import { find, make, setData, setState, setText, stateChip } from "../dom.js";
 import { clock, milliseconds, percent, rate, span } from "../format.js";
 import { showRows } from "../rows.js";
+import { linkLabel } from "./words.js";
 
 const SUBFLOWS_SHOWN = 6;
-const DIRECTION_WORDS = { both: "both ways", rx: "receiving side silent", tx: "sending side silent" };
+const SATURATED_RATIO = 0.95;
+const DIRECTION_WORDS = { both: "both directions", rx: "receive direction", tx: "send direction" };
 
 function measure(name, label) {
   return make("div", null, make("dt", null, label), make("dd", { class: "number", "data-measure": name }, "–"));
@@ -29,10 +31,10 @@ function build(link, index, actions) {
     make("p", { class: "metering small soft" }),
     make("p", { class: "narrow small soft" }),
     make("div", { class: "link-goodput" },
-      make("div", null, make("span", { class: "big number" }, "–"), make("span", { class: "soft capacity" })),
-      make("progress", { max: 1, value: 0, "aria-label": `Goodput of ${link.name} against its capacity` })),
+      make("div", null, make("span", { class: "big number" }, "–"), make("span", { class: "soft capacity" }), make("span", { class: "soft small saturated" })),
+      make("progress", { max: 1, value: 0, "aria-label": `Utilisation of ${link.name}` })),
     make("dl", { class: "measures" }, measure("rtt", "RTT"), measure("loss", "Loss"), measure("jitter", "Jitter")),
-    make("div", { class: "riding" }, make("h4", null, "Riding here now"), make("ul", { class: "subnets" }), make("ul", { class: "subflows" })),
+    make("div", { class: "riding" }, make("h4", null, "Subnets and MPTCP subflows"), make("ul", { class: "subnets" }), make("ul", { class: "subflows" })),
     make("p", { class: "stale-note" }),
   );
   if (actions) card.append(controls(link, actions));
@@ -48,19 +50,19 @@ function controls(link, actions) {
 function sinceWords(link, nowS) {
   if (!link.sinceS) return "";
   const side = link.state === "down" && DIRECTION_WORDS[link.direction] ? `, ${DIRECTION_WORDS[link.direction]}` : "";
-  return `${link.state.replace("_", " ")} since ${clock(link.sinceS)} (${span(nowS - link.sinceS)})${link.isDrilled ? ", in a drill" : side}`;
+  return `${linkLabel(link.state)} since ${clock(link.sinceS)} (${span(nowS - link.sinceS)})${link.isDrilled ? ", failover test" : side}`;
 }
 
 function tunnelWords({ tunnel }) {
   if (!tunnel) return "";
-  const seen = tunnel.endpoint ? `, branch seen at ${tunnel.endpoint}` : "";
-  if (tunnel.is_up) return `WireGuard tunnel up${seen}`;
-  return tunnel.handshake_at_s ? `WireGuard tunnel: last handshake ${clock(tunnel.handshake_at_s)}${seen}` : "WireGuard tunnel: no handshake yet";
+  const seen = tunnel.endpoint ? `, branch endpoint ${tunnel.endpoint}` : "";
+  if (tunnel.is_up) return `WireGuard: up${seen}`;
+  return tunnel.handshake_at_s ? `WireGuard: last handshake ${clock(tunnel.handshake_at_s)}${seen}` : "WireGuard: no handshake yet";
 }
 
 function meteringWords({ metering }) {
   if (!metering) return "";
-  return `Metered: while idle, probes take ${metering.probing_gb} of ${metering.monthly_gb} GB a month and find a failure within ${metering.detection_s} s`;
+  return `Metered, ${metering.monthly_gb} GB a month. Idle probing uses ${metering.probing_gb} GB and detects a failure within ${metering.detection_s} s.`;
 }
 
 function showRiding(card, link) {
@@ -69,13 +71,13 @@ function showRiding(card, link) {
   card.ridingKey = key;
   const tags = link.subnets.map((subnet) =>
     make("li", { class: "tag", "data-subnet": subnet.index }, `VS ${subnet.index}`, make("span", { class: "number" }, subnet.prefix), subnet.isDefault ? "default" : null));
-  const nothing = ["up", "pausing"].includes(link.state) ? "no virtual subnet" : "nothing: moved away";
+  const nothing = ["up", "pausing"].includes(link.state) ? "No virtual subnets" : "Subnets rerouted";
   find(".subnets", card).replaceChildren(...(tags.length ? tags : [make("li", { class: "soft small" }, nothing)]));
   const shown = link.subflows.slice(0, SUBFLOWS_SHOWN).map((flow) =>
     make("li", null, make("span", { class: "number" }, `${flow.local} → ${flow.remote}`), make("span", { class: "soft number" }, flow.words)));
   const more = link.subflows.length - shown.length;
   if (more > 0) shown.push(make("li", { class: "soft" }, `and ${more} more`));
-  if (!link.subflows.length) shown.push(make("li", { class: "soft" }, "no subflow seen"));
+  if (!link.subflows.length) shown.push(make("li", { class: "soft" }, "No subflows"));
   find(".subflows", card).replaceChildren(...shown);
 }
 
@@ -94,9 +96,9 @@ function showControls(card, link) {
 }
 
 function staleWords(link, nowS, streamStale) {
-  if (streamStale) return `Stale: last seen ${clock(link.measuredAtS)}`;
+  if (streamStale) return `Stale: last update ${clock(link.measuredAtS)}`;
   if (link.isStale && !link.measuredAtS) return "No measurement yet";
-  if (link.isStale) return `No measurement for ${span(nowS - link.measuredAtS)}: figures are of ${clock(link.measuredAtS)}`;
+  if (link.isStale) return `No measurement for ${span(nowS - link.measuredAtS)}; values from ${clock(link.measuredAtS)}`;
   return "";
 }
 
@@ -104,15 +106,17 @@ function staleWords(link, nowS, streamStale) {
 function update(card, link, nowS, streamStale) {
   setData(card, "state", link.state);
   const isOld = streamStale || link.isStale;
-  setState(find(".state", card), isOld ? "stale" : link.state, isOld ? `was ${link.state}` : link.state);
+  setState(find(".state", card), isOld ? "stale" : link.state, `${isOld ? "was " : ""}${linkLabel(link.state)}`);
   setText(find(".since", card), sinceWords(link, nowS));
   setText(find(".tunnel", card), tunnelWords(link));
   setText(find(".metering", card), meteringWords(link));
-  setText(find(".narrow", card), link.mtuBytes ? `Loses packets larger than ${link.mtuBytes} bytes: hosts are told to send smaller ones` : "");
+  setText(find(".narrow", card), link.mtuBytes ? `Path MTU: ${link.mtuBytes} bytes` : "");
   setText(find(".provider", card), [link.provider, link.delayMs ? `${link.delayMs} ms one way` : ""].filter(Boolean).join(" · "));
   setText(find(".big", card), rate(link.goodputBps));
   setText(find(".capacity", card), ` of ${rate(link.capacityBps)}`);
-  find("progress", card).value = link.capacityBps ? Math.min(1, (link.goodputBps ?? 0) / link.capacityBps) : 0;
+  const utilisation = link.capacityBps ? (link.goodputBps ?? 0) / link.capacityBps : 0;
+  find("progress", card).value = utilisation;
+  setText(find(".saturated", card), utilisation >= SATURATED_RATIO ? " · saturated" : "");
   setText(find('[data-measure="rtt"]', card), link.state === "down" ? "–" : milliseconds(link.rttMs));
   setText(find('[data-measure="loss"]', card), percent(link.lossRatio));
   setText(find('[data-measure="jitter"]', card), link.state === "down" ? "–" : milliseconds(link.jitterMs));
@@ -125,7 +129,7 @@ function update(card, link, nowS, streamStale) {
 /** Show all links. actions is null for those who may not inject faults. */
 export function showCards(holder, links, { nowS, streamStale, actions }) {
   if (!links.length) {
-    holder.replaceChildren(make("p", { class: "empty" }, "This site pair has no WAN link yet. Add one to it: a link of the inventory that ends at both gateways."));
+    holder.replaceChildren(make("p", { class: "empty" }, "This site pair has no links. Add one under Settings."));
     return;
   }
   find(":scope > .empty", holder)?.remove();

@@ -1,43 +1,42 @@
-// Applications by links: what each class of traffic sends where, why it is there, and the switches of the classes.
+// QoS: the rate of each traffic class on each link, and the controls of the classes.
 
 import { find, findAll, make, makeCell, setText } from "../dom.js";
 import { rate } from "../format.js";
 import { call } from "../rest.js";
 import { showRows } from "../rows.js";
+import { CLASS_LABELS } from "./words.js";
 
-export const WORDS = { voice: "Voice", interactive: "Interactive", bulk: "Bulk", backup: "Backup", other: "Everything else" };
 const OTHER = "other";
 const canAdminister = () => find("#wan").dataset.canAdminister === "true";
 
 /** Why a link carries what it does; link as in model.js. */
 export function reasonWords({ name, subnets }) {
   const words = subnets.map(({ index, home }) => `VS ${index}${home && home !== name ? `, moved from ${home}` : ""}`);
-  return words.join("; ") || "nothing rides here";
+  return words.join("; ") || "no subnets";
 }
 
-/** Say what is sorted; classes as in apps/wan/events.py. */
+/** Summarise the QoS state; classes as in apps/wan/events.py. */
 export function summaryWords(classes) {
-  const on = classes.filter((each) => each.is_on).map((each) => WORDS[each.name].toLowerCase());
-  if (!on.length) return "Nothing is sorted: all traffic of a link waits in one queue.";
-  const isTold = classes.some((each) => each.links.some((link) => link.from_branch_bps !== null || link.to_branch_bps !== null));
-  return isTold ? "rates of the last 5 seconds" : "Switched on, but the gateways do not tell of them. If one lacks something, its own page says what.";
+  if (!classes.some((each) => each.is_on)) return "QoS is disabled: each link has one queue.";
+  const isReported = classes.some((each) => each.links.some((link) => link.from_branch_bps !== null || link.to_branch_bps !== null));
+  return isReported ? "Rates over the last 5 s" : "QoS is enabled, but the gateways report no class statistics. Check each gateway's page for missing prerequisites.";
 }
 
 function ratesWords({ from_branch_bps: up, to_branch_bps: down, is_avoided: isAvoided, shortfall }) {
   const why = shortfall ? ` (${shortfall})` : "";
   const words = (bps) => (bps === 0 ? "0" : rate(bps));
   if (up || down) return `↑ ${words(up)} ↓ ${words(down)}${why}`;
-  if (isAvoided) return `only when needed${why}`;
+  if (isAvoided) return `last resort${why}`;
   return up === null && down === null ? "–" : "0";
 }
 
-const COPIES = { never: "on one link", doubtful: "on a second link while theirs is doubtful", always: "always on two links" };
+const COPIES = { never: "No duplication", doubtful: "Duplicate when degraded", always: "Always duplicate" };
 
 /** When calls travel twice: a choice for administrators, words for all others. */
 function copiesChoice(row) {
   if (!canAdminister()) return make("span", { class: "soft copies" });
   const options = Object.entries(COPIES).map(([value, words]) => make("option", { value }, words));
-  return make("select", { class: "copies", "aria-label": `${WORDS[row.name]} travels` }, ...options);
+  return make("select", { class: "copies", "aria-label": `${CLASS_LABELS[row.name]} packet duplication` }, ...options);
 }
 
 function showCopies(element, row) {
@@ -51,19 +50,19 @@ function showCopies(element, row) {
 function build(row, links) {
   const button = make("button", { class: "button button-small", type: "button", "data-class": row.name, hidden: true });
   return make("tr", { role: "row" },
-    makeCell("Application", null, make("strong", null, WORDS[row.name]), " ", make("span", { class: "soft class-words", title: row.match.join(", ") }), " ", row.name === "voice" ? copiesChoice(row) : null, " ", button),
+    makeCell("Class", null, make("strong", null, CLASS_LABELS[row.name]), " ", make("span", { class: "soft class-words", title: row.match.join(", ") }), " ", row.name === "voice" ? copiesChoice(row) : null, " ", button),
     ...links.map((link) => makeCell(link.name, "figure number")));
 }
 
 function update(element, row, isSorted) {
-  const lost = row.name === "voice" && row.dropped_count ? `; ${row.dropped_count} packets just found no room` : "";
-  setText(find(".class-words", element), row.name === OTHER ? "" : `${row.words}${lost}`);
+  const lost = row.name === "voice" && row.dropped_count ? `; ${row.dropped_count} packets dropped` : "";
+  setText(find(".class-words", element), row.name === OTHER ? "" : `${row.description}${lost}`);
   const isShown = row.is_on || (row.name === OTHER && isSorted);
   row.links.forEach((link, index) => setText(element.cells[index + 1], isShown ? ratesWords(link) : "–"));
   showCopies(find(".copies", element), row);
   const button = find("button", element);
-  setText(button, row.is_on ? "Switch off" : "Switch on");
-  button.setAttribute("aria-label", `${button.textContent}: ${WORDS[row.name]}`);
+  setText(button, row.is_on ? "Disable" : "Enable");
+  button.setAttribute("aria-label", `${button.textContent}: ${CLASS_LABELS[row.name]}`);
   button.hidden = row.name === OTHER || !canAdminister();
 }
 

@@ -1,4 +1,4 @@
-// What each failover cost: one picture of stacked parts, and the same figures as a table.
+// Failovers as a chart of their phases, and as a table.
 
 import { find, make, makeCell } from "../dom.js";
 import { clockFine, iso, milliseconds, moment } from "../format.js";
@@ -6,16 +6,22 @@ import { baseLayout, draw, token } from "../plotting.js";
 
 const CHART_LIMIT = 12;
 const PARTS = [
-  { key: "detectionMs", name: "detection", colour: "--part-detection", pattern: "" },
-  { key: "actionMs", name: "action", colour: "--part-action", pattern: "" },
-  { key: "transportMs", name: "transport", colour: "--part-transport", pattern: "/" },
+  { key: "detectionMs", name: "Detection", colour: "--part-detection", pattern: "" },
+  { key: "actionMs", name: "Reroute", colour: "--part-action", pattern: "" },
+  { key: "transportMs", name: "Recovery", colour: "--part-transport", pattern: "/" },
 ];
-const DIRECTIONS = { both: "both ways", rx: "one way (rx)", tx: "one way (tx)" };
+const DIRECTIONS = { both: "both", rx: "one way (rx)", tx: "one way (tx)" };
+
+/** The length of a phase's bar. Recovery counts from the failure, so its bar is what remains after the other two. */
+function barMs(failover, { key }) {
+  const before = key === "transportMs" ? failover.detectionMs + failover.actionMs : 0;
+  return Math.max(0, (failover[key] ?? 0) - before);
+}
 
 /** What a failover did, in a few words. */
 function failoverWords(failover) {
   const moves = failover.moves.map((move) => `VS ${move.index} to ${move.to}`).join(", ");
-  return moves ? `moved ${moves}` : "nothing was moved";
+  return moves ? `moved ${moves}` : "no subnets moved";
 }
 
 function row(failover) {
@@ -23,16 +29,16 @@ function row(failover) {
     "tr",
     { role: "row", "data-failover-row": failover.id, "data-failover-of": failover.link },
     make("th", { role: "rowheader", scope: "row", class: "nowrap" }, make("time", { datetime: iso(failover.detectedAtS) }, `${clockFine(failover.detectedAtS)}`)),
-    makeCell("link", null, failover.isDrill ? `${failover.link} (drill)` : failover.link),
-    makeCell("direction", "nowrap", DIRECTIONS[failover.direction] ?? failover.direction ?? "–"),
-    makeCell("moved", null, failover.moves.length ? failover.moves.map((move) => `VS ${move.index} → ${move.to}`).join(", ") : failoverWords(failover)),
-    makeCell("detection", "figure", milliseconds(failover.detectionMs)),
-    makeCell("action", "figure", milliseconds(failover.actionMs)),
-    makeCell("transport", "figure", milliseconds(failover.transportMs)),
-    makeCell("lost", "figure", milliseconds(failover.lostMs)),
-    makeCell("stall", "figure", milliseconds(failover.stallMs)),
-    makeCell("counted by", null, failover.countedBy || "–"),
-    makeCell("restored", "nowrap", failover.restoredAtS ? moment(failover.restoredAtS) : "not yet"),
+    makeCell("Link", null, failover.isDrill ? `${failover.link} (test)` : failover.link),
+    makeCell("Direction", "nowrap", DIRECTIONS[failover.direction] ?? failover.direction ?? "–"),
+    makeCell("Moved", null, failover.moves.length ? failover.moves.map((move) => `VS ${move.index} → ${move.to}`).join(", ") : failoverWords(failover)),
+    makeCell("Detection", "figure", milliseconds(failover.detectionMs)),
+    makeCell("Reroute", "figure", milliseconds(failover.actionMs)),
+    makeCell("Recovery", "figure", milliseconds(failover.transportMs)),
+    makeCell("Lost", "figure", milliseconds(failover.lostMs)),
+    makeCell("Stall", "figure", milliseconds(failover.stallMs)),
+    makeCell("Measured by", null, failover.countedBy || "–"),
+    makeCell("Restored", "nowrap", failover.restoredAtS ? moment(failover.restoredAtS) : "not yet"),
   );
 }
 
@@ -60,7 +66,7 @@ function traces(failovers) {
     orientation: "h",
     name: part.name,
     y: names,
-    x: failovers.map((failover) => failover[part.key] ?? 0),
+    x: failovers.map((failover) => barMs(failover, part)),
     customdata: failovers.map((failover) => milliseconds(failover[part.key])),
     marker: { color: token(part.colour), pattern: { shape: part.pattern, fillmode: "replace", solidity: 0.6 }, line: { width: 0 } },
     hovertemplate: `${part.name} %{customdata}<extra>%{y}</extra>`,
@@ -69,11 +75,11 @@ function traces(failovers) {
 
 function annotations(failovers) {
   return failovers.map((failover, index) => ({
-    x: PARTS.reduce((sum, part) => sum + (failover[part.key] ?? 0), 0),
+    x: PARTS.reduce((sum, part) => sum + barMs(failover, part), 0),
     y: index,
     xanchor: "left",
     showarrow: false,
-    text: failover.lostMs === null ? " cost unknown" : ` lost ${milliseconds(failover.lostMs)}`,
+    text: failover.lostMs === null ? "" : ` lost ${milliseconds(failover.lostMs)}`,
     font: { color: token("--ink") },
   }));
 }
@@ -96,6 +102,11 @@ export function showFailoverChart(holder, failovers) {
   draw(holder, traces(shown), layout);
 }
 
-/** Words for those who hear the page. */
-export const announceWords = (failover) => `${failover.link} failed. ${failoverWords(failover)}.`;
+/** One line about the latest failover. */
+export function latestWords({ link, detectedAtS, detectionMs, actionMs, lostMs }) {
+  const lost = lostMs === null ? "" : `, ${milliseconds(lostMs)} of traffic lost`;
+  return `${link} at ${moment(detectedAtS)}, rerouted after ${milliseconds(detectionMs + actionMs)}${lost}.`;
+}
 
+/** The announcement for screen readers. */
+export const announceWords = (failover) => `${failover.link} failed: ${failoverWords(failover)}.`;

@@ -2,6 +2,7 @@
 
 import { make } from "../dom.js";
 import { baseLayout, draw, localStamp, token } from "../plotting.js";
+import { throughput } from "./words.js";
 
 const WINDOW_S = 300;
 const PATTERNS = ["", "/", ".", "\\", "-"];
@@ -45,7 +46,7 @@ function trace(link, index, values, times) {
     stackgroup: "links",
     stackgaps: "infer zero",
     x: times,
-    y: values.map((value) => (value === null ? null : value / 1e6)),
+    y: values.map((value) => (value === null ? null : throughput(value, link.capacityBps) / 1e6)),
     line: { color: colour, width: 1.5 },
     fillpattern: { shape: PATTERNS[index % PATTERNS.length], fgcolor: colour, bgcolor: `${colour}55`, size: 6, solidity: 0.25, fillmode: "overlay" },
     hovertemplate: `%{y:.1f} Mbit/s<extra>${link.name}</extra>`,
@@ -59,7 +60,7 @@ function layoutOf(links, nowS) {
   Object.assign(layout.yaxis, { title: { text: "Mbit/s" }, range: [0, Math.max(1, ceiling * 1.08)] });
   layout.hovermode = "x unified";
   layout.shapes = [{ type: "line", xref: "paper", x0: 0, x1: 1, y0: ceiling, y1: ceiling, line: { color: token("--line-strong"), width: 1, dash: "dash" } }];
-  layout.annotations = [{ xref: "paper", x: 0, y: ceiling, yanchor: "top", xanchor: "left", showarrow: false, text: `all links: ${ceiling.toFixed(0)} Mbit/s` }];
+  layout.annotations = [{ xref: "paper", x: 0, y: ceiling, yanchor: "top", xanchor: "left", showarrow: false, text: `Total bandwidth: ${ceiling.toFixed(0)} Mbit/s` }];
   return layout;
 }
 

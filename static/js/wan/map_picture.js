@@ -2,6 +2,7 @@
 
 import { makeSvg } from "../dom.js";
 import { rate } from "../format.js";
+import { linkLabel } from "./words.js";
 
 const BOX = 44;
 const BOX_WIDTH = 172;
@@ -46,8 +47,8 @@ function wire(size, from, to, link, series) {
 }
 
 function summary(subnets, links) {
-  return subnets.map((subnet) => `virtual subnet ${subnet.index} rides on ${subnet.link || "nothing"}`).join("; ")
-    + `. ${links.map((link) => `${link.name} is ${link.state.replace("_", " ")}`).join(", ")}.`;
+  return subnets.map((subnet) => `virtual subnet ${subnet.index} uses ${subnet.link || "no link"}`).join("; ")
+    + `. ${links.map((link) => `${link.name} is ${linkLabel(link.state)}`).join(", ")}.`;
 }
 
 /** Draw the map into its holder; the same words stand in its label. */
@@ -67,7 +68,7 @@ export function showMap(holder, subnets, links) {
   });
   links.forEach((link, index) => {
     const y = centre(index, links.length, height);
-    const words = ["up", "pausing"].includes(link.state) ? `${megabits(link.goodputBps)} of ${rate(link.capacityBps)}` : link.state.replace("_", " ");
+    const words = ["up", "pausing"].includes(link.state) ? `${megabits(link.goodputBps)} of ${rate(link.capacityBps)}` : linkLabel(link.state);
     const group = box(size.right, y, link.name, words);
     group.firstChild.setAttribute("data-series", index % 5);
     if (link.state === "down") group.append(cross(size.right + BOX_WIDTH - 20, y));

@@ -1,7 +1,7 @@
 // What the page knows about a site pair: loaded from the snapshot, kept by events. The shapes are those of apps/wan/events.py.
 
 import { moment } from "../format.js";
-import { agentOf } from "./words.js";
+import { agentOf, throughput } from "./words.js";
 
 export const STALE_AFTER_S = 3; // the gateways measure four times a second
 const FAILOVER_LIMIT = 50;
@@ -21,7 +21,7 @@ export function failoverOf(row) {
     lostMs: valueOr(row.lost_ms),
     stallMs: valueOr(row.stall_ms),
     countedBy: row.counted_by,
-    isDrill: Boolean(row.is_drill),
+    isDrill: Boolean(row.is_test),
     moves: row.moves ?? [],
     restoredAtS: valueOr(row.restored_at_s),
   };
@@ -115,8 +115,8 @@ export class WanModel {
   /** Which map is in force, and why. */
   get epochWords() {
     if (!this.epoch) return "";
-    const actor = this.epoch.actor ? ` by ${this.epoch.actor}` : "";
-    return `map ${this.epoch.number}${this.epoch.reason ? `: ${this.epoch.reason}` : ""}${actor}, ${moment(this.epoch.at_s)}`;
+    const { number, reason, actor, at_s: atS } = this.epoch;
+    return [`Revision ${number}`, moment(atS), reason, actor && `by ${actor}`].filter(Boolean).join(" · ");
   }
 
   /** Virtual subnets with the link each rides on now. */
@@ -141,7 +141,7 @@ export class WanModel {
       sinceS: valueOr(row.since_s),
       capacityBps: valueOr(row.capacity_bps),
       delayMs: valueOr(row.delay_ms),
-      goodputBps: valueOr(row.goodput_bps),
+      goodputBps: throughput(row.goodput_bps, row.capacity_bps),
       rttMs: valueOr(row.rtt_ms),
       jitterMs: valueOr(row.jitter_ms),
       lossRatio: valueOr(row.loss_ratio),

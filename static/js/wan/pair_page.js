@@ -7,7 +7,7 @@ import { call, failureWords } from "../rest.js";
 import { showCards } from "./cards.js";
 import { openClassSwitches, showClasses } from "./classes.js";
 import { openDrillForm, showDrills } from "./drills.js";
-import { announceWords, showFailoverChart, showFailoverTable } from "./failovers.js";
+import { announceWords, latestWords, showFailoverChart, showFailoverTable } from "./failovers.js";
 import { GoodputChart, GoodputHistory } from "./goodput.js";
 import { showMap } from "./map_picture.js";
 import { STALE_AFTER_S, WanModel } from "./model.js";
@@ -33,7 +33,7 @@ async function toggleFault(link, does, button) {
     if (does === "restore") await call("DELETE", `/api/v1/lab/faults/${encodeURIComponent(link)}/`);
     else await call("POST", "/api/v1/lab/faults/", { link, kind: "blackhole" });
   } catch (error) {
-    fail(`${does === "restore" ? "Restore" : "Black hole"} of ${link} not done`, failureWords(error));
+    fail(`Could not ${does === "restore" ? "restore" : "black-hole"} ${link}`, failureWords(error));
   } finally {
     button.disabled = false;
     button.focus();
@@ -49,7 +49,7 @@ function showVerdict(links, nowS, streamStale) {
   const isOld = streamStale || state === "stale";
   setData(verdict, "state", isOld ? "unknown" : state === "unknown" ? "degraded" : state);
   setState(find(".state", verdict), ...(streamStale ? ["stale", "stale"] : chip));
-  setText(find(".verdict-words", verdict), streamStale ? `When last heard, at ${clock(stream.sinceMs / 1000)}: ${words}` : words);
+  setText(find(".verdict-words", verdict), streamStale ? `Last update at ${clock(stream.sinceMs / 1000)}: ${words}` : words);
   setText(find(".since", verdict), model.pair.since_s && !isOld ? `since ${moment(model.pair.since_s)} (${span(nowS - model.pair.since_s)})` : "");
   const total = links.reduce((sum, link) => sum + (link.isStale ? 0 : link.goodputBps ?? 0), 0);
   const ceiling = links.reduce((sum, link) => sum + (link.capacityBps ?? 0), 0);
@@ -58,6 +58,8 @@ function showVerdict(links, nowS, streamStale) {
 
 function showFailovers() {
   showFailoverTable(find("#failovers"), find("#failovers-empty"), model.failovers);
+  find("#latest").hidden = !model.failovers.length;
+  if (model.failovers.length) setText(find("#latest-words"), latestWords(model.failovers[0]));
   const key = JSON.stringify(model.failovers.map((failover) => [failover.id, failover.detectionMs, failover.actionMs, failover.transportMs, failover.lostMs]));
   if (key === chartKey) return;
   chartKey = key;
@@ -83,7 +85,7 @@ function showRest({ links, nowS }) {
   showDrills(model.drills, links);
   setText(find("#map-epoch"), model.epochWords);
   const stale = stream.state === "stale";
-  setText(find("#goodput-stale"), stale ? `Stale since ${clock(stream.sinceMs / 1000)}: nothing newer is drawn.` : "");
+  setText(find("#goodput-stale"), stale ? `Stale since ${clock(stream.sinceMs / 1000)}.` : "");
   find("#goodput-stale").hidden = !stale;
 }
 
@@ -103,7 +105,7 @@ function takeSnapshot(data, atS) {
 
 function takeEvent(event, data, atS) {
   if (data.removed) {
-    fail("Gone", `The site pair ${data.removed} was deleted or has another name now.`);
+    fail("Not found", `The site pair ${data.removed} was deleted or renamed.`);
     return;
   }
   const failover = model.apply(event, data, atS);
@@ -131,10 +133,11 @@ stream = openLive((made) => {
   stream = made;
   made.subscribe(`wan_pair:${options.pair}`, takeSnapshot, takeEvent, (error) => fail("No live data", error.message));
 });
-openProxySwitch(options.pairId, () => model.proxy.is_on, (error) => fail("TCP proxy not switched", failureWords(error)));
-openClassSwitches(options, () => model.classes, (error) => fail("Application not switched", failureWords(error)));
+openProxySwitch(options.pairId, () => model.proxy.is_on, (error) => fail("Could not change the TCP proxy", failureWords(error)));
+openClassSwitches(options, () => model.classes, (error) => fail("Could not change QoS", failureWords(error)));
 openDrillForm();
 setInterval(tick, 1000);
 addEventListener("livechange", tick);
 addEventListener("themechange", redraw);
+addEventListener("tabshown", redraw);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", redraw);

@@ -3,12 +3,11 @@
 import { find, setText } from "../dom.js";
 import { call } from "../rest.js";
 
-/** What rides where, in words; proxy as in apps/wan/events.py. */
+/** Describe the proxy's state; proxy as in apps/wan/events.py. */
 export function proxyWords({ is_on: isOn, connection_count: count }) {
-  if (!isOn) return "Each of their TCP connections uses one link at a time.";
-  if (count === null) return "Switched on, but the gateways do not say that they carry any: new connections use one link at a time. If a gateway lacks something, its own page says what.";
-  const now = { 0: "none now", 1: "1 connection now" }[count] ?? `${count} connections now`;
-  return `Their TCP connections between the sites use all links at once: ${now}.`;
+  if (!isOn) return "Disabled: each plain TCP connection uses one link at a time.";
+  if (count === null) return "Enabled, but the gateways do not report it as running, so new connections use one link at a time. Check each gateway's page for missing prerequisites.";
+  return `Enabled: plain TCP uses all links. ${count} active connection${count === 1 ? "" : "s"}.`;
 }
 
 /** Show the proxy's state; its switch is there for administrators only. */
@@ -16,8 +15,8 @@ export function showProxy(proxy) {
   setText(find("#proxy-words"), proxyWords(proxy));
   const button = find("#proxy-switch");
   if (!button) return;
-  setText(button, proxy.is_on ? "Back to one link" : "Use all links");
-  setText(find("#proxy-price"), proxy.is_on ? "Connections that it carries go on until they end." : "");
+  setText(button, proxy.is_on ? "Disable TCP proxy" : "Enable TCP proxy");
+  setText(find("#proxy-price"), proxy.is_on ? "Disabling it does not interrupt active connections." : "");
   button.hidden = false;
 }
 

@@ -2,15 +2,17 @@
 // address says which month and link.
 
 import { find, make, makeCell, setText } from "../dom.js";
+import { Filter } from "../filter.js";
 import { iso, milliseconds, moment, percent, rate, span, volume } from "../format.js";
 import { openLive } from "../live_status.js";
 import { baseLayout, draw, localStamp, token } from "../plotting.js";
 import { call, failureWords } from "../rest.js";
-import { WORDS } from "./classes.js";
+import { CLASS_LABELS, throughput } from "./words.js";
 
 const HOUR_S = 3600;
 const asked = new URLSearchParams(location.search);
 const month = find("#month");
+const filter = new Filter(showLinks);
 let report = null;
 let hours = [];
 
@@ -19,31 +21,38 @@ const available = (ratio) => (typeof ratio === "number" ? `${(Math.floor(ratio *
 /** The same, and of how much time it speaks when that is not nearly all: an hour is missing while it is rolled up. */
 const availableOf = (link) => available(link.availability) + (link.known_s && link.known_s < report.until_s - report.since_s - HOUR_S ? ` of ${span(link.known_s)}` : "");
 const figure = (label, text) => makeCell(label, "figure", text);
-const addressOf = (link) => `?${new URLSearchParams({ month: month.value, ...(link && { link }) })}`;
+const addressOf = (link) => `?${new URLSearchParams({ ...Object.fromEntries(new URLSearchParams(location.search)), month: month.value, ...(link && { link }) })}`;
 const sum = (rows, key) => rows.reduce((total, row) => total + (row[key] ?? 0), 0);
 
 function providerRow(name, links) {
   const knownS = sum(links, "known_s");
-  return make("tr", { role: "row" }, make("th", { role: "rowheader", scope: "row" }, name || "not entered"), figure("links", links.length),
-    figure("available", available(knownS ? 1 - sum(links, "down_s") / knownS : null)), figure("failures", sum(links, "failure_count")), figure("down for", span(sum(links, "down_s"))),
-    figure("received", volume(sum(links, "rx_bytes"))), figure("sent", volume(sum(links, "tx_bytes"))));
+  return make("tr", { role: "row" }, make("th", { role: "rowheader", scope: "row" }, name || "Not set"), figure("Links", links.length),
+    figure("Availability", available(knownS ? 1 - sum(links, "down_s") / knownS : null)), figure("Failures", sum(links, "failure_count")), figure("Downtime", span(sum(links, "down_s"))),
+    figure("Received", volume(sum(links, "rx_bytes"))), figure("Sent", volume(sum(links, "tx_bytes"))));
 }
 
 function linkRow(link) {
-  const busiest = link.busiest_bps === null ? "–" : `${rate(link.busiest_bps)}, ${percent(link.busiest_bps / link.capacity_bps)}`;
+  const peakBps = throughput(link.busiest_bps, link.capacity_bps);
+  const busiest = peakBps === null ? "–" : `${rate(peakBps)}, ${percent(peakBps / link.capacity_bps)}`;
   return make("tr", { role: "row" },
     make("th", { role: "rowheader", scope: "row" }, make("a", { href: addressOf(link.link) }, link.link)),
-    makeCell("site", null, link.site), makeCell("provider", null, link.provider || "–"), figure("available", availableOf(link)), figure("failures", link.failure_count),
-    figure("down for", span(link.down_s)), figure("longest", link.failure_count ? span(link.longest_s) : "–"), figure("round trip", milliseconds(link.rtt_ms_avg)),
-    figure("loss", percent(link.loss_ratio)), figure("received", volume(link.rx_bytes)), figure("sent", volume(link.tx_bytes)), figure("busiest minute", busiest));
+    makeCell("Site", null, link.site), makeCell("Provider", null, link.provider || "–"), figure("Availability", availableOf(link)), figure("Failures", link.failure_count),
+    figure("Downtime", span(link.down_s)), figure("Longest", link.failure_count ? span(link.longest_s) : "–"), figure("RTT", milliseconds(link.rtt_ms_avg)),
+    figure("Loss", percent(link.loss_ratio)), figure("Received", volume(link.rx_bytes)), figure("Sent", volume(link.tx_bytes)), figure("Peak", busiest));
 }
 
 const chosen = () => report?.links.find((link) => link.link === asked.get("link"));
 
+function showLinks() {
+  const sorters = Object.fromEntries(filter.headings.map(({ dataset: { sort } }) => [sort, (link) => link[sort]]));
+  const shown = filter.apply(report?.links ?? [], (link) => `${link.link} ${link.site} ${link.provider}`, sorters);
+  find("#links").replaceChildren(...shown.map(linkRow));
+}
+
 function showTables() {
   const byProvider = Map.groupBy(report.links, (link) => link.provider);
   find("#providers").replaceChildren(...[...byProvider].map(([name, links]) => providerRow(name, links)));
-  find("#links").replaceChildren(...report.links.map(linkRow));
+  showLinks();
   find("#links-empty").hidden = report.links.length > 0;
 }
 
@@ -60,16 +69,16 @@ function paint() {
   const scaled = (value, factor) => (value === null ? null : value * factor);
   const layout = baseLayout();
   const axis = (title, from, to) => ({ ...layout.yaxis, title: { text: title }, domain: [from, to], rangemode: "tozero", nticks: 4 });
-  Object.assign(layout, { yaxis: axis("Mbit/s", 0.7, 1), yaxis2: axis("ms", 0.36, 0.64), yaxis3: axis("loss %", 0, 0.3), hovermode: "x unified" });
+  Object.assign(layout, { yaxis: axis("Mbit/s", 0.7, 1), yaxis2: axis("RTT, ms", 0.36, 0.64), yaxis3: axis("Loss, %", 0, 0.3), hovermode: "x unified" });
   Object.assign(layout.xaxis, { type: "date", anchor: "y3", range: [localStamp(report.since_s), localStamp(report.until_s)], showgrid: false });
   layout.shapes = link.failures.map((failure) => ({
     type: "rect", xref: "x", yref: "paper", y0: 0, y1: 1, x0: localStamp(failure.began_s), x1: localStamp(failure.ended_s), fillcolor: token("--bad"), opacity: 0.25, line: { color: token("--bad"), width: 1 },
   }));
   draw(find("#hours"), [
-    line("received", "y", "--series-0", (row) => scaled(row.rx_bps, 1e-6), "Mbit/s"),
-    line("sent", "y", "--series-1", (row) => scaled(row.tx_bps, 1e-6), "Mbit/s"),
-    line("round trip", "y2", "--series-2", (row) => row.rtt_ms, "ms"),
-    line("loss", "y3", "--series-3", (row) => scaled(row.loss_ratio, 100), "%"),
+    line("Received", "y", "--series-0", (row) => scaled(throughput(row.rx_bps, link.capacity_bps), 1e-6), "Mbit/s"),
+    line("Sent", "y", "--series-1", (row) => scaled(throughput(row.tx_bps, link.capacity_bps), 1e-6), "Mbit/s"),
+    line("RTT", "y2", "--series-2", (row) => row.rtt_ms, "ms"),
+    line("Loss", "y3", "--series-3", (row) => scaled(row.loss_ratio, 100), "%"),
   ], layout);
 }
 
@@ -78,7 +87,7 @@ async function showOne(link) {
   setText(find("#one-title"), `${link.link} in ${month.value}`);
   find("#failures").replaceChildren(...link.failures.map(({ began_s: fromS, ended_s: untilS }) => make("tr", null,
     ...[fromS, untilS].map((atS) => make("td", null, make("time", { datetime: iso(atS) }, moment(atS)))), make("td", { class: "figure" }, span(untilS - fromS)))));
-  find("#volumes").replaceChildren(...link.classes.map((row) => make("tr", null, make("th", { scope: "row" }, WORDS[row.name]),
+  find("#volumes").replaceChildren(...link.classes.map((row) => make("tr", null, make("th", { scope: "row" }, CLASS_LABELS[row.name]),
     ...[row.rx_bytes, row.tx_bytes].map((bytes) => make("td", { class: "figure" }, volume(bytes))))));
   find("#volumes-empty").hidden = link.classes.length > 0;
   find("#failures-empty").hidden = link.failures.length > 0;

@@ -66,6 +66,18 @@ def test_cards_show_what_an_operator_needs(wan_page: Page) -> None:
     expect(wan_page.locator("#verdict")).to_have_attribute("data-state", "up")
 
 
+def test_throughput_never_exceeds_the_bandwidth(wan_page: Page) -> None:
+    shown = wan_page.evaluate("""async () => {
+        const source = document.querySelector('script[src*="pair_page"]').src;
+        const { WanModel } = await import(new URL("model.js", source));
+        const model = new WanModel();
+        const links = [4e6, 10.7e6, null].map((bps, name) => ({ name, capacity_bps: 10e6, goodput_bps: bps }));
+        model.takeParts({ links });
+        return model.links(0).map((link) => link.goodputBps);
+    }""")
+    assert shown == [4e6, 10e6, None]
+
+
 def test_keyboard_only_fault_and_restore(browser: Browser, portal: WholePortal, lab: LabClient) -> None:
     with watched_page(browser, portal.url) as watched:
         page = watched.page
@@ -101,7 +113,7 @@ def test_link_that_stays_down_is_an_alarm_and_a_failover_alone_is_none(
     lab.fault("dsl", "blackhole")
     expect(card(wan_page, "dsl")).to_have_attribute("data-state", "down")
     expect(alarm).to_have_count(0)
-    expect(alarm).to_contain_text("A link is down: dsl")
+    expect(alarm).to_contain_text("Link down: dsl")
     lab.clear("dsl")
     expect(alarm).to_contain_text("currently clear")
 
@@ -113,6 +125,8 @@ def test_failover_table_has_the_parts(wan_page: Page, lab: LabClient) -> None:
     row = rows(wan_page, "fiber").first
     expect(row.locator("td.figure").nth(0)).to_contain_text("ms")
     expect(row.locator("td.figure").nth(3)).to_contain_text("ms")
+    expect(wan_page.locator("#latest")).to_contain_text("fiber at")
+    wan_page.get_by_role("link", name="Last failover").click()
     expect(wan_page.locator("#failover-chart svg.main-svg").first).to_be_visible()
 
 
@@ -173,7 +187,7 @@ def test_list_shows_what_is_wrong_first_and_is_filtered_by_typing(
     expect(row.locator(".link-marks")).to_contain_text("Mbit/s")
     lab.fault("dsl", "blackhole")
     expect(row).to_have_attribute("data-state", "degraded")
-    expect(row).to_contain_text("dsl is down, traffic rides on")
+    expect(row).to_contain_text("dsl is down, traffic uses")
     expect(wan_page.locator("#verdict")).to_contain_text("1 degraded")
     wan_page.keyboard.press("/")
     wan_page.keyboard.type("branch lte degr")
@@ -187,37 +201,40 @@ def test_list_shows_what_is_wrong_first_and_is_filtered_by_typing(
 
 
 def test_hosts_without_multipath_tcp_use_all_links_by_one_switch(wan_page: Page, lab: LabClient) -> None:
+    wan_page.get_by_role("tab", name="Settings").click()
     words = wan_page.locator("#proxy-words")
     expect(words).to_contain_text("one link at a time")
-    wan_page.get_by_role("button", name="Use all links").click()
-    expect(words).to_contain_text("all links at once: none now")
+    wan_page.get_by_role("button", name="Enable TCP proxy").click()
+    expect(words).to_contain_text("0 active connections")
     with ThreadPoolExecutor() as pool:
         talk = pool.submit(lab.exec, "branch-legacy", [sys.executable, "-c", TALK], 60.0)
-        expect(words).to_contain_text("1 connection now")
-        wan_page.get_by_role("button", name="Back to one link").click()
+        expect(words).to_contain_text("1 active connection")
+        wan_page.get_by_role("button", name="Disable TCP proxy").click()
         expect(words).to_contain_text("one link at a time")
         assert talk.result()["stdout"] == "whole", "as the page said beside the button"
 
 
 def test_an_application_gets_its_own_queue_by_one_switch_and_shows_where_it_rides(wan_page: Page) -> None:
+    wan_page.get_by_role("tab", name="QoS").click()
     calls = wan_page.locator("#classes tr", has_text="Voice")
     expect(calls.locator("td").nth(1)).to_have_text("–")
-    calls.get_by_role("button", name="Switch on: Voice").click()
+    calls.get_by_role("button", name="Enable: Voice").click()
     expect(calls.locator("td").nth(1)).to_contain_text("kbit/s")
     expect(wan_page.locator("#classes-head th").nth(1)).to_contain_text("VS 1")
     calls.get_by_role("combobox").select_option("always")
     if os.geteuid() == 0:  # in the lab of others nobody may change packets
         expect(calls.locator("td").nth(2)).to_contain_text("kbit/s")
-    calls.get_by_role("button", name="Switch off: Voice").click()
+    calls.get_by_role("button", name="Disable: Voice").click()
     expect(calls.locator("td").nth(1)).to_have_text("–")
 
 
 def test_a_drill_is_begun_and_called_off_by_keyboard(wan_page: Page) -> None:
-    wan_page.get_by_label("Link to cut").select_option("lte")
-    wan_page.get_by_label("For seconds").fill("600")
+    wan_page.get_by_role("tab", name="Failovers").click()
+    wan_page.get_by_label("Link", exact=True).select_option("lte")
+    wan_page.get_by_label("Duration (s)").fill("600")
     wan_page.keyboard.press("Enter")
-    expect(rows(wan_page, "lte").first).to_contain_text("(drill)")
-    wan_page.get_by_role("button", name="Call it off").press("Enter")
-    expect(wan_page.locator("#drills")).to_contain_text("stopped by")
-    expect(wan_page.get_by_label("Link to cut")).to_be_focused()
+    expect(rows(wan_page, "lte").first).to_contain_text("(test)")
+    wan_page.get_by_role("button", name="Cancel test").press("Enter")
+    expect(wan_page.locator("#tests")).to_contain_text("stopped by")
+    expect(wan_page.get_by_label("Link", exact=True)).to_be_focused()
     expect(card(wan_page, "lte")).not_to_have_attribute("data-state", "down")

@@ -63,7 +63,7 @@ def test_an_empty_portal_says_how_to_begin(viewer: Client) -> None:
         (
             GATEWAY,
             {"pairs": [{"name": "a"}, {"name": "b", "problem": "x"}]},
-            "Gateway of 2 site pairs, of which 1 cannot be set up yet",
+            "Gateway of 2 site pairs, 1 incomplete",
         ),
         (
             "chains.switch",

@@ -45,7 +45,7 @@ def test_every_kind_of_event_in_the_source_has_words() -> None:
 def test_an_event_is_a_sentence_whatever_a_device_sent() -> None:
     failed = Event(type="wan.link_failed", subject="dsl", device_name="gw-a")
     failed.data = {"link": "dsl", "detection_ms": 31.25, "action_ms": 2.0}
-    assert event_sentence(failed) == "dsl failed: gw-a noticed within 31.2 ms, acted after 2 ms more."
+    assert event_sentence(failed) == "dsl failed: gw-a detected it in 31.2 ms and rerouted in 2 ms."
     failed.data = {"link": {"{0}": None}, "subject": 7}
     assert event_sentence(failed) == "Link failed: dsl"
     assert event_sentence(Event(type="dns.zone_moved", subject="example")) == "Zone moved: example"

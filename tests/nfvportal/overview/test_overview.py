@@ -72,13 +72,13 @@ def test_a_bad_night_names_sites_causes_and_who_has_them() -> None:
     )
     assert [(one.sentence, len(one.alarms)) for one in shown["problems"]] == [
         (
-            "Lyon lost every link; Nice and Paris lost a link, traffic takes the others (provider Nordlink)",
+            "Lyon lost all links; Nice and Paris lost a link and failed over (provider Nordlink)",
             4,
         ),
         ("A controller cluster has no leader: control", 1),  # somebody has it
     ]
     assert [line.state for line in shown["troubled"]] == ["down", "silent", "at risk", "at risk"]
-    assert {"A link is down", "Link failed", "Changed by people", "Maintenance or silence"} <= set(
+    assert {"Link down", "Link failed", "Changed by people", "Maintenance or silence"} <= set(
         shown["axis"].rows
     )
     assert "otto: site update lyon" in page_of(session_client("viewer"))

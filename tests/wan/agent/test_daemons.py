@@ -78,7 +78,7 @@ def test_a_host_is_offered_an_address_its_gateway_and_name_servers(tmp_path: Pat
 
         try:
             pair = parse_pair_spec({**DUAL, "name_servers": ["10.2.0.53"]})
-            with pytest.raises(InvalidInputError, match="no addresses in fd00:1::/64"):
+            with pytest.raises(InvalidInputError, match="cannot serve fd00:1::/64"):
                 HostService(tmp_path).follow([pair], [("lan0", "10.1.1.7/24")])
             offer = wait_until(offered, "an offer comes")
         finally:

@@ -16,55 +16,63 @@ def link(name: str, state: str = "up", since_s: float = 1.0, **told: tuple[str, 
 DEAF = {"b1": ("up", ""), "hq": ("unknown", "")}
 UNHEARD = {"b1": ("unknown", "tx"), "hq": ("unknown", "rx")}
 CASES = {
-    "nothing entered": ([], "unknown", "No WAN link belongs"),
+    "nothing entered": ([], "unknown", "has no links"),
     "all well": ([link("dsl"), link("lte")], "up", "Both links are up."),
     "three": ([link("dsl"), link("lte"), link("fibre")], "up", "All 3 links are up."),
     "one pauses": (
         [link("dsl"), link("lte", "pausing")],
         "up",
-        "Both links are up; lte at times pauses, so only Multipath TCP rides there.",
+        "Both links are up; lte stalls intermittently, so only MPTCP uses it.",
     ),
     "two pause": (
         [link("fibre"), link("lte", "pausing"), link("sat", "pausing")],
         "up",
-        "All 3 links are up; lte and sat at times pause, so only",
+        "All 3 links are up; lte and sat stall intermittently, so only MPTCP uses them",
     ),
     "all pause": (
         [link("lte", "pausing"), link("sat", "pausing")],
         "up",
-        "Both links are up, but each pauses",
+        "Both links are up, but each stalls",
     ),
     "one loses packets": (
         [link("dsl", "lossy"), link("lte")],
         "degraded",
-        "dsl is losing packets, traffic rides on lte.",
+        "dsl is losing packets, traffic uses lte.",
     ),
     "one link": ([link("dsl")], "up", "no second link"),
-    "one down": ([link("dsl", "down"), link("lte")], "degraded", "dsl is down, traffic rides on lte."),
+    "one down": ([link("dsl", "down"), link("lte")], "degraded", "dsl is down, traffic uses lte."),
     "two bad": (
         [link("dsl", "down"), link("lte", "hold_down"), link("fibre")],
         "degraded",
-        "dsl is down, lte is back and on trial, traffic rides on fibre.",
+        "dsl is down, lte is in hold-down, traffic uses fibre.",
     ),
-    "cut off": ([link("dsl", "down"), link("lte", "down")], "down", "No link between b1-gw and hq-gw works."),
+    "cut off": (
+        [link("dsl", "down"), link("lte", "down")],
+        "down",
+        "All links between b1-gw and hq-gw are down.",
+    ),
     "one end deaf": (
         [link("dsl", "unknown", **DEAF), link("lte", "unknown", **DEAF)],
         "unknown",
-        "Failover is off: hq-gw hears nothing of b1-gw; is UDP port 3784 open between them?",
+        "Failover is suspended: hq-gw receives no probes from b1-gw; check that UDP port 3784 is open.",
     ),
     "one end deaf, both say so": (
         [link("dsl", "unknown", **UNHEARD), link("lte", "unknown", **UNHEARD)],
         "unknown",
-        "Failover is off: hq-gw hears nothing of b1-gw; is UDP port 3784 open between them?",
+        "Failover is suspended: hq-gw receives no probes from b1-gw; check that UDP port 3784 is open.",
     ),
-    "both deaf": ([link("dsl", "unknown"), link("lte", "unknown")], "unknown", "hear nothing of each other"),
+    "both deaf": (
+        [link("dsl", "unknown"), link("lte", "unknown")],
+        "unknown",
+        "receive no probes from each other",
+    ),
     "the last one cut while one is down": (
         [link("dsl", "down"), link("lte", "unknown")],
         "unknown",
-        "hear nothing of each other",
+        "receive no probes from each other",
     ),
-    "nobody spoke": ([ToldLink("dsl", "unknown", None, {})], "unknown", "no word from b1-gw and hq-gw yet"),
-    "one spoke": ([ToldLink("dsl", "up", 1.0, {"hq-gw": ("up", "")})], "unknown", "no word from b1-gw yet"),
+    "nobody spoke": ([ToldLink("dsl", "unknown", None, {})], "unknown", "no report from b1-gw and hq-gw yet"),
+    "one spoke": ([ToldLink("dsl", "up", 1.0, {"hq-gw": ("up", "")})], "unknown", "no report from b1-gw yet"),
 }
 
 
