@@ -78,8 +78,8 @@ class BenchOptions:
 
 
 def format_table(rows: Sequence[Row]) -> str:
-    """Return rows as an aligned table for people."""
-    cells = [("figure", "value", "unit", "goal", "ok", "n", "spread")]
+    """Return rows as an aligned text table."""
+    cells = [("metric", "value", "unit", "goal", "met", "n", "range")]
     for row in rows:
         spread = f"{row.spread[0]:g} .. {row.spread[1]:g}" if row.spread else ""
         goal = "" if row.goal is None else f"{'<=' if row.better == 'lower' else '>='} {row.goal:g}"

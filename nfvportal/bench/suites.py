@@ -48,7 +48,7 @@ def suite_run(name: str, options: BenchOptions, only: str | None = None) -> dict
         parts: Mapping[str, Part] = import_module(suite.module).PARTS
     except ModuleNotFoundError as error:
         raise InvalidInputError(
-            "suite", f"needs {error.name}, which make bench or make test installs"
+            "suite", f"needs {error.name}, which `make bench` or `make test` installs"
         ) from error
     if only is not None and only not in parts:
         raise InvalidInputError("only", f"must be a part of {name}: {', '.join(parts)}")

@@ -19,7 +19,7 @@ from tests.support.server_bench import ONE, THREE, TWO, ServerBench, mac_of
 PACKETS, QUICK_PACKETS = 20_000, 2_000
 REPETITIONS = 5
 BURST = 100
-# The brief, measured on two cores: a merge in Python.
+# The slowest merge of a Python prototype, on two cores.
 MERGE_GOAL_US = 4.1
 SHARED = (Copy.SHARED,) * 3
 AWAY = (Nf(0, TWO), Nf(1, THREE), Nf(2, TWO))

@@ -18,25 +18,27 @@ from nfvportal.lib.errors import InvalidInputError
 class Command(BaseCommand):
     """Exit code 0 when every figure with a goal meets it, 1 otherwise."""
 
-    help = "Run benchmark suites; each figure is printed beside its goal."
+    help = "Run benchmark suites and compare each result with its goal. Needs a git checkout."
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         """Declare the command's arguments."""
-        parser.add_argument("suites", nargs="+", metavar="SUITE", help=f"{', '.join(SUITES)}, or all")
+        parser.add_argument(
+            "suites", nargs="+", metavar="SUITE", help=f"suites to run: {', '.join(SUITES)}, or all"
+        )
         parser.add_argument(
             "--only",
             metavar="PART",
-            help="one part of the suite (a wrong name lists them); each takes at most 11 minutes",
+            help="run one part of the suite; an unknown name lists the parts",
         )
+        parser.add_argument("--json", action="store_true", help="print one line of JSON per suite")
         parser.add_argument(
-            "--json", action="store_true", help="print one JSON object per suite, a line each"
+            "--quick", action="store_true", help="use short runs, which test the suite but are less accurate"
         )
+        parser.add_argument("--seed", type=int, default=1, help="random seed")
         parser.add_argument(
-            "--quick", action="store_true", help="short runs that only prove that the suite works"
+            "--repetitions", type=int, default=None, help="repetitions per case (default: set by the suite)"
         )
-        parser.add_argument("--seed", type=int, default=1, help="seed of every random choice")
-        parser.add_argument("--repetitions", type=int, default=None, help="repetitions per case")
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Run the suites one after the other."""

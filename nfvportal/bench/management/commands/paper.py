@@ -1,4 +1,4 @@
-"""``manage.py paper``: claim, paper, peer, ours, from the last benchmark results."""
+"""``manage.py paper``: the last benchmark results, compared with papers and other systems."""
 
 from pkgutil import resolve_name
 from typing import Any
@@ -8,13 +8,13 @@ from django.core.management.base import BaseCommand, CommandError
 
 from nfvportal.bench.results import result_read
 from nfvportal.bench.suites import NEEDS_CHECKOUT
-from nfvportal.layout import IS_CHECKOUT
+from nfvportal.layout import COMMAND, IS_CHECKOUT
 
 
 class Command(BaseCommand):
     """Prints one block per claim; a claim that was never measured here says so."""
 
-    help = "Print what we claim beside what papers and peers report."
+    help = "Compare the last benchmark results with papers and other systems. Needs a git checkout."
     requires_system_checks: list[str] = []
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -25,11 +25,11 @@ class Command(BaseCommand):
             result = result_read(settings.PATHS.state, claim.suite)
             rows = {row["figure"]: row for row in result["rows"]} if result else {}
             row = rows.get(claim.figure)
-            ours = f"not measured here yet: make bench ({claim.suite})"
+            measured = f"no result yet; run `{COMMAND} bench {claim.suite}`"
             if row is not None and row["value"] is not None:
                 run = "quick run" if result and result["quick"] else "full run"
-                ours = f"{row['value']:.4g} {row['unit']} (n={row['n']}, {run})"
+                measured = f"{row['value']:.4g} {row['unit']} (n={row['n']}, {run})"
             self.stdout.write(claim.claim)
-            self.stdout.write(f"  paper  {claim.paper or 'its figures are not at hand'}")
-            self.stdout.write(f"  peer   {claim.peer}")
-            self.stdout.write(f"  ours   {ours}\n")
+            self.stdout.write(f"  Paper     {claim.paper or 'not available'}")
+            self.stdout.write(f"  Peer      {claim.peer or 'none known'}")
+            self.stdout.write(f"  Measured  {measured}\n")
