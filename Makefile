@@ -3,7 +3,7 @@ SETUP := @sh nfvportal/supervise/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test quick test-long lint check bench paper screenshots lock clean
+.PHONY: help setup run test quick test-long lint check docs bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
@@ -34,12 +34,16 @@ lint: ## ruff, mypy and import-linter only
 
 check: test-long ## the same as test-long
 
-bench: ## measure every figure beside its goal
+docs: ## regenerate the reference pages in docs/reference/ from the code
+	$(SETUP) test
+	@exec $(PYTHON) -m tools.reference
+
+bench: ## run all benchmarks and compare the results with their goals
 	$(SETUP) test
 	$(SETUP) loops
 	@exec $(PYTHON) manage.py bench all
 
-paper: ## claim, paper, peer, ours: the figures of the papers beside ours
+paper: ## compare the last benchmark results with papers and other systems
 	$(SETUP) test
 	@exec $(PYTHON) manage.py paper
 

@@ -1,0 +1,1 @@
+"""Tools for developers. They run in a checkout and are not part of the package."""
