@@ -13,7 +13,9 @@ def steps(trip: RoundTrip) -> Iterator[Step]:
         states = {
             row["name"]: trip.browser.get_json(f"{path}{row['id']}/state/") for row in trip.browser.rows(path)
         }
-        return [f"{state['leader']} leads {name}" for name, state in states.items() if state["leader"]]
+        return [
+            f"{state['leader']} is the leader of {name}" for name, state in states.items() if state["leader"]
+        ]
 
     if trip.is_demo:
         yield "cluster", lambda: ", ".join(poll("a cluster with a leader", LIVE_WITHIN_S, leaders))

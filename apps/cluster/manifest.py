@@ -18,6 +18,7 @@ MANIFEST = AppManifest(
     django_app="apps.cluster",
     pages="apps.cluster.urls",
     api="apps.cluster.api.urls",
+    api_enums={"ClusterRepairActionEnum": "apps.cluster.api.serializers.REPAIR_ACTIONS"},
     navigation=[NavItem("Cluster", "/cluster/", key="r")],
     topics={"clusters": Topic("apps.cluster.selectors:clusters_snapshot")},
     roles={
@@ -37,29 +38,25 @@ MANIFEST = AppManifest(
     agent_modules=["apps.cluster.agent", "apps.cluster.engine", "apps.cluster.formats"],
     events={
         "cluster.link_avoided": EventType(
-            "Control link avoided", "{device} leads packets around {link}: it {why}.", severity="warning"
+            "Control link bypassed", "{device} reroutes around {link}, which {why}.", severity="warning"
         ),
-        "cluster.link_readmitted": EventType("Control link used again", "{device} uses {link} again."),
+        "cluster.link_readmitted": EventType("Control link restored", "{device} uses {link} again."),
     },
     alarms={
-        "cluster.no_leader": AlarmKind(
-            "A controller cluster has no leader", "critical", 10, 10, "/cluster/{cluster}/"
-        ),
+        "cluster.no_leader": AlarmKind("Cluster has no leader", "critical", 10, 10, "/cluster/{cluster}/"),
         "cluster.clients_refused": AlarmKind(
-            "A controller cluster refuses clients", "warning", 10, 30, "/cluster/{cluster}/"
+            "Cluster fails client requests", "warning", 10, 30, "/cluster/{cluster}/"
         ),
-        "cluster.silent": AlarmKind(
-            "No member of a controller cluster answers", "critical", 30, 10, "/cluster/{cluster}/"
-        ),
+        "cluster.silent": AlarmKind("Cluster unreachable", "critical", 30, 10, "/cluster/{cluster}/"),
         "cluster.member_silent": AlarmKind(
-            "A member of a controller cluster does not answer", "warning", 30, 30, "/cluster/{cluster}/"
+            "Cluster member unreachable", "warning", 30, 30, "/cluster/{cluster}/"
         ),
     },
     reactions={
         "lab.fault_started": ["cluster.refresh_faults"],
         "lab.fault_cleared": ["cluster.refresh_faults"],
     },
-    schedule=[Periodic("cluster.read", 5, "telemetry", "read the status of cluster members")],
+    schedule=[Periodic("cluster.read", 5, "telemetry", "poll the status of cluster members")],
     jobs={"cluster.gameday": JobKind("apps.cluster.services.gamedays:run", "Game day")},
     bounded_tables={
         **dict.fromkeys(["cluster.Cluster"], "users create and delete the rows"),
@@ -73,7 +70,7 @@ MANIFEST = AppManifest(
     benchmarks={
         "cluster": Benchmark(
             "tests.benchmarks.cluster",
-            "Faults of a real etcd cluster named in time; Raft and routes under every failure",
+            "Diagnosis and repair times on a real etcd cluster; Raft and route verification",
         )
     },
 )

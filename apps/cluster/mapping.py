@@ -198,11 +198,11 @@ def control_wiring(cluster: Cluster) -> ControlWiring:
     switches = {one.device_id: one.device.name for one in interfaces}
     members = list(cluster.members.all())
     if not members:
-        raise InvalidInputError("members", "are not known yet: the cluster has to answer once")
+        raise InvalidInputError("members", "are not known yet: the cluster has not responded")
     if not switches:
         raise InvalidInputError(
             "inventory",
-            f"has no switches for it: give the role {SWITCH_ROLE} to the devices between its members",
+            f"has no switches for this cluster: add the devices between its members with the role {SWITCH_ROLE}",
         )
     links = Link.objects.filter(a__device__in=switches, b__device__in=switches).select_related(
         "a__device", "b__device"
@@ -213,14 +213,12 @@ def control_wiring(cluster: Cluster) -> ControlWiring:
     own = {(one.device.name, str(address.ip)) for one in interfaces for address in _ipv4(one)}
     homes = sorted({home for home, _ in attached.values()})
     reached = _reached(homes[:1], joined)
-    problems += [
-        f"Enter the links that lead from {homes[0]} to {home}" for home in homes if home not in reached
-    ]
+    problems += [f"Add the links that connect {homes[0]} to {home}" for home in homes if home not in reached]
     if len(homes) == 1 and not problems:
-        problems.append(f"All members are at {homes[0]}: there are no routes to protect")
+        problems.append(f"All members are attached to {homes[0]}: there are no routes to protect")
     if problems:
         raise InvalidInputError(
-            "inventory", f"does not tell how members are joined. {'. '.join(problems)[:1500]}"
+            "inventory", f"does not describe how the members are connected. {'. '.join(problems)[:1500]}"
         )
     network = ControlNetwork(
         tuple(sorted(reached)),
@@ -238,7 +236,7 @@ def control_wiring(cluster: Cluster) -> ControlWiring:
         {member: address for member, (_, address) in attached.items()},
         {home: address for home, address in attached.values() if (home, address) in own},
         tuple(
-            f"Link {link} is left out: give {link.a} and {link.b} IPv4 addresses in one network"
+            f"Link {link} is ignored: give {link.a} and {link.b} IPv4 addresses in the same subnet"
             for link in links
             if link not in joined and {link.a.device.name, link.b.device.name} & reached
         ),
@@ -276,7 +274,7 @@ def _attached(
             address = IPv4Address(host)
         except ValueError:
             problems.append(
-                f"Member {member.name} is known as {host or 'nothing'}: routes need its IPv4 address"
+                f"Member {member.name} has the address {host or '(none)'}: routes need an IPv4 address"
             )
             continue
         # A switch that the member runs on comes before those in whose network it is.
@@ -284,9 +282,7 @@ def _attached(
         if near:
             attached[member.name] = near[0][1], host
         else:
-            problems.append(
-                f"Enter the interface of a switch that is in one network with {member.name} ({host}), with its address"
-            )
+            problems.append(f"Add a switch interface with an address in the subnet of {member.name} ({host})")
     return attached, problems
 
 

@@ -8,8 +8,8 @@ class ClusterKind(models.TextChoices):
 
     ETCD = "etcd", "etcd"
     OVSDB = "ovsdb", "OVSDB (OVN, Open vSwitch)"
-    ONOS = "onos", "ONOS (not tried on a real one)"
-    OPENDAYLIGHT = "opendaylight", "OpenDaylight (not tried on a real one)"
+    ONOS = "onos", "ONOS (untested on a real controller)"
+    OPENDAYLIGHT = "opendaylight", "OpenDaylight (untested on a real controller)"
 
 
 class Cluster(models.Model):
@@ -21,20 +21,26 @@ class Cluster(models.Model):
     name = models.SlugField(max_length=64, unique=True)
     kind = models.CharField(max_length=20, choices=ClusterKind, default=ClusterKind.ETCD)
     endpoints = models.JSONField(
-        help_text="one or more, e.g. https://10.0.0.1:2379; of OVSDB all, e.g. ssl:10.0.0.1:6641"
+        help_text="Client URLs, such as https://10.0.0.1:2379. One is enough, except for OVSDB: list every server, "
+        "such as ssl:10.0.0.1:6641."
     )
     ca_certificate = models.TextField(
-        blank=True, max_length=100_000, help_text="PEM; empty: those that this machine trusts"
+        "CA certificate",
+        blank=True,
+        max_length=100_000,
+        help_text="PEM. Leave empty to use the system's CAs.",
     )
-    client_certificate = models.TextField(blank=True, max_length=100_000, help_text="PEM; needs its key")
+    client_certificate = models.TextField(
+        blank=True, max_length=100_000, help_text="PEM. Requires the client key."
+    )
     user = models.CharField(max_length=100, blank=True)
     tries_writes = models.BooleanField(
-        "try writes",
+        "write probe",
         default=False,
-        help_text="etcd: see whether clients of each member can write, by a write every 5 s that changes nothing",
+        help_text="etcd only. Checks writes every 5 s with a transaction on each member that stores nothing.",
     )
     secrets_sealed = models.TextField(blank=True, editable=False)
-    read_at = models.DateTimeField(null=True, editable=False)
+    read_at = models.DateTimeField("last poll", null=True, editable=False)
     problems = models.JSONField(default=dict, editable=False)
     leader = models.CharField(max_length=150, blank=True, editable=False)
     leader_term = models.BigIntegerField(null=True, editable=False)
@@ -66,17 +72,17 @@ class ClusterMember(models.Model):
     url = models.CharField(max_length=500, blank=True)
     is_learner = models.BooleanField(default=False)
     problem = models.CharField(max_length=500, blank=True)
-    answered_at = models.DateTimeField(null=True)
+    answered_at = models.DateTimeField("last response", null=True)
     term = models.BigIntegerField(null=True)
     log_index = models.BigIntegerField(null=True)
     log_term = models.BigIntegerField(null=True)
     leader = models.CharField(max_length=150, blank=True)
-    address = models.CharField(max_length=255, blank=True, help_text="where other members reach it")
+    address = models.CharField(max_length=255, blank=True, help_text="Peer address.")
     has_pre_vote = models.BooleanField(null=True)
     election_timeout_ms = models.BigIntegerField(null=True)
     # names of others -> whether it hears them, as far as it says so
-    hears = models.JSONField(default=dict)
-    refuses = models.CharField(max_length=500, blank=True, help_text="why its clients cannot write")
+    hears = models.JSONField("peer reachability", default=dict)
+    refuses = models.CharField("write error", max_length=500, blank=True, help_text="Why writes to it fail.")
 
     class Meta:
         ordering = ("name",)

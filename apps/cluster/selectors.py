@@ -49,6 +49,17 @@ LINK_EVENTS: Final = {
     "cluster.link_avoided": True,
     "cluster.link_readmitted": False,
 }
+CHANGES: Final = {
+    "cluster.cluster_create": "cluster added",
+    "cluster.cluster_update": "cluster edited",
+    "cluster.cluster_delete": "cluster deleted",
+    "cluster.allow": "automatic repairs changed",
+    "cluster.leader_move": "leadership transferred",
+    "cluster.relay": "relays enabled",
+    "cluster.unrelay": "relays removed",
+    "cluster.protect": "protection applied",
+    "cluster.unprotect": "protection removed",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +99,9 @@ class ClusterLine:
         return ADAPTERS[self.cluster.kind].tells_leader
 
     @property
-    def automatic(self) -> list[tuple[str, bool]]:
-        """The repairs that the portal can carry out, and whether it may do so by itself."""
-        return [(kind.value, kind in self.cluster.automatic) for kind in carried_out(self.cluster)]
+    def automatic(self) -> list[tuple[RepairKind, bool]]:
+        """The repairs that the portal can apply, and whether it may do so automatically."""
+        return [(kind, kind in self.cluster.automatic) for kind in carried_out(self.cluster)]
 
     @property
     def protection(self) -> "ProtectionLine | None":
@@ -130,7 +141,7 @@ def protection_line(cluster: Cluster) -> ProtectionLine | None:
     outdated = ""
     try:
         if control_wiring(cluster).row() != protection.network:
-            outdated = "Its members or the inventory changed since"
+            outdated = "The members or the inventory have changed since it was planned"
     except InvalidInputError as error:
         outdated = f"The {error.field} {error.limit}"
     states = DesiredState.objects.filter(device__in=[*protection.specs], role=SWITCH_ROLE).defer("spec")
@@ -152,14 +163,17 @@ def cluster_line(cluster: Cluster, since_s: float = 0.0) -> ClusterLine:
     now = timezone.now()
     snapshot = snapshot_of(cluster, now)
     if cluster.read_at is None:
-        state, words = "unknown", "It is asked for the first time; the answer comes within seconds."
+        state, words = "unknown", "Waiting for the first poll, which takes a few seconds."
     elif timezone.now() - cluster.read_at > STALE_AFTER:
-        state, words = "unknown", "The portal has not asked it for a while: do its workers run?"
+        state, words = (
+            "unknown",
+            "The cluster has not been polled recently. Check that the portal's workers are running.",
+        )
     elif not members:
-        state, words = "unknown", "No endpoint tells who its members are."
+        state, words = "unknown", "No endpoint has returned a member list."
     elif snapshot is None:
         state = "up" if cluster.leader else "down"
-        words = f"{cluster.leader or 'Nobody'} leads. A cluster of this size is not judged."
+        words = f"Leader: {cluster.leader or 'none'}. Clusters of this size are not diagnosed."
     else:
         findings = diagnose(snapshot, past_of(cluster, since_s), now.timestamp())
         words = sentence(snapshot, findings)
@@ -244,14 +258,14 @@ def control_line(cluster: Cluster, supposed: Collection[str] = ()) -> ControlLin
     network, broken = wiring.network, lab_faults()
     if unknown := {*supposed} - {link.name for link in network.links}:
         raise InvalidInputError(
-            "without", f"names no link between its switches: {', '.join(sorted(unknown))}"
+            "without", f"is not a link between its switches: {', '.join(sorted(unknown))}"
         )
     if not supposed or snapshot is None:
         return ControlLine(network, broken, supposed, ())
     protection = protected_routes(cluster, wiring)
     choices = (
-        ("Shortest ways", protection is None, shortest_path_routes(network)),
-        ("Protected", protection is not None, protection or arborescence_routes(network)),
+        ("Shortest paths", protection is None, shortest_path_routes(network)),
+        ("Protected routes", protection is not None, protection or arborescence_routes(network)),
     )
     suppositions = [
         Supposition(words, is_now, outlook(_without(network, routes, snapshot, {*supposed, *broken}, is_now)))
@@ -287,7 +301,7 @@ def cluster_past(cluster: Cluster, since: datetime) -> list[Span]:
         *_falls(cluster),
         *alarm_spans(alarm_list(about=f"cluster:{cluster.pk}")),
         *(
-            Span("by hand", "info", one.at.timestamp(), one.at.timestamp(), _act_words(one))
+            Span("Changes", "info", one.at.timestamp(), one.at.timestamp(), _act_words(one))
             for one in AuditEntry.objects.filter(
                 subject=cluster.name, action__startswith="cluster.", at__gte=since
             )
@@ -307,10 +321,10 @@ def _leader_spans(cluster: Cluster, since_s: float) -> Iterator[Span]:
     for (at_s, leader, term), after in pairwise([*changes, [None]]):
         if leader is None:
             yield Span(
-                "not known", "unknown", at_s, after[0], "The portal did not look, or no member answered"
+                "Unknown", "unknown", at_s, after[0], "The portal was not polling, or no member responded"
             )
         elif leader or tells:
-            row, state = (f"{leader} leads", "up") if leader else ("nobody leads", "down")
+            row, state = (f"Leader {leader}", "up") if leader else ("No leader", "down")
             yield Span(row, state, at_s, after[0], "" if term is None else f"term {term}")
 
 
@@ -335,11 +349,11 @@ def _link_spans(cluster: Cluster) -> Iterator[Span]:
             told.discard(event.device_name)
             if not told and name in began:
                 start_s, why = began.pop(name)
-                yield Span(f"{name} fails", "warning", start_s, event.at.timestamp(), why)
+                yield Span(f"Link {name} down", "warning", start_s, event.at.timestamp(), why)
     is_protected = Protection.objects.filter(cluster=cluster).exists()  # else its switches watch no link
     for name, (start_s, why) in began.items():
         lasts = name in control.broken or (is_protected and any(tellers[name]))
-        yield Span(f"{name} fails", "warning", start_s, None if lasts else start_s, why)
+        yield Span(f"Link {name} down", "warning", start_s, None if lasts else start_s, why)
 
 
 def _falls(cluster: Cluster) -> Iterator[Span]:
@@ -349,9 +363,8 @@ def _falls(cluster: Cluster) -> Iterator[Span]:
         start_s = moments[0][0]
         pairs = [" to ".join(pair) for at_s, pair in moments if at_s < start_s + SAME_FALL_S]
         moments = moments[len(pairs) :]
-        yield Span("packets stop", "warning", start_s, start_s, f"from {', '.join(pairs)}")
+        yield Span("Path down", "warning", start_s, start_s, f"from {', '.join(pairs)}")
 
 
 def _act_words(entry: AuditEntry) -> str:
-    verb = entry.action.removeprefix("cluster.").removeprefix("cluster_").replace("_", " ")
-    return f"{verb} by {entry.actor or 'the portal'}"
+    return f"{CHANGES.get(entry.action, entry.action)} by {entry.actor or 'the portal'}"

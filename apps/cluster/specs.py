@@ -68,10 +68,10 @@ def member_spec(device: Device) -> Spec | None:
 def member_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``cluster.member`` in words."""
     if spec is None:
-        return Words("Nothing yet: no cluster has a member at an address of this device")
+        return Words("Idle: no cluster has a member at an address of this device")
     names = dict(Cluster.objects.values_list("pk", "name"))
     told = ", ".join(names.get(one["number"], "a deleted cluster") for one in spec["clusters"])
-    return Words(f"Watches the cluster{pluralize(spec['clusters'])} {told} from its member here")
+    return Words(f"Monitors the local member of the cluster{pluralize(spec['clusters'])} {told}")
 
 
 def switch_spec(device: Device) -> Spec | None:
@@ -86,10 +86,10 @@ def switch_spec(device: Device) -> Spec | None:
 def switch_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``cluster.switch`` in words."""
     if spec is None:
-        return Words("Nothing yet: no cluster whose members it joins is protected")
+        return Words("Idle: no cluster has route protection on this switch")
     names = dict(Cluster.objects.values_list("pk", "name"))
     told = ", ".join(names.get(one["number"], "a deleted cluster") for one in spec["clusters"])
-    return Words(f"Carries the routes between members of {told} around failures")
+    return Words(f"Provides fast-failover routes for {told}")
 
 
 def devices_of(cluster: Cluster) -> set[int]:

@@ -40,17 +40,17 @@ class ProtectForm(forms.Form):
     """How to protect a cluster."""
 
     failures = forms.TypedChoiceField(
-        label="Links that may fail at once",
+        label="Simultaneous link failures",
         choices=[(count, count) for count in range(1, protections.FAILURES_MAX + 1)],
         coerce=int,
         initial=protections.FAILURES,
     )
     extra_ms = forms.FloatField(
-        label="Longest detour in ms",
+        label="Maximum added latency (ms)",
         required=False,
         min_value=0,
         max_value=protections.EXTRA_MS_MAX,
-        help_text="beyond the shortest way, while all links work; empty: any",
+        help_text="Compared with the shortest path, with all links up. Leave empty for no limit.",
     )
 
 

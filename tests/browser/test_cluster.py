@@ -97,5 +97,5 @@ def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone(browser:
 
         cut_repair_undo(page)
         page.get_by_text("As a list").click()
-        for words in ("sw1-sw2 fails", "protect by admin", "unprotect by admin", "leads"):
+        for words in ("Link sw1-sw2 down", "protection applied by admin", "protection removed by admin", "leads"):
             expect(page.locator("#spans-list")).to_contain_text(words)

@@ -101,7 +101,7 @@ def test_onos_tells_its_controllers_but_no_leader() -> None:
         ]
         assert {member.leader_id for member in reading.members} == {""}
         assert {*heard} == {"GET /onos/v1/system", "GET /onos/v1/cluster"}
-        assert "user or password" in cluster_read(urls[:1], Access(), kind="onos").problems[urls[0]]
+        assert "authentication failed" in cluster_read(urls[:1], Access(), kind="onos").problems[urls[0]]
 
 
 def test_opendaylight_tells_all_of_its_log() -> None:

@@ -76,8 +76,8 @@ def _drip(connection: socket.socket) -> None:
         (_says(b"HTTP/1.1 200 OK\r\n\r\n" + b"[" * 10**6), "not etcd"),
         (_says(b"HTTP/1.1 200 OK\r\n\r\n" + b"[" * 10**5), "not etcd"),
         (_says(b"HTTP/1.1 404 No\r\n\r\n<html>"), "not etcd"),
-        (_stay_silent, "no answer"),
-        (_drip, "no answer"),
+        (_stay_silent, "does not respond"),
+        (_drip, "does not respond"),
     ],
     ids=["garbage", "endless", "nested", "web", "silent", "drip"],
 )
@@ -92,7 +92,7 @@ def test_a_member_that_waits_for_the_others() -> None:
         url = f"http://127.0.0.2:{free_port('127.0.0.2')}"
         stack.enter_context(member_run("a", url, peers[0], f"a={peers[0]},b={peers[1]}"))
         wait_until(lambda: "refused" not in _why(url), "it listens", every_s=0.1)
-        assert "start those that are down" in _why(url)
+        assert "start any stopped members" in _why(url)
 
 
 def test_a_host_that_drops_packets() -> None:
@@ -102,13 +102,13 @@ def test_a_host_that_drops_packets() -> None:
             waiting = stack.enter_context(socket.socket())
             waiting.setblocking(False)
             waiting.connect_ex(place)
-        assert "check that the host is up" in _why(f"http://127.0.0.1:{place[1]}")
+        assert "connection timed out" in _why(f"http://127.0.0.1:{place[1]}")
 
 
 def test_nobody_listens() -> None:
-    assert "host name is not known" in _why("http://a..b:2379")
+    assert "host name does not resolve" in _why("http://a..b:2379")
     assert "connection refused" in _why(f"http://127.0.0.1:{free_port()}")
-    assert "host name is not known" in _why("http://no-such-host.invalid:2379")
+    assert "host name does not resolve" in _why("http://no-such-host.invalid:2379")
 
 
 def _tls_options(folder: Path, authority: Authority, certificate: str, key: str) -> tuple[str, ...]:
@@ -126,7 +126,7 @@ def _tls_options(folder: Path, authority: Authority, certificate: str, key: str)
     [
         (-1, "127.0.0.1", True, "has expired"),
         (9, "127.0.0.2", True, "for another address"),
-        (9, "127.0.0.1", False, "signed by no CA"),
+        (9, "127.0.0.1", False, "not signed by a trusted CA"),
     ],
 )
 def test_wrong_certificates_are_named(
@@ -151,7 +151,7 @@ def test_client_certificates(tmp_path: Path) -> None:
         assert "client certificate" in _why(member.url, Access(authority.pem, *stranger.issue()))
         assert "client certificate" in _why(member.url, Access(authority.pem, *authority.issue(days=-1)))
         assert "https://" in _why(member.url.replace("https", "http"))
-    with pytest.raises(ValueError, match="belong together"):
+    with pytest.raises(ValueError, match="PEM format, match"):
         tls_context(Access(authority.pem, certificate, stranger.issue()[1]))
     with pytest.raises(ValueError, match="CA certificate"):
         tls_context(Access("no certificate"))
@@ -162,7 +162,7 @@ def test_a_certificate_for_servers_only_breaks_the_gateway(tmp_path: Path) -> No
     options = _tls_options(tmp_path, authority, *authority.issue(uses=(ExtendedKeyUsageOID.SERVER_AUTH,)))
     access = Access(authority.pem, *authority.issue())
     with etcd_run("a", options=options, access=access, is_led=False) as (member,):
-        assert "valid for clients too" in _why(member.url, access)
+        assert "also valid for clients" in _why(member.url, access)
 
 
 def test_users_and_client_certificates_at_once(tmp_path: Path) -> None:
@@ -172,7 +172,7 @@ def test_users_and_client_certificates_at_once(tmp_path: Path) -> None:
     with etcd_run("a", options=options, access=nameless) as (member,):
         _users_on(member, tls_context(nameless))
         assert [one.problem for one in cluster_read([member.url], nameless).members] == [""]
-        assert "enter one without" in _why(member.url, Access(authority.pem, *authority.issue()))
+        assert "use one without" in _why(member.url, Access(authority.pem, *authority.issue()))
 
 
 def _users_on(member: Etcd, context: ssl.SSLContext | None = None) -> None:
@@ -189,7 +189,7 @@ def test_user_and_password() -> None:
             (told,) = cluster_read([url], Access(user="root", password="right")).members
             assert (told.problem, told.url) == ("", url)
             assert (told.has_pre_vote, told.election_timeout_ms) == (False, 600)
-            assert "refuses user or password" in _why(url, Access(user="root", password="wrong"))
+            assert "authentication failed" in _why(url, Access(user="root", password="wrong"))
             assert "user name is empty" in _why(url)
 
 
@@ -228,10 +228,10 @@ def test_members_come_and_go() -> None:
         members[2].process.wait(PATIENCE_S)  # it stops by itself
         reading = cluster_read(urls, Access(), before)
         assert {member.name for member in reading.members} == {"a", "b"}
-        assert "if its member was removed, remove it here too" in reading.problems[urls[2]]
+        assert "if the member was removed, remove this endpoint too" in reading.problems[urls[2]]
         cut_off = cluster_read(urls, Access(), before, {urls[2]: last_word})
         assert {member.name for member in cut_off.members} == {"a", "b"}
-        assert "removed from the cluster but runs on" in cut_off.problems[urls[2]]
+        assert "removed from the cluster but is still running" in cut_off.problems[urls[2]]
 
 
 def _is_refused(member: Etcd, path: str, body: object) -> bool:
@@ -267,14 +267,14 @@ def test_learners_answer_and_new_members_are_waited_for() -> None:
 
             wait_until(answers, "the learner answers", every_s=0.2)
             assert learner().leader_id
-            assert "enter the addresses of all members" in _why(url)
+            assert "add all their endpoints" in _why(url)
 
 
 def test_wrong_ports_of_etcd_and_a_gateway_that_is_off() -> None:
     with etcd_run("a") as (member,):
         peer = member.post("/v3/cluster/member/list", {})["members"][0]["peerURLs"][0]
-        assert "enter its port for clients" in _why(peer)
-        assert "does not speak TLS" in _why(member.url.replace("http", "https"))
+        assert "use the client port" in _why(peer)
+        assert "does not use TLS" in _why(member.url.replace("http", "https"))
     with etcd_run("a", options=("--enable-grpc-gateway=false",), is_led=False) as (member,):
         assert "set enable-grpc-gateway to true" in _why(member.url)
     with etcd_run("a", options=("--host-whitelist", "etcd.example"), is_led=False) as (member,):
@@ -306,7 +306,7 @@ def test_members_that_send_clients_to_their_own_host() -> None:
 
         wait_until(lambda: len(problems()) == 2, "a tells of both", every_s=0.2)
         assert problems()["a"] == ""
-        assert "http://localhost:2379, which only its own host can" in problems()["b"]
+        assert "the loopback URL http://localhost:2379" in problems()["b"]
 
 
 def test_writes_are_tried_and_change_nothing() -> None:
@@ -347,7 +347,7 @@ def test_a_write_that_finds_no_quorum_ends_in_time() -> None:
         assert _refusal(url) == ""
         told = endpoint_ask("etcd", url, Access(), tls_context(Access()))
         members[1].process.send_signal(signal.SIGSTOP)
-        assert "no write is answered" in _refusal(url, told)
+        assert "a test write timed out" in _refusal(url, told)
         wait_until(
             lambda: not cluster_read([url], Access()).members[0].leader_id, "nobody leads", every_s=0.2
         )

@@ -48,7 +48,7 @@ def test_ovsdb_from_afar_keeps_members_that_fall_silent() -> None:
         servers[1].kill()
         clusters_read()
         assert row.members.count() == 3
-        assert "check that OVSDB runs" in row.members.get(url=servers[1].url).problem
+        assert "check that OVSDB is running" in row.members.get(url=servers[1].url).problem
         assert cluster_line(cluster_list().get()).state == "degraded"
 
 
@@ -89,15 +89,15 @@ def test_onos_raises_no_alarm_for_a_leader_that_it_never_tells() -> None:
         clusters_read()
         line = cluster_line(cluster_list().get())
         assert line.state == "up"
-        assert line.sentence == "Who leads is not told, and all 3 members reach each other."
+        assert line.sentence == "The leader is not reported, and all 3 members are connected."
         cut |= {"127.0.0.3", "127.0.0.4"}
         clusters_read()
         findings = cluster_line(cluster_list().get()).findings
-        assert "The way between onos-3 and onos-4 is cut." in [finding.says for finding in findings]
+        assert "The path between onos-3 and onos-4 is down." in [finding.says for finding in findings]
     assert not Alarm.objects.exists()
     page = session_client("viewer").get("/cluster/").content.decode()
     assert "nobody" not in page
-    assert "not tried on a real one" in page
+    assert "untested on a real controller" in page
 
 
 @pytest.mark.parametrize(("terms", "kind"), [(True, "stale-log deadlock"), (False, "no leader")])
@@ -143,4 +143,4 @@ def test_patience_is_compared_with_measured_round_trips() -> None:
     (found,) = (
         one for one in cluster_line(cluster_list().get()).findings if one.kind == "dangerous settings"
     )
-    assert "200 ms without a leader, but packets take up to 30 ms" in found.says
+    assert "200 ms, but the RTT is up to 30 ms" in found.says

@@ -53,7 +53,7 @@ def test_from_afar_each_server_tells_of_itself(servers: list[Server]) -> None:
     )
     alone = _read([servers[1].url])
     assert alone.members == ()
-    assert "only of itself" in alone.problems[servers[1].url]
+    assert "does not list the other members" in alone.problems[servers[1].url]
 
 
 def test_from_beside_one_server_all_are_found(servers: list[Server], monkeypatch: pytest.MonkeyPatch) -> None:
@@ -82,7 +82,7 @@ def test_tls_asks_for_the_right_authority_not_for_names(tmp_path: Path) -> None:
         plain = urls[0].replace("ssl", "tcp")
         assert len(_read(urls, Access(authority.pem, certificate, key)).members) == 2
         assert "client certificate" in _read(urls, Access(authority.pem)).problems[urls[0]]
-        assert "signed by no CA" in _read(urls, Access(Authority().pem)).problems[urls[0]]
+        assert "not signed by a trusted CA" in _read(urls, Access(Authority().pem)).problems[urls[0]]
         assert "ssl:" in _read([plain]).problems[plain]
 
 
@@ -192,7 +192,7 @@ def test_a_server_that_comes_back_deposes_the_leader_unless_all_wait_for_longer(
                 "it is named",
                 every_s=0.1,
             )
-            assert "wait longer than networks are away" in repairs(read())[-1].says
+            assert "above the longest expected outage" in repairs(read())[-1].says
         assert _term(read()) > _term(before)
 
         leader = next(one for one in servers if "Role: leader" in one.status())

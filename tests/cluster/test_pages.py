@@ -28,7 +28,7 @@ def page(cluster: Cluster, **query: Any) -> str:
 
 def test_links_cut_in_thought_part_members_only_without_protection(cluster: Cluster) -> None:
     now, protected = control_line(cluster, CUTS).suppositions
-    assert (now.routes, now.is_now, protected.is_now) == ("Shortest ways", True, False)
+    assert (now.routes, now.is_now, protected.is_now) == ("Shortest paths", True, False)
     assert (now.outlook.leaders, now.outlook.refused) == (
         [f"ctl-{number}" for number in range(2, 6)],
         ["ctl-1"],
@@ -41,15 +41,15 @@ def test_links_cut_in_thought_part_members_only_without_protection(cluster: Clus
 
     protection_apply(cluster=cluster, actor=user_make("o", "operator"))
     now, shortest = control_line(cluster, CUTS).suppositions
-    assert (now.routes, now.is_now, now.outlook.refused) == ("Protected", True, [])
-    assert (shortest.routes, shortest.outlook.refused) == ("Shortest ways", ["ctl-1"])
+    assert (now.routes, now.is_now, now.outlook.refused) == ("Protected routes", True, [])
+    assert (shortest.routes, shortest.outlook.refused) == ("Shortest paths", ["ctl-1"])
     assert control_line(cluster).suppositions == ()
 
     client, url = session_client("viewer", name="v"), f"/api/v1/cluster/clusters/{cluster.pk}/what-if/"
     told = client.get(url, {"without": CUTS}).json()
     assert [(one["routes"], one["outlook"]["refused"]) for one in told] == [
-        ("Protected", []),
-        ("Shortest ways", ["ctl-1"]),
+        ("Protected routes", []),
+        ("Shortest paths", ["ctl-1"]),
     ]
     refused = client.get(url, {"without": "fiber"})
     assert (refused.status_code, "fiber" in refused.content.decode()) == (400, True)
@@ -63,7 +63,7 @@ def rows_of(cluster: Cluster) -> list[tuple[str, float, float | None]]:
     return [
         (span.row, round(span.start_s - first_s), None if span.end_s is None else round(span.end_s - first_s))
         for span in spans
-        if span.end_s != first_s and span.row != "by hand"
+        if span.end_s != first_s and span.row != "Changes"
     ]
 
 
@@ -93,15 +93,15 @@ def test_what_nobody_saw_is_not_known(cluster: Cluster, monkeypatch: pytest.Monk
     read(610, "", "timed out")  # no member answers
     read(615, "ctl-2")
     assert rows_of(cluster) == [
-        ("ctl-1 leads", 0, 5),
-        ("not known", 5, 605),
-        ("ctl-1 leads", 605, 610),
-        ("not known", 610, 615),
-        ("ctl-2 leads", 615, None),
+        ("Leader ctl-1", 0, 5),
+        ("Unknown", 5, 605),
+        ("Leader ctl-1", 605, 610),
+        ("Unknown", 610, 615),
+        ("Leader ctl-2", 615, None),
     ]
     read(620, "ctl-2")
     monkeypatch.undo()  # an hour later, and no worker runs
-    assert rows_of(cluster)[-2:] == [("ctl-2 leads", 615, 620), ("not known", 620, None)]
+    assert rows_of(cluster)[-2:] == [("Leader ctl-2", 615, 620), ("Unknown", 620, None)]
     line = cluster_line(cluster_list().get())
     assert (line.state, line.may_lead_longer, len(past_of(line.cluster).led)) == ("unknown", True, 2)
 
@@ -136,18 +136,18 @@ def test_links_alarms_and_people_stand_on_the_same_axis(cluster: Cluster) -> Non
     since = timezone.now() - timedelta(minutes=10)
     spans = cluster_past(cluster, since)
     assert [(one.row, one.end_s and round(one.end_s - one.start_s), one.says) for one in spans] == [
-        ("not known", None, "The portal did not look, or no member answered"),
-        ("sw1-sw2 fails", 10, "blackhole"),
-        ("sw1-sw4 fails", None, "loses packets"),
-        ("A controller cluster has no leader", None, "control"),
-        ("by hand", 0, "protect by olga"),
-        ("by hand", 0, "create by the portal"),
+        ("Unknown", None, "The portal was not polling, or no member responded"),
+        ("Link sw1-sw2 down", 10, "blackhole"),
+        ("Link sw1-sw4 down", None, "loses packets"),
+        ("Cluster has no leader", None, "control"),
+        ("Changes", 0, "protection applied by olga"),
+        ("Changes", 0, "cluster added by the portal"),
     ]
     rows = on_axis(spans, now_s - 100, now_s).rows
-    assert [(bar.left, bar.width) for bar in rows["sw1-sw2 fails"]] == [("40.00%", "10.00%")]
+    assert [(bar.left, bar.width) for bar in rows["Link sw1-sw2 down"]] == [("40.00%", "10.00%")]
     shown = page(cluster, minutes=10)
-    assert "protect by olga" in shown
-    assert "sw1-sw4 fails" in shown
+    assert "protection applied by olga" in shown
+    assert "Link sw1-sw4 down" in shown
     told = session_client("viewer", name="v").get(f"/api/v1/cluster/clusters/{cluster.pk}/past/").json()
     assert [span["row"] for span in told] == [span.row for span in spans]
 

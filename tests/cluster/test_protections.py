@@ -58,7 +58,7 @@ def test_a_plan_is_previewed_applied_and_taken_back(cluster: Cluster) -> None:
 def test_the_page_previews_applies_tells_of_an_old_plan_and_undoes(cluster: Cluster) -> None:
     client, url = session_client("operator"), f"/cluster/{cluster.pk}/protection/"
     page = client.get(url, {"failures": 1}).content.decode()
-    assert "Whichever link fails, members that still have a way to each other reach each other" in page
+    assert "After any single link failure, members stay connected if a physical path remains" in page
     assert client.post(url, {"failures": 2, "extra_ms": ""}).status_code == 302
     assert "0 of 6 switches carry it so far" in client.get("/cluster/").content.decode()
     ClusterMember.objects.get(name="ctl-5").delete()
@@ -134,7 +134,7 @@ def test_members_relay_between_others_until_that_is_taken_back(cluster: Cluster)
     client, url = session_client("operator"), f"/api/v1/cluster/clusters/{cluster.pk}/"
     offered = client.get(f"{url}state/").json()["repairs"][1]
     assert offered["kind"] == "relay over members"
-    assert offered["says"].endswith("Then: ctl-1 leads, and all 5 members reach each other.")
+    assert offered["says"].endswith("Expected result: ctl-1 is the leader, and all 5 members are connected.")
     assert client.post(f"{url}relays/").json()["relays"] == [["ctl-1", "ctl-2", "ctl-3"]]
     marked_reconcile()
     told = DesiredState.objects.filter(role="cluster.member").values_list("device__name", "spec")
@@ -201,11 +201,11 @@ def without_members() -> None:
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        (without_members, "the cluster has to answer once"),
-        (without_roles, "give the role cluster.switch to the devices between its members"),
-        (without_network, "Enter the interface of a switch that is in one network with ctl-3 (10.30.3.10)"),
-        (without_links, "Enter the links that lead from sw-1 to sw-5"),
-        (with_a_name, "Member ctl-2 is known as two.example: routes need its IPv4 address"),
+        (without_members, "the cluster has not responded"),
+        (without_roles, "add the devices between its members with the role cluster.switch"),
+        (without_network, "Add a switch interface with an address in the subnet of ctl-3 (10.30.3.10)"),
+        (without_links, "Add the links that connect sw-1 to sw-5"),
+        (with_a_name, "Member ctl-2 has the address two.example: routes need an IPv4 address"),
     ],
 )
 def test_what_is_missing_is_said(cluster: Cluster, change: Any, words: str) -> None:
@@ -227,5 +227,5 @@ def test_a_link_without_addresses_is_left_out_with_a_hint(cluster: Cluster) -> N
         .json()
     )
     assert plan["hints"] == [
-        "Link sw1-sw2 is left out: give sw-1:to-sw-2 and sw-2:to-sw-1 IPv4 addresses in one network"
+        "Link sw1-sw2 is ignored: give sw-1:to-sw-2 and sw-2:to-sw-1 IPv4 addresses in the same subnet"
     ]

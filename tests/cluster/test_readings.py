@@ -54,7 +54,7 @@ def test_a_cluster_loses_a_member_then_its_leader_then_answers_no_more() -> None
     clusters_read()
     assert _lasting(row) == {"cluster.silent"}
     state = client.get(f"{URL}{row.pk}/state/").json()
-    assert (state["state"], state["sentence"][:18]) == ("unknown", "No member answers.")
+    assert (state["state"], state["sentence"][:18]) == ("unknown", "No member responds.")
 
 
 def test_a_cluster_of_two_stops_when_either_fails() -> None:
@@ -73,8 +73,8 @@ def test_a_cluster_of_two_stops_when_either_fails() -> None:
             return told
 
         wait_until(lambda: state()["state"] == "down", "nobody leads", every_s=0.2)
-        assert "Clients of 東京 are refused" in state()["sentence"]
-        assert "no answer from b. Start it if it is down." in state()["sentence"]
+        assert "Client requests to 東京 fail" in state()["sentence"]
+        assert "no response from b. Check that it is running." in state()["sentence"]
 
 
 def test_a_full_database_refuses_clients_while_somebody_leads() -> None:
@@ -96,8 +96,7 @@ def test_a_full_database_refuses_clients_while_somebody_leads() -> None:
         line = cluster_line(cluster_list().get())
         assert (line.state, line.findings[0].kind) == ("down", "writes refused")
         assert line.sentence == (
-            "Clients of a cannot write: the database is full. "
-            "Compact and defragment it, then run etcdctl alarm disarm."
+            "Writes to a fail: the database is full. Compact and defragment it, then run etcdctl alarm disarm."
         )
     answer = client.post(
         URL,
@@ -123,7 +122,7 @@ def test_secrets_go_in_and_never_come_out() -> None:
         "client_certificate": certificate,
     }
     refused = client.post("/admin/cluster/cluster/add/", fields)
-    assert "belong together" in refused.content.decode()
+    assert "PEM format, match" in refused.content.decode()
     secrets = {"client_key": key, "user": "root", "password": " s3cret "}
     assert client.post("/admin/cluster/cluster/add/", fields | secrets).status_code == 302
     row = Cluster.objects.get()

@@ -82,7 +82,7 @@ def test_agents_find_the_members_and_tell_who_reaches_whom() -> None:
         assert [spec["clusters"][0]["tries_writes"] for spec in specs if spec] == [True] * 3
         _take(contexts)
         state = client.get(f"{ENTER}{row['id']}/state/").json()
-        assert state["sentence"].endswith("leads, and all 3 members reach each other.")
+        assert state["sentence"].endswith("is the leader, and all 3 members are connected.")
         assert {path["state"] for path in state["paths"]} == {"up"}
         assert len(state["paths"]) == 6
         assert "Who reaches whom" in client.get("/cluster/").content.decode()
@@ -193,7 +193,10 @@ def test_operator_moves_the_leader_to_who_reaches_all() -> None:
         assert (offered["kind"], offered["leader"]) == ("move the leader", heir)
         move_url = f"{ENTER}{cluster.pk}/leader/"
         refused = client.post(move_url, {"leader": cut}, content_type="application/json")
-        assert (refused.status_code, f"only {heir} would help now" in refused.content.decode()) == (400, True)
+        assert (
+            refused.status_code,
+            f"only a transfer to {heir} would help now" in refused.content.decode(),
+        ) == (400, True)
         asked = client.post(move_url, {"leader": heir}, content_type="application/json")
         assert asked.status_code == 200, asked.content
         _take(_agents_run([*devices.values()]))

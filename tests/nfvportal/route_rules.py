@@ -145,6 +145,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/cluster/clusters/{pk}/gameday/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/cluster/clusters/{pk}/state/": READ,
     "/api/v1/cluster/clusters/{pk}/past/": READ,
+    "/api/v1/cluster/clusters/{pk}/history/": READ,
     "/api/v1/cluster/clusters/{pk}/what-if/": {"GET": Rule(VIEWER, 400)},
     "/api/v1/cluster/clusters/{pk}/leader/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/cluster/clusters/{pk}/automatic/": {"POST": Rule(OPERATOR, 400)},

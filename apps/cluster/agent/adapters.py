@@ -93,7 +93,7 @@ def leader_move(kind: str, url: str, access: Access, context: ssl.SSLContext, me
     """Have the leader at a URL hand over to another member; return why it did not, empty: it did."""
     move = ADAPTERS[kind].move
     if move is None:
-        return f"{ADAPTERS[kind].product} cannot be asked for that"
+        return f"{ADAPTERS[kind].product} does not support leadership transfer"
     told = _talk(kind, url, context, lambda connected: move(connected, url, access, member_id))
     return told if isinstance(told, str) else ""
 

@@ -18,10 +18,10 @@ ANSWER_MAX_BYTES: Final = 256_000
 ENCRYPTED: Final = ("https", "ssl")
 # What OpenSSL finds wrong with a certificate (X509_V_ERR_*) -> what an operator can do.
 CERTIFICATE_WORDS: Final = {
-    9: "its certificate is not valid yet: compare the clocks there and here",
+    9: "its certificate is not valid yet: check the clocks of the member and the portal",
     10: "its certificate, or the CA that signed it, has expired: renew it",
-    62: "its certificate is for another host name: enter the name it was made for, or renew it",
-    64: "its certificate is for another address: enter the name it was made for, or renew it",
+    62: "its certificate is for another host name: use a name from the certificate, or reissue it",
+    64: "its certificate is for another address: use a name from the certificate, or reissue it",
 }
 
 
@@ -42,7 +42,7 @@ def tls_context(access: Access) -> ssl.SSLContext:
     try:
         context = ssl.create_default_context(cadata=access.ca_certificate or None)
     except (ssl.SSLError, ValueError) as error:
-        raise ValueError("the CA certificate is not one in PEM form") from error
+        raise ValueError("the CA certificate is not in PEM format") from error
     if access.client_certificate:
         # OpenSSL takes a file only: this one is in memory, so that the key never is on a disk.
         with os.fdopen(os.memfd_create("client"), "w") as file:
@@ -53,7 +53,7 @@ def tls_context(access: Access) -> ssl.SSLContext:
                 context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
             except (ssl.SSLError, ValueError) as error:
                 raise ValueError(
-                    "client certificate and key must be in PEM form, belong together, and have no password"
+                    "client certificate and key must be in PEM format, match, and have no passphrase"
                 ) from error
     return context
 
@@ -90,7 +90,7 @@ def member_ask(url: str, context: ssl.SSLContext, talk: Talk, *, product: str, p
 
 def not_one(product: str) -> str:
     """Say that something else answers."""
-    return f"something answers there, but it is not {product}: check the port"
+    return f"the service at this address is not {product}: check the port"
 
 
 def _connect(url: str, context: ssl.SSLContext, port: int) -> socket.socket:
@@ -123,31 +123,31 @@ def _words(error: Exception, product: str, is_encrypted: bool) -> str:
     """Return why nobody answered, and what to do."""
     match error:
         case ssl.SSLCertVerificationError():
-            other = "its certificate is signed by no CA that is entered or trusted here: enter the one that signed it"
+            other = "its certificate is not signed by a trusted CA: configure the CA certificate"
             return CERTIFICATE_WORDS.get(error.verify_code, other)
         case ssl.SSLError() if "ALERT" in str(error):
-            return "it refuses our client certificate: enter one that its CA signed for clients and that is still valid"
+            return "it rejects the client certificate: configure a valid one that its CA issued for clients"
         case ssl.SSLError():
-            return "it does not speak TLS: enter its address without TLS, or turn TLS on there"
+            return "it does not use TLS: configure an endpoint without TLS, or enable TLS on the member"
         case ConnectionRefusedError():
-            return f"connection refused: nothing listens there; check that {product} runs, at this address and port"
+            return f"connection refused: check that {product} is running and listens on this address and port"
         case UnreachedError():
-            return f"no connection within {ANSWER_WITHIN_S:.0f} s: check that the host is up, and firewalls between"
+            return f"connection timed out after {ANSWER_WITHIN_S:.0f} s: check the host and any firewalls on the path"
         case TimeoutError():
             return (
-                f"it takes connections, but there is no answer within {ANSWER_WITHIN_S:.0f} s: "
-                "it may be waiting for other members, so start those that are down; else its log tells more"
+                f"it accepts connections but does not respond within {ANSWER_WITHIN_S:.0f} s: "
+                "it may be waiting for a quorum, so start any stopped members, or check its log"
             )
         case socket.gaierror():
-            return "its host name is not known: check the name and the portal's DNS"
+            return "its host name does not resolve: check the name and DNS"
         case http.client.RemoteDisconnected() | ConnectionResetError() | BrokenPipeError():
             cure = (
-                "enter a client certificate, or another port (etcd: the one of --listen-client-http-urls, if it is set)"
+                "configure a client certificate, or another port (etcd: that of --listen-client-http-urls, if set)"
                 if is_encrypted
-                else "enter its address with TLS (https:// or ssl:)"
+                else "configure a TLS endpoint (https:// or ssl:)"
             )
-            return f"it closes the connection without an answer: {cure}"
+            return f"it closes the connection without a response: {cure}"
         case OSError():
-            return f"it cannot be reached ({error.strerror or error}): check the routes there and back"
+            return f"it is unreachable ({error.strerror or error}): check the routes in both directions"
         case _:
             return not_one(product)

@@ -32,19 +32,19 @@ NO_CHANGE: Final = {
 # What etcd calls an alarm -> why it takes no writes, and what helps.
 ALARMS: Final = {
     "NOSPACE": "the database is full. Compact and defragment it, then run etcdctl alarm disarm",
-    "CORRUPT": "members hold different data. Remove the one that etcdctl alarm list names, add it empty, "
+    "CORRUPT": "members have inconsistent data. Remove the one that etcdctl alarm list names, re-add it empty, "
     "then run etcdctl alarm disarm",
 }
 # What the gateway answers instead of JSON -> what an operator can do.
 GATEWAY_WORDS: Final = {
-    "Host header was unrecognized": "it takes only names of its --host-whitelist: enter its address with one of those",
-    "CommonName of client": "it takes no client certificate with a CommonName while it has users: enter one without",
+    "Host header was unrecognized": "it accepts only names in its --host-whitelist: use one in the endpoint",
+    "CommonName of client": "its authentication rejects client certificates with a CommonName: use one without",
 }
 NO_GATEWAY: Final = (
-    "etcd answers there, but tells nothing: enter its port for clients, mostly 2379; "
-    "if it is that one, set enable-grpc-gateway to true and restart it"
+    "etcd responds, but not with its HTTP gateway: use the client port, usually 2379; "
+    "if this is the client port, set enable-grpc-gateway to true and restart it"
 )
-GRPC_ONLY: Final = "it speaks only gRPC at this port: enter the one of --listen-client-http-urls"
+GRPC_ONLY: Final = "this port serves only gRPC: use the port of --listen-client-http-urls"
 
 
 def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]:
@@ -88,11 +88,11 @@ def write(connected: socket.socket, url: str, access: Access) -> Mapping[str, An
     try:
         status, content = Web(connected, url, WRITES, {}).ask("POST", "/v3/kv/txn", NO_CHANGE)
     except TimeoutError:
-        why = f"no write is answered within {WRITE_WITHIN_S} s. Look for slow disks and lost packets among the members"
+        why = f"a test write timed out after {WRITE_WITHIN_S} s. Check for slow disks and packet loss between members"
         return {"refuses": why}
     why = "" if status == http.client.OK else str(json.loads(content)["error"])[:200]
     is_taken = not why or "permission denied" in why or "user name is empty" in why
-    return {"refuses": "" if is_taken else f"etcd says {why}"}
+    return {"refuses": "" if is_taken else f"etcd reports {why}"}
 
 
 def _members(web: Web) -> Any:
@@ -182,13 +182,13 @@ def _ask(web: Web, method: str, path: str, body: object) -> Any:
             raise RefusedError(words)
     why = str(json.loads(content)["error"])[:200]
     if "invalid user ID or password" in why:
-        raise RefusedError("it refuses user or password: enter them again")
+        raise RefusedError("authentication failed: check the user name and password")
     if status == http.client.SERVICE_UNAVAILABLE and not why.startswith("etcdserver"):
         raise RefusedError(
-            f"its gateway does not reach etcd itself ({why}): "
-            "renew its certificate so that it is valid for clients too (extendedKeyUsage clientAuth)"
+            f"its HTTP gateway cannot connect to etcd ({why}): "
+            "reissue its certificate so that it is also valid for clients (extendedKeyUsage clientAuth)"
         )
-    raise RefusedError(f"it refuses to tell ({why}): enter a user who may read its status")
+    raise RefusedError(f"the status request was denied ({why}): configure a user who may read the status")
 
 
 def _member(row: Mapping[str, Any]) -> MemberReading:

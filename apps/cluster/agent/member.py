@@ -161,7 +161,7 @@ class _Watch:
     def __init__(self, spec: MemberSpec, context: RoleContext) -> None:
         self._spec = spec
         self._context = context
-        self._told: Told = "it has not been asked yet"
+        self._told: Told = "it has not been polled yet"
         now_s = time.monotonic()
         start = Start(time.time_ns(), secrets.randbits(60), secrets.randbits(16))
         self._paths = {name: PathWatch(spec.key, spec.member, name, start, now_s) for name, _ in spec.peers}
@@ -195,7 +195,7 @@ class _Watch:
         if why := await asyncio.to_thread(
             leader_move, spec.kind, spec.url, spec.access, self._tls, str(heir)
         ):
-            raise InvalidInputError("heirs", f"{self._spec.member} goes on leading: {why}")
+            raise InvalidInputError("heirs", f"{self._spec.member} is still the leader: {why}")
 
     async def _repeat(self, work: Callable[[], Awaitable[None]]) -> None:
         """Do one thing again and again; a failure costs one round."""
@@ -203,7 +203,7 @@ class _Watch:
             try:
                 await work()
             except Exception:
-                logger.exception("a look at %s failed", self._spec.member)
+                logger.exception("monitoring of %s failed", self._spec.member)
                 await asyncio.sleep(REPORT_EVERY_S)
 
     async def _ask(self) -> None:

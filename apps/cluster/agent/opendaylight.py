@@ -32,7 +32,7 @@ def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]
     shards = [str(name) for name in _read(web, MANAGER)["LocalShards"]]
     shard = next((name for name in shards if name.endswith(SHARD)), None)
     if shard is None:
-        raise RefusedError("it has no shard default of the configuration: only that one is watched")
+        raise RefusedError("it has no default configuration shard, which is the only one monitored")
     told = _read(web, f"{BEANS}Shards,name={shard}")
     return {name: told.get(name) for name in TOLD}
 
@@ -86,6 +86,8 @@ def _read(web: Web, path: str) -> Mapping[str, Any]:
     """Return the attributes of one bean; Jolokia's own status stands beside them."""
     told = web.get(path)
     if told["status"] != http.client.OK:
-        raise RefusedError(f"Jolokia refuses to tell (status {told['status']}): has the controller started?")
+        raise RefusedError(
+            f"the Jolokia request failed (status {told['status']}): check that the controller has started"
+        )
     value: Mapping[str, Any] = told["value"]
     return value

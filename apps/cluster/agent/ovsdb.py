@@ -39,11 +39,9 @@ def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]
     result = _call(connected, "transact", SELECT)
     rows = [row for row in result[0]["rows"] if row["model"] == "clustered"]
     if not rows:
-        raise RefusedError("it serves no clustered database: nothing to watch here")
+        raise RefusedError("it serves no clustered database: check the port")
     if len(rows) > 1:
-        raise RefusedError(
-            "it serves several clustered databases: give each a server of its own, as OVN does"
-        )
+        raise RefusedError("it serves several clustered databases: run one server per database, as OVN does")
     return {"database": rows[0], "status": _status(rows[0]["name"], rows[0]["sid"][1])}
 
 

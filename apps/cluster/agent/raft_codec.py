@@ -113,7 +113,7 @@ def _decode_entries(data: bytes) -> tuple[Entry, ...]:
         index, term, what, size = _ENTRY.unpack_from(data, at)
         at += _ENTRY.size + size
         if at > len(data):
-            raise ValueError("An entry is cut off.")
+            raise ValueError("An entry is truncated.")
         body = data[at - size : at]
         members = tuple(json.loads(body)) if what == _MEMBERS else None
         entries.append(Entry(index, term, body if what == _COMMAND else None, members))

@@ -98,7 +98,7 @@ class RaftDisk:
             is_damaged = _body_at(data, at) is not None
         if is_damaged:
             raise DamagedLogError(
-                f"{self._path} is damaged at byte {torn_at}. Remove this member, add it anew."
+                f"{self._path} is damaged at byte {torn_at}. Remove this member and add it again."
             )
 
     def _rewrite(self) -> None:

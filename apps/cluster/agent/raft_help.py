@@ -101,6 +101,4 @@ class Help:
 
     def _give_up(self, step: Step, error: OSError) -> None:
         self.faults[step] = str(error.strerror)
-        logger.warning(
-            "%s goes on without the kernel's help for %s: %s.", self._wire.name, step, error.strerror
-        )
+        logger.warning("%s continues without the eBPF offload %s: %s.", self._wire.name, step, error.strerror)

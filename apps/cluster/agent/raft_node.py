@@ -1,9 +1,9 @@
-"""A member of a Raft cluster on a real network and disk: carries out what ``Raft`` decides, and serves the map.
+"""Run one member of a Raft cluster that serves the replicated map.
 
     python -m apps.cluster.agent.raft_node 192.0.2.1:4750 FOLDER KEYFILE 192.0.2.1:4750 192.0.2.2:4750 ...
 
-Whatever has arrived is decided together, stored by one fsync, and then answered. With
-``--kernel copies --kernel quorum`` the kernel takes work off a leader: see ``raft_help.py``.
+Pending messages are processed as a batch, stored with one fsync, and then acknowledged.
+``--kernel copies --kernel quorum`` offloads part of the leader's work to eBPF programs.
 """
 
 import asyncio
@@ -144,7 +144,7 @@ class RaftNode:
                 self.disk.save(changes)
             except OSError as error:
                 self.fault = f"This member cannot store its log: {error.strerror}."
-                logger.error("%s Make room and start it again.", self.fault)
+                logger.error("%s Free disk space and restart it.", self.fault)
                 return
             self._do(actions[first:])
         if self.server.applied_index >= self.disk.state.snapshot.index + self._compact_every:
@@ -190,7 +190,7 @@ class RaftNode:
             if isinstance(wish, ChangeMembers):
                 self._answer([Answer(client, {"id": request["id"], "members": self.server.members})])
             return wish._replace(by_lease=self._by_lease) if isinstance(wish, Read) else wish
-        why = self.fault or "This member does not lead."
+        why = self.fault or "This member is not the leader."
         leader = None if self.fault else self.machine.leader
         self._answer([Answer(client, {"id": request.get("id"), "leader": leader, "why": why})])
         return None
@@ -229,10 +229,14 @@ async def serve(chosen: Namespace) -> None:
 if __name__ == "__main__":
     parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
     parser.add_argument("name", help="address and port of this member")
-    parser.add_argument("folder", type=Path, help="its own directory")
-    parser.add_argument("key_file", type=Path, help="64 hexadecimal digits, the same for all members")
-    parser.add_argument("members", nargs="*", help="the first members of a new cluster, this one too")
+    parser.add_argument("folder", type=Path, help="data directory of this member")
+    parser.add_argument("key_file", type=Path, help="file with the shared key: 64 hexadecimal digits")
+    parser.add_argument("members", nargs="*", help="initial members of a new cluster, including this one")
     parser.add_argument(
-        "--kernel", type=Step, action="append", default=[], help="copies or quorum; or give both"
+        "--kernel",
+        type=Step,
+        action="append",
+        default=[],
+        help="eBPF offload: copies or quorum; may be repeated",
     )
     asyncio.run(serve(parser.parse_args()))

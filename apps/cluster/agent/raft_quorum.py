@@ -168,7 +168,7 @@ class Quorum:
 
     def __init__(self, name: str, key: bytes, start: int, term: int, members: Sequence[str]) -> None:
         if sys.byteorder != "little":
-            raise OSError(0, "not on this processor")
+            raise OSError(0, "requires a little-endian CPU")
         self.term, self.members = term, members
         self._peers = [member for member in members if member != name]
         needed = len(members) // 2 + (name not in members)

@@ -13,12 +13,14 @@ from apps.cluster.agent.adapters import answer_of, endpoint_ask, tls_of, write_t
 from apps.cluster.agent.connection import ENCRYPTED
 from apps.cluster.agent.values import Access, Answer, MemberReading, Reading, Told
 
-ALONE: Final = "it tells only of itself: enter the addresses of all members, or run an agent on one's device"
-REMOVED: Final = "it was removed from the cluster but runs on: stop it, and remove it here"
+ALONE: Final = (
+    "it does not list the other members: add all their endpoints, or enrol an agent on a member's host"
+)
+REMOVED: Final = "it was removed from the cluster but is still running: stop it and remove its endpoint"
 # Who is silent there may be gone for good.
-NO_MEMBER: Final = "No member has this address: if its member was removed, remove it here too"
-ADVERTISED: Final = "correct what it advertises to clients, or enter its address here"
-OWN_HOST: Final = f"it tells clients to come to {{}}, which only its own host can: {ADVERTISED}"
+NO_MEMBER: Final = "No member has this address: if the member was removed, remove this endpoint too"
+ADVERTISED: Final = "correct its advertised client URL, or add its address to the endpoints"
+OWN_HOST: Final = f"it advertises the loopback URL {{}}: {ADVERTISED}"
 
 
 def cluster_read(
@@ -49,7 +51,7 @@ def cluster_read(
 
     def ask(url: str) -> Answer | str:
         if is_encrypted and not url.startswith(ENCRYPTED):
-            return f"it tells clients to come without TLS, unlike the addresses entered here: {ADVERTISED}"
+            return f"it advertises a URL without TLS, unlike the configured endpoints: {ADVERTISED}"
         if is_afar and _is_own_host(url):
             return OWN_HOST.format(url)
         told = endpoint_ask(kind, url, access, context)
@@ -70,7 +72,7 @@ def cluster_read(
     own = _cluster(heard)
     if own and len(members) <= 1 and not own[0].lists_all:
         members, own = [], []
-    stranger = "it belongs to another cluster: remove it here" if own else ALONE
+    stranger = "it belongs to another cluster: remove this endpoint" if own else ALONE
     said = {
         url: answer if isinstance(answer, str) or answer in own else stranger for url, answer in heard.items()
     }
@@ -140,5 +142,5 @@ def _with_answer(member: MemberReading, heard: Mapping[str, Answer | str], leade
         member.url, "it was added, but has not started: start it, or remove it from the cluster"
     )
     if isinstance(problem, Answer):
-        problem = "another member answers at its address: correct the address that it advertises to clients"
+        problem = "another member responds at its address: correct its advertised client URL"
     return replace(member, problem=problem)

@@ -117,7 +117,7 @@ class Switch:
         self._links = {}
 
     def _run(self) -> None:
-        logger.info("watching links, real-time %s", use_realtime())
+        logger.info("monitoring links, real-time priority %s", use_realtime())
         next_s = reconcile_s = time.monotonic()
         while not self._stopping.is_set():
             time.sleep(max(0.0, next_s - time.monotonic()))  # costs half of what waiting for the event does
@@ -130,7 +130,7 @@ class Switch:
                         reconcile_s = now_s + RECONCILE_EVERY_S
                         self._reconcile()
             except OSError as error:
-                logger.warning("could not keep the routes: %s", error)
+                logger.warning("could not reconcile the routes: %s", error)
 
     def _look(self) -> None:
         """Judge every link, move routes when a judgement changed, and send the next probes when they are due.

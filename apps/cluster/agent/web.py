@@ -46,7 +46,7 @@ class Web:
         if len(content) > ANSWER_MAX_BYTES:
             raise ValueError("the answer is too long")
         if response.status == http.client.BAD_REQUEST and b"HTTPS server" in content:
-            raise RefusedError("it speaks TLS only: enter its address with https://")
+            raise RefusedError("it requires TLS: use an https:// endpoint")
         return response.status, content
 
     def get(self, path: str) -> Any:
@@ -57,10 +57,10 @@ class Web:
         """
         status, content = self.ask("GET", path)
         if status == http.client.UNAUTHORIZED:
-            raise RefusedError("it refuses user or password: enter those of somebody who may read its status")
+            raise RefusedError("authentication failed: configure a user who may read the status")
         if status != http.client.OK:
             raise RefusedError(
-                f"it refuses to tell (HTTP status {status}): check the port, and that it has started"
+                f"the status request failed (HTTP status {status}): check the port, and that the controller has started"
             )
         return json.loads(content)
 

@@ -1,8 +1,8 @@
 """REST shapes of ``cluster``."""
 
-from typing import Any
+from typing import Any, Final
 
-from drf_spectacular.utils import extend_schema_field
+from drf_spectacular.utils import extend_schema_field, extend_schema_serializer
 from rest_framework import serializers
 
 from apps.cluster.engine.repairs import CARRIED_OUT, RepairKind
@@ -14,9 +14,14 @@ from apps.cluster.services.clusters import EDITABLE, SECRETS
 from apps.cluster.services.protections import FAILURES
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
 
+REPAIR_ACTIONS: Final = [kind.action for kind in RepairKind]
+AUTOMATIC_REPAIRS: Final = {kind.action: kind for kind in CARRIED_OUT} | {
+    kind.value: kind for kind in CARRIED_OUT
+}
+
 
 class ClusterSerializer(StrictModelSerializer):
-    """A cluster as people enter it. Key and password are never returned; empty ones stay as they are."""
+    """A monitored cluster. The client key and the password are write-only; an empty value keeps the stored one."""
 
     endpoints = serializers.ListField(child=serializers.CharField(max_length=300))
     client_key = serializers.CharField(write_only=True, required=False, allow_blank=True, max_length=100_000)
@@ -29,68 +34,87 @@ class ClusterSerializer(StrictModelSerializer):
         fields = ("id", *EDITABLE, *SECRETS)
 
 
+@extend_schema_serializer(deprecate_fields=["refuses"])
 class MemberSerializer(serializers.Serializer[Any]):
-    """The last word of a member; ``problem`` says why it does not answer now."""
+    """The last status that a member reported."""
 
     name = serializers.CharField()
     url = serializers.CharField()
     is_learner = serializers.BooleanField()
-    problem = serializers.CharField()
-    answered_at = serializers.DateTimeField(allow_null=True)
+    problem = serializers.CharField(help_text="Why it is unreachable; empty if it responds.")
+    answered_at = serializers.DateTimeField(allow_null=True, help_text="Time of its last response.")
     term = serializers.IntegerField(allow_null=True)
     log_index = serializers.IntegerField(allow_null=True)
     leader = serializers.CharField()
-    refuses = serializers.CharField(help_text="why its clients cannot write, as far as it is known")
+    write_error = serializers.CharField(source="refuses", help_text="Why writes to it fail, if known.")
+    refuses = serializers.CharField()
 
 
+@extend_schema_serializer(deprecate_fields=["says", "heals_itself"])
 class FindingSerializer(serializers.Serializer[Any]):
-    """One thing that is wrong or may become so."""
+    """A fault or a risk that the diagnosis found."""
 
     kind = serializers.ChoiceField(choices=[kind.value for kind in FindingKind])
     members = serializers.ListField(child=serializers.CharField())
+    message = serializers.CharField(source="says")
+    is_transient = serializers.BooleanField(
+        source="heals_itself",
+        allow_null=True,
+        help_text="Whether automatic recovery is expected; null if unknown.",
+    )
+    is_urgent = serializers.BooleanField(help_text="Whether client requests fail now, or may at any moment.")
     says = serializers.CharField()
     heals_itself = serializers.BooleanField(allow_null=True)
-    is_urgent = serializers.BooleanField()
 
 
 class PathSerializer(serializers.Serializer[Any]):
-    """How packets fare from one member to another."""
+    """The state of the path from one member to another."""
 
     start = serializers.CharField()
     end = serializers.CharField()
     state = serializers.ChoiceField(choices=[state.value for state in PathState])
 
 
+@extend_schema_serializer(deprecate_fields=["kind", "says"])
 class RepairSerializer(serializers.Serializer[Any]):
-    """What helps, with its predicted effect; where ``leader`` is given, the portal can do it."""
+    """A recommended repair with its expected result."""
 
+    action = serializers.ChoiceField(source="kind.action", choices=REPAIR_ACTIONS)
+    message = serializers.CharField(source="says")
+    leader = serializers.CharField(help_text="The target of a leadership transfer; otherwise empty.")
     kind = serializers.ChoiceField(choices=[kind.value for kind in RepairKind])
     says = serializers.CharField()
-    leader = serializers.CharField()
 
 
+@extend_schema_serializer(deprecate_fields=["sentence", "automatic"])
 class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
-    """How a cluster is, as its page says it."""
+    """The status and diagnosis of a cluster."""
 
     state = serializers.ChoiceField(choices=("up", "degraded", "down", "unknown"))
-    sentence = serializers.CharField()
+    summary = serializers.CharField(source="sentence")
     leader = serializers.CharField(source="cluster.leader")
     leader_since = serializers.DateTimeField(source="cluster.leader_since", allow_null=True)
     read_at = serializers.DateTimeField(source="cluster.read_at", allow_null=True)
     members = MemberSerializer(many=True)
     findings = FindingSerializer(many=True)
     repairs = RepairSerializer(many=True)
-    automatic = serializers.ListField(
-        child=serializers.CharField(),
-        source="cluster.automatic",
-        help_text="kinds of repairs that the portal carries out by itself when clients are refused",
+    automatic_repairs = serializers.SerializerMethodField(
+        help_text="The repair actions that the portal applies automatically when client requests fail."
     )
     relays = serializers.ListField(
         child=serializers.ListField(child=serializers.CharField()),
         source="cluster.relays",
-        help_text="one, other, and the member that passes on packets between them",
+        help_text="Each relay as two members and the member that forwards between them.",
     )
-    paths = serializers.SerializerMethodField(help_text="empty while neither agents nor members tell of any")
+    paths = serializers.SerializerMethodField(
+        help_text="Empty if neither agents nor members report any path."
+    )
+    sentence = serializers.CharField()
+    automatic = serializers.ListField(child=serializers.CharField(), source="cluster.automatic")
+
+    def get_automatic_repairs(self, line: ClusterLine) -> list[str]:
+        """Return the actions that are enabled."""
+        return [kind.action for kind in CARRIED_OUT if kind in line.cluster.automatic]
 
     @extend_schema_field(PathSerializer(many=True))
     def get_paths(self, line: ClusterLine) -> list[dict[str, str]]:
@@ -101,89 +125,122 @@ class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
 
 
 class LeaderSerializer(StrictSerializer):
-    """Who shall lead."""
+    """The target of a leadership transfer."""
 
     leader = serializers.CharField(max_length=150)
 
 
 class AutomaticSerializer(StrictSerializer):
-    """What the portal may do by itself."""
+    """Enables or disables one automatic repair."""
 
-    repair = serializers.ChoiceField(choices=[kind.value for kind in CARRIED_OUT])
+    repair = serializers.ChoiceField(
+        choices=[*AUTOMATIC_REPAIRS], help_text="A repair action. The values with spaces are deprecated."
+    )
     is_allowed = serializers.BooleanField()
 
+    def validate_repair(self, name: str) -> str:
+        """Return the value that is stored."""
+        return AUTOMATIC_REPAIRS[name].value
 
+
+@extend_schema_serializer(deprecate_fields=["says"])
 class ProtectionSerializer(serializers.Serializer[Any]):
-    """What protects a cluster now."""
+    """The route protection that is in force."""
 
     failures = serializers.IntegerField(source="protection.failures")
     extra_ms = serializers.FloatField(source="protection.extra_ms", allow_null=True)
-    says = serializers.CharField(source="protection.says")
+    summary = serializers.CharField(source="protection.says")
     applied_by = serializers.CharField(source="protection.applied_by")
     applied_at = serializers.DateTimeField(source="protection.applied_at")
     switch_count = serializers.IntegerField()
-    ready_count = serializers.IntegerField(help_text="so many switches say that they carry the routes")
-    outdated = serializers.CharField(help_text="why it should be planned again; empty: it should not")
+    ready_count = serializers.IntegerField(help_text="Switches that have installed the routes.")
+    outdated = serializers.CharField(help_text="Why it should be planned again; empty if it is current.")
+    says = serializers.CharField(source="protection.says")
 
 
 class ProtectSerializer(StrictSerializer):
-    """How to protect a cluster; checked by the service."""
+    """The goals of route protection."""
 
-    failures = serializers.IntegerField(default=FAILURES, help_text="so many links may fail at once, 1 to 3")
+    failures = serializers.IntegerField(
+        default=FAILURES, help_text="Simultaneous link failures to tolerate, 1 to 3."
+    )
     extra_ms = serializers.FloatField(
-        default=None, allow_null=True, help_text="so much slower than the shortest may a route be; null: any"
+        default=None,
+        allow_null=True,
+        help_text="Maximum latency added to the shortest path; null for no limit.",
     )
 
 
+@extend_schema_serializer(deprecate_fields=["says"])
 class HarmfulCutSerializer(serializers.Serializer[Any]):
-    """Links whose joint failure hurts."""
+    """Links whose simultaneous failure disconnects members."""
 
     links = serializers.ListField(child=serializers.CharField())
     can_elect = serializers.BooleanField(allow_null=True)
+    message = serializers.CharField(source="says")
     says = serializers.CharField()
 
 
+@extend_schema_serializer(deprecate_fields=["says"])
 class ProtectionPlanSerializer(serializers.Serializer[Any]):
-    """What protecting would do."""
+    """A preview of route protection."""
 
-    says = serializers.CharField()
-    is_certified = serializers.BooleanField(help_text="whether as many failures as asked for are survived")
-    route_counts = serializers.DictField(
-        child=serializers.IntegerField(), help_text="switch -> routes it gets"
+    summary = serializers.CharField(source="says")
+    is_certified = serializers.BooleanField(
+        help_text="Whether the requested number of failures is tolerated."
     )
+    route_counts = serializers.DictField(child=serializers.IntegerField(), help_text="Routes per switch.")
     hints = serializers.ListField(source="wiring.hints", child=serializers.CharField())
-    cuts_now = HarmfulCutSerializer(many=True, help_text="cuts of one or two links that hurt today")
-    cuts_then = HarmfulCutSerializer(many=True, help_text="those that still would")
-
-
-class OutlookSerializer(serializers.Serializer[Any]):
-    """How a cluster will be once elections are over."""
-
-    leaders = serializers.ListField(child=serializers.CharField(), help_text="who may lead; none: nobody can")
-    refused = serializers.ListField(
-        child=serializers.CharField(), help_text="members whose clients are refused whoever leads"
+    cuts_now = HarmfulCutSerializer(
+        many=True, help_text="Harmful failures of one or two links, with the current routes."
     )
+    cuts_then = HarmfulCutSerializer(many=True, help_text="The same with the planned routes.")
     says = serializers.CharField()
 
 
+@extend_schema_serializer(deprecate_fields=["refused", "says"])
+class OutlookSerializer(serializers.Serializer[Any]):
+    """The predicted state of a cluster after any elections."""
+
+    leaders = serializers.ListField(
+        child=serializers.CharField(), help_text="Possible leaders; empty if none can be elected."
+    )
+    unavailable = serializers.ListField(
+        source="refused",
+        child=serializers.CharField(),
+        help_text="Members that fail client requests under any leader.",
+    )
+    summary = serializers.CharField(source="says")
+    refused = serializers.ListField(child=serializers.CharField())
+    says = serializers.CharField()
+
+
+@extend_schema_serializer(deprecate_fields=["is_now"])
 class SuppositionSerializer(serializers.Serializer[Any]):
-    """What becomes of a cluster when links fail."""
+    """The result of simulated link failures under one routing scheme."""
 
-    routes = serializers.CharField(help_text="what leads packets then")
-    is_now = serializers.BooleanField(help_text="whether it does today")
+    routes = serializers.CharField(help_text="The name of the routing scheme.")
+    is_current = serializers.BooleanField(source="is_now", help_text="Whether this scheme is in force.")
     outlook = OutlookSerializer()
+    is_now = serializers.BooleanField()
 
 
+@extend_schema_serializer(deprecate_fields=["says"])
 class SpanSerializer(serializers.Serializer[Any]):
-    """Something that lasted, or a moment."""
+    """An interval or an instant in the history of a cluster."""
 
-    row = serializers.CharField(help_text="what it is: who led, which link failed, which alarm was open")
-    start_s = serializers.FloatField(help_text="epoch seconds")
-    end_s = serializers.FloatField(allow_null=True, help_text="null: it lasts; as start_s: a moment")
+    row = serializers.CharField(
+        help_text="The row of the timeline: a leader, a failed link, an alarm or changes."
+    )
+    start_s = serializers.FloatField(help_text="Unix time.")
+    end_s = serializers.FloatField(
+        allow_null=True, help_text="Null if ongoing; equal to start_s for an instant."
+    )
+    message = serializers.CharField(source="says")
     says = serializers.CharField()
 
 
 class GameDaySerializer(StrictSerializer):
-    """Which game day to hold."""
+    """The game day to run."""
 
     gameday = serializers.ChoiceField(choices=[(day.name, day.title) for day in gamedays().values()])

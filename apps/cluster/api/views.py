@@ -48,10 +48,11 @@ from nfvportal.rest.strict import check_filters, whole_filter
 from nfvportal.rest.views import EditViewSet, accepted
 
 PAST_MINUTES_MAX = 60 * 24 * 90
+MINUTES = OpenApiParameter("minutes", OpenApiTypes.INT, description="Length of the period; default 60.")
 
 
 class ClusterViewSet(EditViewSet):
-    """Controller clusters."""
+    """Monitored Raft clusters: etcd, OVSDB, OpenDaylight and ONOS."""
 
     permission_classes = (ViewerReadsAdminWrites,)
     serializer_class = ClusterSerializer
@@ -74,14 +75,14 @@ class ClusterViewSet(EditViewSet):
     @extend_schema(responses=ClusterStateSerializer)
     @action(detail=True)
     def state(self, request: Request, pk: str) -> Response:
-        """Return who leads, what each member said last, and what is wrong."""
+        """Return the leader, the status of each member, findings and recommended repairs."""
         check_filters(request, (), paged=False)
         return Response(ClusterStateSerializer(cluster_line(self.get_object())).data)
 
     @extend_schema(request=LeaderSerializer, responses=ClusterStateSerializer)
     @action(detail=True, methods=["post"], permission_classes=(ViewerReadsOperatorWrites,))
     def leader(self, request: Request, pk: str) -> Response:
-        """Let another member lead, one that ``repairs`` offers; it does within seconds, or the state says why not."""
+        """Transfer leadership to the member that ``repairs`` recommends. It takes effect within seconds."""
         serializer = LeaderSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         leader_ask(cluster=self.get_object(), heir=serializer.validated_data["leader"], actor=request.user)
@@ -90,21 +91,21 @@ class ClusterViewSet(EditViewSet):
     @extend_schema(request=None, responses=ClusterStateSerializer)
     @action(detail=True, methods=["post"], permission_classes=(ViewerReadsOperatorWrites,))
     def relays(self, request: Request, pk: str) -> Response:
-        """Let members pass packets on between others that do not reach each other, as ``repairs`` offers."""
+        """Relay traffic between disconnected members through other members, as ``repairs`` recommends."""
         relays_apply(cluster=self.get_object(), actor=request.user)
         return Response(ClusterStateSerializer(cluster_line(self.get_object())).data)
 
     @extend_schema(responses={204: None})
     @relays.mapping.delete
     def unrelay(self, request: Request, pk: str) -> Response:
-        """Let packets take their own ways again."""
+        """Remove all relays."""
         relays_undo(cluster=self.get_object(), actor=request.user)
         return Response(status=204)
 
     @extend_schema(request=AutomaticSerializer, responses=ClusterStateSerializer)
     @action(detail=True, methods=["post"], permission_classes=(ViewerReadsOperatorWrites,))
     def automatic(self, request: Request, pk: str) -> Response:
-        """Let the portal carry out a kind of repair by itself when clients are refused, or no longer."""
+        """Enable or disable a repair that the portal applies automatically when client requests fail."""
         serializer = AutomaticSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         repair_allow(cluster=self.get_object(), **serializer.validated_data, actor=request.user)
@@ -113,7 +114,7 @@ class ClusterViewSet(EditViewSet):
     @extend_schema(responses={200: ProtectionSerializer, 204: None})
     @action(detail=True, permission_classes=(ViewerReadsOperatorWrites,))
     def protection(self, request: Request, pk: str) -> Response:
-        """Return what protects the cluster's control network now; 204: nothing."""
+        """Return the route protection of the control network, or status 204 if it has none."""
         check_filters(request, (), paged=False)
         line = protection_line(self.get_object())
         return Response(ProtectionSerializer(line).data if line else None, status=200 if line else 204)
@@ -121,7 +122,7 @@ class ClusterViewSet(EditViewSet):
     @extend_schema(request=ProtectSerializer, responses=ProtectionSerializer)
     @protection.mapping.put
     def protect(self, request: Request, pk: str) -> Response:
-        """Give the control network routes that survive failures; repeating it plans again."""
+        """Plan and install fast-failover routes in the control network, replacing any earlier plan."""
         cluster = self.get_object()
         protection_apply(cluster=cluster, **self._wishes(), actor=request.user)
         return Response(ProtectionSerializer(protection_line(cluster)).data)
@@ -129,7 +130,7 @@ class ClusterViewSet(EditViewSet):
     @extend_schema(responses={204: None})
     @protection.mapping.delete
     def unprotect(self, request: Request, pk: str) -> Response:
-        """Take these routes back."""
+        """Remove the fast-failover routes."""
         protection_undo(cluster=self.get_object(), actor=request.user)
         return Response(status=204)
 
@@ -141,29 +142,39 @@ class ClusterViewSet(EditViewSet):
         permission_classes=(ViewerReadsOperatorWrites,),
     )
     def protection_plan(self, request: Request, pk: str) -> Response:
-        """Return what protecting would do, without doing it."""
+        """Preview route protection without applying it."""
         return Response(
             ProtectionPlanSerializer(protection_plan(cluster=self.get_object(), **self._wishes())).data
         )
 
     @extend_schema(
         responses=SuppositionSerializer(many=True),
-        parameters=[OpenApiParameter("without", OpenApiTypes.STR, many=True, description="names of links")],
+        parameters=[
+            OpenApiParameter(
+                "without", OpenApiTypes.STR, many=True, description="Names of the links to fail."
+            )
+        ],
     )
     @action(detail=True, url_path="what-if", pagination_class=None, filter_backends=())
     def what_if(self, request: Request, pk: str) -> Response:
-        """Return what would become of the cluster without these links of its control network. Nothing is touched."""
+        """Simulate link failures in the control network and return the predicted state."""
         check_filters(request, ("without",), paged=False)
         line = control_line(self.get_object(), request.query_params.getlist("without"))
         return Response(SuppositionSerializer(line.suppositions, many=True).data)
 
-    @extend_schema(
-        responses=SpanSerializer(many=True),
-        parameters=[OpenApiParameter("minutes", OpenApiTypes.INT, description="how far back; 60 by default")],
-    )
+    @extend_schema(responses=SpanSerializer(many=True), parameters=[MINUTES], deprecated=True)
     @action(detail=True, pagination_class=None, filter_backends=())
     def past(self, request: Request, pk: str) -> Response:
-        """Return who led, which links failed, which alarms were open, and what people did."""
+        """Return the same as ``history/``."""
+        return self._history(request)
+
+    @extend_schema(responses=SpanSerializer(many=True), parameters=[MINUTES])
+    @action(detail=True, pagination_class=None, filter_backends=())
+    def history(self, request: Request, pk: str) -> Response:
+        """Return the timeline of leaders, link failures, alarms and changes."""
+        return self._history(request)
+
+    def _history(self, request: Request) -> Response:
         check_filters(request, ("minutes",), paged=False)
         minutes = whole_filter(request, "minutes", 1, PAST_MINUTES_MAX) or PAST_MINUTES
         since = timezone.now() - timedelta(minutes=minutes)
@@ -177,9 +188,9 @@ class ClusterViewSet(EditViewSet):
     @extend_schema(request=GameDaySerializer, responses={202: OpenApiResponse(JobSerializer)})
     @action(detail=True, methods=["post"], permission_classes=(ViewerReadsOperatorWrites,))
     def gameday(self, request: Request, pk: str) -> Response:
-        """Start a job that breaks the lab's control network on purpose and compares what is found; it mends all."""
+        """Start a job that injects faults into the lab's control network, checks the diagnosis, and clears them."""
         if not settings.LAB_ENABLED:
-            raise Http404("the lab is switched off here (LAB_ENABLED)")
+            raise Http404("the lab is disabled (LAB_ENABLED)")
         serializer = GameDaySerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         assert isinstance(request.user, User)

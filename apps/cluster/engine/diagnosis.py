@@ -65,13 +65,17 @@ def sentence(snapshot: Snapshot, findings: Sequence[Finding]) -> str:
         findings: what ``diagnose`` returned for this snapshot.
     """
     if findings and findings[0].is_urgent:
-        heals = {True: " It heals by itself.", False: " It will not heal by itself.", None: ""}
+        heals = {
+            True: " Automatic recovery is expected.",
+            False: " It will not recover without a repair.",
+            None: "",
+        }
         return findings[0].says + heals[findings[0].heals_itself]
     leader = leader_of(snapshot, predict(snapshot))
-    leads = f"{leader} leads" if snapshot.tells_leader else "Who leads is not told"
+    leads = f"{leader} is the leader" if snapshot.tells_leader else "The leader is not reported"
     if findings:
         return f"{leads}. {findings[0].says}"
-    return f"{leads}, and all {len(snapshot.members)} members reach each other."
+    return f"{leads}, and all {len(snapshot.members)} members are connected."
 
 
 def leader_of(snapshot: Snapshot, prediction: Prediction) -> str | None:
@@ -97,20 +101,21 @@ def _leaderless_cluster(snapshot: Snapshot, prediction: Prediction) -> Iterator[
     answering = tuple(member.name for member in snapshot.members if member.is_answering)
     if not answering:
         return
-    cure = f"A leader is possible again once packets pass {_between(prediction.behind)}."
+    cure = f"Restore connectivity {_between(prediction.behind)} to allow an election."
     connected = tuple(name for name, has in prediction.has_quorum.items() if has)
     able = [name for name, can in prediction.is_electable.items() if can is not False]
     if prediction.can_elect is False and not connected:
         reaches = "is known to reach" if None in prediction.has_quorum.values() else "reaches"
         says = (
-            f"A leader needs {prediction.quorum} of {len(snapshot.members)} members, itself included, and nobody "
-            f"{reaches} so many. All clients are refused. {cure}"
+            f"A quorum is {prediction.quorum} of {len(snapshot.members)} members, and no member "
+            f"{reaches} a quorum. All client requests fail. {cure}"
         )
         yield Finding(FindingKind.NO_QUORUM, snapshot.names, prediction.behind, says, False, True)
     elif prediction.can_elect is False:
         says = (
             f"No leader can be elected: {_listed(connected)} {_verb(connected, 'reaches', 'reach')} a quorum but "
-            f"{_verb(connected, 'lacks', 'lack')} entries that others have. All clients are refused. {cure}"
+            f"{_verb(connected, 'lacks', 'lack')} log entries that other members have. "
+            f"All client requests fail. {cure}"
         )
         yield Finding(FindingKind.STALE_LOG_DEADLOCK, connected, prediction.behind, says, False, True)
     elif (
@@ -120,15 +125,17 @@ def _leaderless_cluster(snapshot: Snapshot, prediction: Prediction) -> Iterator[
     ):
         yield _oscillating(snapshot, able)
     elif prediction.can_elect:
-        says = f"Nobody leads right now. Clients are refused until {_listed(able, 'or')} is elected."
+        says = f"The cluster has no leader. Client requests fail until {_listed(able, 'or')} is elected."
         yield Finding(FindingKind.NO_LEADER, snapshot.names, (), says, True, True)
     else:
         silent = [name for name in snapshot.names if name not in answering]
-        down = _verb(silent, "it if it is", "those that are")
-        why = f"no answer from {_listed(silent)}. Start {down} down" if silent else "too few paths are probed"
+        runs = _verb(silent, "it is", "they are")
+        why = "too few paths are probed"
+        if silent:
+            why = f"no response from {_listed(silent)}. Check that {runs} running"
         says = (
-            f"Nobody is known to lead. Clients of {_listed(answering)} are refused. "
-            f"Whether one can be elected cannot be known: {why}."
+            f"No leader is known. Client requests to {_listed(answering)} fail. "
+            f"It is unknown whether an election can succeed: {why}."
         )
         yield Finding(FindingKind.NO_LEADER, answering, (), says, None, True)
 
@@ -143,12 +150,14 @@ def _outsiders(snapshot: Snapshot, leader: str) -> Iterator[Finding]:
         cut = [name for name in cut if name not in rebels]
     if cut:
         is_deaf = all(snapshot.path(name, leader) in WORKING for name in cut)
-        verb = _verb(cut, "does not hear", "do not hear") if is_deaf else "cannot reach"
+        verb = (
+            _verb(cut, "receives no packets from", "receive no packets from") if is_deaf else "cannot reach"
+        )
         says = (
-            f"{_members(cut)} {verb} the leader {leader}. {_verb(cut, 'Its', 'Their')} clients are refused."
+            f"{_members(cut)} {verb} the leader {leader}. Client requests to {_verb(cut, 'it', 'them')} fail."
         )
         if rebels and contained is None:
-            says += " Unless pre-vote or check-quorum is on, leadership will change again and again."
+            says += " Without pre-vote or check-quorum, the leader will change repeatedly."
         pairs = _down(snapshot, ((leader, name) for name in cut))
         yield Finding(FindingKind.LEADERLESS_MEMBER, tuple(cut), pairs, says, False, True)
     lost = [
@@ -160,12 +169,8 @@ def _outsiders(snapshot: Snapshot, leader: str) -> Iterator[Finding]:
     ]
     if lost:
         heals = True if all(is_linked(snapshot, leader, name) for name in lost) else None
-        why = (
-            "though packets pass between them"
-            if heals
-            else "and whether packets pass between them is not known"
-        )
-        says = f"{_members(lost)} {_verb(lost, 'follows', 'follow')} no leader while {leader} leads, {why}."
+        why = "the path between them is up" if heals else "the state of the path between them is unknown"
+        says = f"{_members(lost)} {_verb(lost, 'reports', 'report')} no leader although {leader} is the leader; {why}."
         yield Finding(FindingKind.LEADERLESS_MEMBER, tuple(lost), (), says, heals, True)
 
 
@@ -177,7 +182,7 @@ def _refusing(snapshot: Snapshot, leader: str) -> Iterator[Finding]:
             whose.setdefault(member.refuses, []).append(member.name)
     for why, names in whose.items():
         if why:
-            says = f"Clients of {_listed(names)} cannot write: {why}."
+            says = f"Writes to {_listed(names)} fail: {why}."
             yield Finding(FindingKind.WRITES_REFUSED, tuple(names), (), says, None, True)
 
 
@@ -189,12 +194,14 @@ def _oscillating(snapshot: Snapshot, leaders: Sequence[str]) -> Finding:
     electable = predict(snapshot).is_electable
     calm = [name for name, can in electable.items() if can and not disruptors(snapshot, name)]
     if len(leaders) == 1:
-        rebel = _verb(rebels, "does not hear {} and forces", "do not hear {} and force").format(leaders[0])
+        rebel = _verb(rebels, "loses contact with {} and forces", "lose contact with {} and force").format(
+            leaders[0]
+        )
         why = f"{_listed(rebels)} {rebel} elections"
     else:
-        why = "whoever leads is not heard by all, and those who do not hear it force elections"
-    end = f" until {_listed(calm, 'or')} leads" if calm else ""
-    says = f"Leadership changes again and again{end}: {why}. Clients are refused at each change."
+        why = "no candidate reaches all members, and those that it does not reach force elections"
+    end = f" until {_listed(calm, 'or')} is elected" if calm else ""
+    says = f"The leader changes repeatedly{end}: {why}. Client requests fail during each election."
     pairs = _down(snapshot, ((leader, name) for leader in leaders for name in rebels))
     return Finding(FindingKind.OSCILLATING_LEADERSHIP, tuple(rebels), pairs, says, bool(calm), True)
 
@@ -207,9 +214,9 @@ def _inflated(snapshot: Snapshot, leader: str | None) -> Iterator[Finding]:
     ahead = [name for name, term in terms.items() if term >= terms[leader] + INFLATED_BY]
     if ahead:
         says = (
-            f"{_members(ahead)} {_verb(ahead, 'has', 'have')} called elections in vain up to term "
-            f"{max(terms.values())}, while {leader} leads in term {terms[leader]}: once packets pass again, "
-            f"{leader} is deposed."
+            f"{_members(ahead)} {_verb(ahead, 'has', 'have')} started failed elections up to term "
+            f"{max(terms.values())}, while {leader} is the leader in term {terms[leader]}. "
+            f"When connectivity returns, {leader} will have to step down."
         )
         yield Finding(FindingKind.TERM_INFLATION, tuple(ahead), (), says, None, False)
 
@@ -219,7 +226,7 @@ def _one_failure_away(snapshot: Snapshot, leader: str | None) -> Iterator[Findin
     members, links = _critical(snapshot, leader)
     if members or links:
         whose = [*members, *(f"the path {_between([link])}" for link in links)]
-        says = f"If {_listed(whose, 'or')} fails too, no leader can be elected."
+        says = f"If {_listed(whose, 'or')} also fails, no leader can be elected."
         pairs = tuple(pair for link in links for pair in (link, link[::-1]))
         yield Finding(FindingKind.ONE_FAILURE_AWAY, members, pairs, says, False, False)
 
@@ -261,10 +268,10 @@ def _single_links(snapshot: Snapshot, leader: str) -> Iterator[Finding]:
         and all(is_linked(snapshot, other, name) is False for other in others)
     ]
     if alone:
-        reaches, its = _verb(alone, "reaches", "reach"), _verb(alone, "its", "their")
+        reaches, it = _verb(alone, "reaches", "reach"), _verb(alone, "it", "them")
         says = (
-            f"{_members(alone)} {reaches} a quorum only over {leader}: if that path fails, or another one leads, "
-            f"{its} clients are refused."
+            f"{_members(alone)} {reaches} a quorum only through {leader}. If that path fails or the leader changes, "
+            f"client requests to {it} will fail."
         )
         pairs = tuple(pair for name in alone for pair in ((leader, name), (name, leader)))
         yield Finding(FindingKind.SINGLE_LINK, tuple(alone), pairs, says, False, False)
@@ -276,19 +283,19 @@ def _silent(snapshot: Snapshot, leader: str | None) -> Iterator[Finding]:
     if not silent:
         return
     if len(silent) == len(snapshot.members):
-        says = "No member answers. Whether the cluster serves its clients cannot be known."
+        says = "No member responds. It is unknown whether the cluster serves its clients."
         yield Finding(FindingKind.NOT_ANSWERING, silent, (), says, None, True)
         return
     if leader in silent:
         says = (
-            f"{leader} leads the other members but does not answer: clients that need the leader are refused."
+            f"The other members follow {leader}, but it does not respond: requests sent to the leader fail."
         )
         yield Finding(FindingKind.UNREACHED_LEADER, (leader,), (), says, None, False)
         silent = tuple(name for name in silent if name != leader)
         if not silent:
             return
-    runs = _verb(silent, "does not answer; whether it runs", "do not answer; whether they run")
-    says = f"{_members(silent)} {runs} cannot be known."
+    runs = _verb(silent, "does not respond and may be down", "do not respond and may be down")
+    says = f"{_members(silent)} {runs}."
     worst = without(snapshot, members=silent)
     if predict(worst).can_elect is False:
         says += f" Without {_verb(silent, 'it', 'them')} no leader can be elected."
@@ -301,20 +308,20 @@ def _settings(snapshot: Snapshot) -> Iterator[Finding]:
     """Say which settings turn small troubles into large ones."""
     count, says = len(snapshot.members), []
     if count == 1:
-        says.append("The cluster has one member and stops with it; three survive any single failure.")
+        says.append("The cluster has one member and no redundancy; three members tolerate one failure.")
     elif count == 2:
         says.append(
-            "The cluster has two members and stops when either fails; three survive any single failure."
+            "The cluster has two members and stops when either fails; three members tolerate one failure."
         )
     elif count % 2 == 0:
-        says.append(f"{count} members survive no more failures than {count - 1}; add one or remove one.")
+        says.append(f"{count} members tolerate no more failures than {count - 1}; add or remove a member.")
     if snapshot.variant.pre_vote is False and count > 1:
-        says.append("Pre-vote is off: a member that comes back from a cut deposes a healthy leader.")
+        says.append("Pre-vote is off: a member that rejoins after a partition forces an election.")
     timeout_ms, rtt_ms = snapshot.variant.election_timeout_ms, snapshot.rtt_ms
     if timeout_ms is not None and rtt_ms is not None and timeout_ms < ROUND_TRIPS * rtt_ms:
         says.append(
-            f"Members call an election after {timeout_ms} ms without a leader, but packets take up to {rtt_ms:.0f} ms "
-            f"there and back: leaders are deposed without need. Wait {ROUND_TRIPS * rtt_ms:.0f} ms at least."
+            f"The election timeout is {timeout_ms} ms, but the RTT is up to {rtt_ms:.0f} ms, which causes "
+            f"unnecessary elections. Set the timeout to at least {ROUND_TRIPS * rtt_ms:.0f} ms."
         )
     if says:
         yield Finding(FindingKind.DANGEROUS_SETTINGS, (), (), " ".join(says), False, False)
@@ -337,21 +344,21 @@ def _paths(snapshot: Snapshot, leader: str | None) -> Iterator[Finding]:
     lossy = [pair for pair in state if state[pair] is PathState.LOSSY]
     unknown = [pair for pair in state if state[pair] is PathState.UNKNOWN]
     if cut:
-        says = f"The way {_between(cut)} is cut."
+        says = f"The path {_between(cut)} is down."
         if leader is not None:
-            says += f" No client notices while {leader} leads."
+            says += f" Clients are not affected while {leader} is the leader."
         yield _path_finding(FindingKind.CUT_PATH, cut, says, False)
     if one_way:
-        says = f"Packets pass one way only: none arrive {_from_to(one_way)}. Raft needs both ways."
+        says = f"One-way connectivity: no packets arrive {_from_to(one_way)}. Raft needs both directions."
         yield _path_finding(FindingKind.ONE_WAY_PATH, one_way, says, False)
     if lossy:
-        says = f"Packets get lost {_from_to(lossy)}: writes slow down, and elections may start without need."
+        says = f"Packet loss {_from_to(lossy)}: writes slow down, and unnecessary elections may start."
         yield _path_finding(FindingKind.LOSSY_PATH, lossy, says, None)
     if len(unknown) == len(state) > 0:
-        says = "No path between members is probed: who reaches whom cannot be known."
+        says = "Connectivity between members is unknown: no agent probes it."
         yield _path_finding(FindingKind.UNKNOWN_PATH, unknown, says, None)
     elif unknown:
-        says = f"Whether packets pass {_between(unknown)} cannot be known: nobody probes there."
+        says = f"Connectivity {_between(unknown)} is unknown: no agent probes it."
         yield _path_finding(FindingKind.UNKNOWN_PATH, unknown, says, None)
 
 

@@ -42,11 +42,11 @@ def outlook(snapshot: Snapshot) -> Outlook:
     able = [name for name, can in predict(snapshot).is_electable.items() if can is not False]
     ends = [_refused(led_by(snapshot, name)) for name in able]
     refused = [name for name in snapshot.names if all(name in end for end in ends)]
-    says = f"Writes stop for seconds, until {_any_of(able)} is elected."
+    says = f"Writes pause for a few seconds, until {_any_of(able)} is elected."
     if refused:
-        says += f" Clients of {' and '.join(refused)} are refused until the links are back."
+        says += f" Client requests to {' and '.join(refused)} fail until the links are restored."
     if any(len(end) > len(refused) for end in ends):
-        says += " Whose clients are refused too depends on who wins."
+        says += " Other members may be affected, depending on which is elected."
     return Outlook(able, refused, says)
 
 

@@ -34,8 +34,8 @@ def recurring(snapshot: Snapshot, past: Past, now_s: float) -> Iterator[Finding]
     leaders = [name for _, name in led]
     if _goes_on([at_s for at_s, _ in led], now_s):
         says = (
-            f"Leadership changed {len(leaders)} times within a minute, last to {leaders[-1]}. "
-            "Clients are refused at each change."
+            f"The leader changed {len(leaders)} times within a minute, most recently to {leaders[-1]}. "
+            "Client requests fail during each election."
         )
         names = tuple(name for name in snapshot.names if name in leaders)
         yield Finding(FindingKind.OSCILLATING_LEADERSHIP, names, (), says, None, True)
@@ -51,8 +51,8 @@ def recurring(snapshot: Snapshot, past: Past, now_s: float) -> Iterator[Finding]
         worst = tuple(name for name, count in counts.items() if count == max(counts.values()))
         pairs = tuple(pair for pair in often if {*pair} & {*worst})
         says = (
-            f"The network of {' and '.join(worst)} comes and goes, {max(often.values())} times within a minute. "
-            "Without pre-vote, who comes back deposes the leader."
+            f"Connectivity of {' and '.join(worst)} is flapping: {max(often.values())} outages within a minute. "
+            "Without pre-vote, a member that rejoins forces an election."
         )
         yield Finding(FindingKind.FLAPPING_MEMBER, worst, pairs, says, False, False)
 

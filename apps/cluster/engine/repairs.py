@@ -17,10 +17,11 @@ from apps.cluster.engine.prediction import is_linked, predict
 from apps.cluster.engine.values import Finding, FindingKind, Pair, PathState, Snapshot, Variant
 
 NOTHING: Final[Mapping[Pair, str]] = {}
+EXPECTED: Final = "Expected result: "
 
 
 class RepairKind(StrEnum):
-    """Steps of the ladder."""
+    """A repair. The values are stored and public; ``action`` and ``label`` are what REST and pages prefer."""
 
     WAIT = "wait"
     MOVE_LEADER = "move the leader"
@@ -30,6 +31,26 @@ class RepairKind(StrEnum):
     PRE_VOTE = "turn pre-vote on"
     PATIENCE = "wait longer before elections"
 
+    @property
+    def action(self) -> str:
+        """Its identifier in the REST API."""
+        return _NAMES[self][0]
+
+    @property
+    def label(self) -> str:
+        """Its name on pages."""
+        return _NAMES[self][1]
+
+
+_NAMES: Final = {
+    RepairKind.WAIT: ("wait", "Wait"),
+    RepairKind.MOVE_LEADER: ("transfer_leadership", "Leadership transfer"),
+    RepairKind.RELAY: ("relay", "Relay"),
+    RepairKind.PROTECT: ("protect", "Route protection"),
+    RepairKind.MEND_PATHS: ("restore_links", "Link repair"),
+    RepairKind.PRE_VOTE: ("enable_pre_vote", "Pre-vote"),
+    RepairKind.PATIENCE: ("raise_election_timeout", "Election timeout"),
+}
 
 # By the portal; all else needs hands.
 CARRIED_OUT: Final = (RepairKind.MOVE_LEADER, RepairKind.RELAY, RepairKind.PROTECT)
@@ -101,12 +122,12 @@ def relays(snapshot: Snapshot, able: Collection[str], relayed: Mapping[Pair, str
 
 def _ladder(snapshot: Snapshot, findings: list[Finding], over: Mapping[Pair, str]) -> Iterator[Repair]:
     if all(finding.heals_itself for finding in findings):
-        yield Repair(RepairKind.WAIT, "It heals by itself within seconds.")
+        yield Repair(RepairKind.WAIT, "The cluster is expected to recover within seconds.")
         return
     leader = leader_of(snapshot, predict(snapshot))
     if leader is not None and (heir := _heir(snapshot, leader)):
         after = sentence(led := led_by(snapshot, heir), diagnose(led))
-        says = f"Let {heir} lead instead of {leader}: writes stop for less than a second. Then: {after}"
+        says = f"Transfer leadership from {leader} to {heir}; writes pause for less than a second. {EXPECTED}{after}"
         yield Repair(RepairKind.MOVE_LEADER, says, heir)
     if pairs := {frozenset(pair) for finding in findings for pair in finding.pairs}:
         yield from _ways_around(snapshot, leader, pairs, over)
@@ -118,14 +139,14 @@ def _settings(kinds: Collection[FindingKind], variant: Variant) -> Iterator[Repa
         return
     if variant.pre_vote is False:
         says = (
-            "Restart the members one after the other with --pre-vote=true, the leader last: "
-            "then nobody who comes back deposes a leader."
+            "Restart the members one at a time with --pre-vote=true, the leader last, "
+            "so that a rejoining member does not force an election."
         )
         yield Repair(RepairKind.PRE_VOTE, says)
     elif variant.pre_vote is None and variant.election_timeout_ms:
         says = (
-            f"Members call an election after {variant.election_timeout_ms} ms without a leader. Have them wait "
-            "longer than networks are away: then nobody who comes back deposes a leader."
+            f"The election timeout is {variant.election_timeout_ms} ms. Set it above the longest expected outage, "
+            "so that a rejoining member does not force an election."
         )
         yield Repair(RepairKind.PATIENCE, says)
 
@@ -137,12 +158,12 @@ def _ways_around(
     if over:
         joined = _joined(snapshot, over, leader)
         hubs = " and ".join(sorted({*over.values()}))
-        says = f"Let {hubs} pass packets on between members that do not reach each other. Then: "
+        says = f"Relay traffic between the disconnected members through {hubs}. {EXPECTED}"
         yield Repair(RepairKind.RELAY, says + sentence(joined, diagnose(joined)))
     whole = _joined(snapshot, permutations(snapshot.names, 2), leader)
-    says = f"Protect the control network: packets between {cut} take other links, where any are left. Then: "
+    says = f"Reroute traffic between {cut} over other links, if any remain. {EXPECTED}"
     yield Repair(RepairKind.PROTECT, says + sentence(whole, diagnose(whole)))
-    yield Repair(RepairKind.MEND_PATHS, f"Let packets pass again between {cut}: mend the links.")
+    yield Repair(RepairKind.MEND_PATHS, f"Restore connectivity between {cut}.")
 
 
 def _heir(snapshot: Snapshot, leader: str) -> str | None:

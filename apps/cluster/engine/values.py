@@ -40,6 +40,21 @@ class FindingKind(StrEnum):
     DANGEROUS_SETTINGS = "dangerous settings"
     UNKNOWN_PATH = "unknown path"
 
+    @property
+    def label(self) -> str:
+        """Its name on pages; the values are public and stay as they are."""
+        return _LABELS.get(self, self.value.capitalize())
+
+
+_LABELS = {
+    FindingKind.NO_QUORUM: "No quorum",
+    FindingKind.WRITES_REFUSED: "Writes failing",
+    FindingKind.UNREACHED_LEADER: "Leader unreachable",
+    FindingKind.NOT_ANSWERING: "Member unreachable",
+    FindingKind.CUT_PATH: "Path down",
+    FindingKind.DANGEROUS_SETTINGS: "Risky configuration",
+}
+
 
 @dataclass(frozen=True, slots=True)
 class Variant:

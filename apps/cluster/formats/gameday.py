@@ -80,7 +80,7 @@ def gameday_read(name: str, text: str) -> GameDay:
     try:
         tree = yaml.safe_load(text)
     except yaml.YAMLError as error:
-        raise InvalidInputError("", f"is no YAML: {error}") from error
+        raise InvalidInputError("", f"is not valid YAML: {error}") from error
     row = fields_of("", tree, required=("title", "steps"), optional=("incident", "finds", "repair"))
     kinds = {kind.value: kind for kind in FindingKind}
     finds, repair = row.get("finds"), row.get("repair")
@@ -99,7 +99,7 @@ def gameday_read(name: str, text: str) -> GameDay:
 def _step(field: str, value: object) -> Step:
     row = fields_of(field, value, optional=("cut", "only", "flap", "loss", "write", "wait_s"))
     if len(row) != 1:
-        raise InvalidInputError(field, "must be one thing: cut, only, flap, loss, write or wait_s")
+        raise InvalidInputError(field, "must have exactly one of cut, only, flap, loss, write or wait_s")
     ((does, how),) = row.items()
     match does:
         case "cut":

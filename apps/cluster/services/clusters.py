@@ -71,7 +71,7 @@ def cluster_check(*, cluster: Cluster, secrets: Mapping[str, str]) -> None:
     known = access_of(stored) if stored and not all(secrets.get(name) for name in SECRETS) else Access()
     cluster.endpoints = _endpoints(cluster.endpoints, ADAPTERS[cluster.kind])
     if cluster.tries_writes and ADAPTERS[cluster.kind].write is None:
-        raise InvalidInputError("tries_writes", "must be off: writes are tried in clusters of etcd only")
+        raise InvalidInputError("tries_writes", "must be off: the write probe supports only etcd")
     key = (secrets.get("client_key") or known.client_key) if cluster.client_certificate else ""
     password = (secrets.get("password") or known.password) if cluster.user else ""
     cluster.secrets_sealed = seal(json.dumps({"client_key": key, "password": password}))
@@ -128,7 +128,7 @@ def _endpoint(url: Any, adapter: Adapter) -> str:
     ):
         raise InvalidInputError(
             "endpoints",
-            f"must be like {adapter.schemes[1]}://10.0.0.1:{adapter.port}, with nothing behind the port",
+            f"must be like {adapter.schemes[1]}://10.0.0.1:{adapter.port}, with nothing after the port",
         )
     return parts.geturl() if parts.port else f"{parts.scheme}://{parts.netloc.rstrip(':')}:{adapter.port}"
 

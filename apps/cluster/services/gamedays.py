@@ -77,7 +77,9 @@ def gameday_run(*, cluster_id: int, gameday: GameDay, note: Note) -> dict[str, A
     names = _names(line)
     nodes = {node["name"] for node in client.status()["nodes"]}
     if len(names) != len(LETTERS) or not nodes.issuperset(names.values()):
-        raise InvalidInputError("cluster", "must be the lab's cluster of five: start the lab with control")
+        raise InvalidInputError(
+            "cluster", "must be the lab's five-member cluster: start with --topology control"
+        )
     began_s = time.time()  # what game days before broke is not found again
     broken: set[str] = set()
     seen: list[tuple[float, str]] = []
@@ -88,18 +90,18 @@ def gameday_run(*, cluster_id: int, gameday: GameDay, note: Note) -> dict[str, A
         for_s = FOUND_WITHIN_S if gameday.finds else 0.0
         found = _watch(cluster_id, began_s, seen, for_s, until=gameday.finds)
         if found and gameday.repair:
-            note(0.7, f"found; what helps: {gameday.repair.value}")
+            note(0.7, f"diagnosed; applying the repair: {gameday.repair.label.lower()}")
             repaired_after_s = _repair(cluster_id, gameday.repair)
     finally:
         for name in broken:
             client.clear(name)
         _undo(line.cluster, gameday.repair)
     mended_s = time.time()
-    note(0.8, "mended; waiting until the cluster is well")
+    note(0.8, "faults cleared; waiting for the cluster to recover")
     line = _wait_well(cluster_id, note)
     note(
         1.0,
-        "found and mended" if found else "mended; nothing was found" if gameday.finds else "nothing happened",
+        "diagnosed and recovered" if found else "not diagnosed" if gameday.finds else "no fault injected",
     )
     return {
         "gameday": gameday.name,
@@ -108,7 +110,8 @@ def gameday_run(*, cluster_id: int, gameday: GameDay, note: Note) -> dict[str, A
         "expected": gameday.finds and gameday.finds.value,
         "predicted": predicted and predicted.value,
         "found_after_s": found and round(found[0] - changed_s, 2),
-        "says": found[1] if found else "",
+        "message": found[1] if found else "",
+        "says": found[1] if found else "",  # deprecated
         "seen": [[round(at_s - changed_s, 2), kind] for at_s, kind in seen],
         "repair": gameday.repair and gameday.repair.value,
         "repaired_after_s": repaired_after_s and round(repaired_after_s, 2),
@@ -177,8 +180,8 @@ def _wait_well(cluster_id: int, note: Note) -> ClusterLine:
         if line.has_leader and line.paths and not {finding.kind for finding in findings} - AT_REST:
             return line
         if time.monotonic() > deadline_s:
-            raise InvalidInputError("cluster", f"is not well: {line.sentence}")
-        note(0.05, f"waiting until the cluster is well: {line.sentence}"[:200])
+            raise InvalidInputError("cluster", f"is not healthy: {line.sentence}")
+        note(0.05, f"waiting for a healthy cluster: {line.sentence}"[:200])
         time.sleep(LOOK_EVERY_S)
 
 
@@ -226,7 +229,7 @@ def _write(client: LabClient, line: ClusterLine, member: str, count: int) -> Non
     url = next(one.url for one in line.members if one.name == member)
     answer = client.exec(member, [sys.executable, "-c", WRITE, url, str(count)], timeout_s=60)
     if answer["exit_code"] != 0:
-        raise LabRefused(f"{member} took no writes: {answer['stderr'][-200:]}")
+        raise LabRefused(f"{member} rejected the writes: {answer['stderr'][-200:]}")
 
 
 def _watch(

@@ -25,7 +25,7 @@ def leader_ask(*, cluster: Cluster, heir: str, actor: Actor) -> None:
     """
     offered = [repair.leader for repair in cluster_line(cluster).repairs if repair.leader]
     if heir not in offered:
-        who = f"only {offered[0]} would help now" if offered else "no other leader would help now"
+        who = f"only a transfer to {offered[0]} would help now" if offered else "no transfer would help now"
         raise InvalidInputError("leader", who)
     members = {member.name: member for member in cluster.members.all()}
     url = members[cluster.leader].url
@@ -44,4 +44,4 @@ def leader_ask(*, cluster: Cluster, heir: str, actor: Actor) -> None:
         if why := leader_move(
             cluster.kind, url, access, tls_of(cluster.kind, access), members[heir].member_id
         ):
-            raise InvalidInputError("leader", f"{cluster.leader} goes on leading: {why}")
+            raise InvalidInputError("leader", f"{cluster.leader} is still the leader: {why}")

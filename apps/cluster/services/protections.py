@@ -67,7 +67,7 @@ def protection_plan(*, cluster: Cluster, failures: int = FAILURES, extra_ms: flo
     )
     wiring, snapshot = control_wiring(cluster), snapshot_of(cluster, timezone.now())
     if snapshot is None:
-        raise InvalidInputError("members", "of this cluster are too many or too few to judge")
+        raise InvalidInputError("members", "of this cluster must number 1 to 9, not counting learners")
     network = wiring.network
     effort = EFFORT // len(set(network.members.values()))
     routes = arborescence_routes(network, failures, allowance, effort)

@@ -38,7 +38,7 @@ CLUSTERS_AT_ONCE: Final = 16
 CHANGES_KEPT: Final = 50
 HEIR_FOR: Final = timedelta(seconds=15)
 LAB_STARTUP: Final = timedelta(seconds=60)
-IN_LAB: Final = "it runs in the lab, and its agent does not report"
+IN_LAB: Final = "it runs in the lab, and its agent is not reporting"
 READ: Final = (
     "read_at", "problems", "leader", "leader_term", "leader_since", "leader_changes", "heir", "heir_at",
 )  # fmt: skip
@@ -187,7 +187,7 @@ def reading_store(*, cluster: Cluster, reading: Reading) -> None:
                 devices_mark(devices_of(row))
         else:
             for member in row.members.all():
-                member.problem = reading.problems.get(member.url, "no member tells of it")[:500]
+                member.problem = reading.problems.get(member.url, "no member lists it")[:500]
                 member.save(update_fields=["problem"])
         if row.read_at and now - row.read_at > STALE_AFTER:
             _change_note(row, row.read_at, None, None)
@@ -330,12 +330,14 @@ def _causes(row: Cluster, members: Sequence[ClusterMember]) -> Iterator[Cause]:
     silent = [member for member in members if member.problem]
     if len(silent) == len(members):
         whys = "; ".join(sorted({member.problem for member in members} or set(row.problems.values())))
-        words = f"No member answers the portal. Whether it serves its clients is not known. Why: {whys}."
+        words = f"No member responds. It is unknown whether the cluster serves its clients. Cause: {whys}."
         yield Cause("cluster.silent", key, row.name, words)
         return
     urgent = [finding.says for finding in cluster_line(row).findings if finding.is_urgent]
     if not row.leader and ADAPTERS[row.kind].tells_leader:
-        words = "No member that answers knows a leader: clients are refused. Bring back members that do not answer."
+        words = (
+            "No responding member reports a leader, so client requests fail. Restore the unreachable members."
+        )
         yield Cause("cluster.no_leader", key, row.name, urgent[0] if urgent else words)
     elif urgent:
         yield Cause("cluster.clients_refused", key, row.name, " ".join(urgent))

@@ -30,7 +30,7 @@ def relays_apply(*, cluster: Cluster, actor: Actor) -> None:
     snapshot = snapshot_of(cluster, now)
     if snapshot is None or all(one.kind is not RepairKind.RELAY for one in cluster_line(cluster).repairs):
         raise InvalidInputError(
-            "relays", "would not help now: no member with an agent reaches two that are parted"
+            "relays", "would not help now: no member with an agent reaches two disconnected members"
         )
     words = words_between(cluster.members.all(), cluster.reports.all(), now)
     _store(cluster, relays(snapshot, sorted(words), relayed(cluster)), "cluster.relay", actor)

@@ -68,7 +68,7 @@ def _carried_out(cluster: Cluster, repair: Repair) -> bool:
         with transaction.atomic():  # what is refused leaves no entry in the audit
             repair_carry_out(cluster=cluster, repair=repair, actor=AnonymousUser())
     except InvalidInputError as error:
-        logger.warning("%s: the portal could not %s: %s", cluster.name, repair.kind.value, error)
+        logger.warning("%s: the automatic repair %s failed: %s", cluster.name, repair.kind.action, error)
         return False
     return True
 

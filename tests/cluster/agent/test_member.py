@@ -69,7 +69,7 @@ def test_each_direction_is_told_by_both_ends() -> None:
         pairs = [(one, other) for one in ADDRESSES for other in ADDRESSES if one != other]
         good = dict.fromkeys(pairs, ("up", True))
         await paths_become(contexts, good)
-        assert "nothing listens there" in contexts["a"].newest["told"][0]
+        assert "connection refused" in contexts["a"].newest["told"][0]
 
         ip("rule add pref 1 from 10.0.0.1 to 10.0.0.2 blackhole")
         await paths_become(contexts, {**good, ("b", "a"): ("down", None), ("a", "b"): ("up", False)})

@@ -29,162 +29,167 @@ def refusing(reasons: Mapping[str, str], cut: Collection[Pair] = ()) -> Snapshot
 
 
 CASES = {
-    "all well": (cluster(), "", "m1 leads, and all 5 members reach each other."),
+    "all well": (cluster(), "", "m1 is the leader, and all 5 members are connected."),
     "one pair cut (etcd 8129)": (
         cluster(cut=[("m1", "m2")]),
         "leaderless member",
-        "Member m2 cannot reach the leader m1. Its clients are refused. It will not heal by itself.",
+        "Member m2 cannot reach the leader m1. Client requests to it fail. It will not recover without a repair.",
     ),
     "ring": (
         cluster(links=ring(FIVE)),
         "leaderless member",
-        "Members m3 and m4 cannot reach the leader m1. Their clients are refused. It will not heal by itself.",
+        "Members m3 and m4 cannot reach the leader m1. Client requests to them fail. It will not recover "
+        "without a repair.",
     ),
     "one pair cut, vanilla": (
         cluster(cut=[("m1", "m2")], variant=VANILLA),
         "oscillating leadership",
-        "Leadership changes again and again until m3, m4 or m5 leads: m2 does not hear m1 and forces elections. "
-        "Clients are refused at each change. It heals by itself.",
+        "The leader changes repeatedly until m3, m4 or m5 is elected: m2 loses contact with m1 and forces "
+        "elections. Client requests fail during each election. Automatic recovery is expected.",
     ),
     "P1, K2,3, vanilla": (
         cluster(links=K23, variant=VANILLA),
         "oscillating leadership",
-        "Leadership changes again and again: m2 does not hear m1 and forces elections. "
-        "Clients are refused at each change. It will not heal by itself.",
+        "The leader changes repeatedly: m2 loses contact with m1 and forces elections. Client requests fail"
+        " during each election. It will not recover without a repair.",
     ),
     "P1 between two leaders": (
         cluster(links=K23, variant=VANILLA, leader=None),
         "oscillating leadership",
-        "Leadership changes again and again: whoever leads is not heard by all, and those who do not hear it force "
-        "elections. Clients are refused at each change. It will not heal by itself.",
+        "The leader changes repeatedly: no candidate reaches all members, and those that it does not reach "
+        "force elections. Client requests fail during each election. It will not recover without a repair.",
     ),
     "P2, stale hub": (
         cluster(links=STAR, leader=None, logs=STALE_HUB),
         "stale-log deadlock",
-        "No leader can be elected: m1 reaches a quorum but lacks entries that others have. All clients are refused. "
-        "A leader is possible again once packets pass between m2 and m3. It will not heal by itself.",
+        "No leader can be elected: m1 reaches a quorum but lacks log entries that other members have. All "
+        "client requests fail. Restore connectivity between m2 and m3 to allow an election. It will not "
+        "recover without a repair.",
     ),
     "ring of 7": (
         cluster(SEVEN, ring(SEVEN)),
         "no quorum connected",
-        "A leader needs 4 of 7 members, itself included, and nobody reaches so many. All clients are refused. "
-        "A leader is possible again once packets pass between m1 and m3. It will not heal by itself.",
+        "A quorum is 4 of 7 members, and no member reaches a quorum. All client requests fail. Restore "
+        "connectivity between m1 and m3 to allow an election. It will not recover without a repair.",
     ),
     "the old leader is cut off": (
         cluster(cut=[("m1", name) for name in FIVE[1:]]),
         "no leader",
-        "Nobody leads right now. Clients are refused until m2, m3, m4 or m5 is elected. It heals by itself.",
+        "The cluster has no leader. Client requests fail until m2, m3, m4 or m5 is elected. Automatic "
+        "recovery is expected.",
     ),
     "most are silent": (
         cluster(silent=["m3", "m4", "m5"], leader=None),
         "no leader",
-        "Nobody is known to lead. Clients of m1 and m2 are refused. "
-        "Whether one can be elected cannot be known: no answer from m3, m4 and m5. Start those that are down.",
+        "No leader is known. Client requests to m1 and m2 fail. It is unknown whether an election can "
+        "succeed: no response from m3, m4 and m5. Check that they are running.",
     ),
     "some are silent": (
         cluster(silent=["m4", "m5"]),
         "member not answering",
-        "m1 leads. Members m4 and m5 do not answer; whether they run cannot be known. "
-        "Without them the next failure may stop the cluster.",
+        "m1 is the leader. Members m4 and m5 do not respond and may be down. Without them the next failure "
+        "may stop the cluster.",
     ),
     "all are silent": (
         cluster(silent=FIVE),
         "member not answering",
-        "No member answers. Whether the cluster serves its clients cannot be known.",
+        "No member responds. It is unknown whether the cluster serves its clients.",
     ),
     "followers cut": (
         cluster(cut=[("m2", "m3")]),
         "cut path",
-        "m1 leads. The way between m2 and m3 is cut. No client notices while m1 leads.",
+        "m1 is the leader. The path between m2 and m3 is down. Clients are not affected while m1 is the leader.",
     ),
     "one way": (
         cluster(paths={("m1", "m2"): PathState.DOWN}),
         "leaderless member",
-        "Member m2 does not hear the leader m1. Its clients are refused. It will not heal by itself.",
+        "Member m2 receives no packets from the leader m1. Client requests to it fail. It will not recover "
+        "without a repair.",
     ),
     "one way between followers": (
         cluster(paths={("m3", "m2"): PathState.DOWN}),
         "one-way path",
-        "m1 leads. Packets pass one way only: none arrive from m3 to m2. Raft needs both ways.",
+        "m1 is the leader. One-way connectivity: no packets arrive from m3 to m2. Raft needs both directions.",
     ),
     "loss": (
         cluster(paths={("m1", "m2"): PathState.LOSSY}),
         "lossy path",
-        "m1 leads. Packets get lost from m1 to m2: writes slow down, and elections may start without need.",
+        "m1 is the leader. Packet loss from m1 to m2: writes slow down, and unnecessary elections may start.",
     ),
     "no agents": (
         cluster(paths=dict.fromkeys(permutations(FIVE, 2), PathState.UNKNOWN)),
         "no leader",
-        "Nobody is known to lead. Clients of m1, m2, m3, m4 and m5 are refused. "
-        "Whether one can be elected cannot be known: too few paths are probed.",
+        "No leader is known. Client requests to m1, m2, m3, m4 and m5 fail. It is unknown whether an "
+        "election can succeed: too few paths are probed.",
     ),
     "a leader that only members reach": (
         cluster(silent=["m1"]),
         "clients cannot reach the leader",
-        "m1 leads. m1 leads the other members but does not answer: clients that need the leader are refused.",
+        "m1 is the leader. The other members follow m1, but it does not respond: requests sent to the leader fail.",
     ),
     "one way left to follow": (
         cluster(cut=[("m5", name) for name in FIVE[1:4]]),
         "single link to quorum",
-        "m1 leads. Member m5 reaches a quorum only over m1: if that path fails, or another one leads, its clients are "
-        "refused.",
+        "m1 is the leader. Member m5 reaches a quorum only through m1. If that path fails or the leader "
+        "changes, client requests to it will fail.",
     ),
     "even": (
         cluster(FIVE[:4]),
         "dangerous settings",
-        "m1 leads. 4 members survive no more failures than 3; add one or remove one.",
+        "m1 is the leader. 4 members tolerate no more failures than 3; add or remove a member.",
     ),
     "alone": (
         cluster(["m1"]),
         "dangerous settings",
-        "m1 leads. The cluster has one member and stops with it; three survive any single failure.",
+        "m1 is the leader. The cluster has one member and no redundancy; three members tolerate one failure.",
     ),
     "two": (
         cluster(FIVE[:2]),
         "dangerous settings",
-        "m1 leads. The cluster has two members and stops when either fails; three survive any single failure.",
+        "m1 is the leader. The cluster has two members and stops when either fails; three members tolerate "
+        "one failure.",
     ),
     "writes refused": (
         refusing({"m2": "the disk is full", "m4": "the disk is full"}),
         "writes refused",
-        "Clients of m2 and m4 cannot write: the disk is full.",
+        "Writes to m2 and m4 fail: the disk is full.",
     ),
     "writes refused by a member that is cut off": (
         refusing({"m2": "no answer"}, cut=[("m1", "m2")]),
         "leaderless member",
-        "Member m2 cannot reach the leader m1. Its clients are refused. It will not heal by itself.",
+        "Member m2 cannot reach the leader m1. Client requests to it fail. It will not recover without a repair.",
     ),
     "impatient": (
         replace(cluster(variant=replace(ETCD, election_timeout_ms=500)), rtt_ms=51.0),
         "dangerous settings",
-        "m1 leads. Members call an election after 500 ms without a leader, but packets take up to 51 ms there and "
-        "back: leaders are deposed without need. Wait 510 ms at least.",
+        "m1 is the leader. The election timeout is 500 ms, but the RTT is up to 51 ms, which causes "
+        "unnecessary elections. Set the timeout to at least 510 ms.",
     ),
     "patient enough": (
         replace(cluster(variant=replace(ETCD, election_timeout_ms=500)), rtt_ms=50.0),
         "",
-        "m1 leads, and all 5 members reach each other.",
+        "m1 is the leader, and all 5 members are connected.",
     ),
     "nobody tells who leads": (
         replace(cluster(leader=None), tells_leader=False),
         "",
-        "Who leads is not told, and all 5 members reach each other.",
+        "The leader is not reported, and all 5 members are connected.",
     ),
     "nobody tells who leads, but nobody can": (
         replace(cluster(THREE, (), leader=None), tells_leader=False),
         "no quorum connected",
-        "A leader needs 2 of 3 members, itself included, and nobody reaches so many. All clients are refused. "
-        "A leader is possible again once packets pass between m1 and m2. It will not heal by itself.",
+        "A quorum is 2 of 3 members, and no member reaches a quorum. All client requests fail. Restore "
+        "connectivity between m1 and m2 to allow an election. It will not recover without a repair.",
     ),
     "nobody tells who leads, one pair cut": (
         replace(cluster(cut=[("m1", "m2")], leader=None), tells_leader=False),
         "cut path",
-        "Who leads is not told. The way between m1 and m2 is cut.",
+        "The leader is not reported. The path between m1 and m2 is down.",
     ),
     "pre-vote off": (
         cluster(variant=Variant(pre_vote=False, check_quorum=True)),
         "dangerous settings",
-        "m1 leads. Pre-vote is off: a member that comes back from a cut deposes a healthy leader.",
+        "m1 is the leader. Pre-vote is off: a member that rejoins after a partition forces an election.",
     ),
 }
 
@@ -233,7 +238,7 @@ def test_the_newest_term_names_the_leader() -> None:
         Member("b", term=3, leader="b"),
         Member("c", is_answering=False),
     )
-    assert sentence(Snapshot(members), ()).startswith("b leads")
+    assert sentence(Snapshot(members), ()).startswith("b is the leader")
 
 
 @pytest.mark.parametrize(

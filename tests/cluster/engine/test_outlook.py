@@ -6,13 +6,14 @@ from apps.cluster.engine.outlook import Outlook, outlook
 from tests.cluster.engine.worlds import FIVE, cluster, shapes
 
 CASES = {
-    "nothing": (cluster(), (["m1"], [], "m1 leads, and all 5 members reach each other.")),
+    "nothing": (cluster(), (["m1"], [], "m1 is the leader, and all 5 members are connected.")),
     "one pair": (
         cluster(cut=[("m1", "m2")]),
         (
             ["m1"],
             ["m2"],
-            "Member m2 cannot reach the leader m1. Its clients are refused. It will not heal by itself.",
+            "Member m2 cannot reach the leader m1. Client requests to it fail. It will not recover without "
+            "a repair.",
         ),
     ),
     "the leader": (
@@ -20,8 +21,8 @@ CASES = {
         (
             [*FIVE[1:]],
             ["m1"],
-            "Writes stop for seconds, until m2, m3, m4 or m5 is elected. "
-            "Clients of m1 are refused until the links are back.",
+            "Writes pause for a few seconds, until m2, m3, m4 or m5 is elected. Client requests to m1 fail "
+            "until the links are restored.",
         ),
     ),
 }

@@ -20,7 +20,7 @@ def test_one_member_whose_network_comes_and_goes() -> None:
     falls = {pair: [950.0, 970.0, 990.0] for other in FIVE[1:] for pair in (("m1", other), (other, "m1"))}
     (finding,) = _found(Past(falls=falls), FindingKind.FLAPPING_MEMBER)
     assert finding.members == ("m1",)
-    assert finding.says.startswith("The network of m1 comes and goes, 3 times within a minute.")
+    assert finding.says.startswith("Connectivity of m1 is flapping: 3 outages within a minute.")
 
 
 def test_twice_is_not_often_and_an_hour_ago_is_over() -> None:

@@ -26,8 +26,8 @@ def test_nothing_is_offered_where_nothing_is_wrong() -> None:
 def test_one_pair_is_cut_and_a_third_member_can_lead_all() -> None:
     move, protect, mend = repairs(cluster(cut=[("m1", "m2")]))
     assert (move.kind, move.leader, mend.kind) == (RepairKind.MOVE_LEADER, "m3", RepairKind.MEND_PATHS)
-    assert "m3 leads" in move.says
-    assert protect.says.endswith("Then: m1 leads, and all 5 members reach each other.")
+    assert "m3 is the leader" in move.says
+    assert protect.says.endswith("Expected result: m1 is the leader, and all 5 members are connected.")
 
 
 def test_in_a_ring_nobody_reaches_more() -> None:
@@ -37,14 +37,14 @@ def test_in_a_ring_nobody_reaches_more() -> None:
 def test_only_the_network_repairs_a_stale_hub() -> None:
     world = cluster(links=STAR, leader=None, logs={"m1": (1, 2)})
     assert _kinds(world) == [RepairKind.PROTECT, RepairKind.MEND_PATHS]
-    assert "is elected. It heals by itself." in repairs(world)[0].says
+    assert "is elected. Automatic recovery is expected." in repairs(world)[0].says
 
 
 def test_members_relay_where_that_helps_and_never_over_a_relay() -> None:
     world = cluster(links=STAR, leader=None, logs={"m1": (1, 2)})
     relay = repairs(world, FIVE)[0]
     assert relay.kind is RepairKind.RELAY
-    assert "is elected. It heals by itself." in relay.says
+    assert "is elected. Automatic recovery is expected." in relay.says
     ways = relays(world, FIVE, {})
     assert ways == dict.fromkeys(permutations(FIVE[1:], 2), "m1")
     assert relays(cluster(), FIVE, ways) == ways, "what works stays"

@@ -68,14 +68,14 @@ def test_a_bad_night_names_sites_causes_and_who_has_them() -> None:
     assert verdict.word == "act now"
     assert verdict.sentence.startswith(
         "Lyon is in trouble now; Nantes is silent; Nice and Paris have faults that their traffic survives; "
-        "the other 4 work. Also: A controller cluster has no leader: control."
+        "the other 4 work. Also: Cluster has no leader: control."
     )
     assert [(one.sentence, len(one.alarms)) for one in shown["problems"]] == [
         (
             "Lyon lost all links; Nice and Paris lost a link and failed over (provider Nordlink)",
             4,
         ),
-        ("A controller cluster has no leader: control", 1),  # somebody has it
+        ("Cluster has no leader: control", 1),  # somebody has it
     ]
     assert [line.state for line in shown["troubled"]] == ["down", "silent", "at risk", "at risk"]
     assert {"Link down", "Link failed", "Changed by people", "Maintenance or silence"} <= set(

@@ -108,7 +108,7 @@ class Leader:
         if self._is_handing_over():
             return
         if wish.heir not in self.next:
-            self._refuse("Only another member can take over.")
+            self._refuse("Leadership can be transferred only to another member.")
             return
         self._heir = wish.heir
         self._heir_until_s = self._replica.now_s + self._settings.election_timeout_s
@@ -253,7 +253,7 @@ class Leader:
 
     def _is_handing_over(self) -> bool:
         if self._heir is not None:
-            self._refuse("Leadership is being handed over.")
+            self._refuse("A leadership transfer is in progress.")
         return self._heir is not None
 
     def _refuse(self, why: str) -> None:

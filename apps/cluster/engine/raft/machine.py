@@ -145,7 +145,7 @@ class Raft:
             self._rest()
 
     def _refuse(self, reads: tuple[int, ...] = ()) -> None:
-        self._replica.once_saved.append(Refused("This member does not lead.", self.leader, reads))
+        self._replica.once_saved.append(Refused("This member is not the leader.", self.leader, reads))
 
     def _campaign(self, *, is_pre: bool, is_transfer: bool = False) -> None:
         """Stand for election, or ask first whether it could be won (paper, 5.2; thesis, 9.6)."""

@@ -32,9 +32,9 @@ class HarmfulCut:
         """Return what happens in a sentence."""
         pairs = list(dict.fromkeys(" and ".join(sorted(pair)) for pair in self.parted))
         others = f", and {len(pairs) - 1} more pair{'s' * (len(pairs) > 2)}," if len(pairs) > 1 else ""
-        when = f"Without {' and '.join(self.links)}" if self.links else "Although all links work"
-        election = {True: "", None: "nobody may be elected", False: "nobody can be elected"}[self.can_elect]
-        parted = f"{pairs[0]}{others} lose each other" if pairs else ""
+        when = f"Without {' and '.join(self.links)}" if self.links else "With all links up"
+        election = {True: "", None: "an election may fail", False: "no leader can be elected"}[self.can_elect]
+        parted = f"{pairs[0]}{others} are disconnected" if pairs else ""
         return f"{when}, {'; '.join(filter(None, (parted, election)))}."
 
 

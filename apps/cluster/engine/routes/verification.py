@@ -47,14 +47,14 @@ class Certificate:
     @property
     def says(self) -> str:
         """Return the guarantee in a sentence or two."""
-        links = {0: "While all links work", 1: "Whichever link fails"}
-        when = links.get(self.failures, f"Whichever {self.failures} links fail")
+        links = {0: "With all links up", 1: "After any single link failure"}
+        when = links.get(self.failures, f"After any {self.failures} link failures")
         how = (
-            "The switches' tables do this by themselves."
+            "Static routes are sufficient."
             if self.is_static
-            else "The switches must remember heights and tell their neighbours."
+            else "This requires link reversal in the switches."
         )
-        return f"{when}, members that still have a way to each other reach each other. {how}"
+        return f"{when}, members stay connected if a physical path remains. {how}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,12 +79,12 @@ class Counterexample:
         """Return what happens in a sentence."""
         links = " and ".join(self.failed)
         when = (
-            f"When {links} {'fails' if len(self.failed) == 1 else 'fail'}"
-            if links
-            else "Although all links work"
+            f"When {links} {'fails' if len(self.failed) == 1 else 'fail'}" if links else "With all links up"
         )
-        end = "turn in a loop" if self.ending is Ending.LOOP else f"end at {self.switches[-1]}"
-        return f"{when}, packets from {self.pair[0]} to {self.pair[1]} {end}, though there is a way."
+        end = "loop" if self.ending is Ending.LOOP else f"are dropped at {self.switches[-1]}"
+        return (
+            f"{when}, packets from {self.pair[0]} to {self.pair[1]} {end}, although a physical path exists."
+        )
 
 
 def verify(network: ControlNetwork, routes: Routes, failures: int) -> Certificate | Counterexample:

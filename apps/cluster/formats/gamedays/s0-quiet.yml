@@ -1,4 +1,4 @@
-title: Nothing happens
+title: No fault
 steps:
   - wait_s: 5
 finds: null

@@ -1,4 +1,4 @@
-title: The leader and one follower lose each other
+title: The leader and one follower are disconnected
 incident: etcd 8129
 steps:
   - cut: [L-A]

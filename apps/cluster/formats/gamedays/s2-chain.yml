@@ -1,4 +1,4 @@
-title: Five members in a row
+title: Members connected as a chain
 incident: dledger 25
 steps:
   - only: [A-B, B-L, L-C, C-D]

@@ -1,4 +1,4 @@
-title: Five members in a ring
+title: Members connected as a ring
 steps:
   - only: [L-A, A-B, B-C, C-D, D-L]
 finds: leaderless member

@@ -1,4 +1,4 @@
-title: Who reaches everybody has an old log
+title: The only well-connected member has a stale log
 incident: When Raft Meets SDN, scenario P2
 steps:
   - cut: [A-L, A-B, A-C, A-D]

@@ -1,4 +1,4 @@
-title: Nobody reaches two others
+title: No member reaches a quorum
 steps:
   - only: [L-A, B-C]
 finds: no quorum connected

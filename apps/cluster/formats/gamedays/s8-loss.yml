@@ -1,4 +1,4 @@
-title: A fifth of all packets gets lost
+title: 20 % packet loss
 steps:
   - loss: 0.2
 finds: lossy path

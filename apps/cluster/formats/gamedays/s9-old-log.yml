@@ -1,4 +1,4 @@
-title: Somebody with an old log was away, and comes back
+title: A member with a stale log rejoins
 incident: etcd 9464, Open vSwitch 311
 steps:
   - cut: [A-L, A-B, A-C, A-D]

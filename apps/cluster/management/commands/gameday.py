@@ -18,12 +18,12 @@ class Command(BaseCommand):
     With ``--json`` the reports alone tell of what was not found or repaired.
     """
 
-    help = "Hold game days on the lab's cluster (the portal must run with the topology control)."
+    help = "Run game days (fault-injection scenarios) on the lab's cluster. Requires --topology control."
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Declare the command's arguments."""
         parser.add_argument(
-            "names", nargs="*", metavar="NAME", help=f"all by default: {', '.join(gamedays())}"
+            "names", nargs="*", metavar="NAME", help=f"scenarios to run; default: {', '.join(gamedays())}"
         )
         parser.add_argument("--cluster", default="control", help="name of the cluster in the portal")
         parser.add_argument("--json", action="store_true", help="print the reports as JSON")
@@ -34,7 +34,9 @@ class Command(BaseCommand):
         unknown = set(options["names"]) - gamedays().keys()
         if cluster is None or unknown:
             names = ", ".join(sorted(unknown))
-            raise CommandError(f"no game day is called {names}" if unknown else "no cluster has this name")
+            raise CommandError(
+                f"unknown game day: {names}" if unknown else f"unknown cluster: {options['cluster']}"
+            )
         reports = []
         for name in options["names"] or gamedays():
             try:
@@ -61,10 +63,11 @@ def _line(report: dict[str, Any]) -> str:
     if report["repair"]:
         took_s = report["repaired_after_s"]
         found += f"; {report['repair']}: " + (
-            "DID NOT HELP" if took_s is None else f"all served after {took_s} s"
+            "DID NOT HELP" if took_s is None else f"service restored after {took_s} s"
         )
     return (
         f"{report['gameday']}: {report['title']}\n  expected {report['expected'] or 'nothing'}, "
-        f"predicted {report['predicted'] or 'nothing'}; {found}; well again {report['well_after_s']} s after mending\n"
-        f"  {report['says']}"
+        f"predicted {report['predicted'] or 'nothing'}; {found}; "
+        f"healthy {report['well_after_s']} s after clearing the faults\n"
+        f"  {report['message']}"
     )

@@ -30,7 +30,7 @@ def test_planned_routes_survive_failures(name: str) -> None:
 
 
 def test_shortest_paths_lose_a_fifth_of_the_pairs_at_one_failure() -> None:
-    """The brief's figure is 82 to 95 % delivered; on these networks it is 70 to 92 %."""
+    """After one failure, shortest paths deliver 70 to 92 % of the pairs that are still connected."""
     shares = []
     for name in LINES:
         one = backbone(name)

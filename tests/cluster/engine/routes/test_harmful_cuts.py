@@ -71,12 +71,12 @@ def test_six_switches_lose_nobody_to_any_two_cuts() -> None:
 @pytest.mark.parametrize(
     ("cut", "says"),
     [
-        (HarmfulCut(("x",), (("b", "a"), ("a", "b")), True), "Without x, a and b lose each other."),
+        (HarmfulCut(("x",), (("b", "a"), ("a", "b")), True), "Without x, a and b are disconnected."),
         (
             HarmfulCut(("x", "y"), (("a", "b"), ("a", "c"), ("c", "a")), False),
-            "Without x and y, a and b, and 1 more pair, lose each other; nobody can be elected.",
+            "Without x and y, a and b, and 1 more pair, are disconnected; no leader can be elected.",
         ),
-        (HarmfulCut((), (), None), "Although all links work, nobody may be elected."),
+        (HarmfulCut((), (), None), "With all links up, an election may fail."),
     ],
 )
 def test_cuts_in_words(cut: HarmfulCut, says: str) -> None:

@@ -1,4 +1,4 @@
-"""Static routes in every small network, followed by a dumb twin; and in the brief's six switches with its figures."""
+"""Static routes in every small network, checked against a reference implementation; and in six switches."""
 
 from itertools import combinations
 
@@ -46,7 +46,7 @@ def test_trees_alone_survive_one_failure_less_than_would_part_the_network(count:
         assert_survives(one, arborescence_routes(one, effort=0), max(1, connectivity - 1))
 
 
-def test_six_switches_of_the_brief() -> None:
+def test_six_switches() -> None:
     """300 routes; any two cuts are survived, where with shortest paths one cut parts 4 of 10 pairs."""
     routes = arborescence_routes(K33)
     assert (

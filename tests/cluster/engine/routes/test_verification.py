@@ -70,11 +70,11 @@ def test_verdicts_in_words() -> None:
     verdict = verify(K33, shortest_path_routes(K33), 2)
     assert isinstance(verdict, Counterexample)
     assert verdict.says == (
-        "When s1-s4#0 fails, packets from at s2 to at s1 end at s4, though there is a way."
+        "When s1-s4#0 fails, packets from at s2 to at s1 are dropped at s4, although a physical path exists."
     )
     assert verify(K33, arborescence_routes(K33), 2).says == (
-        "Whichever 2 links fail, members that still have a way to each other reach each other. "
-        "The switches' tables do this by themselves."
+        "After any 2 link failures, members stay connected if a physical path remains. Static routes are "
+        "sufficient."
     )
 
 
