@@ -12,6 +12,8 @@ from nfvportal.plugins import (
     Topic,
 )
 
+PAGE = "/cluster/{cluster}/"
+
 MANIFEST = AppManifest(
     name="cluster",
     title="Cluster",
@@ -20,6 +22,10 @@ MANIFEST = AppManifest(
     api="apps.cluster.api.urls",
     api_enums={"ClusterRepairActionEnum": "apps.cluster.api.serializers.REPAIR_ACTIONS"},
     navigation=[NavItem("Cluster", "/cluster/", key="r")],
+    first_steps=[NavItem("Add a cluster", "/cluster/add/")],
+    tile="apps.cluster.overview:tile",
+    site_sections=["apps.cluster.overview:site_clusters"],
+    search={"Clusters": "apps.cluster.overview:search_clusters"},
     topics={"clusters": Topic("apps.cluster.selectors:clusters_snapshot")},
     roles={
         "cluster.member": AgentRole(
@@ -28,11 +34,16 @@ MANIFEST = AppManifest(
             summary="apps.cluster.specs:member_words",
             samples_task="cluster.ingest_member_samples",
             has_urgent_samples=True,
+            description="Polls the cluster member on this host, probes the paths to the other members, "
+            "and relays their traffic as a repair.",
+            requires="An interface with the member's IPv4 address. VXLAN and `iproute2` for relays.",
         ),
         "cluster.switch": AgentRole(
             "apps.cluster.agent.switch:Switch",
             spec="apps.cluster.specs:switch_spec",
             summary="apps.cluster.specs:switch_words",
+            description="Installs fast-failover routes between cluster members, and bypasses failed links.",
+            requires="A Linux router with policy routing. Its neighbours must reply to ICMP echo requests.",
         ),
     },
     agent_modules=["apps.cluster.agent", "apps.cluster.engine", "apps.cluster.formats"],
@@ -43,13 +54,38 @@ MANIFEST = AppManifest(
         "cluster.link_readmitted": EventType("Control link restored", "{device} uses {link} again."),
     },
     alarms={
-        "cluster.no_leader": AlarmKind("Cluster has no leader", "critical", 10, 10, "/cluster/{cluster}/"),
-        "cluster.clients_refused": AlarmKind(
-            "Cluster fails client requests", "warning", 10, 30, "/cluster/{cluster}/"
+        "cluster.no_leader": AlarmKind(
+            "Cluster has no leader",
+            "critical",
+            10,
+            10,
+            PAGE,
+            description="Members respond, but no leader has a quorum. The cluster's page shows the cause and repairs.",
         ),
-        "cluster.silent": AlarmKind("Cluster unreachable", "critical", 30, 10, "/cluster/{cluster}/"),
+        "cluster.clients_refused": AlarmKind(
+            "Cluster fails client requests",
+            "warning",
+            10,
+            30,
+            PAGE,
+            description="A member is cut off from the leader, elections repeat, or writes fail. "
+            "The cluster's page shows the cause and repairs.",
+        ),
+        "cluster.silent": AlarmKind(
+            "Cluster unreachable",
+            "critical",
+            30,
+            10,
+            PAGE,
+            description="No member responds to the portal or to an agent. Check endpoints, credentials and firewalls.",
+        ),
         "cluster.member_silent": AlarmKind(
-            "Cluster member unreachable", "warning", 30, 30, "/cluster/{cluster}/"
+            "Cluster member unreachable",
+            "warning",
+            30,
+            30,
+            PAGE,
+            description="One member does not respond while others do. Check its process and its host.",
         ),
     },
     reactions={

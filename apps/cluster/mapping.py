@@ -4,7 +4,7 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import astuple, dataclass, replace
 from datetime import datetime, timedelta
-from ipaddress import IPv4Address, IPv4Interface
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from itertools import pairwise, product
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -241,6 +241,18 @@ def control_wiring(cluster: Cluster) -> ControlWiring:
             if link not in joined and {link.a.device.name, link.b.device.name} & reached
         ),
     )
+
+
+def missing_links() -> list[tuple[Interface, Interface]]:
+    """Return pairs of switch interfaces that are alone in an IPv4 subnet and have no link in the inventory."""
+    switches = Interface.objects.filter(device__roles__contains=[SWITCH_ROLE])
+    free = set(switches.filter(links_a=None, links_b=None).values_list("pk", flat=True))
+    subnets: dict[IPv4Network, list[Interface]] = {}
+    for interface in switches.select_related("device"):
+        for network in {address.network for address in _ipv4(interface)}:
+            subnets.setdefault(network, []).append(interface)
+    pairs = dict.fromkeys((ends[0], ends[1]) for ends in subnets.values() if len(ends) == 2)
+    return [(a, b) for a, b in pairs if a.device_id != b.device_id and {a.pk, b.pk} <= free]
 
 
 def protected_routes(cluster: Cluster, wiring: ControlWiring) -> Routes | None:

@@ -33,13 +33,14 @@ from apps.cluster.models import Cluster, ClusterMember, Protection
 from nfvportal.alarms.selectors import alarm_list, alarm_spans
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event
-from nfvportal.inventory.models import DesiredState
+from nfvportal.inventory.models import DesiredState, Device
 from nfvportal.lab.client import LabUnavailable
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.time_axis import Span
 from nfvportal.testbed.services import lab, lab_links
 
 STALE_AFTER: Final = timedelta(seconds=30)
+STATES: Final = ("down", "unknown", "degraded", "up")  # worst first
 PAST_MINUTES: Final = 60
 EVENTS_READ: Final = 500
 SAME_FALL_S: Final = 2.0  # members notice one cut at different moments
@@ -85,6 +86,11 @@ class ClusterLine:
     def has_leader(self) -> bool:
         """Whether somebody leads as far as is known now."""
         return bool(self.cluster.leader) and self.state != "unknown"
+
+    @property
+    def responding_count(self) -> int:
+        """How many members responded to the last poll."""
+        return sum(not member.problem for member in self.members)
 
     @property
     def may_lead_longer(self) -> bool:
@@ -185,6 +191,18 @@ def cluster_line(cluster: Cluster, since_s: float = 0.0) -> ClusterLine:
     known = {member.url for member in members}
     problems = [(url, why) for url, why in cluster.problems.items() if url not in known]
     return ClusterLine(cluster, members, state, words, findings, _paths(snapshot), offers, problems)
+
+
+def cluster_lines() -> list[ClusterLine]:
+    """Return the status of all clusters, worst first."""
+    return sorted(map(cluster_line, cluster_list()), key=lambda line: STATES.index(line.state))
+
+
+def member_agents(line: ClusterLine) -> list[tuple[ClusterMember, Device | None]]:
+    """Return each member with the device whose agent reported on it last."""
+    reports = line.cluster.reports.select_related("device").order_by("at")
+    devices = {report.url: report.device for report in reports}
+    return [(member, devices.get(member.url)) for member in line.members]
 
 
 def _offers(cluster: Cluster, snapshot: Snapshot, findings: Sequence[Finding]) -> tuple[Repair, ...]:

@@ -24,6 +24,11 @@ PORT_COUNT: Final = 200
 DEMO_ASK_EVERY_S: Final = 2.0
 
 
+def probe_port(cluster: Cluster) -> int:
+    """Return the UDP port on which the agents of a cluster's members probe each other."""
+    return PORT_FIRST + cluster.pk % PORT_COUNT
+
+
 def member_spec(device: Device) -> Spec | None:
     """Return the spec of ``cluster.member``: the clusters that have a member at an address of the device.
 
@@ -128,7 +133,7 @@ def _cluster_spec(cluster: Cluster, addresses: Collection[str]) -> dict[str, Any
         "access": {name: value for name, value in asdict(access_of(cluster)).items() if value},
         "member": own.name if own else "",
         "address": own.address if own else host_of(url),
-        "port": PORT_FIRST + cluster.pk % PORT_COUNT,
+        "port": probe_port(cluster),
         # All members get the same one, and nobody has to store it.
         "key": salted_hmac("cluster.member probes", str(cluster.pk), algorithm="sha256").hexdigest(),
         "peers": {one.name: one.address for one in members if own and one != own and one.address},

@@ -1,4 +1,4 @@
-"""The pages of ``cluster``: all clusters, one in full, and one to protect a cluster."""
+"""The pages of ``cluster``: the list, one cluster, its route protection, and the forms."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -7,25 +7,52 @@ from django import forms
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
+from django.urls import reverse
 from django.utils import timezone
 
+from apps.cluster.agent.adapters import ADAPTERS
 from apps.cluster.formats.gameday import gamedays
+from apps.cluster.forms import CLUSTER_STEPS, ClusterAddForm, ClusterForm, DevicesForm, LinksForm
 from apps.cluster.models import Cluster
 from apps.cluster.seeds import NAME as LAB_CLUSTER
 from apps.cluster.selectors import (
     PAST_MINUTES,
+    STATES,
+    ClusterLine,
     cluster_line,
+    cluster_lines,
     cluster_list,
     cluster_past,
     control_line,
+    member_agents,
     protection_line,
 )
 from apps.cluster.services import protections
+from apps.cluster.services.clusters import cluster_delete, cluster_save
+from apps.cluster.specs import probe_port
 from nfvportal.accounts.access import Role, has_role, role_required
+from nfvportal.inventory.guided_form import guided_page
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.time_axis import on_axis
+from nfvportal.pages.listing import Accessor, Choice, Column, listing_of
 
-ORDER = ("down", "unknown", "degraded", "up")
+COLUMNS = (
+    Column("Cluster", "name", lambda line: line.cluster.name),
+    Column("State", "state", lambda line: STATES.index(line.state)),
+    Column("Leader", "leader", lambda line: line.cluster.leader if line.has_leader else None),
+    Column("Responding", "members", "responding_count", is_number=True),
+    Column("Diagnosis"),
+)
+FIND_IN: tuple[Accessor, ...] = (
+    lambda line: " ".join([line.cluster.name, *line.cluster.endpoints, *(one.name for one in line.members)]),
+    "sentence",
+)
+CHOICES = (
+    Choice("State", "state", "state", {state: state for state in STATES}),
+    Choice(
+        "Kind", "kind", lambda line: line.cluster.kind, {kind: one.product for kind, one in ADAPTERS.items()}
+    ),
+)
 PAST_CHOICES = ((10, "10 min"), (60, "1 h"), (24 * 60, "1 day"), (7 * 24 * 60, "1 week"))
 LEAST_PAST = timedelta(minutes=1)
 
@@ -56,25 +83,59 @@ class ProtectForm(forms.Form):
 
 @role_required(Role.VIEWER)
 def index(request: HttpRequest) -> HttpResponse:
-    """Show all clusters, worst first; the cluster itself where there is only one; or how to enter the first."""
-    clusters = list(cluster_list())
-    if len(clusters) == 1:
-        return _cluster_page(request, clusters[0], is_only=True)
-    lines = sorted(map(cluster_line, clusters), key=lambda line: ORDER.index(line.state))
-    return render(request, "cluster/index.html", {"lines": lines})
+    """List the clusters, worst first. A single cluster is shown in full."""
+    lines = cluster_lines()
+    if len(lines) == 1:
+        return _cluster_page(request, lines[0], is_only=True)
+    listing = listing_of(request, lines, COLUMNS, find_in=FIND_IN, choices=CHOICES)
+    return render(request, "cluster/index.html", {"has_clusters": bool(lines), "listing": listing})
+
+
+@role_required(Role.ADMIN)
+def cluster_add(request: HttpRequest) -> HttpResponse:
+    """Add a cluster and the hosts of its members."""
+    return guided_page(request, ClusterAddForm)
+
+
+@role_required(Role.ADMIN)
+def devices_add(request: HttpRequest) -> HttpResponse:
+    """Add member hosts and switches."""
+    return guided_page(request, DevicesForm)
+
+
+@role_required(Role.ADMIN)
+def links_add(request: HttpRequest) -> HttpResponse:
+    """Add the links between switches."""
+    return guided_page(request, LinksForm)
+
+
+@role_required(Role.ADMIN)
+def cluster_edit(request: HttpRequest, pk: int) -> HttpResponse:
+    """Change a cluster's endpoints and credentials, or delete it."""
+    row = get_object_or_404(Cluster, pk=pk)
+    if "delete" in request.POST:
+        cluster_delete(cluster=row, actor=request.user)
+        return redirect("cluster")
+    name = row.name  # validation writes into the row
+    form = ClusterForm(request.POST if request.method == "POST" else None, instance=row)
+    if form.is_valid():
+        cluster_save(cluster=row, secrets=form.secrets(), actor=request.user)
+        return redirect("cluster_one", pk)
+    steps = [(step, [form[field] for field in step.fields]) for step in CLUSTER_STEPS]
+    return render(request, "cluster/edit.html", {"form": form, "steps": steps, "name": name, "pk": pk})
 
 
 @role_required(Role.VIEWER)
 def cluster(request: HttpRequest, pk: int) -> HttpResponse:
     """Show one cluster."""
-    return _cluster_page(request, get_object_or_404(cluster_list(), pk=pk), is_only=False)
+    return _cluster_page(request, cluster_line(get_object_or_404(cluster_list(), pk=pk)), is_only=False)
 
 
-def _cluster_page(request: HttpRequest, cluster: Cluster, *, is_only: bool) -> HttpResponse:
+def _cluster_page(request: HttpRequest, line: ClusterLine, *, is_only: bool) -> HttpResponse:
     """Show how a cluster is, and with ``without`` what would become of it if these links were cut."""
     form = PastForm(request.GET)
     minutes = form.cleaned_data["minutes"] if form.is_valid() else PAST_MINUTES
-    line, control, problem = cluster_line(cluster), None, ""
+    cluster, control, problem = line.cluster, None, ""
     try:
         control = control_line(cluster, request.GET.getlist("without"))
     except InvalidInputError as error:
@@ -89,6 +150,8 @@ def _cluster_page(request: HttpRequest, cluster: Cluster, *, is_only: bool) -> H
     refused = {name for one in line.findings if one.is_urgent for name in one.members}
     shown: dict[str, Any] = {
         "line": line,
+        "members": member_agents(line),
+        "probe_port": probe_port(cluster),
         "is_only": is_only,
         "about": f"cluster:{cluster.pk}",
         "control": control,
@@ -116,7 +179,7 @@ def protection(request: HttpRequest, pk: int) -> HttpResponse:
         try:
             if request.method == "POST":
                 protections.protection_apply(cluster=cluster, **form.cleaned_data, actor=request.user)
-                return redirect("cluster_one", cluster.pk)
+                return redirect(reverse("cluster_one", args=[cluster.pk], fragment="network"))
             context["plan"] = protections.protection_plan(cluster=cluster, **form.cleaned_data)
         except InvalidInputError as error:
             context["problem"] = f"The {error.field} {error.limit}"

@@ -25,15 +25,15 @@ def test_a_cluster_that_loses_a_member_says_so(admin_page: Page, watched: Watche
     admin_page.emulate_media(reduced_motion="reduce")  # a colour that is still changing is neither theme's
     watched.open("/cluster/")
     expect(admin_page.locator("#live-status .state")).to_have_text("live")
-    expect(admin_page.get_by_role("link", name="Enter a cluster")).to_be_visible()
+    expect(admin_page.get_by_role("link", name="Add a cluster")).to_be_visible()
     with etcd_run("a", "b", "c") as members:
         cluster = admin_page.evaluate(ENTER, members[0].url)
-        expect(admin_page.locator("#state")).to_contain_text("leads since")
+        expect(admin_page.locator("#state")).to_contain_text(re.compile("Leader . since"))
         members[0].kill()
         expect(admin_page.get_by_role("row", name="a http")).to_contain_text("Connection refused")
         assert_all_looks(admin_page, "/cluster/")
     admin_page.evaluate(DELETE, cluster)
-    expect(admin_page.get_by_role("link", name="Enter a cluster")).to_be_visible()
+    expect(admin_page.get_by_role("heading", name="No clusters yet")).to_be_visible()
 
 
 CUTS = ("sw1-sw2", "sw1-sw4")  # with these, the shortest ways lead nobody to ctl-1
@@ -48,24 +48,27 @@ def press(page: Page, role: Literal["button", "link"], name: str) -> None:
 def cut_repair_undo(page: Page) -> None:
     """Cut both links, read who suffers, lead packets around, take that back, and mend the links."""
     verdict = page.locator("#state .verdict")
-    page.get_by_role("button", name=f"{CUTS[0]}: cut", exact=True).click()
-    press(page, "button", f"{CUTS[1]}: cut")
+    page.get_by_role("tab", name="Lab").click()
+    page.get_by_role("button", name=f"Cut {CUTS[0]}", exact=True).click()
+    press(page, "button", f"Cut {CUTS[1]}")
+    page.get_by_role("tab", name="Network").click()
     expect(verdict).to_have_attribute("data-state", "down")
     expect(verdict).to_contain_text(re.compile("ctl-1.* cannot reach the leader"))
     expect(page.locator('.wire[data-state="broken"]')).to_have_count(2)
     assert_fits_and_reads(page, "two links are cut")
 
     press(page, "link", "Protect control")
-    press(page, "button", "Protect")
-    expect(page.locator("#protection")).to_contain_text("All 6 switches carry it")
+    press(page, "button", "Apply")
+    expect(page.locator("#protection")).to_contain_text("installed on 6 of 6 switches")
     # That leadership changed several times meanwhile is told for a minute longer.
     expect(verdict).not_to_contain_text("cannot reach")
     expect(page.locator('.wire[data-state="broken"]')).to_have_count(2)
 
-    press(page, "button", "Undo the protection of control")
+    press(page, "button", "Remove protection")
     expect(verdict).to_contain_text("cannot reach")
+    page.get_by_role("tab", name="Lab").click()
     for link in CUTS:
-        press(page, "button", f"{link}: mend")
+        press(page, "button", f"Restore {link}")
     expect(verdict).not_to_contain_text("cannot reach")
 
 
@@ -79,6 +82,7 @@ def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone(browser:
         verdict, outlook = page.locator("#state .verdict"), page.locator("#outlook")
         expect(verdict).to_have_attribute("data-state", "up")
         expect(page.locator(".wire")).to_have_count(9)
+        page.get_by_role("tab", name="Network").click()
 
         for link in CUTS:  # nothing but the keyboard
             wire = page.locator(f'[data-names="wire-{link}"]')
@@ -87,15 +91,21 @@ def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone(browser:
             expect(wire).to_have_attribute("data-state", "supposed")
             expect(wire).to_be_focused()
         today, protected = outlook.locator(".outlook").all()
-        expect(today).to_contain_text("refuses clients")
+        expect(today).to_contain_text("requests fail")
         expect(today).to_contain_text("ctl-1")
-        expect(protected).to_contain_text("serves all")
+        expect(protected).to_contain_text("available")
         assert_all_looks(page, "what if")
         assert not any(link["fault"] for link in lab.status()["links"])
-        page.get_by_role("link", name="Back to what is").click()
+        page.get_by_role("link", name="Reset simulation").click()
         expect(page.locator('.wire[data-state="up"]')).to_have_count(9)
 
         cut_repair_undo(page)
-        page.get_by_text("As a list").click()
-        for words in ("Link sw1-sw2 down", "protection applied by admin", "protection removed by admin", "leads"):
+        page.get_by_role("tab", name="History").click()
+        page.locator("#history summary").click()
+        for words in (
+            "Link sw1-sw2 down",
+            "protection applied by admin",
+            "protection removed by admin",
+            "Leader ctl-",
+        ):
             expect(page.locator("#spans-list")).to_contain_text(words)

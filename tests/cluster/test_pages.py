@@ -8,7 +8,7 @@ from django.utils import timezone
 
 from apps.cluster.agent.values import MemberReading, Reading
 from apps.cluster.mapping import past_of
-from apps.cluster.models import Cluster
+from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.selectors import cluster_line, cluster_list, cluster_past, control_line
 from apps.cluster.services import readings
 from apps.cluster.services.protections import protection_apply
@@ -35,7 +35,7 @@ def test_links_cut_in_thought_part_members_only_without_protection(cluster: Clus
     )
     assert (protected.outlook.leaders, protected.outlook.refused) == (["ctl-1"], [])
     shown = page(cluster, without=CUTS)
-    assert "What if sw1-sw2 and sw1-sw4 were cut?" in shown
+    assert "Simulated failure of sw1-sw2 and sw1-sw4" in shown
     assert now.outlook.says in shown
     assert protected.outlook.says in shown
 
@@ -148,14 +148,36 @@ def test_links_alarms_and_people_stand_on_the_same_axis(cluster: Cluster) -> Non
     shown = page(cluster, minutes=10)
     assert "protection applied by olga" in shown
     assert "Link sw1-sw4 down" in shown
-    told = session_client("viewer", name="v").get(f"/api/v1/cluster/clusters/{cluster.pk}/past/").json()
-    assert [span["row"] for span in told] == [span.row for span in spans]
+    client = session_client("viewer", name="v")
+    for route, field in (("history", "message"), ("past", "says")):
+        rows = client.get(f"/api/v1/cluster/clusters/{cluster.pk}/{route}/").json()
+        assert [(row["row"], row[field]) for row in rows] == [(span.row, span.says) for span in spans]
 
 
 def test_many_clusters_are_a_list_and_one_is_its_own_page(cluster: Cluster) -> None:
     client = session_client("viewer")
-    assert "What if?" in client.get("/cluster/").content.decode()
+    assert "Failure simulation" in client.get("/cluster/").content.decode()
     Cluster.objects.create(name="other", endpoints=["http://127.0.0.1:9"])
     shown = client.get("/cluster/").content.decode()
     assert f'href="/cluster/{cluster.pk}/"' in shown
     assert shown.index("other</a>") < shown.index("control</a>"), "who is not known comes before who is well"
+    shown = client.get("/cluster/", {"sort": "name"}).content.decode()
+    assert shown.index("control</a>") < shown.index("other</a>")
+    for query in ({"find": "CTL-3"}, {"state": "up", "kind": "etcd"}):
+        shown = client.get("/cluster/", query).content.decode()
+        assert ("control</a>" in shown, "other</a>" in shown) == (True, False)
+
+
+def test_rest_has_standard_names_and_keeps_the_deprecated_ones(cluster: Cluster) -> None:
+    ClusterMember.objects.filter(name="ctl-2").update(leader="", hears={"ctl-1": False})
+    client, url = session_client("operator"), f"/api/v1/cluster/clusters/{cluster.pk}/"
+    for repair in ("protect", "relay over members"):
+        body = {"repair": repair, "is_allowed": True}
+        state = client.post(f"{url}automatic/", body, content_type="application/json").json()
+    assert state["automatic_repairs"] == ["relay", "protect"]
+    assert state["automatic"] == ["lead packets around", "relay over members"]
+    assert state["summary"] == state["sentence"]
+    finding, repair = state["findings"][0], state["repairs"][-1]
+    assert state["summary"].startswith(finding["message"])
+    assert (finding["is_transient"], finding["heals_itself"]) == (False, False)
+    assert (repair["action"], repair["kind"]) == ("restore_links", "mend the paths")

@@ -60,11 +60,11 @@ def test_the_page_previews_applies_tells_of_an_old_plan_and_undoes(cluster: Clus
     page = client.get(url, {"failures": 1}).content.decode()
     assert "After any single link failure, members stay connected if a physical path remains" in page
     assert client.post(url, {"failures": 2, "extra_ms": ""}).status_code == 302
-    assert "0 of 6 switches carry it so far" in client.get("/cluster/").content.decode()
+    assert "installed on 0 of 6 switches" in client.get("/cluster/").content.decode()
     ClusterMember.objects.get(name="ctl-5").delete()
     assert "Plan again" in client.get("/cluster/").content.decode()
     assert client.delete(f"/api/v1/cluster/clusters/{cluster.pk}/protection/").status_code == 204
-    assert "No routes of ours protect it" in client.get("/cluster/").content.decode()
+    assert "Failover depends on the switches" in client.get("/cluster/").content.decode()
 
 
 def test_the_portal_leads_packets_around_a_cut_by_itself_only_where_it_may(cluster: Cluster) -> None:
@@ -74,7 +74,7 @@ def test_the_portal_leads_packets_around_a_cut_by_itself_only_where_it_may(clust
     client, url = session_client("operator"), f"/api/v1/cluster/clusters/{cluster.pk}/"
     kinds = [repair["kind"] for repair in client.get(f"{url}state/").json()["repairs"]]
     assert kinds == ["lead packets around", "mend the paths"]
-    assert "See the plan" in client.get("/cluster/").content.decode()
+    assert "Preview routes" in client.get("/cluster/").content.decode()
     cluster_repair(cluster_id=cluster.pk)
     assert specs() == {}
 
@@ -143,7 +143,7 @@ def test_members_relay_between_others_until_that_is_taken_back(cluster: Cluster)
         "ctl-1": [{"ctl-2": "ctl-3"}],
         "ctl-2": [{"ctl-1": "ctl-3"}],
     }
-    assert "between ctl-1 and ctl-2 go over ctl-3" in client.get("/cluster/").content.decode()
+    assert "ctl-1 to ctl-2 through ctl-3" in client.get("/cluster/").content.decode()
     assert client.post(f"{url}relays/").status_code == 400, "the same again would not help"
 
     hub = cluster.reports.get(device__name="ctl-3")

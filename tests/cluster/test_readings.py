@@ -23,7 +23,7 @@ def _post(client: Client, **fields: object) -> object:
 
 def test_a_cluster_loses_a_member_then_its_leader_then_answers_no_more() -> None:
     client = session_client("admin")
-    assert "No cluster is entered yet" in client.get("/cluster/").content.decode()
+    assert "No clusters yet" in client.get("/cluster/").content.decode()
     with etcd_run("a", "b", "c") as members:
         _post(client, name="control", endpoints=[members[0].url])
         _post(client, name="gone", endpoints=[f"http://127.0.0.1:{free_port()}"])
@@ -32,7 +32,7 @@ def test_a_cluster_loses_a_member_then_its_leader_then_answers_no_more() -> None
         since = row.leader_since
         assert row.members.count() == 3
         assert cluster_line(cluster_list().get(pk=row.pk)).state == "up"
-        assert f"{row.leader} leads since" in client.get(f"/cluster/{row.pk}/").content.decode()
+        assert f"Leader {row.leader} since" in client.get(f"/cluster/{row.pk}/").content.decode()
         assert "connection refused" in client.get("/cluster/").content.decode(), "the other cluster"
 
         members[0].kill()  # the only endpoint that was entered
@@ -54,7 +54,7 @@ def test_a_cluster_loses_a_member_then_its_leader_then_answers_no_more() -> None
     clusters_read()
     assert _lasting(row) == {"cluster.silent"}
     state = client.get(f"{URL}{row.pk}/state/").json()
-    assert (state["state"], state["sentence"][:18]) == ("unknown", "No member responds.")
+    assert (state["state"], state["summary"][:19]) == ("unknown", "No member responds.")
 
 
 def test_a_cluster_of_two_stops_when_either_fails() -> None:

@@ -85,7 +85,7 @@ def test_agents_find_the_members_and_tell_who_reaches_whom() -> None:
         assert state["sentence"].endswith("is the leader, and all 3 members are connected.")
         assert {path["state"] for path in state["paths"]} == {"up"}
         assert len(state["paths"]) == 6
-        assert "Who reaches whom" in client.get("/cluster/").content.decode()
+        assert "From row to column" in client.get("/cluster/").content.decode()
 
         cut = {**contexts[devices[1].pk].newest["paths"][0], "a": ["down", None, None]}
         contexts[devices[1].pk].newest = {

@@ -249,6 +249,10 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/mptcp/connections/{connection_id}/": READ,
     "/cluster/": READ,
     "/cluster/{pk}/": READ,
+    **{
+        f"/cluster/{path}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)}
+        for path in ("add", "devices/add", "links/add", "{pk}/edit")
+    },
     "/cluster/{pk}/protection/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
 }
 # Login and logout must be open; what is not an address answers 404 to everybody. They have tests of their own.

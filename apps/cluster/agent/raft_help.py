@@ -6,6 +6,9 @@
 | ``quorum`` | checks acknowledgements, and wakes the leader when a quorum has answered | ``raft_quorum.py`` |
 
 Programs end with the process that loaded them. Loading them needs CAP_BPF and CAP_NET_ADMIN, and Linux 6.6.
+
+Heartbeats are deliberately not offloaded: leases rest on their replies, so no program may reply for a member that
+hangs. They also reveal a missed copy, which keeps a member correct when a program is detached.
 """
 
 import asyncio

@@ -12,6 +12,7 @@ from apps.cluster.models import Cluster
 from apps.cluster.selectors import ClusterLine
 from apps.cluster.services.clusters import EDITABLE, SECRETS
 from apps.cluster.services.protections import FAILURES
+from nfvportal.rest.renamed import renamed_fields
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
 
 REPAIR_ACTIONS: Final = [kind.action for kind in RepairKind]
@@ -34,7 +35,7 @@ class ClusterSerializer(StrictModelSerializer):
         fields = ("id", *EDITABLE, *SECRETS)
 
 
-@extend_schema_serializer(deprecate_fields=["refuses"])
+@renamed_fields(refuses="write_error")
 class MemberSerializer(serializers.Serializer[Any]):
     """The last status that a member reported."""
 
@@ -47,10 +48,9 @@ class MemberSerializer(serializers.Serializer[Any]):
     log_index = serializers.IntegerField(allow_null=True)
     leader = serializers.CharField()
     write_error = serializers.CharField(source="refuses", help_text="Why writes to it fail, if known.")
-    refuses = serializers.CharField()
 
 
-@extend_schema_serializer(deprecate_fields=["says", "heals_itself"])
+@renamed_fields(says="message", heals_itself="is_transient")
 class FindingSerializer(serializers.Serializer[Any]):
     """A fault or a risk that the diagnosis found."""
 
@@ -63,8 +63,6 @@ class FindingSerializer(serializers.Serializer[Any]):
         help_text="Whether automatic recovery is expected; null if unknown.",
     )
     is_urgent = serializers.BooleanField(help_text="Whether client requests fail now, or may at any moment.")
-    says = serializers.CharField()
-    heals_itself = serializers.BooleanField(allow_null=True)
 
 
 class PathSerializer(serializers.Serializer[Any]):
@@ -75,7 +73,8 @@ class PathSerializer(serializers.Serializer[Any]):
     state = serializers.ChoiceField(choices=[state.value for state in PathState])
 
 
-@extend_schema_serializer(deprecate_fields=["kind", "says"])
+@extend_schema_serializer(deprecate_fields=["kind"])
+@renamed_fields(says="message")
 class RepairSerializer(serializers.Serializer[Any]):
     """A recommended repair with its expected result."""
 
@@ -83,10 +82,10 @@ class RepairSerializer(serializers.Serializer[Any]):
     message = serializers.CharField(source="says")
     leader = serializers.CharField(help_text="The target of a leadership transfer; otherwise empty.")
     kind = serializers.ChoiceField(choices=[kind.value for kind in RepairKind])
-    says = serializers.CharField()
 
 
-@extend_schema_serializer(deprecate_fields=["sentence", "automatic"])
+@extend_schema_serializer(deprecate_fields=["automatic"])
+@renamed_fields(sentence="summary")
 class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
     """The status and diagnosis of a cluster."""
 
@@ -109,7 +108,6 @@ class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
     paths = serializers.SerializerMethodField(
         help_text="Empty if neither agents nor members report any path."
     )
-    sentence = serializers.CharField()
     automatic = serializers.ListField(child=serializers.CharField(), source="cluster.automatic")
 
     def get_automatic_repairs(self, line: ClusterLine) -> list[str]:
@@ -143,7 +141,7 @@ class AutomaticSerializer(StrictSerializer):
         return AUTOMATIC_REPAIRS[name].value
 
 
-@extend_schema_serializer(deprecate_fields=["says"])
+@renamed_fields(says="summary")
 class ProtectionSerializer(serializers.Serializer[Any]):
     """The route protection that is in force."""
 
@@ -155,7 +153,6 @@ class ProtectionSerializer(serializers.Serializer[Any]):
     switch_count = serializers.IntegerField()
     ready_count = serializers.IntegerField(help_text="Switches that have installed the routes.")
     outdated = serializers.CharField(help_text="Why it should be planned again; empty if it is current.")
-    says = serializers.CharField(source="protection.says")
 
 
 class ProtectSerializer(StrictSerializer):
@@ -171,17 +168,16 @@ class ProtectSerializer(StrictSerializer):
     )
 
 
-@extend_schema_serializer(deprecate_fields=["says"])
+@renamed_fields(says="message")
 class HarmfulCutSerializer(serializers.Serializer[Any]):
     """Links whose simultaneous failure disconnects members."""
 
     links = serializers.ListField(child=serializers.CharField())
     can_elect = serializers.BooleanField(allow_null=True)
     message = serializers.CharField(source="says")
-    says = serializers.CharField()
 
 
-@extend_schema_serializer(deprecate_fields=["says"])
+@renamed_fields(says="summary")
 class ProtectionPlanSerializer(serializers.Serializer[Any]):
     """A preview of route protection."""
 
@@ -195,10 +191,9 @@ class ProtectionPlanSerializer(serializers.Serializer[Any]):
         many=True, help_text="Harmful failures of one or two links, with the current routes."
     )
     cuts_then = HarmfulCutSerializer(many=True, help_text="The same with the planned routes.")
-    says = serializers.CharField()
 
 
-@extend_schema_serializer(deprecate_fields=["refused", "says"])
+@renamed_fields(refused="unavailable", says="summary")
 class OutlookSerializer(serializers.Serializer[Any]):
     """The predicted state of a cluster after any elections."""
 
@@ -211,21 +206,18 @@ class OutlookSerializer(serializers.Serializer[Any]):
         help_text="Members that fail client requests under any leader.",
     )
     summary = serializers.CharField(source="says")
-    refused = serializers.ListField(child=serializers.CharField())
-    says = serializers.CharField()
 
 
-@extend_schema_serializer(deprecate_fields=["is_now"])
+@renamed_fields(is_now="is_current")
 class SuppositionSerializer(serializers.Serializer[Any]):
     """The result of simulated link failures under one routing scheme."""
 
     routes = serializers.CharField(help_text="The name of the routing scheme.")
     is_current = serializers.BooleanField(source="is_now", help_text="Whether this scheme is in force.")
     outlook = OutlookSerializer()
-    is_now = serializers.BooleanField()
 
 
-@extend_schema_serializer(deprecate_fields=["says"])
+@renamed_fields(says="message")
 class SpanSerializer(serializers.Serializer[Any]):
     """An interval or an instant in the history of a cluster."""
 
@@ -237,7 +229,6 @@ class SpanSerializer(serializers.Serializer[Any]):
         allow_null=True, help_text="Null if ongoing; equal to start_s for an instant."
     )
     message = serializers.CharField(source="says")
-    says = serializers.CharField()
 
 
 class GameDaySerializer(StrictSerializer):

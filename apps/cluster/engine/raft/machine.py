@@ -16,7 +16,7 @@ durable, then do the rest in order. Times are read after the event came, since l
 arrived is fed before ``tick``, so that an own pause is not taken for the others' silence.
 
 Source: In Search of an Understandable Consensus Algorithm (Ongaro, Ousterhout 2014), "the paper" here; Consensus:
-Bridging Theory and Practice (Ongaro 2014), "the thesis". Deviations: apps/cluster/README.md.
+Bridging Theory and Practice (Ongaro 2014), "the thesis". Deviations: see the package's docstring.
 """
 
 from collections.abc import Callable

@@ -1,0 +1,199 @@
+"""The forms that add and edit a cluster, its devices and the links between its switches."""
+
+from collections.abc import Mapping
+from typing import Any, ClassVar, Final
+
+from django import forms
+from django.urls import reverse
+
+from apps.cluster.mapping import SWITCH_ROLE, missing_links
+from apps.cluster.models import Cluster
+from apps.cluster.services.clusters import EDITABLE, SECRETS, cluster_check, cluster_save
+from apps.cluster.specs import ROLE, probe_port
+from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
+from nfvportal.inventory.models import MAX_RATE_BPS, Device, DeviceKind, Interface, Link, LinkKind
+from nfvportal.inventory.services import entity_save
+from nfvportal.inventory.table_admin import WordsField
+from nfvportal.lib.errors import InvalidInputError
+
+# TABLE: form field -> the kind and the role of the devices that it names.
+DEVICE_FIELDS: Final = {"hosts": (DeviceKind.CONTROLLER, ROLE), "switches": (DeviceKind.SWITCH, SWITCH_ROLE)}
+HOSTS_HELP: Final = "A device name for each machine that runs a member, such as etcd-1 etcd-2 etcd-3."
+CLUSTER_STEPS: Final = (
+    Step("Cluster", ["name", "kind", "endpoints", "tries_writes"]),
+    Step(
+        "Credentials",
+        ["ca_certificate", "client_certificate", "client_key", "user", "password"],
+        "Only if the cluster requires them. The key and the password are encrypted at rest and never shown.",
+    ),
+)
+
+
+def _pem_box() -> forms.Textarea:
+    return forms.Textarea({"rows": 3, "spellcheck": "false"})
+
+
+class ClusterForm(forms.ModelForm[Cluster]):
+    """A cluster with its secrets; an empty secret keeps the stored one."""
+
+    client_key = forms.CharField(
+        required=False, max_length=100_000, widget=_pem_box(), help_text="PEM, without a passphrase."
+    )
+    # Browsers must not fill in the portal's own password: it would be sent to the cluster.
+    password = forms.CharField(
+        required=False,
+        max_length=1000,
+        strip=False,
+        widget=forms.PasswordInput({"autocomplete": "new-password"}),
+    )
+
+    class Meta:
+        model = Cluster
+        fields = EDITABLE
+        field_classes: ClassVar = {"endpoints": WordsField}
+        widgets: ClassVar = {"ca_certificate": _pem_box(), "client_certificate": _pem_box()}
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        if self.instance.pk:
+            for name in SECRETS:
+                self.fields[name].help_text = "Leave empty to keep the stored value."
+
+    def secrets(self) -> dict[str, str]:
+        """Return the secrets that were typed."""
+        return {name: self.cleaned_data.get(name, "") for name in SECRETS}
+
+    def _post_clean(self) -> None:
+        """Run the service's checks once each field is valid."""
+        super()._post_clean()  # type: ignore[misc]  # Django's own place for this, missing in the stubs
+        if not self.errors:
+            try:
+                cluster_check(cluster=self.instance, secrets=self.secrets())
+            except InvalidInputError as error:
+                self.add_error(error.field or None, error.limit)
+
+
+class ClusterAddForm(ClusterForm, GuidedForm):
+    """A cluster and the hosts of its members."""
+
+    heading = "Add a cluster"
+    intro = "Monitor an existing etcd, OVSDB, OpenDaylight or ONOS cluster."
+    manual = "cluster/guide.md#add-the-cluster"
+    steps = (
+        *CLUSTER_STEPS,
+        Step(
+            "Agents",
+            ["site", "hosts"],
+            "Optional. Agents on the members' hosts probe the paths between members and can relay traffic.",
+        ),
+    )
+
+    site = site_field(required=False)
+    hosts = forms.CharField(label="Member hosts", required=False, max_length=2000, help_text=HOSTS_HELP)
+
+    def add(self, actor: Any) -> Added:
+        """Add the cluster and the devices."""
+        cluster = cluster_save(cluster=self.instance, secrets=self.secrets(), actor=actor)
+        devices = _devices_add(self.cleaned_data, actor)
+        notes = [
+            f"Allow UDP port {probe_port(cluster)} between the members. Blocked probes look like a partition.",
+            "Check that each member shows its agent on the cluster's page.",
+        ]
+        url = reverse("cluster_one", args=[cluster.pk])
+        return Added(
+            f"Cluster {cluster.name} added", devices, url, "Open the cluster", notes if devices else ()
+        )
+
+
+class DevicesForm(GuidedForm):
+    """Member hosts and switches of one site."""
+
+    heading = "Add cluster devices"
+    intro = "Add the devices of one site. The portal matches them to clusters by their addresses."
+    manual = "cluster/guide.md#protect-the-control-network"
+    steps = (Step("Devices", ["site", "hosts", "switches"], "An existing device keeps its other roles."),)
+
+    site = site_field()
+    hosts = forms.CharField(label="Member hosts", required=False, max_length=2000, help_text=HOSTS_HELP)
+    switches = forms.CharField(
+        required=False, max_length=7000, help_text="A device name for each Linux router between the members."
+    )
+
+    def add(self, actor: Any) -> Added:
+        """Add the devices."""
+        devices = _devices_add(self.cleaned_data, actor)
+        if not devices:
+            raise InvalidInputError("hosts", "Name at least one member host or switch.")
+        if _names(self.cleaned_data["switches"]):
+            notes = ["When all switches are enrolled, add the links between them."]
+            return Added("Devices added", devices, reverse("cluster_links_add"), "Add links", notes)
+        return Added("Devices added", devices, reverse("cluster"), "Open clusters")
+
+
+class LinksForm(GuidedForm):
+    """The links between switches, detected from the addresses that their agents reported."""
+
+    heading = "Add control links"
+    intro = "The portal proposes a link wherever exactly two enrolled switches share an IPv4 subnet."
+    manual = "cluster/guide.md#protect-the-control-network"
+    steps = (Step("Links", ["links", "capacity_mbps"]),)
+
+    links = forms.MultipleChoiceField(widget=forms.CheckboxSelectMultiple)
+    capacity_mbps = forms.FloatField(
+        label="Bandwidth (Mbit/s)",
+        initial=1000,
+        min_value=0.001,
+        max_value=MAX_RATE_BPS / 1e6,
+        help_text="For the inventory; it does not affect the routes.",
+    )
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._ends = {f"{a.pk}-{b.pk}": (a, b) for a, b in missing_links()}
+        field = self.fields["links"]
+        assert isinstance(field, forms.MultipleChoiceField)
+        field.choices = [(key, f"{a} to {b}") for key, (a, b) in self._ends.items()]
+        field.initial = [*self._ends]
+        field.help_text = (
+            "Clear any link that must not carry cluster traffic, such as a management network."
+            if self._ends
+            else "No new link was detected. Enrol the switches first."
+        )
+
+    def add(self, actor: Any) -> Added:
+        """Add the chosen links."""
+        capacity_bps = round(self.cleaned_data["capacity_mbps"] * 1e6)
+        for key in dict.fromkeys(self.cleaned_data["links"]):
+            a, b = self._ends[key]
+            link = Link(name=_link_name(a, b), kind=LinkKind.CONTROL, a=a, b=b, capacity_bps=capacity_bps)
+            entity_save(entity=link, actor=actor)
+        notes = ["Open the cluster's Network tab and choose Protect."]
+        return Added("Links added", (), reverse("cluster"), "Open clusters", notes)
+
+
+def _link_name(a: Interface, b: Interface) -> str:
+    """Return the names of both switches, numbered if a link already has that name."""
+    stem = f"{a.device.name}-{b.device.name}"[:60].rstrip("._-")
+    taken = set(Link.objects.filter(name__startswith=stem).values_list("name", flat=True))
+    names = (stem, *(f"{stem}-{number}" for number in range(2, len(taken) + 2)))
+    return next(name for name in names if name not in taken)
+
+
+def _names(text: str) -> list[str]:
+    return text.replace(",", " ").split()
+
+
+def _devices_add(fields: Mapping[str, Any], actor: Any) -> list[Device]:
+    """Give the named devices their roles; those that do not exist are created."""
+    named = [(field, name) for field in DEVICE_FIELDS for name in _names(fields.get(field, ""))]
+    if named and not fields["site"]:
+        raise InvalidInputError("site", "Name the site of the member hosts.")
+    devices = []
+    for field, name in named:
+        kind, role = DEVICE_FIELDS[field]
+        devices.append(
+            device_with_roles(
+                name=name, site=fields["site"], kind=kind, roles=[role], actor=actor, field=field
+            )
+        )
+    return devices
