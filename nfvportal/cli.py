@@ -2,12 +2,22 @@
 
 import gc
 import os
+import re
 import sys
+from collections.abc import Mapping
 from pkgutil import resolve_name
 
 from nfvportal import __version__
 from nfvportal.plugins.discovery import AppError
 from nfvportal.plugins.registry import registry
+
+DJANGO_COMMANDS = {
+    "changepassword": "Set a user's password.",
+    "createsuperuser": "Create an administrator.",
+    "showmigrations": "List the database migrations and whether they are applied.",
+    "shell": "Open a Python shell with the portal's models.",
+    "version": "Print the version.",
+}
 
 
 def main() -> None:
@@ -47,4 +57,27 @@ def _run_django(name: str) -> None:
         sys.exit(f"{name} is a command of the app {disabled[commands[name]]}, which NFV_APPS does not list.")
     for hidden in [command for command, app in commands.items() if app in disabled]:
         del commands[hidden]
+    if sys.argv[1:] in ([], ["help"], ["--help"], ["-h"]):
+        print(_help(commands))
+        return
     execute_from_command_line(sys.argv)
+
+
+def _help(commands: Mapping[str, str]) -> str:
+    """Return the commands of the core and the enabled apps, then those of Django that an administrator needs."""
+    from django.core.management import load_command_class
+
+    apps = {app.django_app for app in registry().apps.values()}
+    texts = {name: resolve_name(target).__doc__ or "" for name, target in registry().commands.items()}
+    for name, app in commands.items():
+        if app in apps or app.startswith("nfvportal."):
+            texts[name] = load_command_class(app, name).help
+    summaries = {name: re.split(r"(?<=\.)\s", text.strip())[0] for name, text in sorted(texts.items())}
+    lines = ["usage: nfvportal COMMAND [OPTIONS]"]
+    for title, rows in (("Commands", summaries), ("Administration", DJANGO_COMMANDS)):
+        lines += ["", f"{title}:", *(f"  {name:<16} {text}" for name, text in rows.items())]
+    lines += [
+        "",
+        "`nfvportal help COMMAND` shows a command's options; `nfvportal help --commands` lists all commands.",
+    ]
+    return "\n".join(lines)

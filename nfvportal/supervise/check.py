@@ -10,6 +10,7 @@ import http.cookiejar
 import json
 import os
 import sys
+import threading
 import time
 import urllib.error
 import urllib.parse
@@ -22,11 +23,13 @@ from websockets.sync.client import ClientConnection, connect
 
 from nfvportal.configuration import setting
 from nfvportal.lab.topology import DEMO
+from nfvportal.plane.jit.progress import progress_of
 from nfvportal.plugins.registry import registry
 
 # A first start on a small machine compiles loops while the first password is checked.
 REQUEST_TIMEOUT_S = 120.0
 AGENTS_WITHIN_S = 120.0
+BUILDS_EVERY_S = 15.0
 SNAPSHOT_WITHIN_S = 60.0
 LIVE_WITHIN_S = 600.0  # a first start compiles the kernels
 # A name, and a function that returns what it found or raises ``CheckError``.
@@ -162,12 +165,10 @@ class RoundTrip:
             "csrfmiddlewaretoken": self.browser.cookie("nfvportal_csrf"),
         }
         body = urllib.parse.urlencode(form).encode()
-        status, headers, _ = self.browser.request(
-            "POST", "/login/", body, "application/x-www-form-urlencoded"
-        )
+        status, _, _ = self.browser.request("POST", "/login/", body, "application/x-www-form-urlencoded")
         if status != http.HTTPStatus.FOUND:
             raise CheckError(f"the login form returned {status}, not a redirect: wrong password?")
-        return f"as admin, redirected to {headers.get('location', '')}"
+        return "logged in as admin"
 
     def subscribe(self, *topics: str) -> str:
         """Open a new live stream with these topics, and wait for their snapshots."""
@@ -218,6 +219,22 @@ class RoundTrip:
         return f"{len(devices())} online"
 
 
+def _report_builds() -> None:
+    """Print the progress of kernel builds for as long as the check runs, because steps wait for them."""
+    hint = " (first start only; about two minutes on two cores)"
+    while True:
+        builds = [
+            f"{app.title} {progress.done}/{progress.total or '?'}"
+            for app in registry().manifests
+            for module in app.kernels
+            if (progress := progress_of(module))
+        ]
+        if builds:
+            print(f"  compiling kernels{hint}: {', '.join(builds)}", flush=True)
+            hint = ""
+        time.sleep(BUILDS_EVERY_S if builds else 1)
+
+
 def main() -> int:
     """Run all steps; return the exit code."""
     parser = argparse.ArgumentParser(description="Run a smoke test against a running portal.")
@@ -225,6 +242,7 @@ def main() -> int:
     parser.add_argument("--lab", action="store_true", help="also test the demo's devices and traffic")
     options = parser.parse_args()
     trip = RoundTrip(options.url, os.environ.get("NFV_CHECK_PASSWORD", ""), options.lab)
+    threading.Thread(target=_report_builds, daemon=True).start()
     for name, step in trip.steps():
         started_s = time.monotonic()
         try:

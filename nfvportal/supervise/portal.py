@@ -35,13 +35,14 @@ LOOPBACK_HOSTS = {"127.0.0.1", "0.0.0.0", "::", "::1"}
 
 @dataclass(frozen=True, slots=True)
 class PortalOptions:
-    """What the operator chose. ``port`` 0 takes a free one."""
+    """What the operator chose. ``port`` 0 takes a free one; a temporary portal shows no password."""
 
     host: str = "127.0.0.1"
     port: int = 8000
     lab: bool = False
     demo: bool = False
     topology: str = "demo"
+    is_temporary: bool = False
 
 
 def child_environment(
@@ -176,7 +177,7 @@ class Portal:
     def _start_postgres(self, postgres: Postgres) -> Child:
         started_s = time.monotonic()
         if postgres.initialise():
-            self.say(f"  {'postgres initdb':<18} {time.monotonic() - started_s:5.1f} s")
+            self.say(f"  {'database created':<18} {time.monotonic() - started_s:5.1f} s")
         return self.supervisor.start(postgres_spec(postgres, self._env))
 
     def _note_prepared(self, answer: bytes) -> None:
@@ -190,6 +191,8 @@ class Portal:
 
     def _announce(self, took_s: float) -> None:
         self.say(f"Ready in {took_s:.1f} s: {self.url}")
+        if self.options.is_temporary:
+            return
         if self.password is not None:
             self.say(f"Log in as admin with the one-time password {self.password}   (shown only now)")
             self.paths.password_unseen.unlink(missing_ok=True)
@@ -229,7 +232,7 @@ class Portal:
         password = self.password or self._given_env.get("NFV_CHECK_PASSWORD", "")
         if not password:
             raise SuperviseError("This portal already has an administrator. Set NFV_CHECK_PASSWORD.")
-        self.say("Check:")
+        self.say(f"Checking the core and these apps (NFV_APPS): {', '.join(registry().apps) or 'none'}")
         command = [sys.executable, "-m", "nfvportal.supervise.check", "--url", self.url]
         if self.options.demo and self.paths.lab_socket.exists():
             command.append("--lab")

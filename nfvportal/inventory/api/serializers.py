@@ -12,6 +12,7 @@ from nfvportal.inventory.enrolment import MAX_INTERFACES
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.inventory.services import EDITABLE
 from nfvportal.inventory.validators import MAX_ADDRESSES
+from nfvportal.rest.renamed import renamed_fields
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
 
 
@@ -142,13 +143,12 @@ class JoinSerializer(StrictSerializer):
     interfaces = ReportedInterfaceSerializer(many=True, max_length=MAX_INTERFACES)  # type: ignore[call-arg]
 
 
-@extend_schema_serializer(deprecate_fields=["line"])
+@renamed_fields(line="command")
 class JoinLineSerializer(serializers.Serializer[Any]):
     """An enrolment command, shown only once."""
 
     device = serializers.CharField()
-    command = serializers.CharField(source="line", help_text="Shell command to run on the machine.")
-    line = serializers.CharField()
+    line = serializers.CharField(help_text="Shell command to run on the machine.")
 
 
 class ImportSerializer(StrictSerializer):

@@ -1,8 +1,8 @@
 """``nfvportal apps``: print the merged registry."""
 
 import json
-from collections.abc import Mapping
-from dataclasses import asdict, fields
+from collections.abc import Iterable
+from dataclasses import asdict, fields, is_dataclass
 from math import inf
 from typing import Any
 
@@ -50,18 +50,20 @@ def _finite(items: list[tuple[str, Any]]) -> dict[str, Any]:
 def _listing(app: AppManifest) -> str:
     lines = [f"{app.name}: {app.title}"]
     for field in fields(app):
-        value = getattr(app, field.name)
-        if value and field.name not in {"name", "title"}:
-            names = (
-                [value]
-                if isinstance(value, str)
-                else value
-                if isinstance(value, Mapping)
-                else map(_name, value)
-            )
+        names = _names(getattr(app, field.name))
+        if names and field.name not in {"name", "title"}:
             lines.append(f"  {field.name:<16} {', '.join(names)}")
     return "\n".join(lines) + "\n\n"
 
 
-def _name(item: Any) -> str:
-    return str(getattr(item, "task", None) or getattr(item, "url", item))
+def _names(value: Any) -> list[str]:
+    """Return what identifies each entry of a manifest's field."""
+    if isinstance(value, str):
+        return [value] if value else []
+    if isinstance(value, Iterable):  # a mapping yields its keys
+        return [name for item in value for name in _names(item)]
+    if label := getattr(value, "task", None) or getattr(value, "url", None):
+        return [label]
+    if is_dataclass(value):
+        return _names(getattr(value, field.name) for field in fields(value))
+    return [] if value is None else [str(value)]

@@ -49,7 +49,8 @@ class Command(BaseCommand):
     """Every step may be repeated; what is right already stays."""
 
     help = (
-        "Set up the production portal on this machine: user, database, keys, systemd units, TLS proxy (nginx). "
+        "Set up or upgrade a production portal on this machine. "
+        "Creates the user, database, keys, systemd units and nginx site. "
         "Run it again after an upgrade to migrate the database and restart the services one at a time."
     )
     requires_system_checks: list[str] = []

@@ -11,6 +11,7 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand
 
+from nfvportal.lab.topology import list_topologies
 from nfvportal.supervise.errors import StopRequested, SuperviseError
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.portal import Portal, PortalOptions
@@ -51,18 +52,22 @@ class Command(BaseCommand):
         parser.add_argument(
             "--lab",
             action="store_true",
-            help="start the demo: an emulated network with live traffic (LAB_ENABLED=1)",
+            help="start the demo, an emulated network with live traffic (LAB_ENABLED=1; default: an empty portal)",
         )
         parser.add_argument(
             "--no-lab",
             action="store_true",
-            help="do not start the emulated network and its agents",
+            help="with --lab, --topology or --check: do not start the emulated network and its agents",
         )
-        parser.add_argument("--no-demo", action="store_true", help="do not create the demo inventory")
+        parser.add_argument(
+            "--no-demo",
+            action="store_true",
+            help="with --lab, --topology or --check: do not create the demo inventory",
+        )
         parser.add_argument(
             "--topology",
-            help="start the lab with these topologies, joined by +; "
-            f"--lab and `make run` use {PortalOptions().topology}",
+            help=f"start the lab with these topologies, joined by +: {', '.join(list_topologies())}, "
+            f"or a .yml file (--lab uses {PortalOptions().topology})",
         )
         parser.add_argument(
             "--check",
@@ -108,7 +113,9 @@ class Command(BaseCommand):
                 else {"NFV_STATE_DIR": fresh, "NFV_RUN_DIR": fresh + "/run"}
             )
             env = {**os.environ, **given}
-            portal = Portal(Paths.from_env(env), replace(options, port=0), env, self._say)
+            portal = Portal(
+                Paths.from_env(env), replace(options, port=0, is_temporary=bool(given)), env, self._say
+            )
             with portal.running():
                 portal.check()
         self._say("Check passed. All processes have stopped.")
