@@ -37,6 +37,10 @@ class Site(models.Model):
     def __str__(self) -> str:
         return self.title or self.name
 
+    def get_absolute_url(self) -> str:
+        """Return the address of its page."""
+        return f"/sites/{self.pk}/"
+
 
 class DeviceKind(models.TextChoices):
     """What a device is."""

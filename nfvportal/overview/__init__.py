@@ -1,1 +1,1 @@
-"""The home page: health of each part and the event log."""
+"""Pages that span all apps: the overview, the site pages, the search and the event log."""

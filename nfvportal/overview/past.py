@@ -1,4 +1,4 @@
-"""What happened to the network, as spans of one time axis."""
+"""The overview's timeline: events, maintenance windows and configuration changes as spans."""
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
@@ -15,27 +15,27 @@ from nfvportal.lib.time_axis import Span
 from nfvportal.notices.models import Silence
 from nfvportal.notices.words import names_line
 
-# Events that no alarm tells of, or not at once: type -> colour.
+# Events that raise no alarm, or not at once: type -> colour.
 MOMENTS: Final = {name: known.timeline for name, known in EVENT_TYPES.items() if known.timeline}
-SLOT_S: Final = 300  # what happens again and again meanwhile is one span
+SLOT_S: Final = 300  # repetitions within this time are one span
 READ: Final = 1000
 WORST_FIRST: Final = ("down", "warning", "unknown", "info", "up")
-NOT_THE_NETWORK: Final = ("accounts.", "alarms.")  # what people change there changes no traffic
+NOT_THE_NETWORK: Final = ("accounts.", "alarms.")  # these changes do not affect traffic
 
 
 def moments(since: datetime) -> Iterator[Span]:
-    """Yield what devices told, and what people did and planned. Three queries."""
+    """Yield events, maintenance windows and users' changes. Three queries."""
     slot = Floor(Extract("at", "epoch") / SLOT_S)
     events = Event.objects.filter(type__in=MOMENTS, at__gte=since).annotate(slot=slot).values("type", "slot")
-    told = events.annotate(
+    slots = events.annotate(
         first=Min("at"), last=Max("at"), names=ArrayAgg("subject", distinct=True)
     ).order_by("slot")
-    for type_, first, last, names in told.values_list("type", "first", "last", "names"):
+    for type_, first, last, names in slots.values_list("type", "first", "last", "names"):
         for name in names:
             yield Span(event_title(type_), MOMENTS[type_], first.timestamp(), last.timestamp(), name)
     for window in Silence.objects.select_related("site").filter(starts_at__lte=Now(), ends_at__gte=since):
         yield Span(
-            "Maintenance or silence",
+            "Maintenance window",
             "info",
             window.starts_at.timestamp(),
             window.ends_at.timestamp(),
@@ -46,8 +46,8 @@ def moments(since: datetime) -> Iterator[Span]:
             return
         if entry.actor and not entry.action.startswith(NOT_THE_NETWORK):
             verb = entry.action.partition(".")[2].replace("_", " ")
-            says = f"{entry.actor}: {verb} {entry.subject}"
-            yield Span("Changed by people", "info", entry.at.timestamp(), entry.at.timestamp(), says)
+            change = f"{entry.actor}: {verb} {entry.subject}"
+            yield Span("Configuration change", "info", entry.at.timestamp(), entry.at.timestamp(), change)
 
 
 def together(spans: Iterable[Span], within_s: float) -> list[Span]:

@@ -1,74 +1,75 @@
-"""Open alarms as an operator takes them: by incident, and by who has them."""
+"""Open alarms, grouped so that one button acknowledges an incident."""
 
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Final, NamedTuple
 
+from django.urls import reverse
+
+from nfvportal.alarms.api.serializers import BULK_MAX
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import AlarmData, alarm_data
 from nfvportal.notices.words import sentence_of
 
+ALARMS_LISTED: Final = 10
+
+
+class Button(NamedTuple):
+    """A button that posts ``body``, which is JSON, to ``url``."""
+
+    label: str
+    url: str
+    body: str
+
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Open alarms of one incident, worst first, all in the same hands.
+    """The open alarms of one incident that the same user, or no user, has acknowledged.
 
     Args:
-        sentence: who feels what, and what seems to lie behind it: as messages say it.
-        is_at_site: whether a site feels it.
+        summary: the affected sites and the probable cause, as in notifications.
+        alarms: the worst ``ALARMS_LISTED`` of ``count``.
     """
 
+    summary: str
     alarms: Sequence[AlarmData]
-    sentence: str
-    is_at_site: bool
-
-    @property
-    def worst(self) -> AlarmData:
-        """Return the alarm that tells most."""
-        return self.alarms[0]
-
-    @property
-    def since_s(self) -> float:
-        """Return when the first of them opened."""
-        return min(alarm["opened_at_s"] for alarm in self.alarms)
-
-    @property
-    def take(self) -> str:
-        """Return what REST is told to take them from whoever has them."""
-        return self._hand_over(verb="take", taken_from=self.worst["taken_by"])
-
-    @property
-    def release(self) -> str:
-        """Return what REST is told to give them back."""
-        return self._hand_over(verb="release")
-
-    def _hand_over(self, **told: str) -> str:
-        return json.dumps({"alarms": [alarm["id"] for alarm in self.alarms], **told})
+    count: int
+    since_s: float
+    button: Button
 
 
-def problems_of(rows: Iterable[Alarm], site_of: Mapping[int, int], names: Mapping[int, str]) -> list[Problem]:
-    """Return open alarms as problems: worst first, then what nobody has, then newest.
-
-    Args:
-        site_of: device -> its site; alarms about a device learn theirs.
-        names: site -> what people call it.
-    """
+def incidents(alarms: Iterable[Alarm]) -> list[list[Alarm]]:
+    """Group open alarms, given worst first, by incident and by who acknowledged them. The order is kept."""
     groups: dict[tuple[str, str], list[Alarm]] = defaultdict(list)
-    for row in rows:
-        row.site_id = row.site_id or site_of.get(row.device_id or 0)
-        cause = f"incident {row.incident_id}" if row.incident_id else f"alarm {row.pk}"
-        groups[cause, row.taken_by].append(row)
-    problems = [
-        Problem(
-            sorted(map(alarm_data, group), key=_order),
-            sentence_of(group, names),
-            any(row.site_id in names for row in group),
-        )
-        for group in groups.values()
-    ]
-    return sorted(problems, key=lambda problem: _order(problem.worst))
+    for alarm in alarms:
+        cause = f"incident {alarm.incident_id}" if alarm.incident_id else f"alarm {alarm.pk}"
+        groups[cause, alarm.taken_by].append(alarm)
+    return list(groups.values())
 
 
-def _order(alarm: AlarmData) -> tuple[bool, bool, float]:
-    return alarm["severity"] != "critical", bool(alarm["taken_by"]), -alarm["opened_at_s"]
+def problem_of(alarms: Sequence[Alarm], site_labels: Mapping[int, str], username: str) -> Problem:
+    """Return one group of ``incidents`` as a user sees it."""
+    return Problem(
+        summary=sentence_of(alarms, site_labels),
+        alarms=[alarm_data(alarm) for alarm in alarms[:ALARMS_LISTED]],
+        count=len(alarms),
+        since_s=min(alarm.opened_at.timestamp() for alarm in alarms if alarm.opened_at),
+        button=_button(alarms, username),
+    )
+
+
+def _button(alarms: Sequence[Alarm], username: str) -> Button:
+    holder = alarms[0].taken_by
+    body: dict[str, object] = {}
+    if holder == username:
+        label, action = "Unacknowledge", "unacknowledge"
+    else:
+        label, action = f"Take over from {holder}" if holder else "Acknowledge", "acknowledge"
+        body["previous_user"] = holder
+    if len(alarms) == 1:  # site-restricted users may use only this route
+        return Button(label, reverse(f"alarm-{action}", args=[alarms[0].pk]), json.dumps(body))
+    # Alarms beyond the limit of a request stay behind as a group with a button of its own.
+    body["alarms"] = [alarm.pk for alarm in alarms[:BULK_MAX]]
+    return Button(label, reverse(f"alarm-bulk-{action}"), json.dumps(body))

@@ -1,7 +1,13 @@
-"""URLs of the start page and the event log."""
+"""URLs of the overview, the site pages, the search and the event log."""
 
 from django.urls import path
 
 from nfvportal.overview import views
 
-urlpatterns = [path("", views.index, name="overview"), path("events/", views.events, name="events")]
+urlpatterns = [
+    path("", views.index, name="overview"),
+    path("sites/", views.sites, name="sites"),
+    path("sites/<int:pk>/", views.site, name="site"),
+    path("search/", views.search, name="search"),
+    path("events/", views.events, name="events"),
+]

@@ -1,43 +1,99 @@
-"""The start page, and the page of the event log."""
+"""The overview, the site pages, the search and the event log."""
+
+from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import redirect, render
+from django.shortcuts import get_object_or_404, redirect, render
+from django.views.decorators.gzip import gzip_page
 from rest_framework.request import Request
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.events.words import event_sentence
+from nfvportal.accounts.access import Role, role_required, within_sites
+from nfvportal.alarms.selectors import open_alarms
+from nfvportal.inventory.models import Device, Site
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.overview.event_log import EventForm, event_log
-from nfvportal.overview.selectors import overview_get
+from nfvportal.overview.dashboard import dashboard
+from nfvportal.overview.event_log import EventForm, event_log, event_rows
+from nfvportal.overview.search import search_all
+from nfvportal.overview.site_page import site_page
+from nfvportal.overview.site_status import BADGES, RANKS, site_statuses, state_counts
+from nfvportal.pages.listing import MAX_FIND_CHARS, Choice, Column, listing_of
 from nfvportal.rest.pagination import KeysetPagination
+
+SITE_COLUMNS: Final = (
+    Column("Site", "name", "label"),
+    Column("State", "state", lambda site: RANKS[site.state]),
+    Column("Devices", "devices", "device_count", is_number=True),
+    Column("Agents online", "online", "online_count", is_number=True),
+    Column("Alarms", "alarms", "alarm_count", is_number=True),
+    Column("Details"),
+)
+SITE_CHOICES: Final = (Choice("State", "state", "state", {state: state for state in BADGES}),)
 
 
 class EventPages(KeysetPagination):
-    """Pages by when it happened: what a device told late stands where it belongs."""
+    """Pages by the time of the event, so that one reported late appears where it belongs."""
 
     default_size = 100
     keyset = ("-at", "-id")
 
 
+@gzip_page  # the map of a large network is hundreds of kB, and is fetched every few seconds
 @role_required(Role.VIEWER)
 def index(request: HttpRequest) -> HttpResponse:
-    """Say how the network is, and what somebody must do."""
-    return render(request, "overview/index.html", overview_get())
+    """Show the state of the whole network."""
+    context = dashboard(request.user.get_username(), request.GET.get("layout", ""))
+    return render(request, "overview/index.html", context)
+
+
+@role_required(Role.VIEWER, by_site=True)
+def sites(request: HttpRequest) -> HttpResponse:
+    """List the sites, worst first."""
+    alarms = open_alarms(request.user).only("kind", "words", "site_id", "device_id")
+    rows = site_statuses(within_sites(Site.objects.all(), request.user, "pk"), alarms)
+    listing = listing_of(
+        request, rows, SITE_COLUMNS, find_in=["name", "label", "detail"], choices=SITE_CHOICES
+    )
+    return render(request, "overview/sites.html", {"listing": listing, "counts": state_counts(rows)})
+
+
+@role_required(Role.VIEWER, by_site=True)
+def site(request: HttpRequest, pk: int) -> HttpResponse:
+    """Show a site's state, alarms, devices, links and events, and what each app has there."""
+    row = get_object_or_404(within_sites(Site.objects.all(), request.user, "pk"), pk=pk)
+    return render(request, "overview/site.html", site_page(request, row))
+
+
+@role_required(Role.VIEWER, by_site=True)
+def search(request: HttpRequest) -> HttpResponse:
+    """Show what matches ``?q=``; ``?in=`` names the one category to search."""
+    text = request.GET.get("q", "").replace("\0", "").strip()[:MAX_FIND_CHARS]
+    only = request.GET.get("in", "")
+    categories = search_all(request.user, text, only) if text else []
+    context = {
+        "text": text,
+        "only": only,
+        "categories": categories,
+        "hit_count": sum(len(category.hits) for category in categories),
+        "has_more": any(category.has_more for category in categories),
+    }
+    return render(request, "overview/search.html", context)
 
 
 @role_required(Role.VIEWER)
 def events(request: HttpRequest) -> HttpResponse:
-    """Show what happened, newest first, in sentences."""
+    """Show events, newest first."""
     form = EventForm(request.GET)
-    shown = {"form": form, "is_filtered": any(request.GET.get(name) for name in form.fields)}
+    context: dict[str, Any] = {
+        "form": form,
+        "is_filtered": any(request.GET.get(name) for name in form.fields),
+        "site_names": Site.objects.values_list("name", flat=True),
+        "device_names": Device.objects.values_list("name", flat=True),
+    }
     if form.is_valid():
         pages = EventPages()
         try:
             rows = pages.paginate_queryset(event_log(**form.cleaned_data), Request(request))
-        except InvalidInputError:  # an address that somebody mistyped
+        except InvalidInputError:  # a mistyped cursor
             return redirect("events")
-        shown |= {
-            "events": [(event, event_sentence(event)) for event in rows],
-            "next_url": pages.get_paginated_response([]).data["next"],
-        }
-    return render(request, "overview/events.html", shown)
+        context |= {"events": event_rows(rows), "next_url": pages.get_paginated_response([]).data["next"]}
+    return render(request, "overview/events.html", context)

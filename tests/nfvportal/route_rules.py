@@ -222,6 +222,9 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/alarms/silences/{pk}/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
     "/alarms/silences/{pk}/delete/": {"POST": Rule(OPERATOR, 302)},
     "/events/": READ,
+    "/sites/": READ,
+    "/sites/{pk}/": READ,
+    "/search/": READ,
     "/devices/": READ,
     "/devices/{device_id}/": READ,
     "/devices/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
@@ -304,6 +307,7 @@ BY_SITE = {
     ),
     *(f"GET {path}" for path in ("/tokens/", "/password/", "/alarms/", "/devices/", "/devices/{device_id}/")),
     "GET /health/kernel-builds/",
+    *("GET /sites/", "GET /sites/{pk}/", "GET /search/"),
     *("POST /tokens/", "POST /password/", "POST /tokens/{token_id}/revoke/"),
     *(f"GET /wan/{path}" for path in ("", "report/", "pairs/", "pairs/{name}/", "hosts/{name}/")),
 }

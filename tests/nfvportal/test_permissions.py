@@ -106,6 +106,7 @@ def address(pair: SitePair) -> Address:
     ids |= _notices_things()
     ids |= {deprecated_notices_path(path): thing for path, thing in ids.items()}
     ids["/api/v1/wan/failover-tests/"] = ids["/api/v1/wan/drills/"]
+    ids["/sites/"] = ids["/api/v1/inventory/sites/"]
     ids["/jobs/"] = ids["/api/v1/jobs/"]
     ids["/cluster/"] = ids["/api/v1/cluster/clusters/"]
     ids["/devices/"] = ids["/api/v1/inventory/devices/"]

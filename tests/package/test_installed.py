@@ -110,6 +110,8 @@ def test_the_example_plugin_works_and_keeps_its_data_while_it_is_disabled(instal
         page = browser.request("GET", f"/devices/{device['id']}/")[2].decode()
         assert "Measures /" in page
         assert 'href="/diskwatch/"' in page
+        assert "1 almost full" in browser.request("GET", "/")[2].decode()
+        assert "limit 0 %" in browser.request("GET", "/search/?q=nas")[2].decode()
 
     with installed.portal(NFV_APPS="cluster") as browser:
         assert [browser.request("GET", path)[0] for path in ("/diskwatch/", "/api/v1/diskwatch/disks/")] == [

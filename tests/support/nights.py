@@ -1,13 +1,15 @@
-"""Nights of a network as rows: sites on a map, each with a gateway; and one in which much goes wrong."""
+"""Synthetic networks as rows: sites with a gateway each, links to a hub, and a night in which much goes wrong."""
 
 from datetime import timedelta
+from random import Random
 
 from django.utils import timezone
 
+from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
 from nfvportal.alarms.models import Alarm, Incident
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
-from nfvportal.inventory.models import Device, Site
+from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.notices.models import Silence
 from tests.support.alarms import alarm_make
 
@@ -15,15 +17,16 @@ PLACES = {
     "lyon": (45.76, 4.84), "nice": (43.70, 7.27), "paris": (48.86, 2.35), "lille": (50.63, 3.06),
     "brest": (48.39, -4.49), "metz": (49.12, 6.18), "pau": (43.30, -0.37), "nantes": (47.22, -1.55),
 }  # fmt: skip
-KEY = "site_pair:9"  # of pairs that nobody entered, so that no sweep judges them
+KEY = "site_pair:9"  # of pairs that do not exist, so that no sweep closes their alarms
 
 
 def sites_make(count: int = len(PLACES)) -> list[Site]:
-    """Return sites with a gateway each that is online; beyond the towns, they stand in rows."""
+    """Return sites with a gateway each that is online; beyond the towns, they are scattered."""
     places = [(name.capitalize(), *place) for name, place in PLACES.items()]
-    places += [
-        (f"Branch {at}", 43.5 + at % 14 / 2, -3.5 + at // 14 * 0.7) for at in range(count - len(places))
-    ]
+    rng = Random(1)
+    for at in range(count - len(places)):
+        north, east = rng.choice(list(PLACES.values()))
+        places.append((f"Branch {at}", rng.gauss(north, 0.7), rng.gauss(east, 1.0)))
     sites = Site.objects.bulk_create(
         Site(name=title.lower().replace(" ", "-"), title=title, latitude=north, longitude=east)
         for title, north, east in places[:count]
@@ -35,10 +38,47 @@ def sites_make(count: int = len(PLACES)) -> list[Site]:
     return sites
 
 
-def night_make(sites: list[Site], troubled: int = 3) -> None:
-    """Let a provider take links of some sites, one site fall off, a gateway fall silent and a cluster lose its leader.
+def links_make(hub: Site, sites: list[Site], kinds: tuple[str, ...] = ("fiber", "lte")) -> list[Link]:
+    """Return inventory links from the gateway of each other site to that of the hub."""
+    gateways = {device.site_id: device for device in Device.objects.filter(site__in=[hub, *sites])}
+    links = [
+        Link(
+            name=f"{site.name}-{kind}", kind="wan", capacity_bps=50_000_000, provider="Nordlink",
+            a=Interface(device=gateways[site.pk], name=kind, addresses=[f"10.{side}.{at // 250}.{at % 250 + 1}/31"]),
+            b=Interface(device=gateways[hub.pk], name=f"{kind}{site.pk}"),
+        )
+        for at, site in enumerate(sites) if site != hub
+        for side, kind in enumerate(kinds)
+    ]  # fmt: skip
+    Interface.objects.bulk_create(end for link in links for end in (link.a, link.b))
+    return Link.objects.bulk_create(links)
 
-    Somebody changed a site; another one is maintained.
+
+def pairs_make(links: list[Link], down: set[str]) -> None:
+    """Make WAN links of inventory links; all are up but those named, and their samples stay fresh for an hour."""
+    now = timezone.now()
+    pairs = {
+        link.a.device: SitePair(name=link.a.device.name, gateway_a=link.a.device, gateway_b=link.b.device)
+        for link in links
+    }
+    SitePair.objects.bulk_create(pairs.values())
+    rows = WanLink.objects.bulk_create(WanLink(pair=pairs[link.a.device], link=link) for link in links)
+    LinkState.objects.bulk_create(
+        LinkState(
+            wan_link=row, device=row.link.a.device, state="down" if row.link.name in down else "up", since=now
+        )
+        for row in rows
+    )
+    LinkLatest.objects.bulk_create(
+        LinkLatest(wan_link=row, at=now + timedelta(hours=1), rtt_ms=12, rx_bps=2e6, tx_bps=1e6)
+        for row in rows
+    )
+
+
+def night_make(sites: list[Site], troubled: int = 3) -> None:
+    """Let a provider fail at some sites, a site lose all links, a gateway go offline and a cluster lose its leader.
+
+    A user changed a site; another site had a maintenance window.
     """
     now = timezone.now()
     began = now - timedelta(minutes=40)
@@ -48,7 +88,7 @@ def night_make(sites: list[Site], troubled: int = 3) -> None:
     for site in sites[:troubled]:
         alarm_make(
             f"{KEY}{site.pk}/1", site_id=site.pk, subject=f"{site.name}-fiber", incident=incident, history=history,
-            words=f"{site.name}-fiber is down, traffic rides on {site.name}-lte.", causes=["provider Nordlink"],
+            words=f"{site.name}-fiber is down, traffic is routed over {site.name}-lte.", causes=["provider Nordlink"],
             **opened,
         )  # fmt: skip
     alarm_make(
@@ -79,10 +119,11 @@ def night_make(sites: list[Site], troubled: int = 3) -> None:
 
 
 def night_forget() -> None:
-    """Remove what the others made; people's changes stay."""
+    """Remove the sites, links and alarms; the audit log stays."""
     Alarm.objects.filter(key__startswith=KEY).delete()
     Alarm.objects.filter(key="cluster:9").delete()
     Incident.objects.all().delete()
     made = Site.objects.exclude(latitude=None)
+    Link.objects.filter(a__device__site__in=made).delete()
     Device.objects.filter(site__in=made).delete()
     made.delete()

@@ -9,6 +9,8 @@ MANIFEST = AppManifest(
     pages="nfvportal_diskwatch.views",
     api="nfvportal_diskwatch.api",
     navigation=[NavItem("Disks", "/diskwatch/")],
+    tile="nfvportal_diskwatch.overview:tile",
+    search={"Disks": "nfvportal_diskwatch.overview:search_disks"},
     roles={
         "diskwatch.probe": AgentRole(
             "nfvportal_diskwatch.agent:Probe",

@@ -62,8 +62,8 @@ def test_a_site_has_what_its_devices_told_and_its_alarms() -> None:
     assert "lyon-fiber failed" not in log(site="nice")
     assert "lyon-fiber failed: lyon-gw noticed" in log(site="lyon")
     assert "lyon-fiber failed" in log(device="lyon-gw", kind="wan.link_failed", severity="alarm")
-    assert "No event fits" in log(device="nice-gw")
-    assert "Select a valid choice" in log(site="nowhere")
+    assert "No events match" in log(device="nice-gw")
+    assert "No site has this name." in log(site="nowhere")
 
 
 @pytest.mark.django_db
@@ -77,7 +77,7 @@ def test_pages_follow_the_time_of_events_not_that_of_their_arrival() -> None:
     client, address, seen = session_client("viewer"), "/events/", []
     while address:
         page = client.get(address)
-        seen += [event.subject for event, _ in page.context["events"]]
+        seen += [event.subject for event, *_ in page.context["events"]]
         address = page.context["next_url"]
     assert len(seen) == len(set(seen)) == 250
     assert [int(name[1:]) // 2 for name in seen] == [at // 2 for at in reversed(range(250))]

@@ -1,140 +1,225 @@
-"""The start page: one sentence that is true, problems by cause, sites worst first; always as few queries."""
+"""The overview: a true summary, tiles, the map, alarms by incident, and the same queries at any size."""
 
 import cProfile
 import time
+from collections.abc import Callable
+from math import nan
+from typing import Any
 
 import pytest
+from django.core.cache import cache
 from django.db import connection
 from django.test import Client
 from django.test.utils import CaptureQueriesContext
-from django.utils import timezone
 from django.utils.html import escape
 
 from nfvportal.alarms.models import Alarm
 from nfvportal.health import heartbeats
 from nfvportal.health.heartbeats import valkey
 from nfvportal.health.selectors import STALE_S
-from nfvportal.inventory.models import Device, Site
-from nfvportal.overview.selectors import overview_get
+from nfvportal.inventory.models import DesiredState, Device, Site
+from nfvportal.overview.dashboard import dashboard
+from nfvportal.overview.tiles import sparkline
+from nfvportal.plugins import Chart
+from nfvportal.plugins.registry import registry
 from nfvportal.queues import QUEUES
-from tests.support.nights import night_make, sites_make
+from tests.nfvportal.overview.extra_app import FAULTS, HERE, text_of
+from tests.support.alarms import alarm_make
+from tests.support.nights import links_make, night_make, pairs_make, sites_make
 from tests.support.people import session_client
 
 pytestmark = pytest.mark.django_db
-CALLS_MAX = 1_000_000  # function calls for the page with 200 sites; it needs about a quarter of that
-
-
-def page_of(client: Client) -> str:
-    """Return the start page with the white space of a browser."""
-    answer = client.get("/")
-    assert answer.status_code == 200
-    return " ".join(answer.content.decode().split())
-
-
-def test_an_empty_portal_says_how_to_begin() -> None:
-    assert "An administrator adds the first site" in page_of(session_client("viewer"))
-    assert 'href="/wan/sites/add/"' in page_of(session_client("admin", name="a"))
+CALLS_MAX = 1_500_000  # function calls for the page with 2,000 sites
+SIZE_MAX_BYTES = 100_000  # compressed
 
 
 def workers_seen(ago_s: float) -> None:
-    """Let all workers have told that they live, so long ago."""
     for queue in QUEUES:
         valkey().set(heartbeats.PREFIX + queue, time.time() - ago_s)
 
 
-def test_a_quiet_night_is_one_sentence() -> None:
+def test_an_empty_portal_offers_the_first_steps_of_every_app() -> None:
+    steps = [f'href="{step.url}"' for step in registry().first_steps]
+    viewer, admin = text_of(session_client("viewer")), text_of(session_client("admin"))
+    assert "An administrator adds the first site" in viewer
+    assert steps
+    assert [(step in viewer, step in admin) for step in steps] == [(False, True)] * len(steps)
+
+
+def test_alarms_show_before_there_is_a_site() -> None:
+    alarm_make("cluster:9", "cluster.no_leader", words="No member leads.")
+    assert "No member leads." in text_of(session_client("viewer"))
+    assert dashboard("otto")["summary"].status == "critical"
+
+
+def test_a_healthy_network_is_one_sentence() -> None:
     sites_make()
     workers_seen(ago_s=0)
-    page = page_of(session_client("operator"))
-    assert "all well" in page
-    assert "All 8 sites work." in page
-    assert "No alarm is open." in page
+    assert dashboard("otto")["summary"] == ("up", "healthy", "All 8 sites are up.")
+    page = text_of(session_client("operator"))
+    assert "No open alarms" in page
     assert "data-post" not in page
 
 
-def test_while_workers_are_silent_nothing_is_green() -> None:
+def test_without_workers_the_network_is_not_healthy() -> None:
     sites_make()
     workers_seen(ago_s=STALE_S + 5)
-    verdict = overview_get()["verdict"]
-    assert verdict.word == "needs a look"
-    assert "All 8 sites work. The portal itself is unwell" in verdict.sentence
+    summary = dashboard("otto")["summary"]
+    assert summary.status == "degraded"
+    assert "All 8 sites are up. The portal is degraded" in summary.text
 
 
-def test_a_bad_night_names_sites_causes_and_who_has_them() -> None:
-    sites = sites_make()
-    night_make(sites)
-    shown = overview_get()
-    verdict = shown["verdict"]
-    assert verdict.word == "act now"
-    assert verdict.sentence.startswith(
-        "Lyon is in trouble now; Nantes is silent; Nice and Paris have faults that their traffic survives; "
-        "the other 4 work. Also: Cluster has no leader: control."
-    )
-    assert [(one.sentence, len(one.alarms)) for one in shown["problems"]] == [
-        (
-            "Lyon lost all links; Nice and Paris lost a link and failed over (provider Nordlink)",
-            4,
-        ),
-        ("Cluster has no leader: control", 1),  # somebody has it
-    ]
-    assert [line.state for line in shown["troubled"]] == ["down", "silent", "at risk", "at risk"]
-    assert {"Link down", "Link failed", "Changed by people", "Maintenance or silence"} <= set(
-        shown["axis"].rows
-    )
-    assert "otto: site update lyon" in page_of(session_client("viewer"))
-
-
-def test_one_button_takes_all_alarms_of_a_cause() -> None:
+def test_an_outage_names_sites_and_causes() -> None:
     night_make(sites_make())
-    client = session_client("operator", name="otto")
-    problem = overview_get()["problems"][0]
-    page = page_of(client)
-    assert f'data-body="{escape(problem.take)}">Take<' in page
-    assert ">Take over from olga<" in page
-    told = client.post("/api/v1/alarms/hand-over/", problem.take, content_type="application/json")
-    assert [alarm["taken_by"] for alarm in told.json()] == ["otto"] * 4
-    taken = overview_get()["problems"][0]
-    assert f'data-body="{escape(taken.release)}">Give back<' in page_of(client)
-    assert ">Take over from otto<" in page_of(session_client("operator", name="olga"))
-    client.post("/api/v1/alarms/hand-over/", taken.release, content_type="application/json")
-    assert overview_get()["problems"][0].take == problem.take
-    wrong = client.post(
-        "/api/v1/alarms/hand-over/", {"alarms": [], "verb": "eat"}, content_type="application/json"
+    shown = dashboard("otto")
+    assert shown["summary"].status == "critical"
+    assert shown["summary"].text.startswith(
+        "Lyon is down; Nantes is offline; Nice and Paris are degraded; 4 sites are up. 5 open alarms."
     )
-    assert [error["field"] for error in wrong.json()["errors"]] == ["alarms", "verb"]
+    provider, cluster = shown["problems"]  # the second is acknowledged
+    assert (provider.count, cluster.count) == (4, 1)
+    assert all(
+        word in provider.summary for word in ("Lyon lost", "Nice and Paris lost", "(provider Nordlink)")
+    )
+    assert [site.state for site in shown["sites"]] == ["down", "offline", "degraded", "degraded", "up"]
+    rows = {
+        registry().alarms["wan.link_down"].title,
+        "Link failed",
+        "Configuration change",
+        "Maintenance window",
+    }
+    assert rows <= set(shown["axis"].rows)
+    assert "otto: site update lyon" in text_of(session_client("viewer"))
 
 
-def test_a_portal_that_hears_nobody_suspects_itself() -> None:
+def press(client: Client, username: str, label: str) -> None:
+    (button,) = [each.button for each in dashboard(username)["problems"] if each.button.label == label]
+    assert f'data-post="{button.url}" data-body="{escape(button.body)}">{label}<' in text_of(client)
+    assert client.post(button.url, button.body, content_type="application/json").status_code == 200
+
+
+def test_one_button_acknowledges_an_incident() -> None:
+    night_make(sites_make())
+    otto = session_client("operator", name="otto")
+
+    def holders() -> list[str]:
+        return list(Alarm.objects.order_by("pk").values_list("taken_by", flat=True))
+
+    press(otto, "otto", "Acknowledge")
+    assert holders() == ["otto"] * 4 + ["olga"]
+    press(otto, "otto", "Unacknowledge")
+    press(otto, "otto", "Take over from olga")
+    assert holders() == [""] * 4 + ["otto"]
+    press(otto, "otto", "Unacknowledge")
+    assert holders() == [""] * 5
+    assert "data-post" not in text_of(session_client("viewer"))
+
+
+def test_when_all_sites_are_offline_the_portal_is_the_suspect() -> None:
     sites_make()
     Device.objects.update(status="offline")
-    assert "the portal's own connection" in overview_get()["verdict"].sentence
+    assert "the portal's own network connection" in dashboard("otto")["summary"].text
 
 
-def test_alarms_of_devices_are_felt_at_their_site() -> None:
-    site = sites_make(2)[0]
-    Alarm.objects.create(
-        kind="wan.link_down", key="x:1", subject="dsl", words="w", device_id=site.devices.get().pk,
-        began_at=timezone.now(), opened_at=timezone.now(),
-    )  # fmt: skip
-    assert overview_get()["troubled"][0].site == site
+def test_a_site_has_the_state_of_its_devices() -> None:
+    lyon, nice, paris, lille, brest = (site.devices.get() for site in sites_make(5))
+    alarm_make(device_id=lyon.pk, words="Fiber is down.")
+    DesiredState.objects.create(device=nice, role="wan.gateway", applied_revision=1, applied_ok=False)
+    Device.objects.filter(pk=paris.pk).update(status="unknown")
+    Device.objects.filter(pk=lille.pk).update(status="unknown", roles=[])
+    # The revision that failed has been replaced.
+    DesiredState.objects.create(
+        device=brest, role="wan.gateway", revision=2, applied_revision=1, applied_ok=False
+    )
+    assert [(site.name, site.state, site.detail) for site in dashboard("otto")["sites"]] == [
+        ("lyon", "degraded", "Fiber is down."),
+        ("nice", "degraded", "Configuration error on nice-gw."),
+        ("paris", "pending", "Never connected: paris-gw."),
+        ("brest", "up", ""),
+        ("lille", "unmanaged", "No device has a role."),
+    ]
 
 
-def queries_and_calls(client: Client) -> tuple[int, int]:
-    """Return the cost of the page in units that do not depend on the machine."""
-    with CaptureQueriesContext(connection) as asked, cProfile.Profile() as profile:
-        page_of(client)
-    return len(asked), sum(entry.callcount for entry in profile.getstats())
+def test_an_app_adds_a_tile_and_its_state_counts(app_enable: Callable[..., None]) -> None:
+    sites_make(2)
+    app_enable(tile=HERE + "tile")
+    page = text_of(session_client("viewer"))
+    assert "Extra: 2 &lt;b&gt;fans&lt;/b&gt; down." in page
+    assert "<dt>Fans</dt><dd>7</dd>" in page
+    assert "max 1,200 rpm" in page
+    assert dashboard("otto")["summary"].status == "critical"
 
 
-def test_two_hundred_sites_take_as_few_queries_as_two() -> None:
-    client = session_client("operator")
+def test_a_chart_starts_at_zero_and_leaves_gaps_open() -> None:
+    chart = sparkline(Chart("t", "ms", [(0, 0), (10, 2), (20, 2), (30, nan), (90, 1), (100, 1)]))
+    assert (chart.peak, chart.line) == ("2 ms", "M0.0 100.0L10.0 13.0L20.0 13.0h0M90.0 56.5L100.0 56.5h0")
+    assert sparkline(Chart("t", "", [(0, 0), (1, 0)])).line == "M0.0 100.0L100.0 100.0h0"
+    assert sparkline(Chart("t", "", [(5, 1), (5, 2)])).line == ""
+
+
+@pytest.mark.parametrize("function", FAULTS)
+def test_a_failing_app_costs_only_its_own_parts(
+    function: str, app_enable: Callable[..., None], caplog: pytest.LogCaptureFixture
+) -> None:
     sites = sites_make(2)
-    night_make(sites, troubled=1)
-    few, _ = queries_and_calls(client)
-    Alarm.objects.all().delete()
-    Device.objects.all().delete()
-    Site.objects.all().delete()
-    night_make(sites_make(200), troubled=150)
-    many, calls = queries_and_calls(client)
-    assert many == few
-    assert calls < CALLS_MAX
+    links_make(sites[0], sites)
+    app_enable(tile=function, map_links=function)
+    page = text_of(session_client("viewer"))
+    assert page.count("The app failed to report its status") == 1
+    assert "Extra links unavailable" in page
+    assert "2 sites, 2 links" in page
+    assert f"{function} failed" in caplog.text
+
+
+def test_the_map_has_the_links_of_apps_and_the_others_of_the_inventory(
+    app_enable: Callable[..., None],
+) -> None:
+    lyon, nice = sites = sites_make(2)
+    links_make(lyon, sites)
+    app_enable(map_links=HERE + "map_links")
+    links = [
+        ("nice-fiber", "down", "/extra/1/"),
+        ("nice-lte", "idle", f"/sites/{nice.pk}/?find=nice-lte#links"),
+    ]
+    assert dashboard("otto")["topology"].data["bundles"] == [(lyon.pk, nice.pk, links)]
+
+
+def test_the_map_is_geographic_if_most_sites_have_coordinates() -> None:
+    def is_geographic(layout: str = "") -> Any:
+        return dashboard("otto", layout)["topology"].data["is_geographic"]
+
+    sites_make(4)
+    assert (is_geographic(), is_geographic("schematic"), is_geographic("nonsense")) == (True, False, True)
+    Site.objects.filter(name__in=["lyon", "nice"]).update(latitude=None)
+    assert (is_geographic(), is_geographic("geographic")) == (False, True)
+    Site.objects.update(latitude=1, longitude=1)
+    assert not is_geographic("geographic")
+
+
+def cost_of(client: Client, path: str) -> tuple[int, int, int]:
+    """Return a page's queries, function calls and bytes; none of them depends on the machine."""
+    cache.clear()
+    with CaptureQueriesContext(connection) as queries, cProfile.Profile() as profile:
+        response = client.get(path, headers={"Accept-Encoding": "gzip"})
+    assert response.status_code == 200
+    return len(queries), sum(entry.callcount for entry in profile.getstats()), len(response.content)
+
+
+def test_two_thousand_sites_take_as_many_queries_as_thirty() -> None:
+    client = session_client("operator")
+    sites = sites_make(30)
+    pairs_make(links_make(sites[0], sites), down={"nice-fiber"})
+    night_make(sites, troubled=2)
+    paths = ("/", "/?layout=schematic", "/sites/", sites[0].get_absolute_url(), "/search/?q=branch")
+    few = [cost_of(client, path)[0] for path in paths]
+    more = Site.objects.bulk_create(
+        Site(name=f"s{at}", latitude=at / 40, longitude=at % 50) for at in range(1970)
+    )
+    Device.objects.bulk_create(Device(name=site.name, site=site, roles=["wan.gateway"]) for site in more)
+    pairs_make(links_make(sites[0], more), down={f"{site.name}-fiber" for site in more[:150]})
+    for site in more[:150]:
+        alarm_make(f"link:{site.pk}", site_id=site.pk)
+    many = [cost_of(client, path) for path in paths]
+    assert [queries for queries, _, _ in many] == few
+    assert max(calls for _, calls, _ in many) < CALLS_MAX
+    assert max(size for _, _, size in many) < SIZE_MAX_BYTES

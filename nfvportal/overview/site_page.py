@@ -1,0 +1,122 @@
+"""What a site's page shows. A site-restricted user gets no link to a page outside their sites."""
+
+from datetime import timedelta
+from functools import partial
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from django.db.models import Q
+from django.http import HttpRequest
+from django.utils import timezone
+
+from nfvportal.accounts.access import AnyUser, sites_of, within_sites
+from nfvportal.alarms.selectors import open_alarms
+from nfvportal.inventory.device_status import device_lines
+from nfvportal.inventory.models import Interface, Link, Site
+from nfvportal.overview.contributions import contribution, expect
+from nfvportal.overview.event_log import event_log, event_rows
+from nfvportal.overview.problems import problem_of
+from nfvportal.overview.site_status import site_statuses
+from nfvportal.pages.listing import Column, listing_of
+from nfvportal.plugins import Cell, SiteSection
+from nfvportal.plugins.registry import registry
+
+ROWS_SHOWN: Final = 20
+ALARMS_SHOWN: Final = 5
+EVENTS_PAST: Final = timedelta(days=7)
+LINK_COLUMNS: Final = (
+    Column("Link", "name", "name"),
+    Column("Kind", "kind", "kind"),
+    Column("Local end"),
+    Column("Remote end"),
+    Column("Remote site"),
+    Column("Provider", "provider", "provider"),
+    Column("Bandwidth", "bandwidth", "capacity_bps"),
+)
+
+
+def link_url(site_id: int, name: str) -> str:
+    """Return where an inventory link is shown: in the list on the page of one of its sites."""
+    return f"{Site(pk=site_id).get_absolute_url()}?{urlencode({'find': name})}#links"
+
+
+def site_page(request: HttpRequest, site: Site) -> dict[str, Any]:
+    """Return the template context of a site that the user may see."""
+    user = request.user
+    devices = list(site.devices.defer("capabilities", "note"))
+    device_ids = [device.pk for device in devices]
+    about = Q(site_id=site.pk) | Q(device_id__in=device_ids) | Q(data__sites__contains=[site.pk])
+    alarms = list(open_alarms(user).filter(about).defer("memory"))
+    (status,) = site_statuses(Site.objects.filter(pk=site.pk), alarms)
+    shown_alarms = alarms[:ALARMS_SHOWN]
+    alarm_sites = Site.objects.filter(pk__in=[alarm.site_id for alarm in shown_alarms])
+    labels = {each.pk: str(each) for each in alarm_sites}
+    sections, failed_apps = _app_sections(site, user)
+    # By the links' own columns, for the reason given in ``links_of``.
+    ends = list(Interface.objects.filter(device__in=device_ids).values_list("pk", flat=True))
+    links = Link.objects.filter(Q(a__in=ends) | Q(b__in=ends)).prefetch_related(
+        "a__device__site", "b__device__site"
+    )
+    listing = listing_of(request, links, LINK_COLUMNS, find_in=["name", "provider"])
+    events = within_sites(event_log(site=site, since=timezone.now() - EVENTS_PAST), user, device="device_id")
+    return {
+        "site": site,
+        "status": status,
+        "problems": [problem_of([alarm], labels, user.get_username()) for alarm in shown_alarms],
+        "more_alarms": len(alarms) - len(shown_alarms),
+        "devices": device_lines(devices)[:ROWS_SHOWN],
+        "sections": sections,
+        "failed_apps": failed_apps,
+        "listing": listing,
+        "link_rows": [_link_row(link, site, user) for link in listing.page],
+        "events": event_rows(list(events.order_by("-at", "-id")[:ROWS_SHOWN])),
+    }
+
+
+def _app_sections(site: Site, user: AnyUser) -> tuple[list[dict[str, Any]], list[str]]:
+    """Return the apps' sections that have rows, and the titles of the apps whose function failed."""
+    sections, failed = [], []
+    for app in registry().apps.values():
+        results = [contribution(function, site, user, read=_section) for function in app.site_sections]
+        sections += [result for result in results if result and result["section"].total]
+        if None in results:
+            failed.append(app.title)
+    return sections, failed
+
+
+def _section(result: object) -> dict[str, Any]:
+    section = expect(SiteSection, result)
+    rows = [
+        list(zip(section.columns, map(partial(expect, Cell), row), strict=True))
+        for row in section.rows[:ROWS_SHOWN]
+    ]
+    return {"section": section, "rows": rows}
+
+
+def _link_row(link: Link, site: Site, user: AnyUser) -> list[tuple[str, Cell]]:
+    near, far = (link.a, link.b) if link.a.device.site_id == site.pk else (link.b, link.a)
+    allowed = sites_of(user)
+    is_visible = allowed is None or far.device.site_id in allowed
+    far_site = far.device.site
+    cells = (
+        Cell(link.name),
+        Cell(link.kind),
+        Cell(str(near), near.device.get_absolute_url()),
+        Cell(str(far), far.device.get_absolute_url() if is_visible else ""),
+        Cell("")
+        if far_site == site
+        else Cell(str(far_site), far_site.get_absolute_url() if is_visible else ""),
+        Cell(link.provider),
+        Cell(_bandwidth(link.capacity_bps)),
+    )
+    return [(column.title, cell) for column, cell in zip(LINK_COLUMNS, cells, strict=True)]
+
+
+def _bandwidth(rate_bps: int) -> str:
+    """Return a rate with its unit.
+
+    >>> _bandwidth(2_500_000), _bandwidth(10**10), _bandwidth(64_000)
+    ('2.5 Mbit/s', '10 Gbit/s', '64 kbit/s')
+    """
+    size, prefix = (1e9, "G") if rate_bps >= 1e9 else (1e6, "M") if rate_bps >= 1e6 else (1e3, "k")
+    return f"{rate_bps / size:g} {prefix}bit/s"

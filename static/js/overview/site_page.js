@@ -1,0 +1,5 @@
+// A site's page.
+
+import { refreshRegularly } from "./refresh.js";
+
+refreshRegularly();
