@@ -32,6 +32,7 @@ RTM_NEWNEXTHOP, RTM_DELNEXTHOP, RTM_GETNEXTHOP = 104, 105, 106
 RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY, RTA_PREFSRC, RTA_TABLE, RTA_NH_ID = 1, 4, 5, 6, 7, 15, 30
 RTA_METRICS, RTAX_MTU = 8, 2
 IFA_ADDRESS, IFA_LOCAL, IFA_PROTO = 1, 2, 11
+IFA_F_NODAD = 0x02
 NHA_ID, NHA_OIF, NHA_GATEWAY = 1, 5, 6
 FRA_SRC, FRA_IIFNAME, FRA_PRIORITY, FRA_TABLE, FRA_PROTOCOL = 2, 3, 6, 15, 21
 IFLA_IFNAME, IFLA_STATS64 = 3, 23
@@ -211,8 +212,13 @@ def _route_payload(route: Route) -> bytes:
 
 
 def pack_address_add(address: Address) -> bytes:
-    """Return the message that adds an address; adding it again is refused with EEXIST."""
-    payload = _address_payload(address) + pack_attribute(IFA_PROTO, bytes([address.protocol]))
+    """Return the message that adds an address; adding it again is refused with EEXIST.
+
+    An IPv6 address skips duplicate address detection. During it no socket can bind to the address, and Multipath TCP
+    never retries a subflow that failed that way.
+    """
+    flags = IFA_F_NODAD if family_of(address.address) == socket.AF_INET6 else 0
+    payload = _address_payload(address, flags) + pack_attribute(IFA_PROTO, bytes([address.protocol]))
     return pack_message(RTM_NEWADDR, NLM_ACK | NLM_CREATE | 0x200, payload)
 
 
@@ -221,9 +227,9 @@ def pack_address_delete(address: Address) -> bytes:
     return pack_message(RTM_DELADDR, NLM_ACK, _address_payload(address))
 
 
-def _address_payload(address: Address) -> bytes:
+def _address_payload(address: Address, flags: int = 0) -> bytes:
     interface = ip_interface(address.address)
-    header = _ADDRESS.pack(family_of(address.address), interface.network.prefixlen, 0, 0, address.oif)
+    header = _ADDRESS.pack(family_of(address.address), interface.network.prefixlen, flags, 0, address.oif)
     packed = interface.ip.packed
     return header + pack_attribute(IFA_LOCAL, packed) + pack_attribute(IFA_ADDRESS, packed)
 

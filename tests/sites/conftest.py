@@ -1,6 +1,6 @@
 """Two branches at one headquarters, entered as an operator would, with real agents."""
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 
@@ -16,3 +16,12 @@ def operator() -> Iterator[SiteOperator]:
             yield made
     except LabForbidden as error:
         pytest.skip(str(error))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Add the agents' logs to the report of a failed test."""
+    report = yield
+    if report.failed and (operator := item.funcargs.get("operator")):
+        report.sections.append(("logs of the devices", operator.log_ends()))
+    return report

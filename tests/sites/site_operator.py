@@ -203,6 +203,13 @@ class SiteOperator:
         self._processes.callback(os.killpg, process.pid, signal.SIGTERM)  # with what a shell started in it
         return path
 
+    def log_ends(self, lines: int = 25) -> str:
+        """Return the last lines that each program on a device has printed."""
+        ends = {
+            path.name: path.read_text().splitlines()[-lines:] for path in sorted(self._folder.glob("*.out"))
+        }
+        return "\n".join(f"--- {name}\n" + "\n".join(end) for name, end in ends.items())
+
     def states(self) -> dict[str, str]:
         """Return link -> state."""
         return {row["name"]: row["state"] for row in self.browser.rows("/api/v1/wan/links/")}
