@@ -32,6 +32,8 @@ def test_hosts_have_an_address_in_each_virtual_subnet(operator: SiteOperator) ->
     for site in ("b1", "b2"):
         shown = run(*inside(f"{site}-host", "ip", "-br", "address", "show", "eth0"))
         assert all(f" {lan.replace('.1/24', '.10/24')}" in shown for lan in LANS[site]), shown
+    limits = inside("hq-host", "ip", "mptcp", "limits", "show")
+    wait_until(lambda: "subflows 8" in run(*limits), "the headquarters' host accepts all subflows")
 
 
 def test_links_over_the_internet_are_tunnels(operator: SiteOperator) -> None:

@@ -73,7 +73,8 @@ def parse_host_spec(spec: Mapping[str, Any]) -> HostSpec:
     Raises:
         InvalidInputError: naming the field and its limit.
     """
-    interface = spec.get("interface")
+    # A host without addresses, as at a headquarters, is sent no interface.
+    interface = spec.get("interface", "lo" if spec.get("addresses") == [] else None)
     if not isinstance(interface, str) or not 1 <= len(interface) <= 15 or not interface.isprintable():
         raise InvalidInputError("interface", "must be an interface name of 1 to 15 printable characters")
     items = list_of("addresses", spec.get("addresses"), 0, MAX_SUBFLOWS, "addresses")

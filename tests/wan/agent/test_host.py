@@ -1,6 +1,7 @@
 """The host's addresses, rules and Multipath TCP endpoints in a real kernel."""
 
 import asyncio
+import socket
 import subprocess
 import sys
 from collections.abc import Callable
@@ -176,9 +177,21 @@ def test_a_host_without_virtual_subnets_gets_the_limits_alone() -> None:
     """At a headquarters: its one address accepts all subflows of the branches."""
 
     async def body(host: Host) -> None:
-        await host.apply(changed(HOST, ("addresses",), []))
+        await host.apply({"addresses": [], "subflow_limit": 8, "add_addr_accepted": 8})
         assert (addresses(), rules(), endpoints()) == (["10.1.1.10"], [], [])
         assert ip("mptcp limits show").split() == ["add_addr_accepted", "8", "subflows", "8"]
+
+    with_host(body)
+
+
+@in_namespace
+def test_subflows_can_use_an_ipv6_address_at_once() -> None:
+    async def body(host: Host) -> None:
+        wanted = [{"index": 1, "address": "fd00:1::a/64", "gateway": "fd00:1::1"}]
+        await host.apply(changed(HOST, ("addresses",), wanted))
+        with socket.socket(socket.AF_INET6) as subflow:
+            subflow.bind(("fd00:1::a", 0))
+        assert "fd00:1::a" in ip("mptcp endpoint show")
 
     with_host(body)
 
