@@ -108,7 +108,12 @@ def _fail_and_come_back() -> None:
 
 def _set_maps() -> None:
     for link in ("lte", "dsl", "fiber"):
-        map_set(pair=SitePair.objects.get(), homes={1: link}, actor=User.objects.get(), reason="by hand")
+        map_set(
+            pair=SitePair.objects.get(name="branch-hq"),
+            homes={1: link},
+            actor=User.objects.get(),
+            reason="by hand",
+        )
 
 
 def _subflows() -> None:
@@ -139,21 +144,21 @@ def _many_failovers() -> None:
 
 def _proxied() -> None:
     SitePair.objects.update(has_tcp_proxy=True)
-    announce_pair(SitePair.objects.get())
+    announce_pair(SitePair.objects.get(name="branch-hq"))
     for count in (3, 3, 0, None):
         ingest_gateway_samples(device_id("gw-a"), proxy_columns(count))
 
 
 def _sorted() -> None:
     SitePair.objects.update(traffic_classes=["voice"])
-    announce_pair(SitePair.objects.get())
+    announce_pair(SitePair.objects.get(name="branch-hq"))
     for name, tx_bps in (("gw-a", 80_000), ("gw-b", 90_000), ("gw-a", 0)):
         ingest_gateway_samples(device_id(name), class_columns(tx_bps))
 
 
 def _entered() -> None:
     """A site pair gets a subnet, another one is made, renamed and deleted."""
-    pair = SitePair.objects.get()
+    pair = SitePair.objects.get(name="branch-hq")
     VirtualSubnet.objects.create(pair=pair, index=9, prefix="10.1.9.0/24")
     announce_pair(pair)
     other = SitePair.objects.create(name="second", gateway_a=pair.gateway_a, gateway_b=pair.gateway_b)
@@ -180,8 +185,31 @@ async def test_snapshot_and_events_of_a_pair_equal_a_fresh_snapshot(
 async def test_snapshot_and_events_of_all_pairs_equal_a_fresh_snapshot(
     server: WebServer, token: str, act: Callable[[], None]
 ) -> None:
+    await in_database(lambda: pairs_make(1))
     state = await assert_stream_consistent(server, token, "wan", lambda: in_database(act), fold_list)
     assert state.keys() == WanSnapshot.__annotations__.keys()
+
+
+async def test_with_one_pair_the_list_also_serves_subscribers_of_a82d4e8(
+    server: WebServer, token: str
+) -> None:
+    old_keys = {"links", "virtual_subnets", "map", "subflows", "failovers", "agents", "goodput"}
+
+    def act() -> None:
+        for each in (_fail_and_come_back, _set_maps, _subflows, _agents):
+            each()
+
+    def fold_both(state: Data, event: str, data: Data) -> Data:
+        as_pair = fold(state, event, data)
+        return {"pairs": fold_list(state, event, data)["pairs"], **{key: as_pair[key] for key in old_keys}}
+
+    state = await assert_stream_consistent(server, token, "wan", lambda: in_database(act), fold_both)
+    assert state["failovers"]
+    async with follow(server, token) as browser:
+        await browser.snapshot("wan")
+        await in_database(lambda: ingest_gateway_samples(device_id("gw-a"), gateway_columns()))
+        seen = await _telemetry(browser, "wan", 3)
+    assert seen["fiber"].keys() >= {"name", "rtt_ms", "loss_ratio", "goodput_bps", "pair", "link"}
 
 
 async def test_state_that_a_sample_mends_is_an_event(server: WebServer, token: str) -> None:
@@ -211,6 +239,7 @@ async def test_measurements_arrive_as_telemetry_and_agree_with_the_snapshot(
 
 async def test_the_list_hears_of_each_link_once_in_a_while(server: WebServer, token: str) -> None:
     """Two hundred pairs measure four times a second."""
+    await in_database(lambda: pairs_make(1))
     start_s, gateway = time.time(), await in_database(lambda: device_id("gw-a"))
     async with follow(server, token) as browser:
         await browser.snapshot("wan")
@@ -220,7 +249,7 @@ async def test_the_list_hears_of_each_link_once_in_a_while(server: WebServer, to
         seen = await _telemetry(browser, "wan", 3)
     assert {told["pair"] for told in seen.values()} == {"branch-hq"}
     assert all(len(json.dumps(told)) < 120 for told in seen.values())
-    links = WanLink.objects.values_list("pk", flat=True)
+    links = WanLink.objects.filter(pair__name="branch-hq").values_list("pk", flat=True)
     turns = [is_list_turn(pk, start_s + 0.25 * sample) async for pk in links for sample in range(20)]
     assert sum(turns) == 3
 

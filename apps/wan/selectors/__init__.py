@@ -63,6 +63,7 @@ FRESH = timedelta(seconds=15)
 CLASSES_FRESH = timedelta(seconds=15)  # they are told every five
 # How flows begin that no host counted.
 ARRIVALS = "arrivals:"
+PAIR_KEYS_OF_LIST = ("links", "virtual_subnets", "map", "subflows", "failovers", "agents", "goodput")
 PROXY_FRESH = timedelta(seconds=30)  # it tells at least every ten
 # Name -> what it says; each begins with ``nfvportal_``.
 METRICS = {
@@ -405,6 +406,10 @@ def wan_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str
         "pairs": [pair_data(row) for row in pair_list().filter(pk__in=seen)],
         "agents": [agent_data(device) for device in gateways.order_by("name")],
     }
+    if len(snapshot["pairs"]) == 1 and SitePair.objects.count() == 1:
+        # Deprecated: in release a82d4e8 this topic described the only pair.
+        only = pair_snapshot(user, f"wan_pair:{snapshot['pairs'][0]['name']}")
+        return {**snapshot, **{key: only[key] for key in PAIR_KEYS_OF_LIST}}
     return dict(snapshot)
 
 

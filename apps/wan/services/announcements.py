@@ -2,9 +2,12 @@
 
 What happens at one site pair goes onto the topic of that pair at once. Where the pair then stands goes onto both
 topics, read anew. On the list of all pairs each link tells its goodput only now and then.
+
+Deprecated: while there is only one site pair, the list's topic also carries everything of that pair's topic, which is
+what subscribers written for release a82d4e8 expect of it.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from django.db import transaction
 from django.db.models import Q
@@ -128,17 +131,21 @@ def announce_removed(name: str) -> None:
     transaction.on_commit(lambda: publish(topic_of(name), "pair_removed", data), robust=True)
 
 
-def announce_measurement(pair: str, link_id: int, measurement: LinkMeasurement) -> None:
-    """Tell the newest figures of a pair's link; losing one does no harm."""
-    publish_latest(topic_of(pair), measurement["name"], measurement)
-    if is_list_turn(link_id, measurement["at_s"]):
-        goodput: LinkGoodput = {
-            "pair": pair,
-            "link": measurement["name"],
-            "at_s": measurement["at_s"],
-            "goodput_bps": measurement["goodput_bps"],
-        }
-        publish_latest(LIST_TOPIC, measurement["name"], goodput)
+def announce_measurements(measured: Sequence[tuple[str, int, LinkMeasurement]]) -> None:
+    """Publish the newest measurements, each with its pair's name and its link's id. Losing one does no harm."""
+    is_mirrored = bool(measured) and _is_mirrored()
+    for pair, link_id, measurement in measured:
+        publish_latest(topic_of(pair), measurement["name"], measurement)
+        if is_mirrored or is_list_turn(link_id, measurement["at_s"]):
+            goodput: LinkGoodput = {
+                "pair": pair,
+                "link": measurement["name"],
+                "at_s": measurement["at_s"],
+                "goodput_bps": measurement["goodput_bps"],
+            }
+            publish_latest(
+                LIST_TOPIC, measurement["name"], {**measurement, **goodput} if is_mirrored else goodput
+            )
 
 
 def is_list_turn(link_id: int, at_s: float) -> bool:
@@ -166,7 +173,17 @@ def _link_change(
 
 
 def _announce(pair: SitePair, event: str, change: PairChange) -> None:
-    transaction.on_commit(lambda: publish(topic_of(pair.name), event, change), robust=True)
+    def tell() -> None:
+        publish(topic_of(pair.name), event, change)
+        if _is_mirrored():
+            publish(LIST_TOPIC, event, change)
+
+    transaction.on_commit(tell, robust=True)
+
+
+def _is_mirrored() -> bool:
+    """Whether the list's topic has a subscriber and must carry the events of the only site pair."""
+    return bool(followed([LIST_TOPIC])) and SitePair.objects.all()[:2].count() == 1
 
 
 def _announce_device(device: Device, event: str, change_of: Callable[[SitePair], PairChange]) -> None:
@@ -176,6 +193,8 @@ def _announce_device(device: Device, event: str, change_of: Callable[[SitePair],
         pairs = {topic_of(pair.name): pair for pair in pairs_of_device(device)}
         for topic in followed(list(pairs)):
             publish(topic, event, change_of(pairs[topic]))
+        if len(pairs) == 1 and _is_mirrored():
+            publish(LIST_TOPIC, event, change_of(*pairs.values()))
 
     transaction.on_commit(tell, robust=True)
 
@@ -192,7 +211,8 @@ def _announce_states(pair_ids: Collection[int], *, has_new_parts: bool = False) 
             for pair in pair_list().filter(name__in=read):
                 state: WanChange = {"pair": pair_data(pair)}
                 if LIST_TOPIC in topics:
-                    publish(LIST_TOPIC, "pair_changed", state)
+                    has_parts = has_new_parts and _is_mirrored()
+                    publish(LIST_TOPIC, "pair_changed", pair_parts(pair) if has_parts else state)
                 if topic_of(pair.name) in topics:
                     publish(topic_of(pair.name), "pair_changed", pair_parts(pair) if has_new_parts else state)
 

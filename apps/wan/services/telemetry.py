@@ -12,7 +12,7 @@ from apps.wan.models import ClassRates, HostSubflows, ProxyUse, SitePair
 from apps.wan.selectors import arrivals_of, busier_bps, proxy_data
 from apps.wan.services.announcements import (
     announce_classes,
-    announce_measurement,
+    announce_measurements,
     announce_proxy,
     announce_subflows,
 )
@@ -86,6 +86,7 @@ def _latest_set(seen: list[tuple[KnownLink, Mapping[str, Any]]]) -> None:
     """Store and tell the newest measurement of each link."""
     measures = ("rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps")
     latest_set((link.id, _stamp(row["at_s"]), *(row[name] for name in measures)) for link, row in seen)
+    measured = []
     for link, row in seen:
         measurement: LinkMeasurement = {
             "name": row["link"],
@@ -97,7 +98,8 @@ def _latest_set(seen: list[tuple[KnownLink, Mapping[str, Any]]]) -> None:
             "jitter_ms": row["jitter_ms"],
             "loss_ratio": row["loss_ratio"],
         }
-        announce_measurement(link.pair, link.id, measurement)
+        measured.append((link.pair, link.id, measurement))
+    announce_measurements(measured)
 
 
 def _word_missed(link: KnownLink, row: Mapping[str, Any]) -> LinkWord | None:
