@@ -71,8 +71,9 @@ NOT_QUICK = (
     "tests/wan/test_live.py",
 )
 
-# One portal serves all tests of a folder here.
+# One portal serves all tests of a folder here. The top folder is split in two, or it alone would set the run's length.
 BROWSER = "tests/browser/"
+BROWSER_SECOND_HALF = (f"{BROWSER}test_chains", f"{BROWSER}test_cluster")
 # The longest tests, and timed tests that can run while the JIT kernels still compile.
 FIRST = (
     BROWSER,
@@ -104,6 +105,8 @@ def marks_of(name: str) -> set[str]:
 def scope_of(test_id: str) -> str:
     """Return the name of the group that one worker runs as a whole."""
     file = test_id.partition("::")[0]
+    if file.startswith(BROWSER_SECOND_HALF):
+        return BROWSER_SECOND_HALF[0]
     if file.startswith(BROWSER):
         return file.rpartition("/")[0]
     return file if WHOLE_FILES.search(file) else test_id
