@@ -76,7 +76,7 @@ async function fetchPage() {
   return undefined;
 }
 
-const ask = () => {
+export const ask = () => {
   timer ??= setTimeout(fetchPage, waitMs);
 };
 const filter = find("#filter") && new Filter(show);
