@@ -65,12 +65,34 @@ MANIFEST = AppManifest(
     alarms={
         # While both machines run, both reconnect within a minute.
         "inventory.device_twice": AlarmKind(
-            "Duplicate device identity", "warning", 0, 0, "/devices/{device}/", flaps=0, silence_s=300
+            "Duplicate device identity",
+            "warning",
+            0,
+            0,
+            "/devices/{device}/",
+            flaps=0,
+            silence_s=300,
+            description="Two machines connect with the token of one device, usually after a machine was cloned. "
+            "Add the clone as a separate device and enrol it.",
         ),
         "notices.not_taken": AlarmKind(
-            "Notification delivery failed", "warning", 60, 0, "/admin/notices/recipient/{recipient}/change/"
+            "Notification delivery failed",
+            "warning",
+            60,
+            0,
+            "/admin/notices/recipient/{recipient}/change/",
+            description="The last attempt to deliver a notification to a recipient failed. "
+            "Check the error in the delivery log, correct the address and send a test.",
         ),
-        "jobs.rows_failed": AlarmKind("Periodic task failed", "warning", 30, 60, "/jobs/"),
+        "jobs.rows_failed": AlarmKind(
+            "Periodic task failed",
+            "warning",
+            30,
+            60,
+            "/jobs/",
+            description="A periodic task raised an error for at least one object; the other objects were processed. "
+            "See the worker log.",
+        ),
     },
     metrics=["nfvportal.notices.selectors:alarm_metrics"],
     schedule=[
