@@ -14,7 +14,7 @@ def steps(trip: RoundTrip) -> Iterator[Step]:
 
     def live() -> str:
         chain = poll("packets pass a chain", LIVE_WITHIN_S, measured)[0]
-        return f"{chain['name']} carries packets, median latency {chain['latency_us_p50']:.0f} µs"
+        return f"{chain['name']} forwards traffic, median latency {chain['latency_us_p50']:.0f} µs"
 
     if trip.is_demo:
         yield "chains", live

@@ -69,6 +69,7 @@ class DeploymentData(TypedDict):
     is_active: bool
     servers: list[str]
     devices: dict[str, dict[str, Any]]
+    switchover: dict[str, Any]
     told: dict[str, Any]
     previous: int | None
     error: str

@@ -76,25 +76,23 @@ MANIFEST = AppManifest(
     agent_modules=["apps.chains.agent", "apps.chains.engine", "apps.chains.formats"],
     kernels=["apps.chains.agent.fast.warming"],
     events={
-        "chains.plan_ready": EventType("Chain planned", "A plan for the chain {subject} is ready."),
+        "chains.plan_ready": EventType("Chain planned", "A plan for chain {subject} is ready."),
         "chains.plan_refused": EventType(
-            "Chain cannot be planned", "No plan fits the chain {subject}: {witness}"
+            "Chain cannot be planned", "Chain {subject} has no feasible plan: {witness}"
         ),
         "chains.plan_proposed": EventType(
             "Better plan proposed",
-            "A better plan for the chain {subject} waits for somebody to apply it: {reason}.",
+            "A better plan for chain {subject} is ready to apply: {reason}.",
         ),
         "chains.placement_ready": EventType(
-            "Chains placed together", "A placement is ready: {admitted} chains admitted, {refused} refused."
+            "Placement ready", "A placement is ready: {admitted} chains admitted, {refused} rejected."
         ),
-        "chains.deployment_live": EventType(
-            "Chain live", "Packets take the new plan of the chain {subject}."
-        ),
+        "chains.deployment_live": EventType("Chain live", "The new plan of chain {subject} is live."),
         "chains.deployment_failed": EventType(
-            "Chain not deployed", "The chain {subject} could not be deployed: {error}."
+            "Chain deployment failed", "Chain {subject} could not be deployed: {error}."
         ),
         "chains.deployment_removed": EventType(
-            "Chain removed", "The chain {subject} was taken off its devices."
+            "Chain undeployed", "Chain {subject} was removed from its devices."
         ),
         "chains.epoch_active": EventType(
             "Classifier switched",
@@ -102,30 +100,30 @@ MANIFEST = AppManifest(
         ),
         "chains.undeclared_write": EventType(
             "Undeclared write",
-            "A network function on {device} changed {field}, which its profile does not declare.",
+            "A network function on {device} changed {field}, which its action profile does not declare.",
             severity="alarm",
         ),
         "chains.nf_restarted": EventType(
             "Network function restarted",
-            "{instance} on {device} was started again: {reason}; {lost} packets were lost.",
+            "{instance} on {device} was restarted: {reason}; {lost} packets were lost.",
             severity="warning",
         ),
         "chains.nf_state": EventType(
-            "Network function told its state",
-            "{instance} on {device} told its state after {packets} packets.",
+            "Network function state reported",
+            "{instance} on {device} reported its state after {packets} packets.",
         ),
         "chains.forwarder_restarted": EventType(
-            "Forwarder restarted", "The {kind}'s forwarder on {device} ended and is started again."
+            "Forwarder restarted", "The {kind} forwarder on {device} exited and is being restarted."
         ),
         "chains.trace": EventType("Packet traced", "A traced packet was {fate} after {latency_us} µs."),
         "chains.trace_hop": EventType(
-            "Packet traced at a hop", "A traced packet {fate} {kind} on {device} within {took_us} µs."
+            "Packet traced at a hop", "Traced packet at {kind} on {device}: {fate} in {took_us} µs."
         ),
     },
     alarms={
         # A busy machine delays packets for seconds, in bursts: only a lasting miss is an alarm.
         "chains.slo_missed": AlarmKind(
-            "A chain misses its latency target",
+            "Chain latency above target",
             "warning",
             60,
             60,
@@ -135,7 +133,7 @@ MANIFEST = AppManifest(
             "Check the latency per NF, then plan again or raise the target.",
         ),
         "chains.undeclared_write": AlarmKind(
-            "A network function writes what it does not declare",
+            "Network function modified an undeclared field",
             "warning",
             0,
             0,
@@ -145,7 +143,7 @@ MANIFEST = AppManifest(
         ),
         # No longer raised; declared so that alarms migrated from earlier versions stay visible.
         "chains.drift": AlarmKind(
-            "A chain's latency differs from its plan",
+            "Chain latency differs from plan",
             "warning",
             0,
             0,
@@ -153,7 +151,7 @@ MANIFEST = AppManifest(
             description="No longer raised.",
         ),
         "chains.function_silent": AlarmKind(
-            "A network function answers nothing",
+            "Network function unresponsive",
             "critical",
             0,
             3,
@@ -161,7 +159,7 @@ MANIFEST = AppManifest(
             description="An NF has held packets for 3 s without returning any. Check the agent's log on its server.",
         ),
         "chains.overshadowed": AlarmKind(
-            "Another chain takes all packets of a chain",
+            "Chain shadowed by another chain",
             "warning",
             5,
             0,
@@ -177,22 +175,18 @@ MANIFEST = AppManifest(
         "alarms.closed": ["chains.announce_alarm"],
     },
     schedule=[
-        Periodic("chains.reconcile", 10, "control", "end deployments that no job carries on"),
-        Periodic("chains.replan", 5, "engine", "compare deployed chains with what they really do"),
+        Periodic("chains.reconcile", 10, "control", "fail deployments whose job has ended"),
+        Periodic("chains.replan", 5, "engine", "check live chains for drift from their plans"),
     ],
     jobs={
-        "chains.plan": JobKind("apps.chains.services.plan_job:run", "Plan of a chain", about="chain"),
-        "chains.verify": JobKind(
-            "apps.chains.services.plan_job:verify_run", "Check of a plan", about="chain"
-        ),
-        "chains.place": JobKind("apps.chains.services.placement_job:run", "Placement of chains"),
-        "chains.apply": JobKind(
-            "apps.chains.services.apply_job:apply_run", "Change of a chain", about="chain"
-        ),
+        "chains.plan": JobKind("apps.chains.services.plan_job:run", "Plan chain", about="chain"),
+        "chains.verify": JobKind("apps.chains.services.plan_job:verify_run", "Verify plan", about="chain"),
+        "chains.place": JobKind("apps.chains.services.placement_job:run", "Place chains"),
+        "chains.apply": JobKind("apps.chains.services.apply_job:apply_run", "Apply plan", about="chain"),
         "chains.remove": JobKind(
-            "apps.chains.services.apply_job:remove_run", "Removal of a chain", about="chain"
+            "apps.chains.services.apply_job:remove_run", "Undeploy chain", about="chain"
         ),
-        "chains.trace": JobKind("apps.chains.services.traces:trace_run", "Trace of a packet", about="chain"),
+        "chains.trace": JobKind("apps.chains.services.traces:trace_run", "Trace packet", about="chain"),
     },
     retention={
         "chains.Plan": Retention(
@@ -221,7 +215,7 @@ MANIFEST = AppManifest(
     benchmarks={
         "chains": Benchmark(
             "tests.benchmarks.chains",
-            "Hybrid chains against sequential: theory, emulation and real processes",
+            "Hybrid compared with sequential chains: theory, emulation and real processes",
         )
     },
 )

@@ -27,6 +27,7 @@ from apps.chains.events import (
     SloStateName,
     SteeringData,
 )
+from apps.chains.formats.standard_names import with_standard_names
 from apps.chains.mapping import definition_shown, planned_chain, rule_of
 from apps.chains.models import (
     DRIFT,
@@ -90,7 +91,7 @@ def chain_get(name: str) -> Chain:
     """
     row = chain_list().filter(name=name).first()
     if row is None:
-        raise Http404(f"no chain {name}")
+        raise Http404(f"chain {name} does not exist")
     return row
 
 
@@ -137,6 +138,7 @@ def deployment_data(row: Deployment, chain: Chain | None = None) -> DeploymentDa
         "is_active": row.is_active,
         "servers": row.servers,
         "devices": row.devices,
+        "switchover": row.told,
         "told": row.told,
         "previous": row.previous_id,
         "error": row.error,
@@ -162,7 +164,7 @@ def plan_list(*, chain: str = "") -> QuerySet[Plan]:
 def plan_data(row: Plan) -> dict[str, Any]:
     """Return a plan, or why there is none, as plain data."""
     return {
-        **row.content,
+        **with_standard_names(row.content),
         "id": row.pk,
         "chain": row.chain.name,
         "chain_version": row.chain_version,
@@ -215,12 +217,14 @@ def placement_summary(row: ChainPlacement) -> dict[str, Any]:
         "method": content.get("method", ""),
         "is_optimal": content.get("is_optimal", False),
         "admitted": row.admitted_count,
+        "rejected": row.refused_count,
         "refused": row.refused_count,
         "terms": content.get("terms"),
         "bounds": content.get("bounds"),
         "gaps": content.get("gaps"),
         "moved_buckets": row.moved_buckets,
         "kept_buckets": content.get("kept_buckets", 0),
+        "message": content.get("witness", ""),
         "witness": content.get("witness", ""),
         "previous": row.previous_id,
         "took_s": row.took_s,
@@ -231,12 +235,10 @@ def placement_summary(row: ChainPlacement) -> dict[str, Any]:
 
 def placement_data(row: ChainPlacement) -> dict[str, Any]:
     """Return a placement with who is where, and how that differs from the one before."""
-    return {
-        **row.content,
-        **placement_summary(row),
-        "refused": row.content.get("refused", []),
-        "asked": row.asked,
-    }
+    rejected = [with_standard_names(chain) for chain in row.content.get("refused", [])]
+    return with_standard_names(
+        {**row.content, **placement_summary(row), "refused": rejected, "asked": row.asked}
+    )
 
 
 def plan_summary(row: Plan) -> dict[str, Any]:
@@ -253,6 +255,7 @@ def plan_summary(row: Plan) -> dict[str, Any]:
         "created_by": row.created_by,
         "p99_us": content["prediction"]["p99_us"] if row.is_feasible else None,
         "sequential_p99_us": content["sequential"]["p99_us"] if row.is_feasible else None,
+        "message": content.get("witness", ""),
         "witness": content.get("witness", ""),
     }
 

@@ -112,8 +112,8 @@ def classifier_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``chains.classifier`` in words."""
     pages = _pages(spec)
     if not pages:
-        return Words("Lets all packets pass: no chain is applied")
-    return Words(f"Sends packets into {len(pages)} chain{pluralize(pages)}", pages)
+        return Words("Forwards all traffic unchanged: no chain is deployed")
+    return Words(f"Classifies traffic for {len(pages)} chain{pluralize(pages)}", pages)
 
 
 def _pages(spec: Spec | None) -> dict[str, str]:
@@ -153,7 +153,7 @@ def server_spec(device: Device) -> dict[str, Any]:
 def server_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``chains.server`` in words."""
     if spec is None or not spec["paths"]:
-        return Words("Nothing yet: no applied chain has a network function here")
+        return Words("Idle: no network functions are deployed here")
     nfs, pages = spec["nfs"], _pages(spec)
     return Words(
         f"Runs {len(nfs)} network function{pluralize(nfs)} of {len(pages)} chain{pluralize(pages)}", pages
@@ -177,8 +177,8 @@ def switch_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``chains.switch`` in words."""
     groups = spec["groups"] if spec else {}
     if not groups:
-        return Words("Joins the servers: no applied chain needs copies of frames")
-    return Words(f"Joins the servers and copies frames to {len(groups)} group{pluralize(groups)} of ports")
+        return Words("Fabric switch with no multicast groups")
+    return Words(f"Fabric switch with {len(groups)} multicast group{pluralize(groups)}")
 
 
 def traffic_spec(device: Device) -> dict[str, Any] | None:
@@ -192,7 +192,7 @@ def traffic_spec(device: Device) -> dict[str, Any] | None:
 def traffic_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``chains.traffic`` in words."""
     if spec is None:
-        return Words("Nothing: it has no part in the demo")
+        return Words("Idle: not part of the demo")
     if spec["part"] == "sender":
         return Words(f"Sends {spec['rate_pps']:g} packets per second of demo traffic into the chains")
     return Words("Receives the demo traffic of the chains")

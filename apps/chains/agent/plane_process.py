@@ -53,7 +53,7 @@ class PlaneRole:
             TimeoutError: it did not answer.
         """
         if find_spec("numba") is None:
-            raise InvalidInputError("", "needs numba on this device: install python3-numba there")
+            raise InvalidInputError("", "numba is not installed on this device: install python3-numba")
         if self._keeper is None:
             self._keeper = asyncio.create_task(self._keep(), name=f"chains {self._kind}")
         async with asyncio.timeout(START_WITHIN_S):
@@ -97,7 +97,7 @@ class PlaneRole:
             for answer in self._answers.values():
                 if not answer.done():
                     answer.set_exception(
-                        InvalidInputError("", "the forwarder ended while it applied the spec")
+                        InvalidInputError("", "the forwarder exited while applying the configuration")
                     )
             self._context.emit("chains.forwarder_restarted", {"kind": self._kind})
             await asyncio.sleep(RESTART_PAUSE_S)
@@ -124,7 +124,7 @@ class PlaneRole:
     async def _apply_again(self) -> None:
         assert self._spec is not None
         if error := await self._ask(self._spec):
-            logger.warning("the new forwarder refused the last spec: %s", error)
+            logger.warning("the restarted forwarder rejected the last configuration: %s", error)
 
     async def _end(self) -> None:
         """Wait until the process ends, since its socket is closed; end it if it does not."""
@@ -133,7 +133,7 @@ class PlaneRole:
             async with asyncio.timeout(END_WITHIN_S):
                 await self._process.wait()
         except TimeoutError:
-            logger.warning("the forwarder did not end within %g s", END_WITHIN_S)
+            logger.warning("the forwarder did not exit within %g s", END_WITHIN_S)
         finally:
             with contextlib.suppress(ProcessLookupError):
                 self._process.kill()

@@ -68,7 +68,7 @@ class Server(PlaneRole):
                 while missing := [name for name in sorted(instances) if not self._is_ready(name)]:  # noqa: ASYNC110
                     await asyncio.sleep(PROXIES_EVERY_S)
         except TimeoutError as error:
-            limit = f"must start on this server; {missing[0]} did not within {PROXIES_WITHIN_S:.0f} s, see its log"
+            limit = f"{missing[0]} did not start within {PROXIES_WITHIN_S:.0f} s; see the agent's log"
             raise InvalidInputError("nfs", limit) from error
 
     def _is_ready(self, instance: str) -> bool:

@@ -70,7 +70,7 @@ class BridgeMdb:
         index, error = await run_batch("bridge", commands)
         if error and index < len(added):
             mac, port = added[index]
-            raise InvalidInputError(f"groups.{mac}", f"the bridge refused port {port}: {error}")
+            raise InvalidInputError(f"groups.{mac}", f"the bridge rejected port {port}: {error}")
 
     async def held(self) -> set[tuple[str, str]]:
         """Return the (group, port) entries of ours that the bridge has."""
@@ -96,7 +96,7 @@ class BridgeMdb:
 DRIVERS: Final = (OpenFlow.name, BridgeMdb.name, BridgeFlood.name)
 # Where Open vSwitch listens for whoever manages its bridges on the same device.
 OVS_DIRECTORY: Final = Path("/run/openvswitch")
-NO_CONNECTION: Final = "no connection to a switch was given"
+NO_CONNECTION: Final = "no OpenFlow connection is configured"
 
 
 async def choose_driver(wanted: str = "", connection: str = "") -> tuple[SwitchDriver, dict[str, str]]:
@@ -112,7 +112,7 @@ async def choose_driver(wanted: str = "", connection: str = "") -> tuple[SwitchD
     found = [] if connection or bridge else sorted(OVS_DIRECTORY.glob("*.mgmt"))
     if connection:
         drivers: list[SwitchDriver] = [OpenFlow(connection)]
-        absent = dict.fromkeys(DRIVERS, "the frames pass the switch of the connection")
+        absent = dict.fromkeys(DRIVERS, "an OpenFlow connection is configured")
     elif bridge:
         drivers = [BridgeMdb(bridge), BridgeFlood()]
         absent = {OpenFlow.name: NO_CONNECTION}
@@ -124,7 +124,7 @@ async def choose_driver(wanted: str = "", connection: str = "") -> tuple[SwitchD
     chosen = next((driver for driver in usable if wanted in ("", driver.name)), None)
     if chosen is None:
         name = wanted or drivers[0].name
-        raise InvalidInputError("driver", f"{name} does not work here: {probed[name]}")
+        raise InvalidInputError("driver", f"{name} is unavailable on this device: {probed[name]}")
     for driver in usable:
         if driver is not chosen:
             await driver.apply({})

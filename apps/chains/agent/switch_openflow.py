@@ -108,12 +108,12 @@ class Conversation:
             if isinstance(message, Error):
                 said = message.data.split(b"\0")[0].decode(errors="replace")
                 raise SwitchError(
-                    f"the switch refused: {error_words(message.type, message.code)} {said}".strip()
+                    f"the switch returned an error: {error_words(message.type, message.code)} {said}".strip()
                 )
             if isinstance(message, Hello):
                 versions = message.versions or set(range(1, message.header_version + 1))
                 if VERSION not in versions:
-                    raise SwitchError("the switch does not speak OpenFlow 1.3")
+                    raise SwitchError("the switch does not support OpenFlow 1.3")
                 return
 
     async def parts(self, request: Message, kind: type[ReplyT]) -> list[ReplyT]:
@@ -143,7 +143,7 @@ class Conversation:
 
 def _raise_error(xid: int, wanted: int, message: Message) -> None:
     if xid == wanted and isinstance(message, Error):
-        raise SwitchError(f"the switch refused: {error_words(message.type, message.code)}")
+        raise SwitchError(f"the switch returned an error: {error_words(message.type, message.code)}")
 
 
 async def _entries(
@@ -176,7 +176,7 @@ class OpenFlow:
                 await conversation.greet()
                 yield conversation
         except TimeoutError as error:
-            raise InvalidInputError("connection", f"no answer within {ANSWER_WITHIN_S:.0f} s") from error
+            raise InvalidInputError("connection", f"no response within {ANSWER_WITHIN_S:.0f} s") from error
         except (OSError, SwitchError) as error:
             raise InvalidInputError("connection", f"{self._connection}: {error}") from error
         finally:
@@ -200,7 +200,7 @@ class OpenFlow:
             refused = await talk.change(changes) if changes else []
         for change, error in refused:
             at = f"groups.{change.mac}" if change.mac else "groups"
-            raise InvalidInputError(at, f"the switch refused it: {error_words(error.type, error.code)}")
+            raise InvalidInputError(at, f"the switch rejected it: {error_words(error.type, error.code)}")
 
     async def held(self) -> dict[str, frozenset[str]]:
         """Return group address -> ports, as the switch has it."""

@@ -28,12 +28,12 @@ from nfvportal.rest.strict import check_filters, choice_filter
 
 
 class ChainFiles(GenericViewSet[Any]):
-    """Import, export, verdicts."""
+    """Import, export and parallelism analysis."""
 
     @extend_schema(request=ChainBodySerializer, responses=VerdictsSerializer, filters=False)
     @action(detail=False, methods=["post"], pagination_class=None)
     def analyse(self, request: Request) -> Response:
-        """Return for every pair whether it may run side by side, and why; nothing is stored."""
+        """Report whether each pair of NFs can run in parallel, and why. Nothing is stored."""
         serializer = ChainBodySerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         return Response({"pairs": pairs_analyse(definition=serializer.validated_data)})
@@ -41,7 +41,7 @@ class ChainFiles(GenericViewSet[Any]):
     @extend_schema(request=ChainImportSerializer, responses={201: ChainSerializer, 200: ChainBodySerializer})
     @action(detail=False, methods=["post"], url_path="import")
     def import_file(self, request: Request) -> Response:
-        """Store the chain in a file's text; errors name line and field. Servers and types in the file are ignored."""
+        """Create a chain from YAML. Errors name the line and field. Servers and NF types in the file are ignored."""
         serializer = ChainImportSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         try:

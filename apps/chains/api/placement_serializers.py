@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from apps.chains.events import PLACEMENT_KINDS
@@ -13,7 +14,7 @@ REFUSALS = ["slo", "pin", "single", "link", "capacity"]
 
 
 class PlacementAskSerializer(StrictSerializer):
-    """What to place: all chains by default, each with weight 1 and a core per instance."""
+    """A placement request. Defaults: all chains, weight 1 each, one core per instance."""
 
     chains = serializers.ListField(child=serializers.CharField(), required=False)
     weights = serializers.DictField(child=serializers.FloatField(), required=False)
@@ -22,7 +23,7 @@ class PlacementAskSerializer(StrictSerializer):
 
 
 class TermsSerializer(serializers.Serializer[Any]):
-    """The objective: weight refused, servers crossed, mean latency, instances; a gap is a share."""
+    """Terms of the objective: rejected weight, servers crossed, mean latency, instances. Gaps are ratios."""
 
     missed = serializers.FloatField()
     crossed = serializers.FloatField()
@@ -30,20 +31,23 @@ class TermsSerializer(serializers.Serializer[Any]):
     copies = serializers.FloatField()
 
 
+@extend_schema_serializer(deprecate_fields=["refused", "witness"])
 class PlacementRowSerializer(serializers.Serializer[ChainPlacement]):
-    """A placement in lists."""
+    """Summary of a placement."""
 
     id = serializers.IntegerField()
     kind = serializers.ChoiceField(choices=PLACEMENT_KINDS)
     method = serializers.CharField()
     is_optimal = serializers.BooleanField()
     admitted = serializers.IntegerField()
+    rejected = serializers.IntegerField()
     refused = serializers.IntegerField()
     terms = TermsSerializer(allow_null=True)
     bounds = TermsSerializer(allow_null=True)
     gaps = TermsSerializer(allow_null=True)
     moved_buckets = serializers.IntegerField()
     kept_buckets = serializers.IntegerField()
+    message = serializers.CharField()
     witness = serializers.CharField()
     previous = serializers.IntegerField(allow_null=True)
     took_s = serializers.FloatField()
@@ -56,7 +60,7 @@ class PlacementRowSerializer(serializers.Serializer[ChainPlacement]):
 
 
 class PlacedServerSerializer(serializers.Serializer[Any]):
-    """What a server is given; what nothing is placed on has no load."""
+    """A server's capacity and allocated load."""
 
     name = serializers.CharField()
     cores = serializers.FloatField()
@@ -67,7 +71,7 @@ class PlacedServerSerializer(serializers.Serializer[Any]):
 
 
 class PlacedInstanceSerializer(serializers.Serializer[Any]):
-    """One instance: busy is a share of its time, and its limit the strictest chain's."""
+    """An NF instance. ``busy`` is its utilisation; ``busy_limit`` is the limit of its strictest chain."""
 
     name = serializers.CharField()
     kind = serializers.CharField()
@@ -99,26 +103,31 @@ class PlacedChainSerializer(serializers.Serializer[Any]):
     nfs = serializers.ListField(child=serializers.DictField())
 
 
+@extend_schema_serializer(deprecate_fields=["witness"])
 class RefusedChainSerializer(serializers.Serializer[Any]):
-    """A chain without a place, and why."""
+    """A rejected chain and the reason."""
 
     name = serializers.CharField()
     weight = serializers.FloatField()
     rate_pps = serializers.FloatField()
     slo_p99_us = serializers.FloatField(allow_null=True)
     reason = serializers.ChoiceField(choices=REFUSALS)
+    message = serializers.CharField()
     witness = serializers.CharField()
 
 
+@extend_schema_serializer(deprecate_fields=["asked", "refused", "witness"])
 class PlacementSerializer(PlacementRowSerializer):
-    """A placement with who is where. Without any server there is a ``witness`` and nothing else."""
+    """A placement with its assignments. If no server is available, ``message`` explains that."""
 
+    rejected = RefusedChainSerializer(many=True)  # type: ignore[assignment]  # a count in lists
     refused = RefusedChainSerializer(many=True)  # type: ignore[assignment]  # a count in lists
     chains = PlacedChainSerializer(many=True, required=False)
     instances = PlacedInstanceSerializer(many=True, required=False)
     servers = PlacedServerSerializer(many=True, required=False)
     buckets = serializers.IntegerField(required=False)
     constants = serializers.DictField(child=serializers.FloatField(), required=False)
+    request = serializers.DictField()
     asked = serializers.DictField()
     reason = serializers.CharField(required=False)
 

@@ -20,7 +20,7 @@ from nfvportal.rest.views import ReadViewSet
 
 
 class PlacementViewSet(ReadViewSet):
-    """Where many chains would run together, newest first. Each chain is planned by it on its own."""
+    """Joint placements of chains on servers, newest first. To apply one, plan each chain with its ID."""
 
     serializer_class = PlacementSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-id",)
@@ -36,7 +36,7 @@ class PlacementViewSet(ReadViewSet):
 
     @extend_schema(request=PlacementAskSerializer, responses=JOB_ANSWER)
     def create(self, request: Request) -> Response:
-        """Start to place all chains, or those named; the job's result is ``{"placement": id}``."""
+        """Start a job that places all chains, or the named ones. Its result is ``{"placement": id}``."""
         serializer = PlacementAskSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         ask = placement_ask_parse(serializer.validated_data)

@@ -24,6 +24,7 @@ from apps.chains.api.serializers import (
 )
 from apps.chains.charts import histogram_figure, history_figure, hops_figure
 from apps.chains.formats.plan_diff import plan_diff
+from apps.chains.formats.standard_names import with_standard_names
 from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, Deployment, Plan
 from apps.chains.services import deployments
@@ -35,7 +36,7 @@ from nfvportal.rest.problems import ConflictError
 from nfvportal.rest.strict import check_filters, text_filter, whole_filter
 from nfvportal.rest.views import ReadViewSet, accepted
 
-CHAIN_FILTER = [OpenApiParameter("chain", OpenApiTypes.STR, description="name of a chain")]
+CHAIN_FILTER = [OpenApiParameter("chain", OpenApiTypes.STR, description="chain name")]
 JOB_ANSWER = {202: OpenApiResponse(JobSerializer)}
 
 
@@ -66,15 +67,15 @@ class ChainWork(GenericViewSet[Any]):
     @extend_schema(request=WhatIfSerializer, responses=OpenApiTypes.OBJECT, filters=False)
     @action(detail=False, methods=["post"], url_path="what-if", pagination_class=None)
     def what_if(self, request: Request) -> Response:
-        """Plan a chain of at most 12 network functions while you wait; nothing is stored."""
+        """Plan a chain of up to 12 network functions synchronously. Nothing is stored."""
         serializer = WhatIfSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
-        return Response(plan_what_if(**serializer.validated_data))
+        return Response(with_standard_names(plan_what_if(**serializer.validated_data)))
 
     @extend_schema(request=PlanAskSerializer, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])
     def plan(self, request: Request, name: str) -> Response:
-        """Start to plan the newest version; the job's result is ``{"plan": id}``."""
+        """Start a job that plans the latest version. Its result is ``{"plan": id}``."""
         serializer = PlanAskSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         return started(request, "chains.plan", chain=self.get_object().name, **serializer.validated_data)
@@ -82,13 +83,13 @@ class ChainWork(GenericViewSet[Any]):
     @extend_schema(request=None, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])
     def rollback(self, request: Request, name: str) -> Response:
-        """Start to apply the plan that was live before."""
+        """Start a job that applies the previously live plan."""
         return apply_started(request, deployments.rollback_plan(self.get_object()), "rolled back")
 
     @extend_schema(request=None, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])
     def remove(self, request: Request, name: str) -> Response:
-        """Start to take the chain off the devices."""
+        """Start a job that undeploys the chain. Its traffic then passes unfiltered."""
         chain = self.get_object()
         if not chain.deployments.filter(status="live").exists():
             raise InvalidInputError("", f"{name} is not deployed")
@@ -98,7 +99,7 @@ class ChainWork(GenericViewSet[Any]):
     @extend_schema(request=None, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])
     def trace(self, request: Request, name: str) -> Response:
-        """Start to trace the next packet; the job's result holds its hops."""
+        """Start a job that traces the next packet. Its result lists the hops."""
         chain = self.get_object()
         if not chain.deployments.filter(is_active=True).exists():
             raise InvalidInputError("", f"{name} is not deployed; apply a plan first")
@@ -107,7 +108,7 @@ class ChainWork(GenericViewSet[Any]):
 
 @extend_schema_view(list=extend_schema(parameters=CHAIN_FILTER, responses=PlanRowSerializer(many=True)))
 class PlanViewSet(ReadViewSet):
-    """What the planner answered, newest first."""
+    """Plans, including infeasible results, newest first."""
 
     serializer_class = PlanSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-id",)
@@ -136,20 +137,20 @@ class PlanViewSet(ReadViewSet):
         if before is None or before.chain_id != after.chain_id:
             raise InvalidInputError("against", f"must be the id of another plan of {after.chain.name}")
         if not (before.is_feasible and after.is_feasible):
-            raise InvalidInputError("against", "both must be plans; one of them says that there is none")
+            raise InvalidInputError("against", "both plans must be feasible")
         diff = plan_diff(before.content, after.content)
         return Response({"plan": after.pk, "against": before.pk, **diff})
 
     @extend_schema(request=None, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])
     def apply(self, request: Request, pk: int) -> Response:
-        """Start to apply the plan: make before break, no packet is lost or taken by two epochs."""
+        """Start a job that applies the plan, make-before-break and without packet loss."""
         return apply_started(request, self.get_object())
 
     @extend_schema(request=None, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])
     def verify(self, request: Request, pk: int) -> Response:
-        """Start to compare the plan with its chain in sequence, on random packets; also says what each rule met."""
+        """Start a job that compares the plan with the sequential chain on random packets and counts rule hits."""
         plan = self.get_object()
         return started(request, "chains.verify", plan=plan.pk, chain=plan.chain.name)
 
@@ -158,7 +159,7 @@ class PlanViewSet(ReadViewSet):
     list=extend_schema(parameters=CHAIN_FILTER), retrieve=extend_schema(responses=DeploymentDetailSerializer)
 )
 class DeploymentViewSet(ReadViewSet):
-    """Plans on the devices, newest first."""
+    """Deployments of plans, newest first."""
 
     serializer_class = DeploymentSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-id",)
@@ -176,17 +177,17 @@ class DeploymentViewSet(ReadViewSet):
 
 
 class SteeringView(APIView):
-    """Who copies frames: the back end of each switch and why not another, and the devices themselves."""
+    """Packet replication: the method in use on each device, and the probe results of the alternatives."""
 
     @extend_schema(responses=OpenApiTypes.OBJECT)
     def get(self, request: Request) -> Response:
-        """Return one row per device, as it last told."""
+        """Return one row per device, from its latest report."""
         check_filters(request, (), paged=False)
         return Response({"devices": selectors.steering_list()})
 
 
 class ChartView(APIView):
-    """Plotly figures, for dashboards of your own."""
+    """Plotly figures for external dashboards."""
 
     @extend_schema(
         responses=OpenApiTypes.OBJECT,
@@ -202,7 +203,7 @@ class ChartView(APIView):
         check_filters(request, ("chain",), paged=False)
         figures = {"history": _history, "histogram": _histogram, "hops": _hops}
         if slug not in figures:
-            raise Http404(f"no chart {slug}; there are {', '.join(figures)}")
+            raise Http404(f"unknown chart {slug}; choose from {', '.join(figures)}")
         return Response(figures[slug](selectors.chain_get(text_filter(request, "chain"))))
 
 

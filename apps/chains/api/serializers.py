@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from apps.chains.engine.nfs.settings import PROTOCOLS
@@ -28,7 +29,7 @@ FLAGS = [flag.value for flag in Flag]
 
 
 class ProfileSerializer(serializers.Serializer[Any]):
-    """What a type of network function does to packets and to its own state."""
+    """Action profile: how an NF type uses packets and state."""
 
     reads = serializers.ListField(child=serializers.ChoiceField(choices=PACKET_FIELDS), required=False)
     writes = serializers.ListField(child=serializers.ChoiceField(choices=PACKET_FIELDS), required=False)
@@ -42,7 +43,7 @@ class ProfileSerializer(serializers.Serializer[Any]):
 
 
 class ServiceSerializer(serializers.Serializer[Any]):
-    """How long a packet occupies a network function: mean in microseconds, squared coefficient of variation."""
+    """Service time per packet: mean in microseconds, squared coefficient of variation."""
 
     mean_us = serializers.FloatField()
     scv = serializers.FloatField(required=False)
@@ -81,7 +82,7 @@ class NfTypeBodySerializer(NfTypeSerializer):
 
 
 class NfSerializer(serializers.Serializer[Any]):
-    """One network function of a chain; without ``service`` it takes as long as its type."""
+    """One network function of a chain; ``service`` overrides the service time of its type."""
 
     name = serializers.CharField()
     type = serializers.CharField()
@@ -92,7 +93,7 @@ class NfSerializer(serializers.Serializer[Any]):
 
 
 class MatchSerializer(serializers.Serializer[Any]):
-    """Which packets take the chain; what is left out matches everything."""
+    """Selects the chain's packets. An omitted field matches everything."""
 
     src = serializers.CharField(required=False)
     dst = serializers.CharField(required=False)
@@ -100,8 +101,9 @@ class MatchSerializer(serializers.Serializer[Any]):
     dst_port = serializers.ListField(child=serializers.IntegerField(), required=False)
 
 
+@extend_schema_serializer(deprecate_fields=["told"])
 class DeploymentSerializer(serializers.Serializer[Deployment]):
-    """A plan on the devices."""
+    """The deployment of a plan on its devices."""
 
     id = serializers.IntegerField()
     chain = serializers.CharField()
@@ -113,6 +115,9 @@ class DeploymentSerializer(serializers.Serializer[Deployment]):
     is_active = serializers.BooleanField()
     servers = serializers.ListField(child=serializers.CharField())
     devices = serializers.DictField(child=serializers.DictField())
+    switchover = serializers.DictField(
+        help_text="packets held and lost, and time waited, at the epoch change"
+    )
     told = serializers.DictField()
     previous = serializers.IntegerField(allow_null=True)
     error = serializers.CharField()
@@ -127,8 +132,9 @@ class DeploymentSerializer(serializers.Serializer[Deployment]):
         return dict(deployment_data(instance))
 
 
+@extend_schema_serializer(deprecate_fields=["told"])
 class DeploymentDetailSerializer(DeploymentSerializer):
-    """A plan on the devices, with what was predicted beside what is measured (while packets take it)."""
+    """A deployment. While it is active, ``comparison`` has its predicted and measured values."""
 
     comparison = serializers.DictField(allow_null=True)
 
@@ -139,7 +145,7 @@ class DeploymentDetailSerializer(DeploymentSerializer):
 
 
 class ChainBodySerializer(serializers.Serializer[Any]):
-    """A chain as people write it."""
+    """The definition of a chain."""
 
     name = serializers.CharField()
     title = serializers.CharField(required=False)
@@ -160,7 +166,7 @@ class ChainBodySerializer(serializers.Serializer[Any]):
 
 
 class WhatIfSerializer(ChainBodySerializer):
-    """A chain, and the servers to plan it on instead of those at hand."""
+    """A chain, and the servers to plan it on instead of the available ones."""
 
     servers = serializers.ListField(child=serializers.DictField(), required=False)
 
@@ -175,7 +181,7 @@ class WhatIfSerializer(ChainBodySerializer):
 
 
 class ChainSerializer(ChainBodySerializer):
-    """A chain with its version and where it stands."""
+    """A chain with its version and deployment."""
 
     id = serializers.IntegerField(read_only=True)
     version = serializers.IntegerField(read_only=True)
@@ -198,7 +204,7 @@ class ChainRowListSerializer(serializers.ListSerializer[Any]):
 
 
 class ChainRowSerializer(ChainSerializer):
-    """A chain in the list: also where it stands and what it does now."""
+    """A chain with its status and latest measurements."""
 
     nf_types = serializers.ListField(child=serializers.CharField(), read_only=True)
     status = serializers.ChoiceField(choices=CHAIN_STATUSES, read_only=True)
@@ -226,17 +232,18 @@ class RevisionSerializer(serializers.ModelSerializer[ChainRevision]):
 
 
 class RestoreSerializer(StrictSerializer):
-    """Which version to make the newest again."""
+    """The version to restore."""
 
     version = serializers.IntegerField(min_value=1, max_value=2**31 - 1)
 
 
 class PlanAskSerializer(StrictSerializer):
-    """With the servers and instances that the chain has in a placement, or as is best for it alone."""
+    """A planning request. With ``placement``, the plan uses that placement's servers and instance count."""
 
     placement = serializers.IntegerField(required=False, min_value=1, max_value=2**31 - 1)
 
 
+@extend_schema_serializer(deprecate_fields=["replies_meet", "witness"])
 class PlanSerializer(serializers.Serializer[Plan]):
     """A plan (``kind`` plan) with its proof, or why there is none (``kind`` infeasible)."""
 
@@ -261,13 +268,17 @@ class PlanSerializer(serializers.Serializer[Plan]):
     rate_pps = serializers.FloatField(required=False)
     slo_p99_us = serializers.FloatField(required=False, allow_null=True)
     reason = serializers.CharField(required=False, help_text="capacity, link, slo or split")
+    message = serializers.CharField(required=False, help_text="why no plan is feasible")
     witness = serializers.CharField(required=False)
     best = serializers.DictField(required=False, allow_null=True)
     overlaps = serializers.ListField(
-        child=serializers.CharField(), help_text="packets and public ports that live chains want as well"
+        child=serializers.CharField(), help_text="conflicts with the matches and NAT ports of live chains"
     )
-    replies_meet = serializers.ListField(
-        child=serializers.CharField(), required=False, help_text="network functions on the way back, in order"
+    replies_meet = serializers.ListField(child=serializers.CharField(), required=False)
+    return_nfs = serializers.ListField(
+        child=serializers.CharField(),
+        required=False,
+        help_text="network functions on the return path, in order",
     )
     cautions = serializers.ListField(child=serializers.CharField(), required=False)
     split = serializers.DictField(
@@ -279,6 +290,7 @@ class PlanSerializer(serializers.Serializer[Plan]):
         return {**plan_data(instance), "overlaps": overlaps_of(instance)}
 
 
+@extend_schema_serializer(deprecate_fields=["witness"])
 class PlanRowSerializer(serializers.Serializer[Plan]):
     """A plan in a list."""
 
@@ -292,6 +304,7 @@ class PlanRowSerializer(serializers.Serializer[Plan]):
     created_by = serializers.CharField()
     p99_us = serializers.FloatField(allow_null=True)
     sequential_p99_us = serializers.FloatField(allow_null=True)
+    message = serializers.CharField()
     witness = serializers.CharField()
 
     def to_representation(self, instance: Plan) -> dict[str, Any]:
@@ -300,13 +313,13 @@ class PlanRowSerializer(serializers.Serializer[Plan]):
 
 
 class VerdictsSerializer(serializers.Serializer[Any]):
-    """The verdict of every pair of a chain: ``first, second, first_name, second_name, kind, rule, fields, reason``."""
+    """The analysis of every NF pair: ``first, second, first_name, second_name, kind, rule, fields, reason``."""
 
     pairs = serializers.ListField(child=serializers.DictField())
 
 
 class ChainImportSerializer(StrictSerializer):
-    """A chain in a file's text; with ``dry_run`` it is only read."""
+    """The text of a chain file. With ``dry_run`` it is only validated."""
 
     text = serializers.CharField(max_length=262_144, trim_whitespace=False)
     format = serializers.ChoiceField(choices=["yaml"], required=False, default="yaml")

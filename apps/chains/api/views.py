@@ -29,7 +29,11 @@ from nfvportal.rest.strict import check_filters
 from nfvportal.rest.views import ReadViewSet
 
 IF_MATCH = OpenApiParameter(
-    "If-Match", OpenApiTypes.STR, OpenApiParameter.HEADER, required=True, description="tag of what was read"
+    "If-Match",
+    OpenApiTypes.STR,
+    OpenApiParameter.HEADER,
+    required=True,
+    description="ETag of the version that you read",
 )
 VERBS = ["get", "head", "options", "post", "put", "patch", "delete"]
 
@@ -43,7 +47,7 @@ class VersionedViewSet(ReadViewSet):
     """Read by name; the entity tag is the version."""
 
     def retrieve(self, request: Request, *args: Any, **kwargs: Any) -> Response:
-        """Return one with its version as entity tag."""
+        """Return the object, with its version as the ETag."""
         check_filters(request, (), paged=False)
         return self.answer(self.get_object())
 
@@ -68,7 +72,7 @@ class VersionedViewSet(ReadViewSet):
     destroy=extend_schema(parameters=[IF_MATCH], responses={204: None}),
 )
 class NfTypeViewSet(VersionedViewSet):
-    """The catalogue of network functions."""
+    """NF types. Those with ``can_run`` false are models that can only be planned."""
 
     serializer_class = NfTypeSerializer
     keyset: ClassVar[tuple[str, ...]] = ("slug",)
@@ -86,7 +90,7 @@ class NfTypeViewSet(VersionedViewSet):
         return self.answer(row, status.HTTP_201_CREATED)
 
     def partial_update(self, request: Request, slug: str) -> Response:
-        """Change some fields of a type; needs ``If-Match``. Plans that exist keep the profile they were made from."""
+        """Update fields of a type; needs ``If-Match``. Existing plans keep their action profiles."""
         self.get_object()
         row = nf_types.nf_type_update(
             slug=slug, fields=self._parsed_change(), actor=request.user, check=self.check_version
@@ -110,7 +114,7 @@ class NfTypeViewSet(VersionedViewSet):
     destroy=extend_schema(parameters=[IF_MATCH], responses={204: None}),
 )
 class ChainViewSet(ChainFiles, ChainWork, VersionedViewSet):
-    """Chains as their operators drew them."""
+    """Service function chains."""
 
     serializer_class = ChainSerializer
     keyset: ClassVar[tuple[str, ...]] = ("name",)
@@ -127,12 +131,12 @@ class ChainViewSet(ChainFiles, ChainWork, VersionedViewSet):
         return ChainRowSerializer if self.action == "list" else super().get_serializer_class()
 
     def create(self, request: Request) -> Response:
-        """Store a new chain."""
+        """Create a chain."""
         row = chains.chain_create(definition=self.parsed(), actor=request.user)
         return self.answer(row, status.HTTP_201_CREATED)
 
     def update(self, request: Request, name: str) -> Response:
-        """Store a new version; needs ``If-Match``. When somebody else was first, 412 carries ``current``."""
+        """Save a new version; needs ``If-Match``. On a conflict, the 412 response includes ``current``."""
         self.check_version(self.get_object())
         row = chains.chain_update(
             name=name, definition=self.parsed(), actor=request.user, check=self.check_version
@@ -157,7 +161,7 @@ class ChainViewSet(ChainFiles, ChainWork, VersionedViewSet):
     @extend_schema(request=RestoreSerializer, responses=ChainSerializer)
     @action(detail=True, methods=["post"])
     def restore(self, request: Request, name: str) -> Response:
-        """Make an earlier version the newest again: undo, as a new version."""
+        """Restore an earlier version by saving it as a new one."""
         self.get_object()
         serializer = RestoreSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
@@ -167,7 +171,7 @@ class ChainViewSet(ChainFiles, ChainWork, VersionedViewSet):
     @extend_schema(responses=OpenApiTypes.OBJECT, filters=False)
     @action(detail=True, pagination_class=None)
     def hops(self, request: Request, name: str) -> Response:
-        """Return the newest counters of each operator of the deployment that packets take."""
+        """Return the latest counters of each hop of the active deployment."""
         check_filters(request, (), paged=False)
         row = self.get_object()
         deployment = selectors.deployment_shown(row)
@@ -177,6 +181,6 @@ class ChainViewSet(ChainFiles, ChainWork, VersionedViewSet):
     @extend_schema(responses=OpenApiTypes.OBJECT, filters=False)
     @action(detail=True, pagination_class=None)
     def latency(self, request: Request, name: str) -> Response:
-        """Return the newest second with its histogram, and the last five minutes."""
+        """Return the latest one-second latency sample with its histogram, and five minutes of history."""
         check_filters(request, (), paged=False)
         return Response(dict(selectors.latency_data(self.get_object())))

@@ -1,7 +1,7 @@
 """Chains in YAML files: read with line and field in every error, written in the order people read. Pure.
 
 The schema is that of REST (``definition``), and at the top level also ``servers`` and ``nf_types``, with which a
-file can be planned and verified without a portal. See ``apps/chains/README.md``.
+file can be planned and verified without a portal. See ``docs/reference/file-formats.md``.
 """
 
 from collections.abc import Mapping

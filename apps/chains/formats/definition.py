@@ -27,7 +27,7 @@ REPLANS: Final = ("off", "propose", "apply")
 NAMES_TAKEN: Final = frozenset({"new", "catalogue", "plans", "analyse", "what-if", "import", "placement"})
 NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
 DEVICE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
-NAME_WORDS: Final = "must be 1 to 63 small letters, digits and hyphens, not starting with a hyphen"
+NAME_WORDS: Final = "must be 1 to 63 lowercase letters, digits and hyphens, not starting with a hyphen"
 _UNSTORABLE = re.compile("[\x00\ud800-\udfff]")
 
 
@@ -192,7 +192,7 @@ def _prefix(field: str, value: object) -> str:
             raise ValueError("no text")
         return str(ip_network(value))
     except ValueError as error:
-        words = "must be a prefix such as 10.0.0.0/8 or 2001:db8::/32, without bits beyond its length"
+        words = "must be a prefix such as 10.0.0.0/8 or 2001:db8::/32, with no host bits set"
         raise InvalidInputError(field, words) from error
 
 
@@ -210,7 +210,7 @@ def params_parse(field: str, value: object) -> dict[str, Any]:
         limit = f"must be at most {PARAMS_MAX_BYTES} characters of JSON, {PARAMS_MAX_DEPTH} levels deep"
         raise InvalidInputError(field, limit)
     if "\\u0000" in text or _UNSTORABLE.search(text):
-        raise InvalidInputError(field, "must be without NUL")
+        raise InvalidInputError(field, "must not contain NUL characters")
     parsed: dict[str, Any] = json.loads(text)
     return parsed
 
@@ -227,7 +227,9 @@ def _unique_names(field: str, rows: list[Any]) -> list[Any]:
     seen: set[str] = set()
     for index, row in enumerate(rows):
         if row["name"] in seen:
-            raise InvalidInputError(f"{field}[{index}].name", f"must be unique; {row['name']} came before")
+            raise InvalidInputError(
+                f"{field}[{index}].name", f"must be unique; {row['name']} is already used"
+            )
         seen.add(row["name"])
     return rows
 
@@ -242,7 +244,7 @@ def slug(field: str, value: object) -> str:
 def type_slug(field: str, value: object) -> str:
     """Return a catalogue slug; underscores are allowed, as in ``load_balancer``."""
     if not isinstance(value, str) or not re.fullmatch(r"[a-z0-9][a-z0-9_-]{0,62}", value):
-        raise InvalidInputError(field, "must be 1 to 63 small letters, digits, hyphens and underscores")
+        raise InvalidInputError(field, "must be 1 to 63 lowercase letters, digits, hyphens and underscores")
     return value
 
 
@@ -275,7 +277,7 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
         known = types.get(nf["type"])
         if known is None:
             choices = ", ".join(sorted(types)) or "none yet"
-            raise InvalidInputError(f"nfs[{index}].type", f"must be in the catalogue, which has {choices}")
+            raise InvalidInputError(f"nfs[{index}].type", f"must be a known NF type: {choices}")
         service = ServiceTime(**nf["service"]) if "service" in nf else known.service
         nfs.append(
             NfInstance(

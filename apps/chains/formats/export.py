@@ -112,11 +112,11 @@ def openflow_write(name: str, groups: Iterable[Group], ports: Mapping[str, str])
     """
     lines = [
         "#!/bin/sh",
-        f"# {name}: copies frames of its mirrors to the servers that want them. Argument: the bridge, or where its",
-        "# management connection listens, e.g. unix:/run/openvswitch/br0.mgmt. Port names stand for the servers.",
-        "# Untested: written without asking a switch.",
+        f"# {name}: replicates frames to the servers of parallel branches. Argument: the bridge or its",
+        "# management socket, e.g. unix:/run/openvswitch/br0.mgmt. Ports must be named after the servers.",
+        "# Untested: generated without connecting to a switch.",
         "set -e",
-        'bridge="${1:?which bridge}"',
+        'bridge="${1:?missing bridge name}"',
     ]
     wanted = switch_groups(groups, ports)
     if not wanted:

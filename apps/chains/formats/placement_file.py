@@ -120,7 +120,7 @@ def placement_task(files: Sequence[PlacementFile], servers: Sequence[Server] | N
         for index, (definition, weight) in enumerate(file.chains):
             try:
                 if definition["name"] in seen:
-                    raise InvalidInputError("name", f"must be unique; {definition['name']} came before")
+                    raise InvalidInputError("name", f"must be unique; {definition['name']} is already used")
                 seen.add(definition["name"])
                 chain = chain_of(definition, types)
             except InvalidInputError as error:

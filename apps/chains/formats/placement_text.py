@@ -6,7 +6,7 @@ from typing import Any
 
 def _objective(terms: Mapping[str, float]) -> str:
     return (
-        f"weight refused {terms['missed']:g}, servers crossed {terms['crossed']:.2f},"
+        f"rejected weight {terms['missed']:g}, servers crossed {terms['crossed']:.2f},"
         f" mean {terms['mean_us']:.1f} us, {terms['copies']:.0f} instances"
     )
 
@@ -17,24 +17,24 @@ def placement_lines(placement: Mapping[str, Any]) -> Iterator[str]:
         yield f"no placement ({placement['reason']}): {placement['witness']}"
         return
     gaps = placement["gaps"]
-    yield f"admitted    {len(placement['chains'])} chains, {len(placement['refused'])} refused"
+    yield f"admitted    {len(placement['chains'])} chains, {len(placement['refused'])} rejected"
     yield f"objective   {_objective(placement['terms'])}"
-    proof = "proven best" if placement["is_optimal"] else placement["method"]
+    proof = "optimal" if placement["is_optimal"] else placement["method"]
     yield (
-        f"at best     {_objective(placement['bounds'])} ({proof}; gaps {gaps['missed']:.2%}, {gaps['crossed']:.2%},"
+        f"bound       {_objective(placement['bounds'])} ({proof}; gaps {gaps['missed']:.2%}, {gaps['crossed']:.2%},"
         f" {gaps['mean_us']:.2%}, {gaps['copies']:.2%})"
     )
-    yield f"moved       {placement['moved_buckets']} buckets, {placement['kept_buckets']} stayed"
+    yield f"moved       {placement['moved_buckets']} buckets, {placement['kept_buckets']} unchanged"
     for server in placement["servers"]:
         yield (
-            f"server      {server['name']}: {server['cores_owned']:g} of {server['cores']:g} cores owned,"
+            f"server      {server['name']}: {server['cores_owned']:g} of {server['cores']:g} cores allocated,"
             f" {server['cores_busy']:.2f} busy, {server['link_used_bps'] / 1e6:,.1f} Mbit/s"
         )
     for chain in placement["chains"]:
         target = "no target" if chain["slo_p99_us"] is None else f"target {chain['slo_p99_us'] / 1000:g} ms"
         yield (
             f"{chain['name']}: {', '.join(chain['servers'])}; p99 {chain['p99_us'] / 1000:.3f} ms, {target};"
-            f" instances at most {chain['busy_limit']:.0%} busy"
+            f" utilisation limit {chain['busy_limit']:.0%}"
         )
         for nf in chain["nfs"]:
             shares = ", ".join(f"{share['instance']} {share['buckets']}" for share in nf["shares"])

@@ -189,7 +189,7 @@ def plan_lines(plan: Mapping[str, Any]) -> Iterator[str]:
         for route in plan["split"]["routes"] if plan["split"] else ():
             yield f"instance    {graph_words(route['root'])}, {route['rate_pps']:,.0f} packets/s"
         for name, label in (("p50_us", "p50"), ("p99_us", "p99"), ("mean_us", "mean")):
-            yield f"{label:<11} {_us(plan['prediction'][name])}, in sequence {_us(plan['sequential'][name])}"
+            yield f"{label:<11} {_us(plan['prediction'][name])}, sequential {_us(plan['sequential'][name])}"
         yield f"optimal     {'yes' if plan['is_optimal'] else 'within ' + str(plan['gap_ratio'])}"
     yield from (
         f"{pair['kind']:<12}{pair['first_name']} -> {pair['second_name']}: {pair['reason']}"

@@ -28,22 +28,27 @@ from nfvportal.lib.errors import InvalidInputError
 
 def place_arguments(parser: CommandParser) -> None:
     """Declare the arguments of ``place``."""
-    parser.add_argument("files", type=Path, nargs="+", metavar="FILE.yml", help="chains, or lists of them")
+    parser.add_argument(
+        "files", type=Path, nargs="+", metavar="FILE.yml", help="files with one chain or a list of chains"
+    )
     parser.add_argument(
         "--servers",
         default=None,
         metavar="NAME:CORES[:LINK_BPS],...",
-        help="replaces the servers of the files",
+        help="use these servers instead of those in the files",
     )
     parser.add_argument(
         "--previous",
         type=Path,
         default=None,
         metavar="FILE.json",
-        help="an earlier result; move few of its buckets",
+        help="an earlier --json result; as few flow buckets as possible are moved",
     )
     parser.add_argument(
-        "--exact-s", type=float, default=5.0, help="seconds per term for the exact solver; 0 for none"
+        "--exact-s",
+        type=float,
+        default=5.0,
+        help="time limit of the exact solver, in seconds per term (default 5; 0 disables it)",
     )
     parser.add_argument("--json", action="store_true", help="print one JSON object")
 

@@ -47,7 +47,7 @@ def slo_check(chain: Chain) -> None:
         kind=SLO_MISSED,
         key=key_of(chain),
         subject=chain.name,
-        words=f"Most seconds have a p99 latency above the target of {target_ms:g} ms. Plan anew, or ask for less.",
+        words=f"p99 latency is above the target of {target_ms:g} ms. Plan the chain again or raise the target.",
         data={"chain": chain.name, "p99_ms": (p99s_us[0] or 0) / 1000, "target_ms": target_ms},
     )
 
@@ -69,7 +69,7 @@ def silence_check(
         silent_s = silent[name]
         key = f"{key_of(chain)}/{name}"
         if hop.counters["kind"] == "nf" and silent_s >= SILENT_AFTER_S:
-            words = f"{name} on {hop.device_name} answers nothing: packets go in and none comes out."
+            words = f"{name} on {hop.device_name} is unresponsive: it receives packets but returns none."
             told = {"chain": chain.name, "nf": name, "queue": hop.counters["queue"]}
             alarm_report(
                 kind=FUNCTION_SILENT, key=key, subject=chain.name, words=words, data=told, device_id=device_id
@@ -104,7 +104,7 @@ def undeclared_write_record(*, event: Event) -> None:
         kind=UNDECLARED_WRITE,
         key=f"{key_of(chain)}/{nf[:150]}:{field}",
         subject=chain.name,
-        words=f"{nf} changed {field}, which its profile does not declare. Correct the profile and plan anew.",
+        words=f"{nf} changed {field}, which its profile does not declare. Correct the profile and plan again.",
         data={"chain": chain.name, "nf": nf, **told},
         at=event.at,
     )
@@ -119,7 +119,9 @@ def overlaps_check() -> None:
         if first is None:
             alarm_clear(kind=OVERSHADOWED, key=key_of(chain))
             continue
-        words = f"{first.words_beside(rule)}. Give one of them another match or priority, plan and apply it."
+        words = (
+            f"{first.words_beside(rule)}. Change the match or priority of one chain, then plan and apply it."
+        )
         alarm_report(
             kind=OVERSHADOWED, key=key_of(chain), subject=chain.name, words=words, data={"chain": chain.name}
         )

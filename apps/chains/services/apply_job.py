@@ -69,35 +69,35 @@ def _carry_through(row: Deployment, job: JobHandle) -> None:
         lambda: _switched(row),
         SWITCH_WITHIN_S,
         lambda: None,
-        lambda: "the classifier did not say that it switched",
+        lambda: "the classifier did not confirm the switchover",
     )
     # Its event may overtake the devices' answers; who is silent for longer is shown as waiting, but packets flow.
     with suppress(SilentError):
         _wait(lambda: _replies_switched(row), ANSWER_WITHIN_S, lambda: None, lambda: "")
         _wait(lambda: deployments.devices_note(row), ANSWER_WITHIN_S, lambda: None, lambda: "")
-    job.progress(0.9, "taking the old epoch away")
+    job.progress(0.9, "removing the old epoch")
     deployments.deployment_finish(row, told)
-    job.progress(1.0, f"packets take epoch {row.epoch}")
+    job.progress(1.0, f"epoch {row.epoch} is live")
 
 
 def remove_run(job: JobHandle) -> dict[str, Any]:
     """Remove ``params["chain"]`` from the devices: no new packets, then wait for those under way, then take it away."""
     chain = Chain.objects.filter(name=str(job.params["chain"])).first()
     if chain is None:
-        raise InvalidInputError("chain", "does not exist any more")
+        raise InvalidInputError("chain", "no longer exists")
     try:
         row = deployments.removal_begin(chain=chain, actor=job.user)
     except deployments.ChainBusyError as error:
         raise InvalidInputError("", str(error)) from error
     if row is None:
         return {"deployment": None}
-    job.progress(0.3, "waiting for the packets that are under way")
+    job.progress(0.3, "draining packets in flight")
     try:
         _wait(lambda: _drained(row), DRAIN_WITHIN_S, lambda: None, lambda: "")
     except SilentError:
-        job.progress(0.6, "not all packets came out in time; taking the chain away")
+        job.progress(0.6, "draining timed out; removing the chain")
     deployments.removal_finish(row)
-    job.progress(1.0, "no packet takes the chain any more")
+    job.progress(1.0, "the chain is undeployed")
     return {"deployment": row.pk}
 
 
@@ -138,7 +138,7 @@ def _said(path: int, epoch: int, since: datetime) -> Event | None:
 
 def _missing(row: Deployment) -> str:
     silent = sorted(name for name, said in row.devices.items() if said["ok"] is None)
-    return f"{', '.join(silent) or 'devices'} did not answer within {INSTALL_WITHIN_S:.0f} s"
+    return f"{', '.join(silent) or 'devices'} did not respond within {INSTALL_WITHIN_S:.0f} s"
 
 
 def _wait(

@@ -40,7 +40,9 @@ def chain_create(*, definition: Definition, actor: Actor, note: str = "") -> Cha
                     updated_by=name_of(actor),
                 )
         except IntegrityError as error:
-            raise InvalidInputError("name", f"must be new; there is a chain {definition['name']}") from error
+            raise InvalidInputError(
+                "name", f"must be unique; chain {definition['name']} already exists"
+            ) from error
         _revision_add(row, actor, note or "created")
         audit_record(
             actor=actor, action="chains.chain_create", subject=row.name, before=None, after=row.definition
@@ -59,7 +61,7 @@ def chain_update(
         InvalidInputError: the name differs, or a type is not in the catalogue.
     """
     if definition["name"] != name:
-        raise InvalidInputError("name", f"must stay {name}; make a new chain for another name")
+        raise InvalidInputError("name", f"cannot be changed from {name}; create a new chain instead")
     with transaction.atomic():
         row = _locked(name)
         if check is not None:
@@ -109,7 +111,7 @@ def chain_delete(*, name: str, actor: Actor, check: Check | None = None) -> None
         if check is not None:
             check(row)
         if row.deployments.filter(status__in=OPEN_STATUSES).exists():
-            raise InvalidInputError("", f"{name} is deployed; remove it from the devices first")
+            raise InvalidInputError("", f"{name} is deployed; undeploy it first")
         before = row.definition
         row.deployments.all().delete()
         row.delete()

@@ -57,7 +57,7 @@ def plan_check(plan: Plan) -> dict[str, int]:
         implementation = types.get(nf.type, "")
         if not implementation:
             raise InvalidInputError(
-                f"nfs[{index}].type", f"{nf.type} can be planned, but there is nothing to run it"
+                f"nfs[{index}].type", f"{nf.type} is a model only: it can be planned but not deployed"
             )
         settings_check(f"nfs[{index}]", implementation, dict(nf.params))
     if shared := ports_shared_of(plan):
@@ -66,7 +66,9 @@ def plan_check(plan: Plan) -> dict[str, int]:
     servers = Device.objects.filter(roles__contains=[SERVER_ROLE], name__in=names).order_by("name")
     devices = {CLASSIFIER: _classifier_for(plan.chain), **{device.name: device for device in servers}}
     if missing := sorted(names - devices.keys()):
-        raise InvalidInputError("plan", f"needs {missing[0]}, which is no device with the role {SERVER_ROLE}")
+        raise InvalidInputError(
+            "plan", f"needs {missing[0]}, which is not a device with the role {SERVER_ROLE}"
+        )
     ends = Interface.objects.filter(device__in=devices.values(), name=FABRIC).exclude(mac="")
     known = set(ends.values_list("device_id", flat=True))
     for device in devices.values():
@@ -107,7 +109,7 @@ def change_check(chain: Chain) -> None:
         ChainBusyError: it is.
     """
     if chain.deployments.filter(status__in=CHANGING).exists():
-        raise ChainBusyError(f"another change of {chain.name} is under way; wait for it or cancel its job")
+        raise ChainBusyError(f"another change of {chain.name} is in progress; wait for it or cancel its job")
 
 
 def deployment_begin(*, plan_id: int, job_id: uuid.UUID, actor: Actor, reason: str = "") -> Deployment:
@@ -268,7 +270,7 @@ def devices_note(row: Deployment) -> bool:
             announce_deployment(row)
     for name, one in said.items():
         if one["ok"] is False:
-            raise InvalidInputError(name, one["error"] or "refused its part")
+            raise InvalidInputError(name, one["error"] or "rejected the configuration")
     return len(said) == len(row.device_ids) and all(one["ok"] for one in said.values())
 
 
@@ -284,7 +286,9 @@ def deployments_reconcile() -> int:
         job = jobs.get(row.job_id) if row.job_id else None
         if job is not None and not job.is_finished:
             return False
-        deployment_fail(row, f"its job ended: {job.error if job and job.error else 'it is gone'}")
+        deployment_fail(
+            row, f"its job ended: {job.error if job and job.error else 'the job no longer exists'}"
+        )
         return True
 
     return sum(for_each(open_rows, give_up, task="chains.reconcile"))
@@ -315,5 +319,5 @@ def rollback_plan(chain: Chain) -> Plan:
         rows = rows.exclude(plan=active.plan_id)
     row = rows.first()
     if row is None:
-        raise InvalidInputError("", f"{chain.name} has no plan that was live before")
+        raise InvalidInputError("", f"{chain.name} has no previous plan to roll back to")
     return row.plan

@@ -55,7 +55,9 @@ def nf_type_create(*, fields: Mapping[str, Any], actor: Actor) -> NfType:
             with transaction.atomic():
                 row = NfType.objects.create(**fields, updated_by=name_of(actor))
         except IntegrityError as error:
-            raise InvalidInputError("slug", f"must be new; there is a type {fields['slug']}") from error
+            raise InvalidInputError(
+                "slug", f"must be unique; type {fields['slug']} already exists"
+            ) from error
         audit_record(
             actor=actor,
             action="chains.nf_type_create",
@@ -76,7 +78,7 @@ def nf_type_update(
         InvalidInputError: the slug would change, which chains refer to.
     """
     if fields.get("slug", slug) != slug:
-        raise InvalidInputError("slug", f"must stay {slug}; make a new type for another slug")
+        raise InvalidInputError("slug", f"cannot be changed from {slug}; create a new type instead")
     with transaction.atomic():
         row = _locked(slug)
         if check is not None:
@@ -111,12 +113,12 @@ def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> No
         if check is not None:
             check(row)
         if row.is_builtin:
-            raise InvalidInputError("", f"{slug} comes with the portal; it can be changed, not deleted")
+            raise InvalidInputError("", f"{slug} is built in; it can be edited but not deleted")
         users = Chain.objects.filter(definition__nfs__contains=[{"type": slug}]).values_list(
             "name", flat=True
         )
         if users:
-            raise InvalidInputError("", f"{slug} is used by {', '.join(users[:5])}; change these first")
+            raise InvalidInputError("", f"{slug} is used by {', '.join(users[:5])}; edit those chains first")
         before = nf_type_edited(row)
         row.delete()
         audit_record(actor=actor, action="chains.nf_type_delete", subject=slug, before=before, after=None)
@@ -129,7 +131,7 @@ def _implementation(value: object) -> str:
 def _locked(slug: str) -> NfType:
     row = NfType.objects.select_for_update().filter(slug=slug).first()
     if row is None:
-        raise Http404(f"no type {slug}")
+        raise Http404(f"NF type {slug} does not exist")
     return row
 
 

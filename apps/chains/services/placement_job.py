@@ -17,6 +17,6 @@ def run(job: JobHandle) -> dict[str, Any]:
     row = placement_make(
         ask=placement_ask_parse(job.params), actor=job.user, job_id=uuid.UUID(job.id), progress=progress
     )
-    words = f"{row.admitted_count} chains placed, {row.refused_count} refused"
-    job.progress(1.0, words if row.is_feasible else f"there is no placement: {row.content['witness']}")
+    words = f"{row.admitted_count} chains placed, {row.refused_count} rejected"
+    job.progress(1.0, words if row.is_feasible else f"no feasible placement: {row.content['witness']}")
     return {"placement": row.pk, "is_feasible": row.is_feasible}

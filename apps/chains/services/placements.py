@@ -78,11 +78,11 @@ def placement_ask_parse(data: Mapping[str, Any]) -> PlacementAsk:
     )
     known = set(Chain.objects.values_list("name", flat=True))
     if not known:
-        raise InvalidInputError("chains", "must be at least one; no chain is drawn yet")
+        raise InvalidInputError("chains", "must be at least one; no chain exists yet")
     for where, asked in (("chains", ask.chains), ("weights", ask.weights)):
         for name in asked:
             if name not in known:
-                raise InvalidInputError(where, f"must be chains that are there; {name} is not")
+                raise InvalidInputError(where, f"must name existing chains; {name} does not exist")
     return ask
 
 
@@ -146,7 +146,7 @@ def _task(ask: PlacementAsk) -> PlacementTask:
     chains = list(rows[: DEMANDS_MAX + 1])
     missing = set(ask.chains) - {row.name for row in chains}
     if missing or not chains:
-        raise InvalidInputError("chains", f"do not exist any more: {', '.join(sorted(missing)) or 'all'}")
+        raise InvalidInputError("chains", f"no longer exist: {', '.join(sorted(missing)) or 'all'}")
     servers = _servers([row.name for row in chains])
     constants = constants_now("")
     return PlacementTask(

@@ -20,7 +20,7 @@ def run(job: JobHandle) -> dict[str, Any]:
     """
     chain = Chain.objects.filter(name=str(job.params["chain"])).first()
     if chain is None:
-        raise InvalidInputError("chain", "does not exist any more")
+        raise InvalidInputError("chain", "no longer exists")
     job.progress(0.1, "planning")
     number, placed = job.params.get("placement"), None
     if number is not None:
@@ -29,10 +29,10 @@ def run(job: JobHandle) -> dict[str, Any]:
         )
         placed = next((row for row in rows if row["name"] == chain.name), None)
         if placed is None:
-            raise InvalidInputError("placement", f"must be one in which {chain.name} has a place")
+            raise InvalidInputError("placement", f"must be a placement that admits {chain.name}")
     reason = f"placement {number}" if placed else ""
     plan = plan_make(chain=chain, actor=job.user, reason=reason, job_id=uuid.UUID(job.id), placed=placed)
-    words = "planned" if plan.is_feasible else f"there is no plan: {plan.content['witness']}"
+    words = "planned" if plan.is_feasible else f"no feasible plan: {plan.content['witness']}"
     job.progress(1.0, words)
     return {"plan": plan.pk, "is_feasible": plan.is_feasible}
 
@@ -44,7 +44,7 @@ def verify_run(job: JobHandle) -> dict[str, Any]:
         raise InvalidInputError("plan", "must be a plan that exists")
     chain, types = planned_chain(plan), dict(NfType.objects.values_list("slug", "implementation"))
     packets = random_packets(chain, VERIFY_PACKETS, plan.pk)
-    job.progress(0.1, f"{len(packets)} packets take the chain in sequence and by the plan")
+    job.progress(0.1, f"sending {len(packets)} packets through the sequential chain and the plan")
     implementations = [types.get(nf.type, "") for nf in chain.nfs]
     report = plan_verify(chain, planned_root(plan), implementations, packets, plan.pk)
     if found := report.difference:

@@ -195,7 +195,7 @@ def _answer(
             "kind": "infeasible",
             "chain": chain.name,
             "reason": "capacity",
-            "witness": f"no server is at hand: no device with the role {SERVER_ROLE} is there",
+            "witness": f"No chain server is available. Add one, or bring a device with the role {SERVER_ROLE} online.",
             "best": None,
             "pairs": pairs_to_json(chain, matrix),
         }

@@ -15,7 +15,7 @@ BINS: Final = 32
 _NAME = re.compile(r"[A-Za-z0-9._/-]{0,200}")
 
 REFUSED = Counter(
-    "nfvportal_chains_rows_refused", "Rows of samples that break a limit of their column", ["role"]
+    "nfvportal_chains_rows_refused", "Sample rows rejected because a value is out of range", ["role"]
 )
 
 

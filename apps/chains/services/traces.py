@@ -72,7 +72,7 @@ def _wait(job: JobHandle, row: Deployment, nonce: str) -> TraceData:
                 packet_id = told.data.get("packet_id")
                 return {"nonce": nonce, "packet_id": packet_id, "hops": hops, "at_s": told.at.timestamp()}
         elif time.monotonic() > deadline_s:
-            raise InvalidInputError("", f"no packet took {row.chain.name} within {TRACE_WITHIN_S:.0f} s")
+            raise InvalidInputError("", f"no packet matched {row.chain.name} within {TRACE_WITHIN_S:.0f} s")
         time.sleep(POLL_S)
 
 

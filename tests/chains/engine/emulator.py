@@ -10,7 +10,7 @@ mirror ``mirror_us`` and ``mirror_branch_us`` per branch; a merge ``merge_us`` a
 branch after its last branch came; copies ``copy_us_per_kib``. Network functions run in parallel without limit:
 contention for cores is the data plane's to show.
 
-Source: brief, "Beneficial"; D. V. Lindley, "The theory of queues with a single server" (1952), equation 2.
+Source: D. V. Lindley, "The theory of queues with a single server" (1952), equation 2.
 """
 
 import heapq

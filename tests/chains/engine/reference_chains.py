@@ -1,4 +1,4 @@
-"""Chains that operators run, to measure with: those of the brief ("Real chains") and NFP's two.
+"""Chains that operators run, to measure with: typical ones and NFP's two.
 
 Times per packet are the catalogue's. The rate makes the slowest network function half busy, so that chains compare.
 """

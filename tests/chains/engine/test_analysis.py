@@ -1,4 +1,4 @@
-"""Which pairs may run side by side: golden matrix, refusals of the brief, and what must hold for any profiles."""
+"""Which pairs may run side by side: golden matrix, known rejections, and what must hold for any profiles."""
 
 import itertools
 from dataclasses import replace
@@ -103,7 +103,7 @@ def test_golden_shares() -> None:
         ("nat", "monitor", "drop_state", "may drop"),
     ],
 )
-def test_refusals_of_the_brief(first: str, second: str, rule: str, words: str) -> None:
+def test_known_rejections(first: str, second: str, rule: str, words: str) -> None:
     verdict = pair_verdict(CATALOGUE[first].profile, CATALOGUE[second].profile)
     assert (verdict.kind, verdict.rule) == (VerdictKind.NO, rule)
     assert words in verdict.reason

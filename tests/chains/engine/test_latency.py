@@ -89,13 +89,13 @@ def test_exponential_service_is_exact() -> None:
 
 @pytest.mark.parametrize(("count", "percent"), [(2, 25.0), (3, 38.9), (4, 47.9), (5, 54.3)])
 def test_light_load_gains_what_theory_says(count: int, percent: float) -> None:
-    """Brief: 1 - H_n / n."""
+    """Theory: 1 - H_n / n."""
     assert 100 * gain(count, 0.001) == pytest.approx(percent, abs=0.2)
 
 
 @pytest.mark.parametrize(("count", "percent"), [(3, 42.8), (4, 52.2)])
 def test_half_load_gains_what_theory_says(count: int, percent: float) -> None:
-    """Brief; Nelson and Tantawi's formula itself is 0.6 points off the figures of the brief."""
+    """Nelson and Tantawi's formula itself is 0.6 points off these reference values."""
     assert 100 * gain(count, 0.5) == pytest.approx(percent, abs=0.7)
 
 

@@ -33,7 +33,7 @@ COSTS = CostConstants()
 
 
 def words(node: Node, chain: Chain) -> str:
-    """Return a graph as the brief writes it; c after a branch on a copy."""
+    """Return a graph in short notation; c after a branch on a copy."""
     if isinstance(node, Nf):
         return chain.nfs[node.index].name
     if isinstance(node, Series):

@@ -9,7 +9,7 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from tests.chains.engine.checking import are_checksums_right
 
 
-def test_sizes_have_two_peaks_and_the_mean_of_the_brief() -> None:
+def test_sizes_have_two_peaks_and_the_published_mean() -> None:
     sizes = [len(frame) for frame in TrafficSource(TrafficMix(), 3).frames(4000)]
     assert all(64 <= size <= 200 or 1400 <= size <= 1500 for size in sizes)
     assert abs(statistics.fmean(sizes) - 724) < 30

@@ -34,7 +34,7 @@ def mean_latency_s(mu_pps: Sequence[float], rates_pps: Sequence[float]) -> float
     )
 
 
-def test_the_example_of_the_brief() -> None:
+def test_a_worked_example() -> None:
     mu = (10, 6, 3, 1)
     best = optimal_split(mu, 12)
     assert not isinstance(best, Refused)

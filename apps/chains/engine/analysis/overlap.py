@@ -52,8 +52,8 @@ class Rule:
             return ""
         first, second = sorted((self, other), key=lambda rule: rule.rank)
         if first.covers(second):
-            return f"{first.chain} goes first and takes every packet of {second.chain}"
-        return f"{first.chain} goes first and takes the packets that {second.chain} matches as well"
+            return f"{first.chain} has precedence and matches all traffic of {second.chain}"
+        return f"{first.chain} has precedence for traffic that also matches {second.chain}"
 
 
 def ports_shared(mine: Mapping[str, Nat], others: Mapping[str, Nat]) -> list[str]:
@@ -64,8 +64,8 @@ def ports_shared(mine: Mapping[str, Nat], others: Mapping[str, Nat]) -> list[str
     """
     pairs = [*combinations(mine.items(), 2), *product(mine.items(), others.items())]
     return [
-        f"{name} and {other} both hand out ports {max(one.port_low, two.port_low)} to "
-        f"{min(one.port_high, two.port_high)} of {ip_address(one.public)}: give each its own"
+        f"{name} and {other} both allocate ports {max(one.port_low, two.port_low)} to "
+        f"{min(one.port_high, two.port_high)} of {ip_address(one.public)}: use separate port ranges"
         for (name, one), (other, two) in pairs
         if one.public == two.public and one.port_low <= two.port_high and two.port_low <= one.port_high
     ]

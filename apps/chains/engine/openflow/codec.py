@@ -120,7 +120,7 @@ def decode(data: bytes) -> tuple[int, Message]:
         raise InvalidInputError("header", f"must be {_HEADER.size} bytes")
     version, kind, length, xid = _HEADER.unpack_from(data)
     if length != len(data):
-        raise InvalidInputError("header", f"must tell the length {len(data)}, not {length}")
+        raise InvalidInputError("header", f"must state the length {len(data)}, not {length}")
     body = data[_HEADER.size :]
     if kind == _HELLO:
         return xid, Hello(_decode_versions(body), version)
@@ -210,7 +210,7 @@ class Stream:
             _, _, length, _ = _HEADER.unpack_from(self._buffer)
             if length < _HEADER.size:
                 raise InvalidInputError(
-                    "header", f"must tell a length of at least {_HEADER.size}, not {length}"
+                    "header", f"must state a length of at least {_HEADER.size}, not {length}"
                 )
             if len(self._buffer) < length:
                 return

@@ -120,7 +120,7 @@ def steering_changes(
             number = next(free)
             kept.pop(mac, None)
         if number >= GROUP_END:
-            raise InvalidInputError("groups", "fill all group numbers that are ours on this switch")
+            raise InvalidInputError("groups", "exceed the group IDs reserved for chains on this switch")
         used.add(number)
         added += _group_changes(mac, number, held.get(number), targets)
         if mac not in kept:

@@ -1,6 +1,6 @@
 """Traffic to test and to measure with: sizes of two peaks, flows by Zipf's law, and the oddities of real networks.
 
-Source: the brief: sizes 64-200 and 1400-1500 bytes with mean 724 (data-centre traces as NFP quotes them), Zipf flows.
+Source: sizes 64-200 and 1400-1500 bytes with mean 724 (data-centre traces as NFP quotes them), Zipf flows.
 """
 
 import random

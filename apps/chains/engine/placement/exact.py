@@ -11,7 +11,7 @@ Each term is minimised with those before it fixed at their least. The mean laten
 it is bounded from below by tangents, so its optimum is one within the tangents' error, and the copies are the fewest
 with at most ``LATENCY_SLACK`` more of it.
 
-Source: brief, "Traffic-level parallelism" (a MILP by HiGHS, terms in this order).
+Source: HybridSFC's traffic-level parallelism. The MILP and the order of its terms are ours; HiGHS solves it.
 """
 
 import math

@@ -92,7 +92,7 @@ def place(
     """
     _check(task)
     if not task.servers:
-        return Infeasible("capacity", "There is no server at hand.")
+        return Infeasible("capacity", "No chain server is available.")
     size = sum(len(demand.nfs) for demand in task.demands)
     is_small = size <= EXACT_SIZE_MAX and size * len(task.servers) <= 8 * EXACT_SIZE_MAX
     if effort.exact_s > 0 and is_small and not before:
@@ -155,13 +155,13 @@ def decompose(task: PlacementTask, *, before: Before | None = None, effort: Effo
     _check(task)
     prepared = _prepare(task)
     ways, score = _search(task, prepared, before, effort)
-    effort.progress(0.6, "bounding what any placement could do")
+    effort.progress(0.6, "computing lower bounds")
     relaxation = Relaxation(task, prepared.limits, prepared.askers)
     missed = missed_bound(relaxation, ways, score[0], effort.is_over)
     admitted = math.fsum(task.demands[number].weight for number in prepared.askers if ways[number])
-    effort.progress(0.8, "bounding the servers crossed")
+    effort.progress(0.8, "computing the bound for servers crossed")
     crossed = crossed_bound(relaxation, ways, admitted, score[1], effort.is_over)
-    effort.progress(0.9, "giving out buckets")
+    effort.progress(0.9, "assigning flow buckets")
     refused = _refusals(task, prepared, ways)
     answer = answer_of(task, prepared.limits, ways, refused, method="decomposition", before=before)
     later = later_bounds(task, prepared.limits, ways, crossed)
@@ -255,19 +255,19 @@ def _hopeless(task: PlacementTask, demand: Demand, limit: float) -> tuple[str, s
         assert demand.slo_p99_us is not None
         return (
             "slo",
-            f"Even on idle instances it takes up to {least_us / 1000:,.3g} ms at the 99th percentile;"
+            f"Even on idle instances, p99 latency is up to {least_us / 1000:,.3g} ms;"
             f" the target is {demand.slo_p99_us / 1000:,.3g} ms.",
         )
     for nf in demand.nfs:
         if nf.pinned_server and nf.pinned_server not in names:
-            return "pin", f"{nf.name} must run on {nf.pinned_server}, which is not at hand."
+            return "pin", f"{nf.name} is pinned to {nf.pinned_server}, which is not available."
         found = _too_much(task, demand, nf.name, nf.kind, limit)
         if found is not None:
             return found
     part = demand.bps / (1 if any(nf.kind.is_single for nf in demand.nfs) else task.buckets)
     widest = max(server.link_bps for server in task.servers)
     if part > widest:
-        return "link", f"It sends {part:,.0f} bit/s one way, and the widest link carries {widest:,.0f}."
+        return "link", f"The chain needs {part:,.0f} bit/s per direction; the fastest link has {widest:,.0f}."
     return None
 
 
@@ -279,17 +279,17 @@ def _too_much(
     if kind.is_single and load > limit:
         return (
             "single",
-            f"All packets of {name} share state, so one instance must take {demand.rate_pps:,.0f} packets/s;"
-            f" at most {limit:.0%} busy, as the target asks, it takes {most:,.0f}.",
+            f"All packets of {name} share state, so one instance must handle {demand.rate_pps:,.0f} packets/s;"
+            f" at the {limit:.0%} utilisation that the target allows, it handles {most:,.0f}.",
         )
     if load / task.buckets > limit:
         return (
             "capacity",
             f"One of {task.buckets} buckets of {name} is {demand.rate_pps / task.buckets:,.0f} packets/s;"
-            f" an instance at most {limit:.0%} busy takes {most:,.0f}.",
+            f" an instance at {limit:.0%} utilisation handles {most:,.0f}.",
         )
     if kind.cores > max(server.cores for server in task.servers):
-        return "capacity", f"An instance of {name} owns {kind.cores:g} cores, and no server has as many."
+        return "capacity", f"An instance of {name} needs {kind.cores:g} cores; no server has that many."
     return None
 
 
@@ -329,13 +329,17 @@ def _no_room(
             most = prepared.limits[number] * 1e6 / nf.kind.service_us
             return (
                 "single",
-                f"{nf.name} shares the state of {nf.kind.key} with other chains, so one instance must take all"
-                f" their packets; at most {prepared.limits[number]:.0%} busy it takes {most:,.0f} packets/s.",
+                f"{nf.name} shares the state of {nf.kind.key} with other chains, so one instance must handle all"
+                f" their packets; at {prepared.limits[number]:.0%} utilisation it handles {most:,.0f} packets/s.",
             )
-    left = "which leaves too little" if owned + needed > spare else "and what is left is in pieces too small"
+    left = (
+        "which leaves too little"
+        if owned + needed > spare
+        else "and the remaining capacity is too fragmented"
+    )
     return (
         "capacity",
-        f"With instances at most {prepared.limits[number]:.0%} busy it needs at least {needed:.2f} cores;"
+        f"At {prepared.limits[number]:.0%} utilisation the chain needs at least {needed:.2f} cores;"
         f" the admitted chains need {owned:,.1f} of {spare:,.1f}, {left}.",
     )
 

@@ -12,7 +12,7 @@ The objective, one term before the next: missed (weight of chains that are refus
 visit, summed over admitted chains; for a chain that is split, the mean over its packets), mean latency (over packets;
 what they spend in network functions and on the wire between servers), copies (instances that run).
 
-Source: brief, "Traffic-level parallelism". Deviation: copies are instances of network functions; the copies of
+Source: HybridSFC's traffic-level parallelism. Deviation: copies are instances of network functions; the copies of
 packets that a hybrid chain makes are its plan's and do not change with the placement.
 """
 

@@ -20,7 +20,7 @@ _ETHERNET_BYTES: Final = 14
 def cautions_of(chain: Chain) -> list[str]:
     """Return what to know, one sentence each; sizes are those of IP packets."""
     shared = [nf.name for nf in chain.nfs if nf.profile.state is StateScope.SHARED and chain.instances > 1]
-    words = f"Each instance of {', '.join(shared)} knows only its own connections: limits and tables are not shared."
+    words = f"Each instance of {', '.join(shared)} has its own state: rate limits and tables are not shared."
     return [*_direction(chain), *_sizes(chain), *([words] if shared else [])]
 
 
@@ -28,11 +28,11 @@ def _direction(chain: Chain) -> list[str]:
     """Say what replies miss that would mean something to them."""
     back = functions_back(chain)
     missed = [
-        f"{nf.name} does not {'translate them back' if nf.profile.writes & FIVE_TUPLE else 'filter them'}"
+        f"{nf.name} does not {'translate it' if nf.profile.writes & FIVE_TUPLE else 'filter it'}"
         for index, nf in enumerate(chain.nfs)
         if index not in back and (nf.profile.writes | nf.profile.dropped_by) & FIVE_TUPLE
     ]
-    where = "Replies pass by some functions" if back else "The chain is one way. Replies pass by it"
+    where = "Return traffic bypasses some NFs" if back else "Return traffic bypasses the chain"
     return [f"{where}: {', '.join(missed)}."] if missed else []
 
 
@@ -41,11 +41,11 @@ def _sizes(chain: Chain) -> list[str]:
     added, found = ADDED_BYTES * len(adding), []
     if chain.packet_bytes - _ETHERNET_BYTES + added > FABRIC_ROOM:
         found.append(
-            f"Packets of {chain.packet_bytes:g} bytes are lost: servers pass on at most {FABRIC_ROOM}."
+            f"Packets of {chain.packet_bytes:g} bytes are dropped: the fabric carries at most {FABRIC_ROOM}."
         )
     if adding:
         found.append(
-            f"Packets grow by {added} bytes in {', '.join(adding)}. Where links take {LINK_MTU} bytes, hosts may "
-            f"send at most {LINK_MTU - added}: set their MTU, or the MSS of TCP."
+            f"Packets grow by {added} bytes in {', '.join(adding)}. With a link MTU of {LINK_MTU}, hosts may "
+            f"send at most {LINK_MTU - added}: lower their MTU or TCP MSS."
         )
     return found

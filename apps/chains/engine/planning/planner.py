@@ -8,7 +8,7 @@ the 99th percentile. So no plan is ever predicted worse than the chain as it was
 A target for the 99th percentile that this plan misses is tried again without the margin, for times that do not vary,
 and with the sequential plan; the first that meets it wins. If none does, the answer is ``Infeasible`` with the closest.
 
-Source: brief, "From pairs to a hybrid chain", "Beneficial". Deviation: the 99th percentile is not minimised itself.
+Source: HybridSFC; the series-parallel search is ours. Deviation: the 99th percentile is not minimised itself.
 """
 
 import math
@@ -116,11 +116,11 @@ def _prepare(
             most = 1e6 / nf.service.mean_us
             return Infeasible(
                 "capacity",
-                f"{nf.name} takes {nf.service.mean_us:g} us per packet, so it can do {most:,.0f} packets/s,"
-                f" and the chain asks for {chain.rate_pps:,.0f}. More instances would share that.",
+                f"{nf.name} takes {nf.service.mean_us:g} us per packet, so it can handle {most:,.0f} packets/s,"
+                f" but the chain needs {chain.rate_pps:,.0f}. Add instances.",
             )
         if nf.pinned_server and nf.pinned_server not in names:
-            witness = f"{nf.name} must run on {nf.pinned_server}, which is not at hand."
+            witness = f"{nf.name} is pinned to {nf.pinned_server}, which is not available."
             return Infeasible("capacity", witness, _unpinned(chain, servers, constants, usage))
     room = room_of(chain, servers, usage)
     root = sequential_root(room)
@@ -145,14 +145,14 @@ def _no_room(
 ) -> Infeasible:
     """Return which limit leaves no plan at all: links, if the chain had a place without them, else cores."""
     if not servers:
-        return Infeasible("capacity", "There is no server at hand.")
+        return Infeasible("capacity", "No chain server is available.")
     wide = [replace(server, link_bps=math.inf) for server in servers]
     fast = hybridize(chain, wide, constants, usage=usage) if wide != list(servers) else None
     if fast is not None and not (isinstance(fast, Infeasible) and fast.kind == "capacity"):
         needed = chain.rate_pps * chain.packet_bytes * 8
         widest = max(servers, key=lambda server: server.link_bps)
         witness = (
-            f"{chain.name} brings {needed / 1e6:,.1f} Mbit/s into and out of every server on its way; the fastest"
+            f"{chain.name} needs {needed / 1e6:,.1f} Mbit/s at every server on its path; the fastest"
             f" link, {widest.name}'s, has {widest.link_bps / 1e6:,.1f} Mbit/s."
         )
         return Infeasible("link", witness, _best_of(fast))
@@ -162,7 +162,7 @@ def _no_room(
     shown = ", ".join(f"{name} {cores:.2f}" for name, cores in list(left.items())[:8])
     witness = (
         f"{chain.name} needs {total:.2f} cores at {chain.rate_pps:,.0f} packets/s, the most for {needs[0][1]}"
-        f" ({needs[0][0]:.2f}); free are {sum(left.values()):.2f} ({shown}{', ...' if len(left) > 8 else ''})."
+        f" ({needs[0][0]:.2f}); {sum(left.values()):.2f} are free ({shown}{', ...' if len(left) > 8 else ''})."
     )
     roomy = [replace(server, cores=math.inf) for server in servers]
     best = None
@@ -249,7 +249,7 @@ def _meet_target(plan: Plan, room: Room, costs: PlanningCost, target_us: float) 
             return other
         best = other
     witness = (
-        f"99 % of the packets shall be through {plan.chain.name} within {target_us / 1000:,.3f} ms; the best plan found"
+        f"The p99 latency target of {plan.chain.name} is {target_us / 1000:,.3f} ms; the best plan found"
         f" needs {best.prediction.p99_us / 1000:,.3f} ms at {plan.chain.rate_pps:,.0f} packets/s, {_slowest(best)}."
     )
     return Infeasible("slo", witness, best)
@@ -262,6 +262,4 @@ def _bound(plan: Plan, costs: PlanningCost) -> float:
 def _slowest(plan: Plan) -> str:
     """Return the part that takes longest, in words."""
     stage = max(plan.prediction.stages, key=lambda stage: stage.mean_us)
-    return (
-        f"{stage.mean_us / 1000:,.3f} ms of that on average in {stage.label} ({stage.utilization:.0%} busy)"
-    )
+    return f"{stage.mean_us / 1000:,.3f} ms of it on average in {stage.label} ({stage.utilization:.0%} utilisation)"

@@ -5,7 +5,7 @@ route of its bucket. Its bucket follows from what no function of the chain chang
 instances. How many buckets a route gets says ``traffic_split``: for the target of the chain if it has one, where a
 route counts as its slowest function; what is predicted of each route then has the last word.
 
-Source: brief, "Traffic-level parallelism".
+Source: HybridSFC's traffic-level parallelism.
 """
 
 import math
@@ -79,7 +79,7 @@ def plan_routes(
     if not by:
         changing = ", ".join(nf.name for nf in chain.nfs if nf.profile.writes & WORD_OF.keys())
         witness = (
-            f"{changing} may change all that tells replies which instance they need: there can be only one."
+            f"{changing} can rewrite all fields that map return traffic to an instance. Use one instance."
         )
         return Infeasible("split", witness)
     share = replace(chain, rate_pps=chain.rate_pps / chain.instances, slo_p99_us=None)
@@ -158,7 +158,7 @@ def _shared_out(chain: Chain, plans: Sequence[Plan], known: Known, by: tuple[str
     if worst.p99_us <= target_us:
         return plan
     witness = (
-        f"99 % of the packets shall be through {chain.name} within {target_us / 1000:,.3f} ms; with {chain.instances}"
+        f"The p99 latency target of {chain.name} is {target_us / 1000:,.3f} ms; with {chain.instances}"
         f" instances the slowest needs {worst.p99_us / 1000:,.3f} ms at {chain.rate_pps:,.0f} packets/s."
     )
     return Infeasible("slo", witness, plan)

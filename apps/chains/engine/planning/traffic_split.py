@@ -3,7 +3,7 @@
 ``optimal_split`` minimises the mean latency over M/M/1 instances; ``tail_split`` keeps a percentile on every instance.
 Rates are packets per second.
 
-Source: brief, "Traffic-level parallelism": lambda_k = mu_k - sqrt(mu_k) (sum mu - Lambda) / sum sqrt(mu), instances
+The optimum over M/M/1 queues is lambda_k = mu_k - sqrt(mu_k) (sum mu - Lambda) / sum sqrt(mu), instances
 with a negative share left out; P(T <= L) >= p on an M/M/1 queue means lambda_k <= mu_k - ln(1 / (1 - p)) / L.
 """
 
@@ -41,7 +41,7 @@ def optimal_split(mu_pps: Sequence[float], demand_pps: float) -> tuple[float, ..
     _check(mu_pps, demand_pps)
     capacity = math.fsum(mu_pps)
     if demand_pps >= capacity:
-        return Refused(f"{demand_pps:,.0f} packets/s are asked for, and the instances do {capacity:,.0f}.")
+        return Refused(f"The load is {demand_pps:,.0f} packets/s, but the instances handle {capacity:,.0f}.")
     rates = [0.0] * len(mu_pps)
     # The fastest instances carry load first, so those in use are a beginning of this order.
     order = sorted(range(len(mu_pps)), key=lambda index: -mu_pps[index])
@@ -74,8 +74,8 @@ def tail_split(
     capacity = math.fsum(most)
     if demand_pps > capacity:
         return Refused(
-            f"With {share:.0%} of the packets within {limit_s * 1000:g} ms the instances take at most"
-            f" {capacity:,.0f} packets/s, and {demand_pps:,.0f} are asked for."
+            f"With {share:.0%} of the packets within {limit_s * 1000:g} ms the instances handle at most"
+            f" {capacity:,.0f} packets/s, but the load is {demand_pps:,.0f}."
         )
     rates: dict[int, float] = {}
     left = list(range(len(mu_pps)))

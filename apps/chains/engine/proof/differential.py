@@ -199,7 +199,7 @@ def compare(
             continue
         if expected is None or found is None:
             who = "hybrid" if found is None else "sequential"
-            return Difference("drop", number, f"dropped by the {who} chain alone")
+            return Difference("drop", number, f"dropped only by the {who} chain")
         return Difference("bytes", number, f"sequential {expected.hex()}, hybrid {found.hex()}")
     for index, (left, right) in enumerate(zip(sequential.states, hybrid.states, strict=True)):
         if left != right and index not in ignored_states:

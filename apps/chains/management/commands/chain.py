@@ -27,30 +27,30 @@ class OptionError(InvalidInputError):
 class Command(BaseCommand):
     """Exit code 0: planned, equal, or written; 1: no plan, different, or a file that breaks a limit."""
 
-    help = "Plan, verify, export or place the chains in YAML files. See docs/chain-commands.md."
+    help = "Plan, verify, export or place the chains in YAML files. See docs/chains/commands.md."
     requires_system_checks: list[str] = []
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Declare the command's arguments."""
         actions = parser.add_subparsers(dest="action", required=True)
-        plan = actions.add_parser("plan", help="print the hybrid chain with its proof and figures")
+        plan = actions.add_parser("plan", help="print the hybrid chain and its predicted latency")
         verify = actions.add_parser(
-            "verify", help="run chain and plan side by side and compare every byte and state"
+            "verify", help="compare the plan's output and NF state with the sequential chain's"
         )
         for action in (plan, verify):
-            action.add_argument("file", type=Path, metavar="FILE.yml")
+            action.add_argument("file", type=Path, metavar="FILE.yml", help="chain file")
             action.add_argument("--json", action="store_true", help="print one JSON object")
         verify.add_argument(
             "--packets", type=int, default=None, help=f"random packets ({PACKETS_DEFAULT} by default)"
         )
-        verify.add_argument("--seed", type=int, default=1, help="seed of packets and schedules")
+        verify.add_argument("--seed", type=int, default=1, help="random seed for packets and schedules")
         verify.add_argument(
-            "--pcap", type=Path, default=None, help="a capture file instead of random packets"
+            "--pcap", type=Path, default=None, help="use this pcap file instead of random packets"
         )
         export = actions.add_parser("export", help="print the chain for another orchestrator")
-        export.add_argument("file", type=Path, metavar="FILE.yml")
-        export.add_argument("--format", choices=(*FORMATS, "openflow"), default="yaml")
-        export.add_argument("--path", type=int, default=1, help="service path ID in the rules of openflow")
+        export.add_argument("file", type=Path, metavar="FILE.yml", help="chain file")
+        export.add_argument("--format", choices=(*FORMATS, "openflow"), default="yaml", help="output format")
+        export.add_argument("--path", type=int, default=1, help="service path ID for --format openflow")
         place_arguments(actions.add_parser("place", help="place many chains on shared servers and instances"))
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -99,7 +99,7 @@ class Command(BaseCommand):
             for name, what, count in report.met:
                 self.stdout.write(f"{count:>8} {name}: {what}")
             if report.made_up:
-                self.stdout.write(f"played by their profiles: {', '.join(report.made_up)}")
+                self.stdout.write(f"simulated from their action profiles: {', '.join(report.made_up)}")
         if report.difference is not None:
             raise SystemExit(1)
 
@@ -110,12 +110,12 @@ class Command(BaseCommand):
                 raise OptionError("--packets", f"must be from 1 to {PACKETS_MAX}")
             return random_packets(planned.chain, count, options["seed"])
         if options["packets"] is not None:
-            raise OptionError("--packets", "must be left out with --pcap")
+            raise OptionError("--packets", "cannot be combined with --pcap")
         try:
             with options["pcap"].open("rb") as capture:
                 packets = list(read_pcap(capture))
             if not packets:
-                raise InvalidInputError("", "must hold packets: of none nothing can be said")
+                raise InvalidInputError("", "must contain at least one packet")
             return packets
         except InvalidInputError as error:
             raise OptionError("--pcap", error.limit) from error
