@@ -88,9 +88,11 @@ def nftables_check(params: Mapping[str, Any]) -> None:
     try:
         listing = _loaded(Nftables(params))
     except ProgramMissingError as error:
-        raise InvalidInputError("type", "needs nft on this server: install nftables there") from error
+        raise InvalidInputError("type", "needs nft on this server: install nftables") from error
     except CommandTimeoutError as error:
-        raise InvalidInputError("params.ruleset", "takes nft too long to load: make it smaller") from error
+        raise InvalidInputError(
+            "params.ruleset", "timed out while loading: use a smaller rule set"
+        ) from error
     except OSError as error:
         reason = error.reason if isinstance(error, CommandError) else str(error)
         raise InvalidInputError("params.ruleset", nft_words(reason)) from error
@@ -144,7 +146,7 @@ class Ngrep:
     def figures(self) -> Figures:
         """Return in how many packets it found the pattern."""
         if self._process.poll() is not None:
-            raise ChildProcessError("ngrep ended")
+            raise ChildProcessError("ngrep exited")
         return {"found": self._found}
 
 
@@ -162,9 +164,9 @@ def ngrep_check(params: Mapping[str, Any]) -> None:
         try:
             run_command(["ngrep", "-q", "-R", "-I", str(path), "--", pattern])
         except ProgramMissingError as error:
-            raise InvalidInputError("type", "needs ngrep on this server: install ngrep there") from error
+            raise InvalidInputError("type", "needs ngrep on this server: install ngrep") from error
         except CommandTimeoutError as error:
-            raise InvalidInputError("params.pattern", "takes ngrep too long to read") from error
+            raise InvalidInputError("params.pattern", "timed out while ngrep compiled it") from error
         except CommandError as error:
             # As grep does, it fails where it finds nothing; what it looks for is then its last word.
             said = error.reason.splitlines()[-1]
@@ -178,7 +180,7 @@ def nft_words(said: str) -> str:
     >>> nft_words("/dev/stdin:2:7-9: Error: syntax error, unexpected dport\\n  tcp dprt\\n")
     'line 2, column 7: syntax error, unexpected dport (nft)'
     """
-    first = said.strip().splitlines()[0] if said.strip() else "refused without a word"
+    first = said.strip().splitlines()[0] if said.strip() else "rejected without an error message"
     return _WHERE.sub(r"line \1, column \2: ", first, count=1)[:300] + " (nft)"
 
 

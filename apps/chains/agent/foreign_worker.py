@@ -270,5 +270,5 @@ def _tell_figures(end: socket.socket, program: Program, proxy: Proxy, known: Fig
             logger.warning("%s", error)
             os._exit(1)
         except OSError:
-            logger.warning("the foreign program does not say what it saw", exc_info=True)
+            logger.warning("cannot read the counters of the third-party program", exc_info=True)
         time.sleep(FIGURES_EVERY_S)

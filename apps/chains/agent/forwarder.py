@@ -171,7 +171,8 @@ class Forwarder:
             except InvalidInputError as problem:
                 error = [problem.field, problem.limit]
             except OSError as problem:
-                error = ["fabric", f"the device cannot use it: {problem}"]
+                names = (message["spec"].get(key) for key in ("ingress", "egress", "fabric"))
+                error = ["", f"cannot use one of the interfaces {', '.join(filter(None, names))}: {problem}"]
             self._tell({"state": self._state()})
             self._tell({"applied": message["number"], "error": error})
 

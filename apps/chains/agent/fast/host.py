@@ -200,7 +200,7 @@ class FunctionHost:
             self._hear(message[:1], message[9:], *_WORD.unpack(message[1:9]))
         self.take_out()
         if not message:
-            self.died("its process ended")
+            self.died("its process exited")
 
     def _message(self) -> bytes:
         """Return what the process says; one byte when it only wants to be looked at, none when it has ended."""
@@ -263,7 +263,7 @@ class FunctionHost:
         if done != self._seen_done or done == self.word(TAIL) or not self.is_ready:
             self._seen_done, self._moved_s = done, now_s
         elif now_s - self._moved_s > STILL_S:
-            self.died("it stood still")
+            self.died("it was unresponsive")
         if self.restart_at_s is not None and now_s >= self.restart_at_s:
             self.open()
 

@@ -35,7 +35,7 @@ one such branch at most, which is the base of the merge. By (1) to (3) and induc
 function sees what it would see in the sequential chain, in the same order, since all hops keep order; so its
 state and its writes are equal, and by (2) with "who reads the output" as j, so is the output.
 
-Source: the brief's order rules, after NFP (SIGCOMM 2017), section 4. Deviation: the starred cell, the TTL rule and the
+Source: the order rules of NFP (SIGCOMM 2017), section 4. Deviation: the starred cell, the TTL rule and the
 limits of advisory state are ours.
 """
 
@@ -74,14 +74,14 @@ FIELD_WORDS: Final[dict[Field, str]] = {
 }
 
 FLAG_WORDS: Final[dict[Flag, str]] = {
-    Flag.TERMINATES: "ends connections and opens its own: what leaves it are not the packets that came in",
-    Flag.GENERATES: "makes packets of its own, and no other branch would have them",
-    Flag.BUFFERS: "holds packets back and joins them, so packets do not come out one for one",
-    Flag.DELAYS: "delays packets: whoever comes after it must see the delayed times",
-    Flag.TIME_DEPENDENT: "acts on when packets arrive, and beside others they would arrive at other times",
-    Flag.RANDOM: "acts at random: two runs cannot be shown to be equal",
+    Flag.TERMINATES: "terminates connections, so its output packets differ from its input packets",
+    Flag.GENERATES: "generates packets that other branches would not see",
+    Flag.BUFFERS: "buffers and combines packets, so input and output do not correspond",
+    Flag.DELAYS: "delays packets, and later NFs must see the delayed timing",
+    Flag.TIME_DEPENDENT: "depends on packet timing, which parallel execution would change",
+    Flag.RANDOM: "is nondeterministic, so equivalence cannot be verified",
     Flag.NOT_FIFO: "may reorder packets, and a merge relies on their order",
-    Flag.L2_REWRITE: "rewrites link addresses, which every hop between servers changes as well",
+    Flag.L2_REWRITE: "rewrites MAC addresses, which also change at every hop between servers",
 }
 
 
@@ -129,9 +129,7 @@ class _Pair:
             kind, means = VerdictKind.COPY_FULL, "a full copy"
         else:
             kind, means = VerdictKind.COPY_HEADER, "a copy of the headers"
-        return Verdict(
-            kind, rule, fields, _sentence(f"{reason}; with {means} for one of them both can run at once")
-        )
+        return Verdict(kind, rule, fields, _sentence(f"{reason}; with {means} they can run in parallel"))
 
     def is_advice_enough(self) -> bool:
         """Whether letting the second see more packets than it should leaves the output as it is."""
@@ -162,17 +160,17 @@ def _shared_state(pair: _Pair) -> Verdict | None:
     name = pair.first.shared_state
     if not name or name != pair.second.shared_state:
         return None
-    return pair.no("shared_state", f'{pair.a} and {pair.b} share "{name}", and who comes first matters to it')
+    return pair.no("shared_state", f'{pair.a} and {pair.b} share "{name}", which depends on their order')
 
 
 def _drop_first(pair: _Pair) -> Verdict | None:
     if not pair.first.drops:
         return None
     if not (pair.output_only or pair.is_state_advisory):
-        reason = f"{pair.a} may drop packets, and {pair.b} would see and count packets that it must never get"
+        reason = f"{pair.a} may drop packets, and {pair.b} must not see or count those"
         return pair.no("drop_state", reason)
     if not pair.is_advice_enough():
-        reason = f"{pair.a} may drop packets, and {pair.b} remembers them and acts on it, so its output would change"
+        reason = f"{pair.a} may drop packets, and {pair.b} would keep state for them that changes its output"
         return pair.no("drop_state_output", reason)
     return None
 
@@ -183,12 +181,12 @@ def _structure_first(pair: _Pair) -> Verdict | None:
         return None
     does = "adds or removes headers or bytes"
     if Field.IP_PROTO in pair.first.writes:
-        does = "rewrites the protocol, which says what all bytes behind it mean"
+        does = "rewrites the protocol, which determines how later bytes are parsed"
     if pair.second.changes_structure:
         return pair.no("structure_structure", f"{pair.a} {does}, and {pair.b} changes the structure as well")
     if fields or decrements_ttl(pair.second):
         fields = fields or _TTL
-        reason = f"{pair.a} {does}, and {pair.b} works on the {field_words(fields)} of what comes out"
+        reason = f"{pair.a} {does}, and {pair.b} works on the {field_words(fields)} of the result"
         return pair.no("structure_first", reason, fields)
     return None
 
@@ -201,7 +199,7 @@ def _ttl(pair: _Pair) -> Verdict | None:
         second and Field.IP_TTL in writes_of(pair.first)
     ):
         reason = (
-            f"one of {pair.a} and {pair.b} sets the TTL and the other decrements it, so the order decides"
+            f"one of {pair.a} and {pair.b} sets the TTL and the other decrements it, so the order matters"
         )
         return pair.no("ttl_write", reason, _TTL)
     return None
@@ -237,7 +235,7 @@ def _read_write(pair: _Pair) -> Verdict | None:
     if not fields:
         return None
     return pair.copy(
-        "read_write", f"{pair.b} rewrites the {field_words(fields)} that {pair.a} must see before", fields
+        "read_write", f"{pair.b} rewrites the {field_words(fields)} that {pair.a} must read unchanged", fields
     )
 
 
@@ -245,7 +243,7 @@ def _ttl_both(pair: _Pair) -> Verdict | None:
     if not (decrements_ttl(pair.first) and decrements_ttl(pair.second)):
         return None
     return pair.copy(
-        "ttl_both", f"{pair.a} and {pair.b} both decrement the TTL, and the merge adds that up", _TTL
+        "ttl_both", f"{pair.a} and {pair.b} both decrement the TTL, and the merge applies both", _TTL
     )
 
 
@@ -255,7 +253,7 @@ def _structure_second(pair: _Pair) -> Verdict | None:
     fields = reads_of(pair.first) | pair.first.writes
     if fields or decrements_ttl(pair.first):
         fields = fields or _TTL
-        reason = f"{pair.b} adds or removes headers or bytes, and {pair.a} needs the packet as it was before"
+        reason = f"{pair.b} adds or removes headers or bytes, and {pair.a} needs the original packet"
         return pair.copy("touch_structure", reason, fields)
     return None
 
@@ -264,7 +262,7 @@ def _independent(pair: _Pair) -> Verdict:
     if pair.first.drops:
         reason = f"{pair.a} may drop packets that {pair.b} sees: its state is advisory, or only output counts"
         return Verdict(VerdictKind.OK, "drop_advisory", _NONE, _sentence(reason))
-    reason = f"neither of {pair.a} and {pair.b} writes what the other one uses"
+    reason = f"neither {pair.a} nor {pair.b} writes a field that the other uses"
     return Verdict(VerdictKind.OK, "independent", _NONE, _sentence(reason))
 
 

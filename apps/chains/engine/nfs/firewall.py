@@ -30,9 +30,9 @@ class Rule:
     is_allowing: bool
 
 
-_KNOWN: Final = Rule("flows allowed before, and replies", ANY, True)
-_STRAY: Final = Rule("ICMP errors about no allowed flow: deny", ANY, False)
-_HIDDEN: Final = Rule("ports cannot be read: deny", ANY, False)
+_KNOWN: Final = Rule("established flows", ANY, True)
+_STRAY: Final = Rule("unrelated ICMP errors: deny", ANY, False)
+_HIDDEN: Final = Rule("unreadable ports: deny", ANY, False)
 
 
 class Firewall(FlowFunction):

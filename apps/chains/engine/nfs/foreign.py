@@ -34,16 +34,16 @@ def nftables_ruleset(params: Mapping[str, object]) -> str:
     >>> nftables_ruleset({"ruleset": "include \\"/etc/shadow\\""})
     Traceback (most recent call last):
     ...
-    nfvportal.lib.errors.InvalidInputError: params.ruleset: must not contain "include": rules come from here alone
+    nfvportal.lib.errors.InvalidInputError: params.ruleset: must not contain "include" statements
     """
     settings = Settings(params, "params", ("ruleset",))
     text = settings.text("ruleset", RULESET_BYTES_MAX)
     if len(text.encode()) > RULESET_BYTES_MAX:
         settings.refuse("ruleset", f"must be at most {RULESET_BYTES_MAX} bytes")
     if _CONTROL.search(text):
-        settings.refuse("ruleset", "must be plain text; of control characters only tabs and line ends")
+        settings.refuse("ruleset", "must not contain control characters other than tabs and newlines")
     if _INCLUDE.search(text):
-        settings.refuse("ruleset", 'must not contain "include": rules come from here alone')
+        settings.refuse("ruleset", 'must not contain "include" statements')
     if _FLAGS.search(text):
         settings.refuse("ruleset", "must not have tables with the flag owner or dormant")
     if not re.search(r"\btable\s+bridge\b", text):

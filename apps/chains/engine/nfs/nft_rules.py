@@ -71,7 +71,7 @@ def ruleset_check(listing: Mapping[str, Any]) -> None:
     base_count = 0
     for kind, row in _rows(listing):
         if row.get("family", "bridge") != "bridge":
-            _refuse(f"must have tables of the family bridge only, not {row['family']}: packets pass a bridge")
+            _refuse(f"must have tables of the family bridge only, not {row['family']}")
         if kind == "chain" and "hook" in row:
             _check_chain(row)
             base_count += 1
@@ -158,39 +158,37 @@ def _check_expression(value: object) -> None:
 def _check_payload(body: Mapping[str, Any]) -> None:
     protocol, field = str(body.get("protocol", "")), str(body.get("field", ""))
     if not protocol:
-        _refuse("must not match raw bytes (@...): name a header field, so that it is known which")
+        _refuse("must not match raw bytes (@...): use a named header field")
     allowed = FIELDS.get(protocol, frozenset())
     if field not in allowed:
         words = ", ".join(sorted(allowed)) or "nothing"
-        _refuse(f"must not match {protocol} {field}; of {protocol} it may match {words}")
+        _refuse(f"must not match {protocol} {field}; allowed {protocol} fields: {words}")
 
 
 def _check_set(row: Mapping[str, Any]) -> None:
     flags = row.get("flags", [])
     names = {flags} if isinstance(flags, str) else set(flags)
     if names - {"constant", "interval"} or "timeout" in row or "gc-interval" in row:
-        _refuse(
-            f"must not have sets that time out or that rules fill (set {row['name']}): the clock would decide"
-        )
+        _refuse(f"must not have dynamic sets or sets with timeouts (set {row['name']})")
 
 
 def _instead(key: str) -> str:
-    return " (the length: ip length)" if key == "length" else ""
+    return " (use ip length instead)" if key == "length" else ""
 
 
 def _reason(name: str) -> str:
     """Say why a word of nft is not allowed, for operators."""
     if name in ("limit", "quota", "last", "time", "hour", "day", "meter"):
-        return "what it does depends on the machine's clock or on all packets before"
+        return "it depends on the clock or on earlier packets"
     if name in ("ct", "ct helper", "ct timeout", "flow"):
-        return "connection tracking forgets by the machine's clock, and checks checksums over the payload"
+        return "connection tracking depends on the clock and on payload checksums"
     if name in ("numgen", "jhash", "symhash"):
-        return "what it does is random"
+        return "its result is random"
     if name in ("mangle", "snat", "dnat", "masquerade", "redirect", "notrack", "secmark"):
-        return "the profile says that nothing is written"
+        return "the action profile allows no writes"
     if name in ("reject", "tproxy", "synproxy", "queue", "dup", "fwd", "log"):
-        return "packets would be made, sent elsewhere or kept"
-    return "only what is known to depend on the packet's headers alone is allowed"
+        return "it would generate, redirect or store packets"
+    return "only stateless header matches are allowed"
 
 
 def _refuse(limit: str) -> NoReturn:

@@ -10,7 +10,7 @@ one; the analysis allows one such branch. Else the base is a branch that holds t
 field the branch with the last writer in chain order has the word: an overlay, unless that is the base. TTLs are
 decremented in all branches alike, so what the others took off is subtracted from the TTL that the result starts with.
 
-Source: brief, "Merge" and "Beneficial" (one copy on the wire per server, merge locally, then globally).
+Source: HybridSFC's mirror and merge (one copy on the wire per server, merge locally, then globally).
 """
 
 from collections.abc import Iterator, Sequence

@@ -15,7 +15,7 @@ branch as well), and makes every fate independent of who was first. What arrives
 of order in its branch, is ``late`` and ignored. Ids never come back: who carries them in fewer bits widens them
 first.
 
-Source: the brief, "Merge". Deviation: fields are taken from declared write sets in chain order; combining differences
+Source: HybridSFC's merge. Deviation: fields are taken from declared write sets in chain order; combining differences
 by XOR is wrong when two network functions write one field.
 """
 

@@ -22,7 +22,8 @@ runs wholly on the home or wholly away from it; if all are on one server, that i
 away on one and the same server go there as one or each by itself, whichever counts less (the table sends them
 as one; the norm takes the constant hops of several for varying ones).
 
-Source: HybridSFC (parallelise only where it is beneficial). Deviation: the p-norm in place of the maximum, the home of a block; both ours.
+Source: HybridSFC (parallelise only where it is beneficial).
+Deviation: the p-norm in place of the maximum, the home of a block; both ours.
 """
 
 import math

@@ -15,7 +15,8 @@ Two dependences are corrected for, since both decide what parallelism gains:
   were Poisson (Jackson). Between the two the wait is interpolated by the scv.
 
 Source: Pollaczek-Khinchine; Nelson and Tantawi, "Approximate analysis of fork/join synchronization in parallel queues",
-IEEE ToC 1988 (formula from a secondary source). Deviation: the scaling for other than equal exponential branches and the
+IEEE ToC 1988 (formula from a secondary source).
+Deviation: the scaling for other than equal exponential branches and the
 interpolation in series are ours; tests compare both with simulation.
 """
 
