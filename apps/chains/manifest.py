@@ -21,6 +21,16 @@ MANIFEST = AppManifest(
     pages="apps.chains.urls",
     api="apps.chains.api.urls",
     navigation=[NavItem("Chains", "/chains/", key="c")],
+    first_steps=[
+        NavItem("Add a classifier", "/chains/classifiers/add/"),
+        NavItem("Add a chain server", "/chains/servers/add/"),
+    ],
+    tile="apps.chains.overview:tile",
+    site_sections=("apps.chains.overview:site_chains",),
+    search={
+        "Chains": "apps.chains.overview:search_chains",
+        "NF types": "apps.chains.overview:search_nf_types",
+    },
     shortcuts={
         "Ctrl+Z Ctrl+Shift+Z": "undo and redo an edit",
         "Ctrl+S": "save the chain",

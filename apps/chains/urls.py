@@ -9,6 +9,10 @@ urlpatterns = [
     path("new/", views.new, name="chain-new"),
     path("catalogue/", views.catalogue, name="chain-catalogue"),
     path("placement/", views.placement, name="chain-placement"),
+    # Two segments, so that these hide no chain's page.
+    path("fabric/devices/", views.devices, name="chain-devices"),
+    path("servers/add/", views.server_add, name="chain-server-add"),
+    path("classifiers/add/", views.classifier_add, name="chain-classifier-add"),
     path("plans/<int:plan_id>/", views.plan, name="chains-plan"),
     path("<slug:name>/", views.chain, name="chain"),
 ]

@@ -43,7 +43,7 @@ export const trace = (name) => call("POST", `${chainPath(name)}trace/`);
 export const apply = (planId) => call("POST", `${BASE}/plans/${part(planId)}/apply/`);
 export const verify = (planId) => call("POST", `${BASE}/plans/${part(planId)}/verify/`);
 export const planGet = (planId) => call("GET", `${BASE}/plans/${part(planId)}/`);
-export const plansOf = async (name) => rowsOf(await call("GET", `${BASE}/plans/?chain=${part(name)}`));
+export const plansOf = async (name) => rowsOf(await call("GET", `${BASE}/plans/?chain=${part(name)}&page_size=200`));
 
 export const place = (body) => call("POST", `${BASE}/placements/`, body);
 export const placements = async () => rowsOf(await call("GET", `${BASE}/placements/?page_size=20`));

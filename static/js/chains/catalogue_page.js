@@ -1,13 +1,17 @@
 // The catalogue: what each type of network function does, in words; operators add types of their own.
 
 import { find, findAll, make, setText, stateChip } from "../dom.js";
+import { Filter } from "../filter.js";
 import { openLive } from "../live_status.js";
 import { ProblemError, failureWords } from "../rest.js";
 import { nfTypeChange, nfTypeCreate, nfTypeDelete, nfTypes } from "./api.js";
 import { numberOf } from "./model.js";
-import { FIELDS, FLAGS, MEASURED, STATES, duration, fieldWords, flagWords } from "./words.js";
+import { FIELDS, FLAGS, MEASURED, STATES, duration, fieldWords } from "./words.js";
 
 const canOperate = find("#catalogue").dataset.canOperate === "true";
+const filter = new Filter(show);
+const SORTERS = { type: (type) => type.title, runs: (type) => Number(!type.can_run), service: (type) => type.service.mean_us };
+let types = [];
 let edited = null;
 
 function fail(what, error, holder = find("#failure")) {
@@ -15,14 +19,14 @@ function fail(what, error, holder = find("#failure")) {
   holder.replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", what), rows.length ? make("ul", { class: "errorlist" }, ...rows) : make("span", null, failureWords(error))));
 }
 
-function headersOf(profile) {
-  const words = [profile.adds_header && "adds a header", profile.removes_header && "removes a header"].filter(Boolean);
-  return words.join(", ") || "–";
+function propertiesOf(profile) {
+  const state = profile.shared_state ? `${STATES[profile.state]} (${profile.shared_state})` : STATES[profile.state];
+  return [state, profile.adds_header && "adds a header", profile.removes_header && "removes a header", ...profile.flags.map((flag) => FLAGS[flag] ?? flag)].filter(Boolean).join(", ");
 }
 
 function dropsOf(profile) {
   if (!profile.drops) return "never";
-  return `by ${profile.drop_reads.length ? fieldWords(profile.drop_reads) : "anything"}`;
+  return profile.drop_reads.length ? `by ${fieldWords(profile.drop_reads)}` : "yes";
 }
 
 function actions(type) {
@@ -34,19 +38,26 @@ function actions(type) {
 
 function rowOf(type) {
   const { profile, service } = type;
+  const small = (...children) => make("td", { class: "small" }, ...children);
   return make("tr", { "data-type": type.slug },
     make("th", { scope: "row" }, make("div", null, type.title), make("code", { class: "small soft" }, type.slug), type.is_builtin ? "" : make("div", null, make("span", { class: "tag" }, "custom"))),
-    make("td", null, fieldWords(profile.reads)), make("td", null, fieldWords(profile.writes)), make("td", null, headersOf(profile)), make("td", null, dropsOf(profile)),
-    make("td", null, flagWords(profile.flags)), make("td", null, profile.shared_state ? `${STATES[profile.state]}; shares ${profile.shared_state}` : STATES[profile.state] ?? profile.state),
-    make("td", { class: "figure" }, duration(service.mean_us), make("div", { class: "small soft" }, `scv ${service.scv}${service.is_waiting ? ", waits" : ""}`)),
-    make("td", null, type.can_run ? stateChip("ok", "yes") : stateChip("unknown", "plan only")), make("td", { class: "small" }, type.provenance || "–"), make("td", null, actions(type)));
+    make("td", null, type.can_run ? stateChip("ok", "runs") : stateChip("idle", "model only")),
+    small(type.description || "–", type.provenance ? make("div", { class: "soft" }, `Profile: ${type.provenance}`) : ""),
+    small(fieldWords(profile.reads)), small(fieldWords(profile.writes)), small(dropsOf(profile)), small(propertiesOf(profile)),
+    make("td", { class: "figure" }, duration(service.mean_us), make("div", { class: "small soft" }, `SCV ${service.scv}${service.is_waiting ? ", waits" : ""}`)),
+    make("td", null, actions(type)));
+}
+
+function show() {
+  const textOf = (type) => `${type.slug} ${type.title} ${type.description} ${type.can_run ? "runs" : "model only"}`;
+  find("#types").replaceChildren(...filter.apply(types, textOf, SORTERS).map(rowOf));
 }
 
 async function load() {
   try {
-    const types = await nfTypes();
-    find("#types").replaceChildren(...types.map(rowOf));
-    setText(find("#types-empty"), "The catalogue is empty.");
+    types = await nfTypes();
+    show();
+    setText(find("#types-empty"), "No NF types.");
     find("#types-empty").hidden = types.length > 0;
   } catch (error) {
     fail("Not loaded", error);
@@ -74,10 +85,10 @@ function fillForm(type) {
   const text = { slug: type.slug, name: type.title, provenance: type.provenance, description: type.description, mean: service.mean_us, scv: service.scv, shared: profile.shared_state };
   for (const [name, value] of Object.entries(text)) find(`#type-${name}`).value = value;
   find("#type-state").replaceChildren(...Object.entries(STATES).map(([value, words]) => make("option", { value, selected: value === profile.state }, words)));
-  find("#type-switches").replaceChildren(check("drops", "", "may drop packets", profile.drops), check("adds_header", "", "adds a header", profile.adds_header), check("removes_header", "", "removes a header", profile.removes_header), check("is_waiting", "", "waits instead of using a core", service.is_waiting));
+  find("#type-switches").replaceChildren(check("drops", "", "may drop packets", profile.drops), check("adds_header", "", "adds a header", profile.adds_header), check("removes_header", "", "removes a header", profile.removes_header), check("is_waiting", "", "waits without using CPU", service.is_waiting));
   find("#type-flags").replaceChildren(...Object.entries(FLAGS).map(([value, words]) => check("flags", value, words, profile.flags.includes(value))));
   find("#type-fields").replaceChildren(...Object.entries(FIELDS).map(([field, words]) => make("tr", null, make("th", { scope: "row" }, words),
-    ...["reads", "writes", "drop_reads"].map((name) => make("td", null, name === "writes" && MEASURED.includes(field) ? "" : make("input", { type: "checkbox", "data-name": name, value: field, checked: profile[name].includes(field), "aria-label": `${words}: ${name.replace("drop_reads", "drops by it")}` }))))));
+    ...["reads", "writes", "drop_reads"].map((name) => make("td", null, name === "writes" && MEASURED.includes(field) ? "" : make("input", { type: "checkbox", "data-name": name, value: field, checked: profile[name].includes(field), "aria-label": `${words}: ${name.replace("drop_reads", "drop criterion")}` }))))));
 }
 
 // Until somebody says what a type does, it may do anything.
@@ -116,9 +127,9 @@ async function submit() {
       return;
     }
     const { current } = error.problem;
-    const take = make("button", { class: "button button-small", type: "button", onclick: () => open(current) }, "Show theirs");
-    const keep = make("button", { class: "button button-small", type: "button", onclick: () => { edited = current; submit(); } }, "Save mine over it");
-    find("#type-failure").replaceChildren(make("div", { class: "notice", "data-level": "warning" }, stateChip("warning", "changed by somebody else"), make("span", null, `${current.updated_by || "Somebody"} saved version ${current.version}. What you typed is still here.`), take, keep));
+    const take = make("button", { class: "button button-small", type: "button", onclick: () => open(current) }, "Load their version");
+    const keep = make("button", { class: "button button-small", type: "button", onclick: () => { edited = current; submit(); } }, "Overwrite");
+    find("#type-failure").replaceChildren(make("div", { class: "notice", "data-level": "warning" }, stateChip("warning", "edit conflict"), make("span", null, `${current.updated_by || "Another user"} saved version ${current.version}. Your changes are kept.`), take, keep));
   }
 }
 

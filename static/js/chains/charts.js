@@ -22,7 +22,7 @@ export function showSpread(holder, newest, plan, sloMs) {
   const place = (us) => (typeof us === "number" && us > 0 ? Math.log2(us) - 0.5 : null);
   const layout = baseLayout();
   layout.bargap = 0.08;
-  Object.assign(layout.xaxis, { tickvals: shown.map((bin) => bin.index - 0.5), ticktext: shown.map((bin) => binWords(bin.index)), title: { text: "latency through the chain" }, showgrid: false });
+  Object.assign(layout.xaxis, { tickvals: shown.map((bin) => bin.index - 0.5), ticktext: shown.map((bin) => binWords(bin.index)), title: { text: "chain latency" }, showgrid: false });
   Object.assign(layout.yaxis, { title: { text: "packets" }, rangemode: "tozero" });
   const lines = [...line(place(plan?.prediction.p50_us), "predicted p50", "dot", token("--accent"), 0.86), ...line(place(plan?.prediction.p99_us), "predicted p99", "dash", token("--accent"), 0.72), ...line(place(sloMs === null ? null : sloMs * 1000), "target", "solid", token("--bad"), 1)];
   layout.shapes = lines.map((each) => each.shape);
@@ -61,7 +61,7 @@ export function showHistory(holder, history, sloMs) {
   layout.hovermode = "x unified";
   const highest = Math.max(...history.map((point) => point.latency_us_p99 ?? 0), 0) / 1000;
   const isNear = sloMs !== null && sloMs <= highest * 4;
-  if (sloMs !== null && !isNear) layout.annotations = [{ xref: "paper", yref: "paper", x: 1, y: 1, xanchor: "right", yanchor: "top", showarrow: false, text: `target ${sloMs} ms: far above` }];
+  if (sloMs !== null && !isNear) layout.annotations = [{ xref: "paper", yref: "paper", x: 1, y: 1, xanchor: "right", yanchor: "top", showarrow: false, text: `target ${sloMs} ms (off scale)` }];
   if (isNear) layout.shapes = [{ type: "line", xref: "paper", x0: 0, x1: 1, y0: sloMs, y1: sloMs, line: { color: token("--bad"), width: 1.5, dash: "dash" } }];
   const times = history.map((point) => stamp(point.at_s));
   const curve = (name, key, colour, dash) => ({ type: "scatter", mode: "lines", name, x: times, y: history.map((point) => (typeof point[key] === "number" ? point[key] / 1000 : null)), line: { color: colour, width: 2, dash }, hovertemplate: `${name} %{y:.2f} ms<extra></extra>` });

@@ -2,6 +2,7 @@
 
 import { find, findAll, make, setData, setText, stateChip } from "../dom.js";
 import { failureWords } from "../rest.js";
+import { reveal } from "../tabs.js";
 import { Advisor } from "./advisor.js";
 import { EditHistory, NFS_MAX, addNf, draftOf, isSame, moveNf, problemsOf, removeNf } from "./model.js";
 import { showPairs } from "./pairs.js";
@@ -73,7 +74,7 @@ export class Editor {
       return;
     }
     const merge = make("button", { class: "button button-small", type: "button", onclick: () => this.mergeNow(chain) }, "Merge now");
-    this.tell("warning", "changed by somebody else", `${chain.updated_by || "Somebody"} saved version ${chain.version} meanwhile. Your changes are kept; saving asks how to merge.`, merge);
+    this.tell("warning", "edit conflict", `${chain.updated_by || "Another user"} saved version ${chain.version}. Your changes are kept; you can merge them when you save.`, merge);
   }
 
   offerKept() {
@@ -84,7 +85,7 @@ export class Editor {
       this.isOffering = false;
       if (kept.version !== null && kept.version !== this.version) this.history.markSaved(kept.base);
       this.version = kept.version ?? this.version;
-      this.history.push(kept.draft, "unsaved changes taken back");
+      this.history.push(kept.draft, "unsaved changes restored");
       this.clearNotice();
       this.changed();
     };
@@ -93,7 +94,7 @@ export class Editor {
       keptDrafts.set(this.name, null);
       this.clearNotice();
     };
-    this.tell("info", "unsaved changes", "This browser kept changes that were not saved.", make("button", { class: "button button-small", type: "button", onclick: take }, "Take them back"), make("button", { class: "button button-small", type: "button", onclick: drop }, "Throw away"));
+    this.tell("info", "unsaved changes", "This browser has unsaved changes to this chain.", make("button", { class: "button button-small", type: "button", onclick: take }, "Restore changes"), make("button", { class: "button button-small", type: "button", onclick: drop }, "Discard"));
   }
 
   edit(draft, words, foldKey = null) {
@@ -118,7 +119,7 @@ export class Editor {
     const { name } = draft.nfs[index];
     if (this.selected >= index) this.selected += 1;
     this.edit(draft, `${name} added`);
-    say(`${name} added as number ${index + 1}.`);
+    say(`${name} added at position ${index + 1}.`);
   }
 
   move(from, to) {
@@ -129,7 +130,7 @@ export class Editor {
     this.selected = draft.nfs.findIndex((nf) => nf.name === chosen);
     this.edit(draft, `${name} moved`);
     this.strip.focus(name);
-    say(`${name} is now number ${draft.nfs.findIndex((nf) => nf.name === name) + 1}.`);
+    say(`${name} moved to position ${draft.nfs.findIndex((nf) => nf.name === name) + 1}.`);
   }
 
   remove(index) {
@@ -141,7 +142,7 @@ export class Editor {
     const next = draft.nfs[Math.min(index, draft.nfs.length - 1)];
     if (next) this.strip.focus(next.name);
     else find("#palette-search").focus();
-    say(`${name} removed. Undo brings it back.`);
+    say(`${name} removed.`);
   }
 
   select(index) {
@@ -159,7 +160,7 @@ export class Editor {
   redo() {
     const words = this.history.redoWords;
     if (!this.history.redo()) return;
-    this.afterTravel(`Done again: ${words}.`);
+    this.afterTravel(`Redone: ${words}.`);
   }
 
   afterTravel(words) {
@@ -175,7 +176,7 @@ export class Editor {
     else if (!this.isOffering) keptDrafts.set(this.name, null);
     this.show();
     const wrong = this.problems().filter((problem) => problem.field !== "name");
-    if (wrong.length) this.advisor.refuse(this.draft.nfs.length ? "" : "Draw a chain: its pairs, its hybrid form and its latency show here at once.");
+    if (wrong.length) this.advisor.refuse(this.draft.nfs.length ? "" : "Add a network function to see the predicted latency.");
     else this.advisor.ask(this.draft);
   }
 
@@ -200,7 +201,7 @@ export class Editor {
     const shown = isDirty || this.version !== null ? problems : [];
     find("#problems").replaceChildren(...shown.slice(0, 8).map((problem) => make("li", { "data-problem": problem.field }, make("code", null, problem.field || "chain"), ` ${problem.words}`)));
     find("#save").disabled = this.isSaving || !isDirty || problems.length > 0;
-    const words = this.isSaving ? "saving …" : isDirty ? "unsaved changes" : this.version === null ? "nothing drawn yet" : `saved, version ${this.version}`;
+    const words = this.isSaving ? "saving …" : isDirty ? "unsaved changes" : this.version === null ? "empty" : `saved, version ${this.version}`;
     setText(find("#save-state"), words);
     setData(find("#editor"), "dirty", String(isDirty));
     dispatchEvent(new CustomEvent("chaindraft"));
@@ -210,7 +211,7 @@ export class Editor {
     const panel = find("#proposal");
     const isNew = news.state === "fresh" || news.state === "refused";
     setData(panel, "advice", news.state);
-    const chips = { asking: ["running", "computing"], fresh: ["ok", "up to date"], refused: this.draft.nfs.length ? ["warning", "not complete"] : ["info", "waiting"], away: ["stale", "not computed"] };
+    const chips = { asking: ["running", "computing"], fresh: ["ok", "up to date"], refused: this.draft.nfs.length ? ["warning", "incomplete"] : ["idle", "empty"], away: ["stale", "not computed"] };
     const [state, word] = chips[news.state];
     find("#advice-state").replaceChildren(stateChip(state, word), news.words ? make("span", { class: "small" }, ` ${news.words}`) : "");
     if (news.errors) {
@@ -220,9 +221,9 @@ export class Editor {
     const names = this.draft.nfs.map((nf) => nf.name);
     if (news.pairs) showPairs(find("#pairs"), news.pairs, names, (pair) => find('[data-part="graph"]', panel).chainGraph?.markPair(pair?.first, pair?.second));
     if (isNew && !this.draft.nfs.length) {
-      find("#pairs").replaceChildren(make("p", { class: "empty" }, "No pair yet."));
+      find("#pairs").replaceChildren(make("p", { class: "empty" }, "No NF pairs yet."));
       find("#pairs").pairsKey = "";
-      clearPlan(panel, "The hybrid chain is drawn here.");
+      clearPlan(panel, "No plan yet.");
     }
     if (news.answer) this.takeAnswer(panel, news.answer);
   }
@@ -240,8 +241,8 @@ export class Editor {
   }
 
   tell(level, title, words, ...buttons) {
-    const state = { error: "error", warning: "warning", info: "info", ok: "ok" }[level];
-    find("#editor-notice").replaceChildren(make("div", { class: "notice", "data-level": level }, stateChip(state, title), make("span", null, words), ...buttons));
+    reveal(find("#editor"));
+    find("#editor-notice").replaceChildren(make("div", { class: "notice", "data-level": level }, stateChip(level, title), make("span", null, words), ...buttons));
   }
 
   clearNotice() {
@@ -257,7 +258,7 @@ export class Editor {
       return await this.saveUntilMerged();
     } catch (error) {
       this.serverErrors = (error.problem?.errors ?? []).map((each) => ({ field: each.field, words: each.limit }));
-      this.tell("error", "not saved", `${failureWords(error)}. Your changes are still here.`);
+      this.tell("error", "not saved", `${failureWords(error)}. Your changes are kept.`);
       return null;
     } finally {
       this.isSaving = false;
@@ -271,7 +272,7 @@ export class Editor {
       const { saved, current, merged } = await saveDraft({ draft: sent, base: this.history.saved, version: this.version, dialog: find("#merge") });
       if (saved) return this.takeSaved(saved, sent);
       if (!merged) {
-        this.tell("warning", "not saved", "Nothing was merged. Your changes are still here.");
+        this.tell("warning", "not saved", "The merge was cancelled. Your changes are kept.");
         return null;
       }
       this.takeMerged(current, merged);

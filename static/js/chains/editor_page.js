@@ -1,9 +1,10 @@
 // The page of one chain: what it does now, the drawing board, the proposal, and its past.
 
-import { find, make, setText, stateChip } from "../dom.js";
+import { find, findAll, make, setText, stateChip } from "../dom.js";
 import { clock } from "../format.js";
 import { openLive } from "../live_status.js";
 import { failureWords } from "../rest.js";
+import { reveal } from "../tabs.js";
 import { apply, chainDelete, nfTypes, plan, planGet, remove, rollback, trace, verify } from "./api.js";
 import { followBaseline } from "./baseline.js";
 import { showBranches, showHistory, showSpread } from "./charts.js";
@@ -48,7 +49,7 @@ async function loadTypes() {
     if (!editor && model.isLoaded) readOnlyChain(model.chain, model.plan, types);
     drawSample();
   } catch (error) {
-    fail("Catalogue not loaded", error);
+    fail("NF types not loaded", error);
     setTimeout(loadTypes, 5000);
   }
 }
@@ -69,22 +70,27 @@ async function runPlan() {
   if (job?.state === "succeeded") find("#planned").scrollIntoView({ block: "nearest" });
 }
 
+async function runApply(planId) {
+  const job = await jobsLine.run(`Apply plan ${planId}`, () => apply(planId));
+  if (job?.state === "succeeded" && !editor.history.isDirty) reveal(find("#live"));
+}
+
 async function askApply(planId, version) {
   const dialog = find("#confirm-apply");
-  const { overlaps, cautions = [] } = await planGet(planId).catch(() => ({ overlaps: ["Not known whether other chains match the same packets"] }));
+  const { overlaps, cautions = [] } = await planGet(planId).catch(() => ({ overlaps: ["Could not check for overlaps with other chains"] }));
   const isOld = version !== undefined && version !== model.chain.version;
-  const how = model.isLive ? `goes to the devices beside plan ${model.livePlan.id}; new packets take it once every device is ready, then plan ${model.livePlan.id} is taken away` : "goes to the devices; packets take it once every device is ready";
-  setText(find(".confirm-words", dialog), `Plan ${planId} of ${name} ${how}.${isOld ? ` Beware: it was made from version ${version}; the chain is now at version ${model.chain.version}.` : ""}`);
+  const how = model.isLive ? `replaces plan ${model.livePlan.id} as soon as every device is ready` : "goes live as soon as every device is ready";
+  setText(find(".confirm-words", dialog), `Plan ${planId} of ${name} ${how}.${isOld ? ` Warning: it is based on version ${version}; the chain is now at version ${model.chain.version}.` : ""}`);
   find(".confirm-overlaps", dialog).replaceChildren(...overlaps.map((words) => `${words}.`).concat(cautions).map((words) => make("li", null, words)));
   dialog.returnValue = "";
-  dialog.onclose = () => dialog.returnValue === "yes" && jobsLine.run(`Apply plan ${planId}`, () => apply(planId));
+  dialog.onclose = () => dialog.returnValue === "yes" && runApply(planId);
   dialog.showModal();
 }
 
 function askRemove() {
   const dialog = find("#confirm-remove");
   dialog.returnValue = "";
-  dialog.onclose = () => dialog.returnValue === "yes" && jobsLine.run("Take off the devices", () => remove(name));
+  dialog.onclose = () => dialog.returnValue === "yes" && jobsLine.run("Undeploy", () => remove(name));
   dialog.showModal();
 }
 
@@ -110,11 +116,12 @@ async function runVerify() {
 }
 
 async function runTrace() {
-  const job = await jobsLine.run("Trace one packet", () => trace(name));
+  const job = await jobsLine.run("Trace a packet", () => trace(name));
   if (job?.state !== "succeeded" || !job.result?.hops) return;
-  setText(find("#job-line .job-words"), `packet ${job.result.packet_id ?? "–"}, ${job.result.hops.length} hops: see the path below`);
+  setText(find("#job-line .job-words"), `packet ${job.result.packet_id ?? "–"}, ${job.result.hops.length} hops`);
   model.takeTrace({ packet_id: null, at_s: stream.nowS(), ...job.result });
   show();
+  reveal(find("#trace"));
   find("#trace").scrollIntoView({ block: "nearest" });
 }
 
@@ -168,9 +175,9 @@ function showPlanned() {
   const isOld = newest.chain_version !== model.chain.version;
   const isPlan = newest.kind === "plan";
   const link = make("a", { href: `/chains/plans/${newest.id}/` }, `Plan ${newest.id}`);
-  const words = isPlan ? ` is ready to be applied${newest.note ? `; made because of ${newest.note}` : ""}.` : `: ${newest.witness}`;
+  const words = isPlan ? ` is ready to apply${newest.note ? ` (${newest.note})` : ""}.` : `: ${newest.message}`;
   holder.replaceChildren(make("div", { class: "notice", "data-level": isPlan ? (isOld ? "warning" : "ok") : "error", "data-planned": newest.kind },
-    stateChip(isPlan ? (isOld ? "warning" : "info") : "failed", isPlan ? (isOld ? "plan of an older version" : "planned") : "no plan"), make("span", null, link, words)));
+    stateChip(isPlan ? (isOld ? "warning" : "info") : "failed", isPlan ? (isOld ? "outdated plan" : "planned") : "no plan"), make("span", null, link, words)));
 }
 
 function drawCharts() {
@@ -178,13 +185,13 @@ function drawCharts() {
   if (!model.isLive || document.visibilityState === "hidden") return;
   const sloMs = model.chain.slo_p99_ms;
   const isDrawn = showSpread(find("#spread"), model.newest, model.livePlan, sloMs);
-  if (!isDrawn) setText(find("#spread .empty"), "No packet measured yet.");
+  if (!isDrawn) setText(find("#spread .empty"), "No packets measured yet.");
   showBranches(find("#branches"), model.hopsThere, model.livePlan);
-  if (!showHistograms(find("#histograms"), find("#histograms-table"), model.hopsThere)) setText(find("#histograms .empty"), "No packet measured in the last second.");
+  if (!showHistograms(find("#histograms"), find("#histograms-table"), model.hopsThere)) setText(find("#histograms .empty"), "No packets measured in the last second.");
   showHistory(find("#latency-history"), model.history, sloMs);
   const isOld = stream.state === "stale" || !model.isFresh(stream.nowS());
   find("#charts-stale").hidden = !isOld;
-  setText(find("#charts-stale"), isOld && model.newest ? `Stale: nothing newer than ${clock(model.newest.at_s)} is drawn.` : "");
+  setText(find("#charts-stale"), isOld && model.newest ? `Stale: last measured at ${clock(model.newest.at_s)}.` : "");
 }
 
 function queueCharts() {
@@ -200,8 +207,7 @@ function show() {
   const isFresh = !isStale && model.isFresh(nowS);
   const rate = isFresh ? `${packetRate(model.newest.rate_pps)}, planned for ${packetRate(model.livePlan?.rate_pps ?? model.chain.rate_pps)}` : `planned for ${packetRate(model.chain.rate_pps)}`;
   showVerdict(find("#verdict"), verdictOf(model, nowS, isStale), rate);
-  find("#live").hidden = !model.isLive;
-  find("#deployment-panel").hidden = !model.deployment;
+  for (const part of findAll("[data-when-live]")) part.hidden = part.dataset.whenLive !== String(model.isLive);
   showDeployment(find("#deployment"), model.deployment);
   if (model.isLive) {
     showLiveGraph(find("#live-graph"), model);
@@ -234,7 +240,7 @@ function takeEvent(event, data) {
     else readOnlyChain(data.chain, model.plan, types);
   }
   if (event === "plan_ready" && !editor) readOnlyChain(model.chain, model.plan, types);
-  if (model.isRemoved) fail("Deleted", new Error("somebody deleted this chain"));
+  if (model.isRemoved) fail("Deleted", new Error("this chain has been deleted"));
   show();
   queueCharts();
 }
@@ -262,6 +268,7 @@ function start() {
   setInterval(show, 1000);
   for (const event of ["livechange", "chainbusy", "chaindraft"]) addEventListener(event, () => (event === "livechange" ? show() : showOperations()));
   addEventListener("themechange", redraw);
+  addEventListener("tabshown", redraw);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", redraw);
 }
 

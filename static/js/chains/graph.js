@@ -44,15 +44,15 @@ function edgeOf({ id, copy, isWire }, from, to, isDown) {
 function wordsOf(node, nfWords) {
   const where = node.server ? ` on ${node.server}` : "";
   if (node.kind === "nf") return nfWords(node.index) || `${node.label}${where}`;
-  if (node.kind === "mirror") return `Mirror${where}: the packet goes to ${node.branches} branches`;
-  if (node.kind === "merge") return `Merge${where}: ${node.branches} branches become one packet again, in order`;
-  return node.kind === "ingress" ? "Packets come in at the classifier" : "Packets leave at the classifier, in the order they came";
+  if (node.kind === "mirror") return `Mirror${where}: sends the packet to ${node.branches} branches`;
+  if (node.kind === "merge") return `Merge${where}: combines ${node.branches} branches into one packet`;
+  return node.kind === "ingress" ? "Ingress at the classifier" : "Egress at the classifier, in the original order";
 }
 
 function legend() {
   const row = (name, words) => make("li", null, make("span", { class: "line", "data-line": name }), words);
   return make("ul", { class: "legend graph-legend" },
-    row("shared", COPIES.shared), row("header", COPIES.header), row("full", COPIES.full), row("wire", "thick: over the wire"),
+    row("shared", COPIES.shared), row("header", COPIES.header), row("full", COPIES.full), row("wire", "thick: over the fabric"),
     make("li", null, "⋔ mirror"), make("li", null, "⊕ merge"));
 }
 
@@ -94,7 +94,7 @@ export class ChainGraph {
     );
     this.order = nodes.map((node) => node.id).sort((one, other) => this.compare(one, other));
     const servers = [...new Set(groups.map((group) => group.server))];
-    this.scroll.setAttribute("aria-label", `${this.label}: ${formulaOf(this.root)}; on ${servers.join(", ") || serverOf(this.root)}. Arrow keys walk through it.`);
+    this.scroll.setAttribute("aria-label", `${this.label}: ${formulaOf(this.root)}; on ${servers.join(", ") || serverOf(this.root)}. Use the arrow keys to navigate.`);
     Object.assign(this.holder.dataset, { nodes: nodes.length, edges: edges.length, groups: groups.length, direction });
     this.fit();
   }

@@ -25,7 +25,7 @@ export function histogramRows(hops) {
     .sort((one, other) => one.operator - other.operator)
     .map((hop) => ({
       operator: hop.operator,
-      name: hop.kind === "nf" ? nfNameOf(hop.nf) || `operator ${hop.operator}` : `merge ${hop.operator}: wait for the last branch`,
+      name: hop.kind === "nf" ? nfNameOf(hop.nf) || `operator ${hop.operator}` : `merge ${hop.operator}: wait time`,
       isWait: hop.kind === "merge",
       bins: hop.latency_bins,
       packets: hop.latency_bins.reduce((sum, packets) => sum + packets, 0),
@@ -68,7 +68,7 @@ function layoutOf(rows, bins) {
   const highest = Math.ceil(Math.max(...rows.flatMap((row) => row.bins.map((packets) => packets / row.packets))) * 10) * 10;
   Object.assign(layout, { height: FRAME_PX + rows.length * ROW_PX, bargap: 0.08, annotations: [] });
   layout.margin.l = 40;
-  Object.assign(layout.xaxis, { tickvals: bins.map((bin) => bin - 0.5), ticktext: bins.map(edgeWords), title: { text: "time of packets" }, showgrid: false, anchor: rows.length > 1 ? `y${rows.length}` : "y" });
+  Object.assign(layout.xaxis, { tickvals: bins.map((bin) => bin - 0.5), ticktext: bins.map(edgeWords), title: { text: "latency" }, showgrid: false, anchor: rows.length > 1 ? `y${rows.length}` : "y" });
   rows.forEach((row, place) => {
     const top = 1 - place * share;
     layout[place ? `yaxis${place + 1}` : "yaxis"] = { ...layout.yaxis, domain: [Math.max(0, top - share * END), top - share * NAME], range: [0, highest], tickvals: [0, highest], ticktext: ["0", `${highest} %`], anchor: "x" };
@@ -80,6 +80,6 @@ function layoutOf(rows, bins) {
 /** The same figures for who reads rather than looks. */
 function showTable(table, rows, bins) {
   table.replaceChildren(
-    make("thead", null, make("tr", null, make("th", { scope: "col" }, "packets by time, from"), ...bins.map((bin) => make("th", { scope: "col", class: "figure" }, edgeWords(bin))), make("th", { scope: "col", class: "figure" }, "all"))),
+    make("thead", null, make("tr", null, make("th", { scope: "col" }, "Packets with latency from"), ...bins.map((bin) => make("th", { scope: "col", class: "figure" }, edgeWords(bin))), make("th", { scope: "col", class: "figure" }, "Total"))),
     make("tbody", null, ...rows.map((row) => make("tr", { "data-operator": row.operator }, make("th", { scope: "row" }, row.name), ...bins.map((bin) => make("td", { class: "figure" }, count(row.bins[bin]))), make("td", { class: "figure" }, count(row.packets))))));
 }

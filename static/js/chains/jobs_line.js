@@ -35,13 +35,13 @@ export class JobsLine {
   async run(words, start) {
     if (this.isBusy) return null;
     this.isBusy = true;
-    this.tell("connecting", words, "asking …");
+    this.tell("connecting", words, "starting …");
     dispatchEvent(new CustomEvent("chainbusy"));
     try {
       const job = await followJob(this.stream, await start(), (fresh) => this.show(words, fresh));
       return job;
     } catch (error) {
-      this.tell("error", `${words}: not done`, failureWords(error));
+      this.tell("error", `${words}: not started`, failureWords(error));
       return null;
     } finally {
       this.isBusy = false;

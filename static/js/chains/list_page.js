@@ -2,6 +2,7 @@
 
 import { openAlarms } from "../alarms.js";
 import { find, make, setData, setState, setText, stateChip } from "../dom.js";
+import { Filter } from "../filter.js";
 import { clock, moment } from "../format.js";
 import { openLive } from "../live_status.js";
 import { failureWords } from "../rest.js";
@@ -10,8 +11,10 @@ import { chainState, duration, packetRate, targetOf } from "./words.js";
 
 const canOperate = find("#chain-list").dataset.canOperate === "true";
 const STALE_AFTER_S = 5;
+const PROBLEMS_NAMED = 3;
 const ORDER = ["failed", "applying", "pending", "live", "planned", "draft", "removed"];
 const chains = new Map();
+const filter = new Filter(show);
 let stream = null;
 let isLoaded = false;
 
@@ -22,9 +25,10 @@ const isMissed = (row) => alarmsOf(row).some((alarm) => alarm.kind === "chains.s
 const isBroken = (row) => row.status === "failed" || alarmsOf(row)[0]?.severity === "critical";
 
 function sloOf(row, nowS) {
-  if (row.slo_p99_ms === null) return ["unknown", "no target"];
-  if (isMissed(row)) return ["failed", `misses ${targetOf(row.slo_p99_ms)}`];
-  return isFresh(row, nowS) && row.latency_us_p99 <= row.slo_p99_ms * 1000 ? ["ok", `within ${targetOf(row.slo_p99_ms)}`] : ["unknown", targetOf(row.slo_p99_ms)];
+  if (row.slo_p99_ms === null) return ["idle", "no target"];
+  if (isMissed(row)) return ["failed", `above ${targetOf(row.slo_p99_ms)}`];
+  if (!isFresh(row, nowS) || row.latency_us_p99 === null) return ["idle", targetOf(row.slo_p99_ms)];
+  return row.latency_us_p99 <= row.slo_p99_ms * 1000 ? ["ok", `within ${targetOf(row.slo_p99_ms)}`] : ["warning", `above ${targetOf(row.slo_p99_ms)}`];
 }
 
 function rowOf(row) {
@@ -39,11 +43,20 @@ function sorted() {
   return [...chains.values()].sort((one, other) => rank(one) - rank(other) || one.name.localeCompare(other.name));
 }
 
+function sorters(nowS) {
+  const measured = (name) => (row) => (isFresh(row, nowS) ? row[name] : null);
+  return {
+    name: (row) => row.title || row.name, status: (row) => ORDER.indexOf(row.status), target: (row) => row.slo_p99_ms,
+    p50: measured("latency_us_p50"), p99: measured("latency_us_p99"), rate: measured("measured_pps"),
+    alarms: (row) => alarmsOf(row).length, updated: (row) => Date.parse(row.updated_at),
+  };
+}
+
 function updateRow(element, row, nowS) {
   const fresh = isFresh(row, nowS);
   const [, state, slo, p50, p99, rate, alarms, nfs, changed] = element.cells;
   setText(find("strong", element), row.title || row.name);
-  const chip = row.status === "live" && !fresh ? ["stale", "live, no measurement"] : chainState(row.status);
+  const chip = row.status === "live" && !fresh ? ["stale", "live, no data"] : chainState(row.status);
   setState(find(".state", state), ...chip);
   setState(find(".state", slo), ...sloOf(row, nowS));
   setText(p50, fresh ? duration(row.latency_us_p50) : "–");
@@ -63,13 +76,14 @@ function verdict(rows, nowS) {
   const alarmed = rows.filter((row) => alarmsOf(row).length && !missed.includes(row));
   const silent = live.filter((row) => !isFresh(row, nowS));
   const words = [
-    ...missed.map((row) => `${row.name} misses its p99 target`), ...failed.map((row) => `the last change of ${row.name} failed`),
-    ...alarmed.map((row) => `${row.name}: ${alarmsOf(row)[0].words.split(". ")[0].replace(/\.$/, "")}`), ...silent.map((row) => `no measurement of ${row.name}`),
+    ...missed.map((row) => `${row.name} exceeds its p99 target`), ...failed.map((row) => `the last deployment of ${row.name} failed`),
+    ...alarmed.map((row) => `${row.name}: ${alarmsOf(row)[0].words.split(". ")[0].replace(/\.$/, "")}`), ...silent.map((row) => `no data from ${row.name}`),
   ];
+  if (words.length > PROBLEMS_NAMED) words.splice(PROBLEMS_NAMED, Infinity, `${words.length - PROBLEMS_NAMED} more`);
   const summary = `${live.length} of ${rows.length} chains live.`;
-  if (missed.length || rows.some(isBroken)) return { state: "down", chip: ["failed", "needs a look"], words: `${words.join("; ")}. ${summary}` };
-  if (words.length) return { state: "degraded", chip: ["degraded", "needs a look"], words: `${words.join("; ")}. ${summary}` };
-  return live.length ? { state: "up", chip: ["up", "all well"], words: summary } : { state: "unknown", chip: ["unknown", "nothing live"], words: rows.length ? `${summary}${canOperate ? " Open one to plan and apply it." : ""}` : "No chain is drawn yet." };
+  if (missed.length || rows.some(isBroken)) return { state: "down", chip: ["failed", "critical"], words: `${words.join("; ")}. ${summary}` };
+  if (words.length) return { state: "degraded", chip: ["degraded", "degraded"], words: `${words.join("; ")}. ${summary}` };
+  return live.length ? { state: "up", chip: ["up", "healthy"], words: summary } : { state: "unknown", chip: ["idle", "none live"], words: rows.length ? `${summary}${canOperate ? " Open one to plan and apply it." : ""}` : "No chains yet." };
 }
 
 function showVerdict(rows, nowS) {
@@ -78,7 +92,7 @@ function showVerdict(rows, nowS) {
   const { state, chip, words } = verdict(rows, nowS);
   setData(holder, "state", isOld ? "unknown" : state);
   setState(find(".state", holder), ...(isOld ? ["stale", "stale"] : chip));
-  setText(find(".verdict-words", holder), isOld ? `When last heard, at ${clock(stream.sinceMs / 1000)}: ${words}` : words);
+  setText(find(".verdict-words", holder), isOld ? `As of ${clock(stream.sinceMs / 1000)}: ${words}` : words);
   const total = rows.reduce((sum, row) => sum + (isFresh(row, nowS) ? row.measured_pps ?? 0 : 0), 0);
   setText(find(".total", holder), total && !isOld ? packetRate(total) : "");
 }
@@ -87,7 +101,8 @@ function show() {
   if (!isLoaded) return;
   const nowS = stream.state === "stale" ? Infinity : stream.nowS();
   const body = find("#chains");
-  const rows = sorted();
+  const all = sorted();
+  const rows = filter.apply(all, (row) => `${row.name} ${row.title} ${row.status} ${row.nf_types.join(" ")}`, sorters(nowS));
   rows.forEach((row, index) => {
     const element = find(`[data-chain="${CSS.escape(row.name)}"]`, body) ?? rowOf(row);
     if (body.rows[index] !== element) body.insertBefore(element, body.rows[index] ?? null);
@@ -95,8 +110,8 @@ function show() {
   });
   while (body.rows.length > rows.length) body.lastElementChild.remove();
   find("#chains-loading").hidden = true;
-  find("#chains-empty").hidden = rows.length > 0;
-  showVerdict(rows, nowS);
+  find("#chains-empty").hidden = all.length > 0;
+  showVerdict(all, nowS);
 }
 
 function takeSnapshot(data) {

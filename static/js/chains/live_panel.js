@@ -13,35 +13,35 @@ const BAD_COUNTERS = new Set(["timeout", "lost", "late", "conflict"]);
 /** The one line an operator reads first. */
 export function verdictOf(model, nowS, isStreamStale) {
   const { chain, newest, livePlan } = model;
-  if (!chain) return { state: "unknown", chip: ["connecting", "loading"], words: "Waiting for the state of the chain …" };
+  if (!chain) return { state: "unknown", chip: ["connecting", "loading"], words: "Loading …" };
   const chip = chainState(model.status);
   const target = chain.slo_p99_ms;
   if (!model.isLive) {
-    const words = { draft: "Drawn, not planned yet. No packet takes it.", planned: "Planned, not applied. No packet takes it.", removed: "Taken off the devices. No packet takes it.", failed: "The last change failed. No packet takes it.", pending: "About to be applied.", applying: "Being applied to the devices." };
+    const words = { draft: "Not planned yet.", planned: "Planned, but not deployed.", removed: "Not deployed.", failed: "The last deployment failed.", pending: "Deployment queued.", applying: "Deployment in progress." };
     return { state: model.status === "failed" ? "down" : "unknown", chip, words: `${words[model.status] ?? ""} ${model.deployment?.error ?? ""}`.trim() };
   }
   const worst = model.openAlarms.find((alarm) => alarm.severity === "critical");
   if (worst) return { state: "down", chip: ["failed", worst.title.toLowerCase()], words: worst.words };
-  const where = `epoch ${model.deployment?.epoch ?? "–"} of plan ${livePlan.id} on ${livePlan.servers.join(", ")}`;
+  const where = `plan ${livePlan.id}, epoch ${model.deployment?.epoch ?? "–"}, on ${livePlan.servers.join(", ")}`;
   if (isStreamStale || !model.isFresh(nowS)) {
     const when = newest ? `last measured at ${clock(newest.at_s)}` : "nothing measured yet";
-    return { state: "unknown", chip: ["stale", "no measurement"], words: `Live, ${where}; ${when}.` };
+    return { state: "unknown", chip: ["stale", "no data"], words: `Live, ${where}; ${when}.` };
   }
   const { flow } = model;
   if (flow && flow.out <= 0 && flow.dropped > 0) {
-    return { state: "degraded", chip: ["degraded", "drops every packet"], words: `All ${count(flow.dropped)} packets of the last second were dropped by functions of the chain; ${where}.` };
+    return { state: "degraded", chip: ["degraded", "dropping all packets"], words: `Network functions dropped all ${count(flow.dropped)} packets in the last second; ${where}.` };
   }
   if (flow && flow.in > 0 && flow.out <= 0) {
-    const late = flow.timedOut > 0 ? `; ${count(flow.timedOut)} were given up by the classifier because they took too long` : "";
-    return { state: "down", chip: ["failed", "no packet comes out"], words: `${count(flow.in)} packets went in during the last second, none came out${late}; ${where}.` };
+    const late = flow.timedOut > 0 ? `; ${count(flow.timedOut)} timed out` : "";
+    return { state: "down", chip: ["failed", "no output"], words: `${count(flow.in)} packets entered in the last second and none left${late}; ${where}.` };
   }
   if (flow && flow.lost > 0) {
-    return { state: "degraded", chip: ["degraded", "frames are lost"], words: `${count(flow.lost)} frames of the last second were lost at the classifier's interfaces: longer than the next link takes, or more than it can read; ${where}.` };
+    return { state: "degraded", chip: ["degraded", "packet loss"], words: `${count(flow.lost)} frames were lost at the classifier in the last second (MTU exceeded or overload); ${where}.` };
   }
   const open = model.openAlarms.length;
   const isMissed = typeof target === "number" && newest.latency_us_p99 !== null && newest.latency_us_p99 > target * 1000;
   const state = isMissed ? "down" : open ? "degraded" : "up";
-  return { state, chip: isMissed ? ["failed", "misses its target"] : open ? ["degraded", `live, ${open} alarm${open > 1 ? "s" : ""}`] : chip, words: `p99 ${duration(newest.latency_us_p99)}${target === null ? "" : ` of ${targetOf(target)}`}; ${where}.` };
+  return { state, chip: isMissed ? ["failed", "above target"] : open ? ["degraded", `live, ${open} alarm${open > 1 ? "s" : ""}`] : chip, words: `${newest.latency_us_p99 === null ? "No traffic" : `p99 ${duration(newest.latency_us_p99)}`}${target === null ? "" : `, target ${targetOf(target)}`}; ${where}.` };
 }
 
 export function showVerdict(holder, verdict, rateWords) {
@@ -88,8 +88,8 @@ function repliesHop(classifier, { newest }) {
 }
 
 function hopLabel(hop) {
-  if (hop.kind === "classifier") return hop.is_return ? "all replies, all epochs" : "whole chain, all epochs";
-  return `${hop.is_return ? "replies: " : ""}${hop.operator} ${hopName(hop)}`;
+  if (hop.kind === "classifier") return hop.is_return ? "return path, all epochs" : "whole chain, all epochs";
+  return `${hop.is_return ? "return: " : ""}${hop.operator} ${hopName(hop)}`;
 }
 
 /** Counters per hop since the epoch began, latencies of the last second. */
@@ -100,7 +100,7 @@ export function showHops(body, model, nowS) {
   const key = JSON.stringify(rows);
   const newest = Math.max(...model.hops.map((hop) => hop.at_s ?? 0), 0);
   const isOld = model.hops.length > 0 && nowS - newest > 5;
-  setText(find("#hops-stale"), isOld ? `Stale: counted ${span(nowS - newest)} ago, at ${clock(newest)}.` : "");
+  setText(find("#hops-stale"), isOld ? `Stale: updated ${span(nowS - newest)} ago, at ${clock(newest)}.` : "");
   find("#hops-stale").hidden = !isOld;
   if (body.hopsKey === key) return;
   body.hopsKey = key;
@@ -121,26 +121,26 @@ export function showDeployment(holder, deployment) {
   if (holder.deploymentKey === key) return;
   holder.deploymentKey = key;
   if (!deployment) {
-    holder.replaceChildren(make("p", { class: "empty" }, "Never applied."));
+    holder.replaceChildren(make("p", { class: "empty" }, "Never deployed."));
     return;
   }
   const devices = Object.entries(deployment.devices ?? {});
-  const told = toldWords(deployment.told);
+  const told = toldWords(deployment.switchover);
   holder.replaceChildren(
     make("p", null, stateChip(...chainState(deployment.status)), ` epoch ${deployment.epoch}, plan ${deployment.plan}, ${deployment.reason || `by ${deployment.created_by || "the portal"}`}`, deployment.live_at ? make("span", null, ", live since ", make("time", { datetime: deployment.live_at }, clock(Date.parse(deployment.live_at) / 1000))) : null),
     deployment.error ? make("p", { class: "notice", "data-level": "error" }, deployment.error) : "",
-    told ? make("p", { class: "small soft" }, `The switch of epochs: ${told}.`) : "",
+    told ? make("p", { class: "small soft" }, `Switchover: ${told}.`) : "",
     devices.length ? make("ul", { class: "device-list" }, ...devices.map(([name, facts]) => make("li", { "data-device": name },
-      make("strong", null, name), stateChip(...deviceChip(facts)), make("span", { class: "small soft" }, facts.error || `revision ${facts.revision}`)))) : make("p", { class: "small soft" }, `On ${(deployment.servers ?? []).join(", ")}.`));
+      make("a", { href: `/chains/fabric/devices/?find=${encodeURIComponent(name)}` }, name), stateChip(...deviceChip(facts)), make("span", { class: "small soft" }, facts.error || `revision ${facts.revision}`)))) : make("p", { class: "small soft" }, `On ${(deployment.servers ?? []).join(", ")}.`));
 }
 
 /** A device has not answered yet while ok is null. */
 function deviceChip({ ok }) {
   if (ok === null || ok === undefined) return ["running", "waiting"];
-  return ok ? ["ok", "applied"] : ["failed", "refused"];
+  return ok ? ["ok", "applied"] : ["failed", "rejected"];
 }
 
-const FATES = { passed: "passed on", released: "released" };
+const FATES = { passed: "passed", released: "forwarded" };
 const isDropped = (hop) => /^drop/.test(hop.fate ?? "");
 
 /** Draw the way of one packet in the graph and list its hops. */
@@ -158,7 +158,7 @@ export function showTrace(holder, graphHolder, { trace, traceEpoch, livePlan, de
   const met = sorted.filter((hop) => hop.kind === "nf").map(indexOf).filter((index) => index !== undefined);
   const dropped = sorted.find((hop) => hop.kind === "nf" && isDropped(hop));
   graphIn(graphHolder).markPath(isOld ? [] : met, dropped && !isOld ? indexOf(dropped) : null);
-  setText(find(".trace-words", holder), `Packet ${trace.packet_id ?? "–"}, traced at ${clockFine(trace.at_s)}: ${sorted.length} hops${dropped ? `, dropped by ${hopName(dropped)}` : ""}.${isOld ? ` It took epoch ${traceEpoch}, which is not the one that is live.` : ""}`);
+  setText(find(".trace-words", holder), `Packet ${trace.packet_id ?? "–"}, traced at ${clockFine(trace.at_s)}: ${sorted.length} hops${dropped ? `, dropped by ${hopName(dropped)}` : ""}.${isOld ? ` The trace is from epoch ${traceEpoch}, which is no longer live.` : ""}`);
   find("tbody", holder).replaceChildren(...sorted.map((hop, index) => make("tr", null,
     make("td", { class: "figure" }, String(index + 1)), make("th", { scope: "row" }, hopName(hop)), make("td", null, hop.kind), make("td", null, hop.server ?? "–"),
     make("td", { class: "figure" }, typeof hop.at_us === "number" ? `+${duration(hop.at_us - start)}` : "–"), make("td", { class: "figure" }, duration(hop.took_us)),

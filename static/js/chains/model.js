@@ -3,7 +3,7 @@
 export const NFS_MAX = 32;
 export const NAME_PATTERN = /^[a-z0-9][a-z0-9-]{0,62}$/;
 export const PROTOCOLS = ["", "tcp", "udp", "icmp", "icmpv6", "ah", "esp", "gre", "sctp"];
-export const REPLANS = { off: "never", propose: "propose a new plan", apply: "plan and apply" };
+export const REPLANS = { off: "do nothing", propose: "propose a new plan", apply: "plan and apply" };
 const HISTORY_LIMIT = 200;
 
 const DEFAULTS = { rate_pps: 10000, packet_bytes: 724, slo_p99_ms: null, replan: "propose", priority: 0, is_one_way: false, keeps_awake: false, instances: 1 };
@@ -103,8 +103,8 @@ export const changeMatch = (draft, patch) => ({ ...draft, match: { ...draft.matc
 function nfProblems(nf, index, names) {
   const found = [];
   const add = (field, words) => found.push({ field: `nfs[${index}].${field}`, words });
-  if (!NAME_PATTERN.test(nf.name)) add("name", "small letters, digits and dashes, at most 63, not empty");
-  else if (names.filter((name) => name === nf.name).length > 1) add("name", `${nf.name} is there twice; names are unique in a chain`);
+  if (!NAME_PATTERN.test(nf.name)) add("name", "must be 1 to 63 lowercase letters, digits and hyphens");
+  else if (names.filter((name) => name === nf.name).length > 1) add("name", `${nf.name} is already used in this chain`);
   if (nf.params === undefined) add("params", "must be a JSON object");
   if (nf.service && !isPositive(nf.service.mean_us)) add("service.mean_us", "must be above 0 µs");
   if (nf.service && !(typeof nf.service.scv === "number" && nf.service.scv >= 0)) add("service.scv", "must be 0 or more");
@@ -114,11 +114,11 @@ function nfProblems(nf, index, names) {
 /** What must be mended before the draft can be analysed or saved: rows of {field, words}. */
 export function problemsOf(draft) {
   const found = [];
-  if (!NAME_PATTERN.test(draft.name)) found.push({ field: "name", words: "give the chain a name: small letters, digits and dashes" });
+  if (!NAME_PATTERN.test(draft.name)) found.push({ field: "name", words: "is required: use lowercase letters, digits and hyphens" });
   if (!isPositive(draft.rate_pps)) found.push({ field: "rate_pps", words: "must be above 0 packets/s" });
   if (!isPositive(draft.packet_bytes)) found.push({ field: "packet_bytes", words: "must be above 0 bytes" });
   if (draft.slo_p99_ms !== null && !isPositive(draft.slo_p99_ms)) found.push({ field: "slo_p99_ms", words: "must be above 0 ms, or empty for no target" });
-  if (!Array.isArray(draft.match.dst_port)) found.push({ field: "match.dst_port", words: "ports from 1 to 65535, with commas between them" });
+  if (!Array.isArray(draft.match.dst_port)) found.push({ field: "match.dst_port", words: "must be comma-separated ports from 1 to 65535" });
   if (!draft.nfs.length) found.push({ field: "nfs", words: "add at least one network function" });
   const names = draft.nfs.map((nf) => nf.name);
   return [...found, ...draft.nfs.flatMap((nf, index) => nfProblems(nf, index, names))];

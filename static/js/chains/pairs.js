@@ -27,16 +27,16 @@ function matrix(pairs, names, choose) {
 function reasonRow(pair, names, mark) {
   return make("tr", { "data-pair": pairKey(pair), tabindex: 0, onfocus: () => mark(pair), onblur: () => mark(null), onmouseenter: () => mark(pair), onmouseleave: () => mark(null) },
     make("th", { scope: "row" }, `${pair.first_name ?? names[pair.first]} → ${pair.second_name ?? names[pair.second]}`), make("td", null, verdictChip(pair.kind)),
-    make("td", { class: "reason" }, pair.reason, pair.is_state_advisory ? make("strong", null, " Allowed by you: state is advisory.") : null),
+    make("td", { class: "reason" }, pair.reason, pair.is_state_advisory ? make("strong", null, " Allowed because its state is marked advisory.") : null),
     make("td", null, fieldWords(pair.fields)), make("td", null, make("code", null, pair.rule)));
 }
 
-/** Counts in words: "2 of 6 pairs may run side by side (1 without a copy)". */
+/** Counts in words: "2 of 6 pairs can run in parallel (1 without a copy)". */
 export function pairsInWords(pairs) {
   const parallel = pairs.filter((pair) => pair.kind !== "no");
   const free = parallel.filter((pair) => pair.kind === "ok").length;
-  if (!pairs.length) return "One network function: nothing can run side by side.";
-  return `${parallel.length} of ${pairs.length} pair${pairs.length === 1 ? "" : "s"} may run side by side${parallel.length ? `, ${free} without a copy` : ""}.`;
+  if (!pairs.length) return "A single network function has no pairs.";
+  return `${parallel.length} of ${pairs.length} pair${pairs.length === 1 ? "" : "s"} can run in parallel${parallel.length ? `, ${free} without a copy` : ""}.`;
 }
 
 /** Show matrix and table. Args: pairs of the API, names in chain order, mark(pair or null) lights a pair up in the graph. */
@@ -44,13 +44,13 @@ export function showPairs(holder, pairs, names, mark) {
   const key = JSON.stringify([pairs, names]);
   if (holder.pairsKey === key) return;
   holder.pairsKey = key;
-  const told = make("p", { class: "pair-told", "aria-live": "polite" }, "Choose a pair to read the reason.");
+  const told = make("p", { class: "pair-told", "aria-live": "polite" }, "Select a pair to see the reason.");
   const choose = (pair) => {
     setText(told, `${names[pair.first]} then ${names[pair.second]}: ${VERDICTS[pair.kind]?.word ?? pair.kind}. ${pair.reason}`);
     mark(pair);
   };
   const table = make("table", null,
-    make("thead", null, make("tr", null, ...["Pair", "Verdict", "Why", "Fields that decided", "Rule"].map((words) => make("th", null, words)))),
+    make("thead", null, make("tr", null, ...["Pair", "Result", "Reason", "Fields", "Rule"].map((words) => make("th", null, words)))),
     make("tbody", null, ...pairs.map((pair) => reasonRow(pair, names, mark))));
   const isOpen = find("details", holder)?.open ?? pairs.length <= 6;
   holder.replaceChildren(make("p", null, pairsInWords(pairs)));
@@ -64,10 +64,10 @@ export function showPairs(holder, pairs, names, mark) {
 export function showObligations(holder, obligations, names, mark) {
   const rows = obligations.map((pair) => reasonRow(pair, names, mark));
   const words = obligations.length
-    ? `Proof: ${obligations.length} pair${obligations.length === 1 ? " runs" : "s run"} side by side, each for a reason.`
-    : "Proof: nothing runs side by side, so the order of the chain is kept as drawn.";
+    ? `${obligations.length} pair${obligations.length === 1 ? " runs" : "s run"} in parallel.`
+    : "All network functions run sequentially.";
   holder.replaceChildren(make("p", null, words));
   if (!rows.length) return;
-  holder.append(make("div", { class: "table-box", tabindex: 0, role: "region", "aria-label": "Obligations of the plan" }, make("table", { class: "obligations" },
-    make("thead", null, make("tr", null, ...["Pair", "Runs as", "Why it is the same", "Fields that decided", "Rule"].map((word) => make("th", null, word)))), make("tbody", null, ...rows))));
+  holder.append(make("div", { class: "table-box", tabindex: 0, role: "region", "aria-label": "Parallel pairs" }, make("table", { class: "obligations" },
+    make("thead", null, make("tr", null, ...["Pair", "Runs as", "Reason", "Fields", "Rule"].map((word) => make("th", null, word)))), make("tbody", null, ...rows))));
 }

@@ -1,6 +1,7 @@
 // Plans and versions of a chain: look at one, compare two, take one back.
 
 import { find, findAll, make, setText, stateChip } from "../dom.js";
+import { Filter } from "../filter.js";
 import { moment } from "../format.js";
 import { failureWords } from "../rest.js";
 import { planGet, plansOf, restore, revisions } from "./api.js";
@@ -9,16 +10,18 @@ import { planDiff } from "./plan_diff.js";
 import { bytes, change, duration, predicted } from "./words.js";
 
 const at = (isoText) => make("time", { datetime: isoText }, moment(Date.parse(isoText) / 1000));
-const FIGURES = { p50_us: ["predicted p50", predicted], p99_us: ["predicted p99", predicted], mean_us: ["predicted mean", predicted], wire_bytes_per_packet: ["bytes on the wire per packet", bytes], copied_bytes_per_packet: ["bytes copied per packet", bytes], cpu_us_per_packet: ["processor time per packet", duration], servers_crossed: ["servers crossed", String] };
+const FIGURES = { p50_us: ["predicted p50", predicted], p99_us: ["predicted p99", predicted], mean_us: ["predicted mean", predicted], wire_bytes_per_packet: ["bytes on the wire per packet", bytes], copied_bytes_per_packet: ["bytes copied per packet", bytes], cpu_us_per_packet: ["CPU time per packet", duration], servers_crossed: ["servers crossed", String] };
+
+const SORTERS = { plan: (plan) => plan.id, version: (plan) => plan.chain_version, p99: (plan) => plan.p99_us };
 
 function planRow(plan, { liveId, apply, chosen }) {
   const isPlan = plan.kind === "plan";
   return make("tr", { "data-plan": plan.id },
     make("td", null, isPlan ? make("input", { type: "checkbox", "data-compare": plan.id, "aria-label": `Compare plan ${plan.id}`, onchange: chosen }) : ""),
     make("th", { scope: "row" }, make("a", { href: `/chains/plans/${plan.id}/` }, `plan ${plan.id}`)),
-    make("td", null, isPlan ? (plan.id === liveId ? stateChip("up", "live") : stateChip("info", plan.is_automatic ? "proposed by the portal" : "plan")) : stateChip("failed", "no plan")),
+    make("td", null, isPlan ? (plan.id === liveId ? stateChip("up", "live") : stateChip("info", plan.is_automatic ? "proposed" : "planned")) : stateChip("failed", "no plan")),
     make("td", { class: "figure" }, `v${plan.chain_version}`), make("td", { class: "figure" }, isPlan ? predicted(plan.p99_us) : "–"),
-    make("td", { class: "figure" }, isPlan ? change(plan.sequential_p99_us, plan.p99_us) || "–" : "–"), make("td", null, plan.note || plan.witness || ""),
+    make("td", { class: "figure" }, isPlan ? change(plan.sequential_p99_us, plan.p99_us) || "–" : "–"), make("td", null, plan.note || plan.message || ""),
     make("td", null, at(plan.created_at), ` ${plan.created_by ? `by ${plan.created_by}` : ""}`),
     make("td", null, isPlan && apply && plan.id !== liveId ? make("button", { class: "button button-small", type: "button", "data-apply": plan.id, onclick: () => apply(plan.id, plan.chain_version) }, "Apply", make("span", { class: "visually-hidden" }, ` plan ${plan.id}`)) : ""));
 }
@@ -30,8 +33,8 @@ export function showDiff(holder, before, after) {
   const rows = diff.rows.map((row) => make("tr", { "data-diff": row.what }, make("th", { scope: "row" }, row.what), make("td", null, row.before), make("td", null, row.after), make("td")));
   const graphs = [before, after].map((plan) => make("section", null, make("h3", null, `Plan ${plan.id}`), make("div", { class: "graph" })));
   holder.replaceChildren(make("h3", null, `From plan ${before.id} to plan ${after.id}`), make("div", { class: "two-up" }, ...graphs),
-    make("p", { class: "small soft" }, diff.rows.length ? "Double frames mark what differs." : "Both are the same graph on the same servers."),
-    make("div", { class: "table-box" }, make("table", { class: "plan-diff" }, make("thead", null, make("tr", null, make("th", null, "what"), make("th", { class: "figure" }, `plan ${before.id}`), make("th", { class: "figure" }, `plan ${after.id}`), make("th", { class: "figure" }, "change"))), make("tbody", null, ...rows, ...figures))));
+    make("p", { class: "small soft" }, diff.rows.length ? "Double borders mark the differences." : "Both plans have the same graph and servers."),
+    make("div", { class: "table-box" }, make("table", { class: "plan-diff" }, make("thead", null, make("tr", null, make("th", null, "Item"), make("th", { class: "figure" }, `plan ${before.id}`), make("th", { class: "figure" }, `plan ${after.id}`), make("th", { class: "figure" }, "Change"))), make("tbody", null, ...rows, ...figures))));
   graphIn(find(".graph", graphs[0])).show(before.root, { changed: diff.marks.before });
   graphIn(find(".graph", graphs[1])).show(after.root, { changed: diff.marks.after });
 }
@@ -39,7 +42,8 @@ export function showDiff(holder, before, after) {
 export class PastPanel {
   /** Args: name of the chain; actions {apply(id, version), restored(chain)} or null for those who only look. */
   constructor(name, actions) {
-    Object.assign(this, { name, actions, key: "" });
+    Object.assign(this, { name, actions, key: "", plans: [], liveId: null });
+    this.filter = new Filter(() => this.showPlans());
     find("#compare").addEventListener("click", () => this.compare());
   }
 
@@ -59,14 +63,19 @@ export class PastPanel {
 
   show(plans, versions, liveId) {
     find("#past-failure").replaceChildren();
-    const chosen = () => this.chosen();
+    Object.assign(this, { plans, liveId });
     const [newest] = plans;
     const isProposed = newest?.is_automatic && newest.kind === "plan" && newest.id !== liveId;
-    find("#proposed").replaceChildren(isProposed ? make("div", { class: "notice", "data-level": "info" }, stateChip("info", "proposed"), make("span", null, make("a", { href: `/chains/plans/${newest.id}/` }, `Plan ${newest.id}`), ` fits what is measured better: ${newest.note}.`)) : "");
-    this.replacePlans(plans.map((plan) => planRow(plan, { liveId, apply: this.actions?.apply, chosen })));
-    setText(find("#plans-empty"), "Never planned.");
+    find("#proposed").replaceChildren(isProposed ? make("div", { class: "notice", "data-level": "info" }, stateChip("info", "proposed"), make("span", null, make("a", { href: `/chains/plans/${newest.id}/` }, `Plan ${newest.id}`), ` fits the measurements better: ${newest.note}.`)) : "");
+    this.showPlans();
+    setText(find("#plans-empty"), "No plans yet.");
     find("#plans-empty").hidden = plans.length > 0;
     find("#revisions").replaceChildren(...versions.map((row, index) => this.revisionRow(row, index === 0)));
+  }
+
+  showPlans() {
+    const shown = this.filter.apply(this.plans, (plan) => `plan ${plan.id} v${plan.chain_version} ${plan.note} ${plan.message} ${plan.created_by}`, SORTERS);
+    this.replacePlans(shown.map((plan) => planRow(plan, { liveId: this.liveId, apply: this.actions?.apply, chosen: () => this.chosen() })));
     this.chosen();
   }
 
@@ -107,7 +116,7 @@ export class PastPanel {
   chosen() {
     const { length } = this.comparedIds;
     find("#compare").disabled = length !== 2;
-    setText(find("#compare-words"), length === 2 ? "" : "Choose two plans to compare.");
+    setText(find("#compare-words"), length === 2 ? "" : "Select two plans to compare.");
   }
 
   async compare() {

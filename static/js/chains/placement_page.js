@@ -1,6 +1,7 @@
 // Where all chains would run together: state first, then why, servers, chains, and what was before.
 
 import { find, make, setData, setState, setText, stateChip } from "../dom.js";
+import { Filter } from "../filter.js";
 import { moment, percent, rate, span } from "../format.js";
 import { openLive } from "../live_status.js";
 import { failureWords } from "../rest.js";
@@ -10,13 +11,15 @@ import { numberOf } from "./model.js";
 import { count, duration, packetRate } from "./words.js";
 
 const TERMS = [
-  ["missed", "weight of refused chains", (value) => value.toFixed(1)],
-  ["crossed", "servers that packets cross, over all chains", (value) => value.toFixed(2)],
-  ["mean_us", "mean latency of a packet", duration],
-  ["copies", "instances that run", count],
+  ["missed", "Weight of rejected chains", (value) => value.toFixed(1)],
+  ["crossed", "Servers crossed, all chains", (value) => value.toFixed(2)],
+  ["mean_us", "Mean latency", duration],
+  ["copies", "Instances", count],
 ];
 const REASONS = { slo: "target", pin: "pinned", single: "one instance", link: "link", capacity: "capacity" };
-let shownId = null;
+const SORTERS = { chain: (chain) => chain.name, p99: (chain) => chain.p99_us, target: (chain) => chain.slo_p99_us, moved: (chain) => chain.moved_buckets };
+const filter = new Filter(() => shown?.chains && showChains(shown));
+let shown = null;
 let line = null; // only those who may operate have one
 
 const figure = (...children) => make("td", { class: "figure" }, ...children);
@@ -32,36 +35,36 @@ function bar(label, value, most, words) {
 
 function showVerdict(placement) {
   const holder = find("#verdict");
-  const made = `Made ${moment(Date.parse(placement.created_at) / 1000)}${placement.created_by ? ` by ${placement.created_by}` : ""} in ${span(placement.took_s)}.`;
-  const refused = placement.refused.length;
+  const made = `Computed ${moment(Date.parse(placement.created_at) / 1000)}${placement.created_by ? ` by ${placement.created_by}` : ""} in ${span(placement.took_s)}.`;
+  const refused = placement.rejected.length;
   if (placement.kind === "infeasible") {
     setData(holder, "state", "down");
     setState(find(".state", holder), "failed", "no placement");
-    setText(find(".verdict-words", holder), `${placement.witness} ${made}`);
+    setText(find(".verdict-words", holder), `${placement.message} ${made}`);
     return;
   }
   setData(holder, "state", refused ? "degraded" : "up");
-  setState(find(".state", holder), refused ? "degraded" : "up", refused ? `${refused} refused` : "all admitted");
+  setState(find(".state", holder), refused ? "degraded" : "up", refused ? `${refused} rejected` : "all admitted");
   const moved = placement.previous ? ` ${count(placement.moved_buckets)} of ${count(placement.moved_buckets + placement.kept_buckets)} flow buckets moved from placement ${placement.previous}.` : "";
-  setText(find(".verdict-words", holder), `${placement.admitted} of ${placement.admitted + refused} chains have a place; every admitted chain is predicted to keep its p99 target.${moved} ${made}`);
+  setText(find(".verdict-words", holder), `${placement.admitted} of ${placement.admitted + refused} chains admitted, each predicted to meet its p99 target.${moved} ${made}`);
   setText(find(".total", holder), `placement ${placement.id}`);
 }
 
 function showTerms(placement) {
   find("#terms").replaceChildren(...TERMS.map(([name, words, format]) => make("tr", { "data-term": name }, make("th", { scope: "row" }, words),
-    figure(format(placement.terms[name])), figure(format(placement.bounds[name])), figure(placement.gaps[name] < 1e-9 ? "none: proven best" : percent(placement.gaps[name])))));
+    figure(format(placement.terms[name])), figure(format(placement.bounds[name])), figure(placement.gaps[name] < 1e-9 ? "optimal" : percent(placement.gaps[name])))));
 }
 
 function showServers(placement) {
   find("#servers").replaceChildren(...placement.servers.map((server) => make("tr", { "data-server": server.name }, make("th", { scope: "row" }, server.name),
-    bar(`${server.name}: cores given to instances`, server.cores_owned, server.cores, `${server.cores_owned.toFixed(1)} of ${server.cores.toFixed(1)} cores`),
+    bar(`${server.name}: cores allocated`, server.cores_owned, server.cores, `${server.cores_owned.toFixed(1)} of ${server.cores.toFixed(1)} cores`),
     bar(`${server.name}: cores busy`, server.cores_busy, server.cores, `${server.cores_busy.toFixed(2)} of ${server.cores.toFixed(1)} cores`),
     bar(`${server.name}: link`, server.link_used_bps, server.link_bps, `${rate(server.link_used_bps)} of ${rate(server.link_bps)}`))));
 }
 
 /** The instances of a chain are many: they are listed when somebody opens them. */
 function sharesOf(placement, chain) {
-  const details = make("details", null, make("summary", null, `${chain.nfs.length} functions`));
+  const details = make("details", null, make("summary", null, `${chain.nfs.length} NFs`));
   details.addEventListener("toggle", () => {
     if (!details.open || details.children.length > 1) return;
     details.append(make("ul", null, ...chain.nfs.map((nf) => make("li", null, make("strong", null, nf.name), ": ",
@@ -72,9 +75,9 @@ function sharesOf(placement, chain) {
 
 /** Plan a chain as it is placed, and apply that; whether it is live then. */
 async function applyStep(placement, { name }) {
-  const planned = await line.run(`Plan of ${name}`, () => plan(name, { placement: placement.id }));
+  const planned = await line.run(`Plan ${name}`, () => plan(name, { placement: placement.id }));
   if (!planned?.result?.is_feasible) return false;
-  const applied = await line.run(`Change of ${name}`, () => apply(planned.result.plan));
+  const applied = await line.run(`Apply ${name}`, () => apply(planned.result.plan));
   return applied?.state === "succeeded";
 }
 
@@ -90,18 +93,18 @@ function stepsOf(placement, chain) {
 }
 
 function showChains(placement) {
-  find("#apply-all")?.replaceChildren(make("button", { class: "button", type: "button", onclick: () => applyAll(placement) }, "Apply to all chains, one after the other"));
-  find("#placed").replaceChildren(...placement.chains.map((chain) => make("tr", { "data-chain": chain.name }, named(chain.name), make("td", null, chain.servers.join(", ")),
+  find("#apply-all")?.replaceChildren(make("button", { class: "button", type: "button", onclick: () => applyAll(placement) }, "Apply all"));
+  find("#placed").replaceChildren(...filter.apply(placement.chains, (chain) => `${chain.name} ${chain.servers.join(" ")}`, SORTERS).map((chain) => make("tr", { "data-chain": chain.name }, named(chain.name), make("td", null, chain.servers.join(", ")),
     figure(duration(chain.p99_us)), figure(chain.slo_p99_us === null ? "no target" : duration(chain.slo_p99_us)), figure(percent(chain.busy_limit)),
     figure(count(chain.moved_buckets)), make("td", null, sharesOf(placement, chain)), stepsOf(placement, chain))));
-  find("#refused-panel").hidden = placement.refused.length === 0;
-  find("#refused").replaceChildren(...placement.refused.map((chain) => make("tr", { "data-chain": chain.name }, named(chain.name), figure(String(chain.weight)), figure(packetRate(chain.rate_pps)),
-    make("td", { class: "reason" }, stateChip("failed", REASONS[chain.reason] ?? chain.reason), " ", chain.witness))));
+  find("#refused-panel").hidden = placement.rejected.length === 0;
+  find("#refused").replaceChildren(...placement.rejected.map((chain) => make("tr", { "data-chain": chain.name }, named(chain.name), figure(String(chain.weight)), figure(packetRate(chain.rate_pps)),
+    make("td", { class: "reason" }, stateChip("failed", REASONS[chain.reason] ?? chain.reason), " ", chain.message))));
 }
 
 async function show(id) {
   const placement = await placementGet(id);
-  shownId = placement.id;
+  shown = placement;
   find("#empty").hidden = true;
   find("#placement").hidden = placement.kind === "infeasible";
   showVerdict(placement);
@@ -114,8 +117,8 @@ async function show(id) {
 async function showOlder() {
   const rows = await placements();
   find("#older").replaceChildren(...rows.map((row) => make("tr", { "data-placement": row.id },
-    make("th", { scope: "row" }, make("button", { class: "button button-small", type: "button", "aria-current": row.id === shownId ? "true" : null, onclick: () => show(row.id).then(showOlder).catch(fail) }, `placement ${row.id}`)),
-    make("td", null, moment(Date.parse(row.created_at) / 1000)), figure(count(row.admitted)), figure(count(row.refused)), figure(count(row.moved_buckets)), figure(span(row.took_s)))));
+    make("th", { scope: "row" }, make("button", { class: "button button-small", type: "button", "aria-current": row.id === shown?.id ? "true" : null, onclick: () => show(row.id).then(showOlder).catch(fail) }, `placement ${row.id}`)),
+    make("td", null, moment(Date.parse(row.created_at) / 1000)), figure(count(row.admitted)), figure(count(row.rejected)), figure(count(row.moved_buckets)), figure(span(row.took_s)))));
   return rows;
 }
 
@@ -125,8 +128,8 @@ async function showNewest() {
     if (newest) await show(newest.id);
     else {
       find("#empty").hidden = false;
-      setState(find("#verdict .state"), "unknown", "nothing placed");
-      setText(find("#verdict .verdict-words"), "Chains have not been placed together yet.");
+      setState(find("#verdict .state"), "idle", "no placement");
+      setText(find("#verdict .verdict-words"), "No placement has been computed yet.");
     }
     await showOlder();
   } catch (error) {

@@ -31,7 +31,7 @@ export function planDiff(before, after) {
   for (const words of new Set([...oldPairs.keys(), ...freshPairs.keys()])) {
     const [one, other] = [oldPairs.get(words), freshPairs.get(words)];
     if (one && other && one.kind === other.kind) continue;
-    rows.push({ what: words, before: one ? `side by side (${one.kind})` : "in order", after: other ? `side by side (${other.kind})` : "in order" });
+    rows.push({ what: words, before: one ? `parallel (${one.kind})` : "sequential", after: other ? `parallel (${other.kind})` : "sequential" });
     const { first_name: first, second_name: second } = one ?? other;
     mark(first);
     mark(second);

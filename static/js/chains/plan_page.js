@@ -27,7 +27,7 @@ function showServers() {
 async function listOthers() {
   const select = find("#other-plan");
   const others = (await plansOf(plan.chain)).filter((row) => row.kind === "plan" && row.id !== plan.id);
-  select.append(...others.map((row) => make("option", { value: row.id }, `plan ${row.id}, of version ${row.chain_version}, p99 ${predicted(row.p99_us)}`)));
+  select.append(...others.map((row) => make("option", { value: row.id }, `plan ${row.id}, version ${row.chain_version}, p99 ${predicted(row.p99_us)}`)));
   select.addEventListener("change", async () => {
     if (!select.value) return;
     try {

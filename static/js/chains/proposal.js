@@ -15,8 +15,8 @@ export const targetUs = (plan, draft) => plan.slo_p99_us ?? us(draft?.slo_p99_ms
 /** Whether the p99 meets the target: [state, words]. */
 export function sloChip(p99Us, target) {
   if (typeof p99Us !== "number") return ["failed", "overloaded"];
-  if (typeof target !== "number") return ["unknown", "no p99 target"];
-  return p99Us <= target ? ["ok", `within ${duration(target)}`] : ["failed", `misses ${duration(target)}`];
+  if (typeof target !== "number") return ["idle", "no target"];
+  return p99Us <= target ? ["ok", `within ${duration(target)}`] : ["failed", `above ${duration(target)}`];
 }
 
 function figure(words, value, detail, name) {
@@ -27,7 +27,7 @@ function keyFigures(plan, target) {
   const { prediction, sequential } = plan;
   const versus = (name) => {
     const words = change(sequential[name], prediction[name]);
-    return `${words && !words.startsWith("±") ? `${words} against` : "as"} sequential ${predicted(sequential[name])}`;
+    return `${words && !words.startsWith("±") ? `${words} vs.` : "same as"} sequential ${predicted(sequential[name])}`;
   };
   const [state, words] = sloChip(prediction.p99_us, target);
   return make("div", { class: "key-figures" },
@@ -40,7 +40,7 @@ function keyFigures(plan, target) {
 const COMPARED = [
   ["p50", "p50_us", predicted], ["p99", "p99_us", predicted], ["mean", "mean_us", predicted],
   ["bytes on the wire per packet", "wire_bytes_per_packet", bytes], ["bytes copied per packet", "copied_bytes_per_packet", bytes],
-  ["processor time per packet", "cpu_us_per_packet", duration], ["servers crossed", "servers_crossed", String],
+  ["CPU time per packet", "cpu_us_per_packet", duration], ["servers crossed", "servers_crossed", String],
 ];
 
 function comparison(plan) {
@@ -52,23 +52,23 @@ function comparison(plan) {
 
 function stages(prediction) {
   const rows = prediction.stages.map((stage) => make("tr", null, make("th", { scope: "row" }, stage.label), make("td", { class: "figure" }, predicted(stage.mean_us)), make("td", { class: "figure" }, stage.utilization ? percent(stage.utilization) : "–")));
-  return make("details", null, make("summary", null, `Time in each of ${rows.length} stages`), make("div", { class: "table-box" }, make("table", null,
+  return make("details", null, make("summary", null, `Latency by stage`), make("div", { class: "table-box" }, make("table", null,
     make("thead", null, make("tr", null, make("th", null, "stage"), make("th", { class: "figure" }, "mean time"), make("th", { class: "figure" }, "utilisation"))), make("tbody", null, ...rows))));
 }
 
 function constants(plan) {
   const rows = Object.entries(plan.constants ?? {}).map(([name, value]) => make("tr", null, make("th", { scope: "row" }, make("code", null, name)), make("td", { class: "figure" }, String(value))));
-  return make("details", null, make("summary", null, "Constants that the prediction used"), make("div", { class: "table-box" }, make("table", null, make("tbody", null, ...rows))));
+  return make("details", null, make("summary", null, "Model constants"), make("div", { class: "table-box" }, make("table", null, make("tbody", null, ...rows))));
 }
 
 function optimality(plan) {
-  if (plan.is_optimal) return "The search was exhaustive: no other plan is predicted to be faster.";
+  if (plan.is_optimal) return "Optimal: no other plan is predicted to be faster.";
   return typeof plan.gap_ratio === "number" ? `The search was not exhaustive: a better plan could be at most ${percent(plan.gap_ratio)} faster.` : "The search was not exhaustive.";
 }
 
 /** Which functions replies meet: the same instances, in reverse order. */
-function wayBack({ replies_meet: names = [] }) {
-  const words = names.length ? `Replies meet ${names.join(", then ")}: the same instances, in reverse order.` : "One way: replies pass by the chain.";
+function wayBack({ return_nfs: names = [] }) {
+  const words = names.length ? `Return path: ${names.join(" → ")}.` : "Return traffic bypasses the chain.";
   return make("p", { class: "small soft", "data-replies": "" }, words);
 }
 
@@ -97,8 +97,8 @@ export function nfWordsOf(plan) {
     const leaf = leaves.get(index);
     if (!leaf) return "";
     const beside = plan.obligations.filter((pair) => pair.first === index || pair.second === index)
-      .map((pair) => `beside ${leaves.get(pair.first === index ? pair.second : pair.first)?.name}: ${pair.reason}`);
-    return `${leaf.name} on ${leaf.server}${beside.length ? `; ${beside.join(" ")}` : "; nothing runs beside it"}`;
+      .map((pair) => `parallel with ${leaves.get(pair.first === index ? pair.second : pair.first)?.name}: ${pair.reason}`);
+    return `${leaf.name} on ${leaf.server}${beside.length ? `; ${beside.join(" ")}` : "; runs sequentially"}`;
   };
 }
 
@@ -118,14 +118,14 @@ export function showPlan(holder, plan, { draft = null, marks = {} } = {}) {
   parts.proof.append(make("p", { class: "small soft" }, optimality(plan)));
   const rate = packetRate(plan.rate_pps ?? draft?.rate_pps);
   parts.details.replaceChildren(
-    make("details", null, make("summary", null, `Sequential against this plan, at ${rate}`), comparison(plan)), stages(plan.prediction), constants(plan));
+    make("details", null, make("summary", null, `Comparison with the sequential chain at ${rate}`), comparison(plan)), stages(plan.prediction), constants(plan));
 }
 
 /** Show what each rule and function met while a plan was verified: what met nothing was not tried. */
 export function showMet(holder, met) {
   const rows = (met ?? []).map(([name, what, times]) => make("tr", null, make("td", { class: "figure" }, count(times)), make("th", { scope: "row" }, name), make("td", null, what)));
-  holder.replaceChildren(rows.length ? make("details", { open: "" }, make("summary", null, "What the packets of this check met"), make("div", { class: "table-box", tabindex: 0, role: "region", "aria-label": "Packets by rule" }, make("table", null,
-    make("thead", null, make("tr", null, make("th", { class: "figure" }, "met"), make("th", null, "network function"), make("th", null, "rule or counter"))), make("tbody", null, ...rows)))) : "");
+  holder.replaceChildren(rows.length ? make("details", { open: "" }, make("summary", null, "Rule hits during verification"), make("div", { class: "table-box", tabindex: 0, role: "region", "aria-label": "Packets by rule" }, make("table", null,
+    make("thead", null, make("tr", null, make("th", { class: "figure" }, "hits"), make("th", null, "network function"), make("th", null, "rule or counter"))), make("tbody", null, ...rows)))) : "");
 }
 
 function partsOf(holder) {
@@ -135,13 +135,13 @@ function partsOf(holder) {
 
 /** Show why there is no plan, plainly, and the best plan without that limit where there is one. */
 export function showInfeasible(holder, answer, options) {
-  const words = make("div", { class: "notice", "data-level": "error", "data-infeasible": answer.reason }, stateChip("failed", infeasibleWords(answer.reason)), make("span", null, answer.witness));
+  const words = make("div", { class: "notice", "data-level": "error", "data-infeasible": answer.reason }, stateChip("failed", infeasibleWords(answer.reason)), make("span", null, answer.message));
   if (answer.best) {
     showPlan(holder, answer.best, options);
     holder.planKey = "";
     words.append(make("p", { class: "small" }, "Below: the best plan without that limit. It cannot be applied."));
   } else {
-    clearPlan(holder, "There is no plan to draw.");
+    clearPlan(holder, "No feasible plan.");
   }
   partsOf(holder).figures.prepend(words);
 }

@@ -19,7 +19,7 @@ function mergeRow(row, index, changed) {
     make("input", { type: "radio", name: `merge-${index}`, value: side, checked: row.choice === side, onchange: () => { row.choice = side; changed(); } }),
     make("span", { class: "visually-hidden" }, `${row.label}: ${side}: `), make("span", { class: "merge-value" }, words)));
   return make("tr", { "data-field": row.field, "data-conflict": String(row.isConflict) },
-    make("th", { scope: "row" }, row.label, row.isConflict ? make("span", { class: "small field-error" }, "✕ both changed it") : make("span", { class: "small soft" }, row.choice === "mine" ? "only you changed it" : "only they changed it")),
+    make("th", { scope: "row" }, row.label, row.isConflict ? make("span", { class: "small field-error" }, "✕ conflict") : make("span", { class: "small soft" }, row.choice === "mine" ? "your change" : "their change")),
     make("td", { class: "soft" }, make("span", { class: "merge-value" }, valueWords(row.base))), choice("mine", valueWords(row.mine)), choice("theirs", valueWords(row.theirs)));
 }
 
@@ -30,7 +30,7 @@ export function askMerge(dialog, { base, mine, theirs, who }) {
   const open = () => rows.filter((row) => row.choice === null).length;
   const changed = () => {
     save.disabled = !isDecided(rows);
-    setText(find(".merge-open", dialog), open() ? `${open()} to decide: both of you changed the same thing.` : "Everything is decided.");
+    setText(find(".merge-open", dialog), open() ? `Unresolved conflicts: ${open()}.` : "All conflicts are resolved.");
   };
   setText(find(".merge-who", dialog), who);
   find("tbody", dialog).replaceChildren(...rows.map((row, index) => mergeRow(row, index, changed)));
@@ -70,7 +70,7 @@ export async function saveDraft({ draft, base, version, dialog }) {
 
 /** Ask how to merge a draft with what the portal has now. */
 export async function mergeWith({ draft, base, current, dialog }) {
-  const who = `${current.updated_by || "Somebody"} saved version ${current.version} while you were drawing.`;
+  const who = `${current.updated_by || "Another user"} saved version ${current.version} while you were editing.`;
   return askMerge(dialog, { base, mine: draft, theirs: draftOf(current), who });
 }
 

@@ -7,7 +7,7 @@ import { SETTINGS, TEXTS, warningOf } from "./params.js";
 const asNumber = (low, words) => (text) => {
   const value = numberOf(text);
   if (value > low && Number.isFinite(value)) return { value };
-  return { error: /\d,\d{3}$/.test(text.trim()) ? "the comma could mean two things: write 1000, or 1.0" : words };
+  return { error: /\d,\d{3}$/.test(text.trim()) ? "the comma is ambiguous: write 1000, or 1.0" : words };
 };
 const asWhole = (low, high) => (text) => {
   const value = numberOf(text);
@@ -20,33 +20,33 @@ const asJson = (text) => {
     const value = text.trim() ? JSON.parse(text) : {};
     return value && typeof value === "object" && !Array.isArray(value) ? { value } : { error: "must be a JSON object, such as {\"rules\": []}" };
   } catch (error) {
-    return { error: `not JSON: ${error.message}` };
+    return { error: `invalid JSON: ${error.message}` };
   }
 };
 const optionalNumber = (text) => (text.trim() === "" ? { value: null } : asNumber(0, "must be above 0, or empty for no target")(text));
 const asPorts = (text) => {
   const value = portsOf(text);
-  return value ? { value } : { error: "ports from 1 to 65535, with commas between them" };
+  return value ? { value } : { error: "must be comma-separated ports from 1 to 65535" };
 };
 
 const CHAIN_FIELDS = [
-  { field: "name", label: "Name", parse: asText, get: (draft) => draft.name, set: (draft, name) => changeChain(draft, { name }), isOnlyNew: true, help: "Small letters, digits and dashes; it cannot be changed later." },
+  { field: "name", label: "Name", parse: asText, get: (draft) => draft.name, set: (draft, name) => changeChain(draft, { name }), isOnlyNew: true, help: "Lowercase letters, digits and hyphens. Cannot be changed later." },
   { field: "title", label: "Title", parse: asText, get: (draft) => draft.title, set: (draft, title) => changeChain(draft, { title }) },
   { field: "rate_pps", label: "Rate", unit: "packets/s", parse: asNumber(0, "must be above 0"), get: (draft) => draft.rate_pps, set: (draft, rate) => changeChain(draft, { rate_pps: rate }), inputMode: "decimal" },
   { field: "slo_p99_ms", label: "p99 latency target", unit: "ms", parse: optionalNumber, get: (draft) => draft.slo_p99_ms, set: (draft, slo) => changeChain(draft, { slo_p99_ms: slo }), inputMode: "decimal", help: "Empty: no target." },
-  { field: "instances", label: "Instances of each function", parse: asWhole(1, 8), get: (draft) => draft.instances, set: (draft, instances) => changeChain(draft, { instances }), inputMode: "numeric", help: "Connections are spread over them; each stays with its own. On servers of their own where there are enough." },
+  { field: "instances", label: "Instances per NF", parse: asWhole(1, 8), get: (draft) => draft.instances, set: (draft, instances) => changeChain(draft, { instances }), inputMode: "numeric", help: "Connections are distributed over the instances." },
   { field: "packet_bytes", isFolded: true, label: "Mean packet size", unit: "bytes", parse: asNumber(0, "must be above 0"), get: (draft) => draft.packet_bytes, set: (draft, size) => changeChain(draft, { packet_bytes: size }), inputMode: "decimal" },
-  { field: "match.src", isFolded: true, label: "Source", parse: asText, get: (draft) => draft.match.src, set: (draft, src) => changeMatch(draft, { src }), help: "Network such as 10.0.0.0/8; empty: any." },
+  { field: "match.src", isFolded: true, label: "Source", parse: asText, get: (draft) => draft.match.src, set: (draft, src) => changeMatch(draft, { src }), help: "A prefix such as 10.0.0.0/8; empty: any." },
   { field: "match.dst", isFolded: true, label: "Destination", parse: asText, get: (draft) => draft.match.dst, set: (draft, dst) => changeMatch(draft, { dst }) },
   { field: "match.proto", isFolded: true, label: "Protocol", choices: Object.fromEntries(PROTOCOLS.map((name) => [name, name || "any"])), get: (draft) => draft.match.proto, set: (draft, proto) => changeMatch(draft, { proto }) },
   { field: "match.dst_port", isFolded: true, label: "Destination ports", parse: asPorts, format: (ports) => ports.join(", "), get: (draft) => draft.match.dst_port, set: (draft, ports) => changeMatch(draft, { dst_port: ports }), help: "Such as 80, 443; empty: any." },
-  { field: "priority", isFolded: true, label: "Priority", parse: asWhole(-100, 100), get: (draft) => draft.priority, set: (draft, priority) => changeChain(draft, { priority }), help: "Of chains that match the same packet the highest takes it; of equal ones, the most specific." },
-  { field: "is_one_way", isFolded: true, label: "One way: replies pass by the chain", isSwitch: true, get: (draft) => draft.is_one_way, set: (draft, isOneWay) => changeChain(draft, { is_one_way: isOneWay }), help: "Else replies meet the same instances of functions that need both directions, in reverse order." },
-  { field: "keeps_awake", isFolded: true, label: "Lowest latency: processors stay awake", isSwitch: true, get: (draft) => draft.keeps_awake, set: (draft, keepsAwake) => changeChain(draft, { keeps_awake: keepsAwake }), help: "At low rates most of a packet's time goes into waking a processor. While packets come, classifier and servers then keep one processor each busy, unless other programs want it." },
-  { field: "replan", isFolded: true, label: "When measurements drift", choices: REPLANS, get: (draft) => draft.replan, set: (draft, replan) => changeChain(draft, { replan }) },
+  { field: "priority", isFolded: true, label: "Priority", parse: asWhole(-100, 100), get: (draft) => draft.priority, set: (draft, priority) => changeChain(draft, { priority }), help: "If several chains match, the highest priority wins, then the most specific match." },
+  { field: "is_one_way", isFolded: true, label: "One way", isSwitch: true, get: (draft) => draft.is_one_way, set: (draft, isOneWay) => changeChain(draft, { is_one_way: isOneWay }), help: "Return traffic bypasses the chain." },
+  { field: "keeps_awake", isFolded: true, label: "Busy polling", isSwitch: true, get: (draft) => draft.keeps_awake, set: (draft, keepsAwake) => changeChain(draft, { keeps_awake: keepsAwake }), help: "Lowers latency at low rates. Uses one core per device while traffic flows." },
+  { field: "replan", isFolded: true, label: "On drift", choices: REPLANS, get: (draft) => draft.replan, set: (draft, replan) => changeChain(draft, { replan }) },
 ];
 
-const placesOf = (servers) => Object.fromEntries([["", "anywhere"], ...servers.map((name) => [name, name])]);
+const placesOf = (servers) => Object.fromEntries([["", "automatic"], ...servers.map((name) => [name, name])]);
 const optionsOf = (choices) => Object.entries(choices).map(([value, words]) => make("option", { value }, words));
 
 function nfFields(index, types, servers) {
@@ -60,11 +60,11 @@ function nfFields(index, types, servers) {
     { field: `${at}.name`, label: "Name in this chain", parse: asText, get: (draft) => nfOf(draft).name, set: set("name") },
     { field: `${at}.type`, label: "Type", choices: Object.fromEntries([...types.values()].map((type) => [type.slug, type.title])), get: (draft) => nfOf(draft).type, set: set("type") },
     { field: `${at}.pinned_server`, label: "Server", choices: placesOf(servers), get: (draft) => nfOf(draft).pinned_server, set: set("pinned_server") },
-    { field: `${at}.service`, label: "Own service time instead of the catalogue's", isSwitch: true, get: (draft) => Boolean(nfOf(draft).service), set: (draft, isOwn) => changeNf(draft, index, { service: isOwn ? { ...catalogue(draft) } : null }) },
+    { field: `${at}.service`, label: "Override service time", isSwitch: true, get: (draft) => Boolean(nfOf(draft).service), set: (draft, isOwn) => changeNf(draft, index, { service: isOwn ? { ...catalogue(draft) } : null }) },
     { field: `${at}.service.mean_us`, label: "Service time, mean", unit: "µs", parse: asNumber(0, "must be above 0"), get: (draft) => serviceOf(draft).mean_us, set: setService("mean_us"), inputMode: "decimal" },
-    { field: `${at}.service.scv`, label: "Its variation (scv)", parse: asNumber(-1e-9, "must be 0 or more"), get: (draft) => serviceOf(draft).scv, set: setService("scv"), inputMode: "decimal", help: "0: constant, 1: exponential." },
-    { field: `${at}.service.is_waiting`, label: "Waits instead of using a core", isSwitch: true, get: (draft) => serviceOf(draft).is_waiting, set: setService("is_waiting") },
-    { field: `${at}.is_state_advisory`, label: "Its state is advisory", isSwitch: true, get: (draft) => nfOf(draft).is_state_advisory, set: set("is_state_advisory"), help: "Allows it beside one that drops: packets stay right, its counters may then include dropped packets. The plan records this." },
+    { field: `${at}.service.scv`, label: "Variability (SCV)", parse: asNumber(-1e-9, "must be 0 or more"), get: (draft) => serviceOf(draft).scv, set: setService("scv"), inputMode: "decimal", help: "0: constant, 1: exponential." },
+    { field: `${at}.service.is_waiting`, label: "Waits without using CPU", isSwitch: true, get: (draft) => serviceOf(draft).is_waiting, set: setService("is_waiting") },
+    { field: `${at}.is_state_advisory`, label: "Advisory state", isSwitch: true, get: (draft) => nfOf(draft).is_state_advisory, set: set("is_state_advisory"), help: "Lets it run in parallel with an NF that drops. Its counters may then include dropped packets." },
     ...Object.entries(TEXTS).flatMap(([runs, names]) => Object.entries(names).map(([name, label]) => ({
       field: `${at}.params.${name}`, label, runs, isLong: true, parse: asIs,
       get: (draft) => nfOf(draft).params[name] ?? "",
@@ -145,7 +145,7 @@ export class Settings {
     this.errors = new Map();
     this.chainRows = CHAIN_FIELDS.filter((row) => !row.isOnlyNew || isNew).map((row) => new FormField(row, push, this.errors));
     const elements = (isFolded) => this.chainRows.filter((row) => Boolean(row.row.isFolded) === isFolded).map((row) => row.element);
-    chainHolder.replaceChildren(...elements(false), make("details", { class: "field-long" }, make("summary", null, "Which packets take it, their size, and what to do on drift"), make("div", { class: "fields" }, ...elements(true))));
+    chainHolder.replaceChildren(...elements(false), make("details", { class: "field-long" }, make("summary", null, "Match and advanced settings"), make("div", { class: "fields" }, ...elements(true))));
   }
 
   show({ draft, types, servers, selected, wordsOf }) {
@@ -196,8 +196,8 @@ export class Settings {
       row.input.focus();
     };
     const warning = warningOf(nf, type);
-    row.element.append(make("div", { class: "param-hint help" }, warning ? make("strong", { class: "field-warning" }, `▲ As it stands it ${warning}. `) : "", known ? `${known.words} ` : "What its own program takes.",
-      known ? make("button", { class: "button button-small", type: "button", onclick: put }, "Put an example in") : ""));
+    row.element.append(make("div", { class: "param-hint help" }, warning ? make("strong", { class: "field-warning" }, `▲ This NF ${warning}. `) : "", known ? `${known.words} ` : "This type has no known parameters.",
+      known ? make("button", { class: "button button-small", type: "button", onclick: put }, "Insert example") : ""));
   }
 
   focus(field) {

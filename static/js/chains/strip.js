@@ -14,7 +14,7 @@ function tool(name, symbol, words, run, isOff = false) {
 
 function factsOf(nf, type) {
   const service = nf.service ?? type?.service;
-  const facts = [service ? `${duration(service.mean_us)}${nf.service ? " (own)" : ""}` : "unknown type"];
+  const facts = [service ? `${duration(service.mean_us)}${nf.service ? " (override)" : ""}` : "unknown type"];
   if (nf.pinned_server) facts.push(`on ${nf.pinned_server}`);
   if (nf.is_state_advisory) facts.push("state advisory");
   return facts.join(" · ");
@@ -33,7 +33,7 @@ export class Strip {
     this.key = key;
     const focused = this.holder.contains(document.activeElement) ? [document.activeElement.closest(".nf-card")?.dataset.nf, document.activeElement.dataset.tool ?? "main"] : null;
     this.holder.replaceChildren(...draft.nfs.map((nf, index) => this.card(nf, index, { draft, types, selected, badFields })));
-    if (!draft.nfs.length) this.holder.append(make("li", { class: "empty" }, this.actions ? "Drag a network function here, or choose one and press Add." : "This chain has no network function."));
+    if (!draft.nfs.length) this.holder.append(make("li", { class: "empty" }, this.actions ? "Drag a network function here, or select Add." : "This chain has no network function."));
     if (focused?.[0]) this.focus(focused[0], focused[1]);
   }
 
@@ -54,7 +54,7 @@ export class Strip {
       return card;
     }
     const main = make("button", { class: "nf-main", type: "button", "aria-pressed": String(index === selected), "aria-keyshortcuts": "Alt+ArrowLeft Alt+ArrowRight Delete", onclick: () => this.actions.select(index) },
-      make("span", { class: "nf-grip", "aria-hidden": true }, "⠿"), ...words.filter(Boolean), hidden(`, number ${index + 1} of ${draft.nfs.length}; Alt and arrow keys move it, Delete removes it, Enter shows its settings`));
+      make("span", { class: "nf-grip", "aria-hidden": true }, "⠿"), ...words.filter(Boolean), hidden(`, position ${index + 1} of ${draft.nfs.length}; Alt and arrow keys move it, Delete removes it, Enter shows its settings`));
     card.append(main, make("div", { class: "nf-tools" },
       tool("earlier", "◀", `Move ${nf.name} earlier`, () => this.actions.move(index, index - 1), index === 0),
       tool("later", "▶", `Move ${nf.name} later`, () => this.actions.move(index, index + 1), index === draft.nfs.length - 1),
@@ -86,13 +86,13 @@ export class Strip {
 export function showPalette(holder, types, strip, add) {
   const rows = [...types.values()].map((type) => {
     const row = make("li", { class: "palette-item", "data-type": type.slug, title: type.description || null },
-      make("span", { class: "palette-title" }, make("strong", null, type.title), make("span", { class: "small soft number" }, duration(type.service?.mean_us), type.can_run ? "" : " · plan only")),
+      make("span", { class: "palette-title" }, make("strong", null, type.title), make("span", { class: "small soft number" }, duration(type.service?.mean_us), type.can_run ? "" : " · model only")),
       make("button", { class: "button button-small", type: "button", "data-tool": "add", onclick: () => add(type.slug) }, "Add", hidden(` ${type.title}`)));
     draggable(row, strip, (at) => add(type.slug, at));
     return row;
   });
   holder.replaceChildren(...rows);
-  if (!rows.length) holder.append(make("li", { class: "empty" }, "The catalogue is empty."));
+  if (!rows.length) holder.append(make("li", { class: "empty" }, "No NF types."));
 }
 
 /** Show only types whose title or slug holds the words. */

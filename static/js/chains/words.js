@@ -3,8 +3,8 @@
 const NONE = "–";
 const isNumber = (value) => typeof value === "number" && Number.isFinite(value);
 
-/** Whole numbers with narrow spaces between thousands. */
-export const grouped = (value) => (isNumber(value) ? Math.round(value).toString().replace(/\B(?=(\d{3})+$)/g, "\u202f") : NONE);
+/** Whole numbers with commas between thousands. */
+export const grouped = (value) => (isNumber(value) ? Math.round(value).toString().replace(/\B(?=(\d{3})+$)/g, ",") : NONE);
 
 /** Microseconds, as µs, ms or s. */
 export function duration(us) {
@@ -36,13 +36,13 @@ export function change(before, now) {
 
 /** Verdicts of a pair: symbol, short word, and what it means. */
 export const VERDICTS = {
-  ok: { symbol: "∥", word: "parallel", meaning: "side by side on one buffer, nothing is copied" },
-  copy_header: { symbol: "∥H", word: "header copy", meaning: "side by side; the later one gets a copy of the headers" },
-  copy_full: { symbol: "∥F", word: "full copy", meaning: "side by side; the later one gets a copy of the whole packet" },
-  no: { symbol: "→", word: "in order", meaning: "must stay one after the other" },
+  ok: { symbol: "∥", word: "parallel", meaning: "parallel on a shared buffer, without a copy" },
+  copy_header: { symbol: "∥H", word: "header copy", meaning: "parallel; the later one gets a copy of the headers" },
+  copy_full: { symbol: "∥F", word: "full copy", meaning: "parallel; the later one gets a copy of the whole packet" },
+  no: { symbol: "→", word: "sequential", meaning: "must run sequentially" },
 };
 
-export const COPIES = { shared: "one buffer", header: "header copy", full: "full copy" };
+export const COPIES = { shared: "shared buffer", header: "header copy", full: "full copy" };
 
 export const FIELDS = {
   eth_dst: "destination MAC", eth_src: "source MAC", vlan: "VLAN", ip_src: "source IP", ip_dst: "destination IP",
@@ -55,26 +55,25 @@ export const FIELDS = {
 export const MEASURED = ["length", "rate"];
 
 export const FLAGS = {
-  terminates: "ends connections itself", generates: "makes packets of its own", buffers: "holds packets back to join them",
-  delays: "delays packets", time_dependent: "depends on the time between packets", random: "decides by chance",
-  not_fifo: "may reorder packets", l2_rewrite: "rewrites link addresses", ttl_dec: "lowers the TTL",
-  len_change: "changes the length", writes_checksum: "writes checksums", both_ways: "needs replies as well",
+  terminates: "terminates connections", generates: "generates packets", buffers: "buffers packets",
+  delays: "delays packets", time_dependent: "depends on packet timing", random: "nondeterministic",
+  not_fifo: "may reorder packets", l2_rewrite: "rewrites MAC addresses", ttl_dec: "decrements the TTL",
+  len_change: "changes the length", writes_checksum: "writes checksums", both_ways: "bidirectional",
 };
 
-export const STATES = { none: "no state", flow: "state per flow", shared: "state over all flows" };
+export const STATES = { none: "stateless", flow: "per-flow state", shared: "shared state" };
 
 export const fieldWords = (fields) => (fields?.length ? fields.map((field) => FIELDS[field] ?? field).join(", ") : "–");
-export const flagWords = (flags) => (flags?.length ? flags.map((flag) => FLAGS[flag] ?? flag).join(", ") : "–");
 
-const INFEASIBLE = { split: "There can be only one instance", capacity: "No server can take it", link: "A link is too slow", slo: "No plan is fast enough" };
+const INFEASIBLE = { split: "Only one instance is possible", capacity: "Insufficient capacity", link: "Insufficient bandwidth", slo: "Latency target not met" };
 export const infeasibleWords = (reason) => INFEASIBLE[reason] ?? "No plan";
 
 /** The chip of a chain's state: [state for the colour and shape, word]. */
 export function chainState(state) {
   const chips = {
-    live: ["up", "live"], planned: ["info", "planned"], draft: ["queued", "draft"], deploying: ["running", "deploying"],
+    live: ["up", "live"], planned: ["info", "planned"], pending: ["queued", "pending"], draft: ["idle", "draft"], deploying: ["running", "deploying"],
     applying: ["running", "applying"], degraded: ["degraded", "degraded"], failed: ["failed", "failed"],
-    removing: ["running", "removing"], removed: ["queued", "removed"],
+    removing: ["running", "removing"], removed: ["idle", "undeployed"],
   };
   return chips[state] ?? ["unknown", state || "unknown"];
 }

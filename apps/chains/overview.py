@@ -1,0 +1,113 @@
+"""What chains contribute to the overview, the site pages and the search."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Final
+from urllib.parse import urlencode
+
+from django.db.models import Avg, Count, FloatField, Func, Q
+from django.template.defaultfilters import pluralize
+from django.urls import reverse
+from django.utils import timezone
+
+from apps.chains.devices import devices_with_role
+from apps.chains.events import ChainRow
+from apps.chains.models import Chain, Deployment, LatencySample, NfType
+from apps.chains.selectors import chain_alarm_list, chain_list, chain_rows
+from apps.chains.specs import SERVER_ROLE
+from nfvportal.accounts.access import AnyUser, Role, has_role
+from nfvportal.inventory.models import DeviceStatus, Site
+from nfvportal.plugins.overview import Cell, Chart, Metric, SearchHit, SiteSection, State, Tile
+
+CHART_WINDOW: Final = timedelta(minutes=5)
+CHART_STEP_S: Final = 5
+SITE_ROWS_MAX: Final = 20
+
+
+def tile() -> Tile:
+    """Return the state of all chains."""
+    live = _live_rows()
+    servers = devices_with_role(SERVER_ROLE).aggregate(
+        total=Count("pk"), online=Count("pk", filter=Q(status=DeviceStatus.ONLINE))
+    )
+    rates_pps = [row["measured_pps"] for row in live if row["measured_pps"] is not None]
+    p99s_us = [row["latency_us_p99"] for row in live if row["latency_us_p99"] is not None]
+    metrics = [
+        Metric("Live chains", f"{len(live)} of {Chain.objects.count()}"),
+        Metric("Servers online", f"{servers['online']} of {servers['total']}"),
+        Metric("Packets/s", f"{sum(rates_pps):,.0f}" if rates_pps else "–"),
+        Metric("Worst p99", _latency(max(p99s_us, default=None))),
+    ]
+    return Tile(*_state(live), metrics, _traffic_chart() if live else None)
+
+
+def site_chains(site: Site, user: AnyUser) -> SiteSection:
+    """Return the live chains that run on devices of a site. Site-restricted users cannot see chains."""
+    rows: list[ChainRow] = []
+    if has_role(user, Role.VIEWER):
+        here = set(site.devices.values_list("pk", flat=True))
+        active = Deployment.objects.filter(is_active=True).values_list("chain_id", "device_ids")
+        rows = chain_rows(chain_list().filter(pk__in=[pk for pk, ids in active if here & set(ids.values())]))
+    rows.sort(key=lambda row: -row["alarm_count"])
+    cells = [_site_row(row) for row in rows[:SITE_ROWS_MAX]]
+    columns = ["Chain", "Status", "Network functions", "p99 latency"]
+    return SiteSection("Chains", columns, cells, len(rows), reverse("chains"))
+
+
+def search_chains(user: AnyUser, text: str, limit: int) -> list[SearchHit]:
+    """Return the chains whose name or title contains the text."""
+    if not has_role(user, Role.VIEWER):
+        return []
+    rows = Chain.objects.filter(Q(name__icontains=text) | Q(title__icontains=text))[:limit]
+    return [SearchHit(row.name, reverse("chain", args=[row.name]), row.title) for row in rows]
+
+
+def search_nf_types(user: AnyUser, text: str, limit: int) -> list[SearchHit]:
+    """Return the NF types whose slug or title contains the text."""
+    if not has_role(user, Role.VIEWER):
+        return []
+    rows = NfType.objects.filter(Q(slug__icontains=text) | Q(title__icontains=text))[:limit]
+    page = reverse("chain-catalogue")
+    return [SearchHit(row.slug, f"{page}?{urlencode({'find': row.slug})}", row.title) for row in rows]
+
+
+def _live_rows() -> list[ChainRow]:
+    return chain_rows(chain_list().filter(deployments__is_active=True))
+
+
+def _state(live: Sequence[ChainRow]) -> tuple[State, str]:
+    if not live:
+        return "idle", "none live"
+    if severities := list(chain_alarm_list().filter(closed_at=None).values_list("severity", flat=True)):
+        return (
+            "down" if "critical" in severities else "degraded",
+            f"{len(severities)} alarm{pluralize(severities)}",
+        )
+    if stale := sum(row["at_s"] is None for row in live):
+        return "unknown", f"{stale} without data"
+    return "up", f"{len(live)} live"
+
+
+def _traffic_chart() -> Chart:
+    """Return the total packet rate: each chain's mean per step, summed."""
+    template = f"floor(extract(epoch FROM %(expressions)s) / {CHART_STEP_S}) * {CHART_STEP_S}"
+    samples = LatencySample.objects.filter(at__gte=timezone.now() - CHART_WINDOW, rate_pps__isnull=False)
+    steps = samples.annotate(at_s=Func("at", template=template, output_field=FloatField()))
+    totals: dict[float, float] = defaultdict(float)
+    for row in steps.order_by().values("at_s", "chain_id").annotate(mean_pps=Avg("rate_pps")):
+        totals[float(row["at_s"])] += row["mean_pps"]
+    return Chart("Traffic", "packets/s", sorted(totals.items()))
+
+
+def _site_row(row: ChainRow) -> list[Cell]:
+    if count := row["alarm_count"]:
+        status = Cell(f"{count} alarm{pluralize(count)}", state="degraded")
+    else:
+        status = Cell("no data", state="unknown") if row["at_s"] is None else Cell("live", state="up")
+    name = Cell(row["name"], reverse("chain", args=[row["name"]]))
+    return [name, status, Cell(" → ".join(row["nf_types"])), Cell(_latency(row["latency_us_p99"]))]
+
+
+def _latency(latency_us: float | None) -> str:
+    return "–" if latency_us is None else f"{latency_us / 1000:.2f} ms"
