@@ -283,7 +283,7 @@ def test_plan_difference_names_moves_and_pairs(page: Page) -> None:
     diff = run(page, "return plan_diff.planDiff(arg[0], arg[1])", [before, after])
     assert diff["rows"] == [
         {"what": "b", "before": "on s1", "after": "on s2"},
-        {"what": "a ∥ b", "before": "in order", "after": "side by side (ok)"},
+        {"what": "a ∥ b", "before": "sequential", "after": "parallel (ok)"},
     ]
     assert diff["figures"]["p99_us"] == [10, 7]
     assert sorted(diff["marks"]["after"]) == [0, 1]
@@ -298,7 +298,7 @@ def test_plan_difference_names_moves_and_pairs(page: Page) -> None:
         ("words.duration(123456)", "123 ms"), ("words.duration(null)", "–"), ("words.predicted(null)", "overloaded"),
         ("words.change(100, 57)", "−43 %"), ("words.change(0, 5)", ""), ("words.change(42.41, 42.40)", "±0 %"),
         ("words.change(5, 5)", "±0 %"), ("words.change(100, 105.5)", "+5.5 %"),
-        ("words.packetRate(1234567)", "1\u202f234\u202f567 packets/s"), ("words.targetOf(null)", "no target"),
+        ("words.packetRate(1234567)", "1,234,567 packets/s"), ("words.targetOf(null)", "no target"),
     ],
 )  # fmt: skip
 def test_words(page: Page, script: str, words: str) -> None:
@@ -321,9 +321,9 @@ def test_warning_about_functions_that_need_settings(page: Page, slug: str) -> No
     try:
         settings_check("nf", slug, {})
     except InvalidInputError:
-        assert words == "needs parameters to run"
+        assert words == "needs parameters"
     else:
-        assert words == ("drops everything: no rule allows" if slug == "firewall" else "")
+        assert words == ("drops all traffic: no allow rule" if slug == "firewall" else "")
 
 
 def test_flow_says_whether_packets_come_out(page: Page) -> None:
@@ -363,6 +363,6 @@ def test_histograms_show_each_function_and_the_wait_at_each_merge(page: Page) ->
     rows, span, edges = found
     assert [(row["name"], row["isWait"], row["packets"]) for row in rows] == [
         ("monitor", False, 10),
-        ("merge 4: wait for the last branch", True, 6),
+        ("merge 4: wait time", True, 6),
     ]
     assert (span, edges) == ([0, 7], ["1 µs", "512 µs", "1.0 ms", "16 ms", "2.1 s"])

@@ -48,8 +48,8 @@ def test_a_placement_is_started_read_and_made_again(
         chain(name, "monitor", "firewall", slo_p99_ms=50)
     chain("place-three", "ids", slo_p99_ms=0.2)
     watched.open("/chains/")
-    admin_page.get_by_role("link", name="Placement of all chains").click()
-    expect(admin_page.locator("#verdict .state")).to_have_text("nothing placed")
+    admin_page.get_by_role("link", name="Placement", exact=True).click()
+    expect(admin_page.locator("#verdict .state")).to_have_text("no placement")
     admin_page.locator("#instance-cores").fill("0.1")
     admin_page.locator("#place").focus()
     admin_page.keyboard.press("Enter")
@@ -57,7 +57,7 @@ def test_a_placement_is_started_read_and_made_again(
     expect(admin_page.locator("#verdict")).to_have_attribute("data-state", "degraded")
     expect(admin_page.locator('#job [data-job-state="succeeded"]')).to_be_visible()
     refused = admin_page.locator('#refused tr[data-chain="place-three"]')
-    expect(refused).to_contain_text("Even on idle instances it takes up to")
+    expect(refused).to_contain_text("Even on idle instances, p99 latency is up to")
     placed = admin_page.locator('#placed tr[data-chain="place-one"]')
     expect(placed).to_contain_text("50.00 ms")
     placed.locator("summary").click()
@@ -69,7 +69,7 @@ def test_a_placement_is_started_read_and_made_again(
     admin_page.locator("#place").click()
     expect(admin_page.locator("#older tr")).to_have_count(2)
     expect(admin_page.locator("#verdict .verdict-words")).to_contain_text(
-        re.compile(r" 0 of [\d\u202f]+ flow buckets moved")
+        re.compile(r" 0 of [\d,]+ flow buckets moved")
     )
 
 

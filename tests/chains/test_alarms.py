@@ -138,15 +138,13 @@ def test_a_chain_that_is_removed_has_no_alarms(fabric: Devices) -> None:
 def test_a_chain_whose_packets_all_go_elsewhere_is_told_before_and_after(fabric: Devices) -> None:
     first = deployed(runnable("first"))
     second = runnable("second", match={"src": "10.0.0.0/8"})
-    assert overlaps_of(plan_of(second)) == [
-        "second goes first and takes the packets that first matches as well"
-    ]
+    assert overlaps_of(plan_of(second)) == ["second has precedence for traffic that also matches first"]
     third = runnable("third")
     plan = plan_of(third)
-    assert overlaps_of(plan) == ["first goes first and takes every packet of third"]
+    assert overlaps_of(plan) == ["first has precedence and matches all traffic of third"]
     deployed(third, plan)
     alarm = Alarm.objects.get(kind="chains.overshadowed", lasts=True)
-    assert (alarm.subject, "first goes first" in alarm.words) == ("third", True)
+    assert (alarm.subject, "first has precedence" in alarm.words) == ("third", True)
     urgent = chain_update(name="third", definition={**definition_of(third), "priority": 1}, actor=None)
     deployed(urgent)
     rules = desired_spec("dc-classifier", "chains.classifier")["rules"]

@@ -213,8 +213,8 @@ def _without(field: str) -> Any:
 @pytest.mark.django_db
 @pytest.mark.parametrize(
     ("missing", "words"),
-    [("params", r"nfs\[0\]\.params\.key"), ("implementation", "nothing to run it"), ("mac", "an interface fabric"),
-     ("server", "no device with"), ("classifier", "chains.classifier"), ("plan", "infeasible"),
+    [("params", r"nfs\[0\]\.params\.key"), ("implementation", "model only"), ("mac", "an interface fabric"),
+     ("server", "not a device with"), ("classifier", "chains.classifier"), ("plan", "infeasible"),
      ("agent", "dc-classifier, whose agent is offline")],
 )  # fmt: skip
 def test_plan_that_cannot_run_is_refused_before_anything_changes(
@@ -411,7 +411,7 @@ def test_silent_classifier_and_cancel_bring_the_old_epoch_back(
         monkeypatch.setattr(apply_job, "SWITCH_WITHIN_S", 0.5)
         agents.tells = False
         silent = _run("chains.apply", plan=plan.pk)
-    assert "did not say that it switched" in silent.error
+    assert "did not confirm the switchover" in silent.error
     assert set(classifier()["active"].values()) == {1}
     job = jobs.job_start(kind="chains.apply", params={"plan": plan.pk}, user=None)
     thread = threading.Thread(target=lambda: (run_job(str(job.id)), connection.close()))
@@ -449,7 +449,7 @@ def test_type_that_lost_its_implementation_is_refused(fabric: Devices) -> None:
     row = nf_type("monitor")
     row.implementation = ""
     row.save()
-    with pytest.raises(InvalidInputError, match="nothing to run it"):
+    with pytest.raises(InvalidInputError, match="model only"):
         deployments.plan_check(plan)
 
 

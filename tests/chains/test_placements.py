@@ -109,7 +109,8 @@ def test_without_servers_there_is_none(client: Client) -> None:
     row = placement_make(ask=PlacementAsk())
     assert (row.is_feasible, row.admitted_count, row.refused_count) == (False, 0, 1)
     answer = client.get(f"{API}{row.pk}/").json()
-    assert (answer["kind"], answer["witness"]) == ("infeasible", "There is no server at hand.")
+    assert answer["kind"] == "infeasible"
+    assert answer["message"] == answer["witness"] == "No chain server is available."
     assert client.get(API).json()["results"][0]["terms"] is None
 
 

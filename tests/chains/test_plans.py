@@ -66,7 +66,8 @@ def test_infeasible_comes_with_its_witness(client: Client) -> None:
     assert answer["witness"]
     Device.objects.update(roles=[])
     nowhere = post(client, "chains/what-if/", chain_body())
-    assert (nowhere["reason"], "no server" in nowhere["witness"]) == ("capacity", True)
+    assert (nowhere["reason"], "No chain server" in nowhere["message"]) == ("capacity", True)
+    assert nowhere["witness"] == nowhere["message"]
 
 
 def test_plan_is_a_job_and_kept_with_its_constants(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -148,7 +149,7 @@ def test_apply_is_refused_at_once_when_it_cannot_work(client: Client) -> None:
     chain = runnable()
     plan = plan_of(chain)
     nf_type("monitor").delete()
-    assert "nothing to run it" in post(client, f"plans/{plan.pk}/apply/", status=400)["detail"]
+    assert "model only" in post(client, f"plans/{plan.pk}/apply/", status=400)["detail"]
     for path in ("rollback", "remove", "trace"):
         assert post(client, f"chains/web-vpn/{path}/", status=400)["status"] == 400
     assert not Job.objects.exists()
@@ -157,7 +158,7 @@ def test_apply_is_refused_at_once_when_it_cannot_work(client: Client) -> None:
 def test_two_chains_never_hand_out_the_same_public_ports(client: Client) -> None:
     deployed(runnable("first", ("nat",)))
     plan = plan_of(runnable("second", ("monitor", "nat"), match={"src": "10.0.0.0/8"}))
-    words = "nat of second and nat of first both hand out ports 1024 to 65535 of 203.0.113.5"
+    words = "nat of second and nat of first both allocate ports 1024 to 65535 of 203.0.113.5"
     assert words in client.get(f"{API}/plans/{plan.pk}/").json()["overlaps"][-1]
     assert words in post(client, f"plans/{plan.pk}/apply/", status=400)["detail"]
 
@@ -204,7 +205,7 @@ def test_deployment_carries_prediction_and_measurement(client: Client) -> None:
 def test_deployed_chain_is_not_deleted(client: Client) -> None:
     deployed(runnable())
     answer = client.delete(f"{API}/chains/web-vpn/", headers={"If-Match": "*"})
-    assert (answer.status_code, "remove it" in answer.json()["detail"]) == (400, True)
+    assert (answer.status_code, "undeploy it" in answer.json()["detail"]) == (400, True)
     Chain.objects.get().deployments.update(status="removed", is_active=False, is_installed=False)
     assert client.delete(f"{API}/chains/web-vpn/", headers={"If-Match": "*"}).status_code == 204
 

@@ -39,9 +39,9 @@ def test_the_newest_word_of_each_device_counts(fabric: object) -> None:
 def test_the_page_says_what_is_used_and_why_not_another(fabric: object) -> None:
     chain, client = runnable(), session_client("viewer")
     page = f"/chains/{chain.name}/"
-    assert "What copies frames" not in client.get(page).content.decode()
+    assert "Packet replication" not in client.get(page).content.decode()
     tell("dc-switch", "chains.switch.state", TOLD)
     shown = client.get(page).content.decode()
     assert "bridge_mdb" in shown
     assert "openflow: no connection to a switch was given" in shown
-    assert "bridge_flood: works too, not needed" in shown
+    assert "bridge_flood: available" in shown

@@ -57,7 +57,7 @@ def test_no_packet_is_said_and_nothing_stays_asked_for(fabric: Devices) -> None:
     job = _job(row)
     run_job(str(job.id))
     job.refresh_from_db()
-    assert (job.state, "no packet took web-vpn" in job.error) == (JobState.FAILED, True)
+    assert (job.state, "no packet matched web-vpn" in job.error) == (JobState.FAILED, True)
     assert Chain.objects.get().trace_nonce == ""
 
 

@@ -39,4 +39,6 @@ def placement_lines(placement: Mapping[str, Any]) -> Iterator[str]:
         for nf in chain["nfs"]:
             shares = ", ".join(f"{share['instance']} {share['buckets']}" for share in nf["shares"])
             yield f"  {nf['name']}: {shares} of {placement['buckets']} buckets"
-    yield from (f"{row['name']}: REFUSED ({row['reason']}): {row['witness']}" for row in placement["refused"])
+    yield from (
+        f"{row['name']}: REJECTED ({row['reason']}): {row['witness']}" for row in placement["refused"]
+    )

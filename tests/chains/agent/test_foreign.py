@@ -391,7 +391,7 @@ def test_a_server_says_applied_when_its_proxies_run() -> None:
             await role.close()
 
     assert asyncio.run(applied(20.0))["nfs"]["c/fw"]["drops_known_by"] == "markers"
-    with pytest.raises(InvalidInputError, match=r"c/fw did not within 0 s"):
+    with pytest.raises(InvalidInputError, match=r"c/fw did not start within 0 s"):
         asyncio.run(applied(0.0))
     broken = {**spec["nfs"][0], "params": {"ruleset": OPEN.replace("policy", "polcy")}}
     spec["nfs"] = [broken]

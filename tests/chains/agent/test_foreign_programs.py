@@ -23,13 +23,13 @@ BAD_RULES = {
     "limit rate 5/second accept": "must not use limit: .*clock",
     "quota over 5 mbytes drop": "must not use quota",
     # Newer kernels refuse it themselves where an ordinary user runs the portal.
-    "ip ttl set 9": "must not use mangle: the profile says that nothing is written|not permitted",
+    "ip ttl set 9": "must not use mangle: the action profile allows no writes|not permitted",
     "numgen random mod 2 0 drop": "must not match numgen: .*random",
     "meta length > 100 drop": "must not match meta length.*ip length",
     "meta mark 1 drop": "must not match meta mark",
     "@nh,64,8 9 drop": "must not match raw bytes",
     "ip checksum 7 drop": "must not match ip checksum",
-    'log prefix "x"': "must not use log: packets would be made, sent elsewhere or kept",
+    'log prefix "x"': "must not use log: it would generate, redirect or store packets",
     "tcp option maxseg size 1 drop": "must not match tcp option",
     'dup to "out"': "(nft)",
 }
@@ -52,13 +52,14 @@ BAD_TABLES = {
         "filter hook forward priority 0; policy accept;", "filter hook forwrd priority 0;"
     ): "unknown chain",
     "table bridge t { }\n": "must have a chain with a hook",
-    "table bridge t {\n set s { type ipv4_addr; flags timeout; }\n}\n" + OPEN: "time out or that rules fill",
+    "table bridge t {\n set s { type ipv4_addr; flags timeout; }\n}\n"
+    + OPEN: "dynamic sets or sets with timeouts",
     "table bridge t {\n quota q { over 5 mbytes }\n}\n" + OPEN: "must not have a quota",
     'include "/etc/hostname"\n' + OPEN: "include",
     OPEN.replace("table bridge t {", "table bridge t {\n flags owner;"): "flag owner",
     "# " + "x" * 40_000: "1 to 12288 characters",
     "# é" + "é" * 10_000 + OPEN: "at most 12288 bytes",
-    "\x1b" + OPEN: "plain text",
+    "\x1b" + OPEN: "control characters",
     "nonsense": "must have a table of the family bridge",
 }
 

@@ -112,7 +112,7 @@ def test_refusals_are_told_in_the_switch_s_words() -> None:
         deadline_s = time.monotonic() + PATIENCE_S
         while asyncio.run(OpenFlow(switch.connection).probe()) == "ok":
             assert time.monotonic() < deadline_s
-        assert "does not speak OpenFlow 1.3" in asyncio.run(OpenFlow(switch.connection).probe())
+        assert "does not support OpenFlow 1.3" in asyncio.run(OpenFlow(switch.connection).probe())
 
 
 @in_namespace
@@ -157,7 +157,7 @@ def test_a_peer_that_talks_nonsense_or_nothing_is_given_up(monkeypatch: pytest.M
     refusal = bytes.fromhex("0401001c0000000100000000") + b"no thanks, buddy"
     assert "HELLO_FAILED code 0 no thanks" in asyncio.run(against(lambda _: refusal))
     monkeypatch.setattr(switch_openflow, "ANSWER_WITHIN_S", 0.2)
-    assert "no answer within" in asyncio.run(against(lambda _: b""))
+    assert "no response within" in asyncio.run(against(lambda _: b""))
     assert "multiples of 8" not in asyncio.run(against(lambda data: data)), "an echo is no switch"
 
 

@@ -138,7 +138,7 @@ def test_every_reason_to_stay_in_order_is_told() -> None:
     proxy = pair_verdict(CATALOGUE["proxy"].profile, firewall, first_name="proxy", second_name="firewall")
     assert proxy.rule == "flag_terminates"
     assert all(
-        words in proxy.reason for words in ("ends connections", "makes packets of its own", "rewrites the")
+        words in proxy.reason for words in ("terminates connections", "generates packets", "rewrites the")
     )
 
 

@@ -31,7 +31,7 @@ def test_figures_are_those_of_the_data_plane() -> None:
         (
             ("monitor", "nat", "firewall"),
             724,
-            ["one way. Replies pass by it: nat does not translate them back, firewall does not filter them"],
+            ["bypasses the chain: nat does not translate it, firewall does not filter it"],
         ),
         (("vpn",) * 6, 724, ["may send at most 1356"]),
         (("monitor",), 9000, ["at most 1562"]),
@@ -46,4 +46,4 @@ def test_what_an_operator_should_know(types: tuple[str, ...], packet_bytes: floa
 def test_who_misses_replies_of_a_chain_that_goes_both_ways() -> None:
     assert cautions_of(chain_of("nat", "firewall")) == []
     (said,) = cautions_of(chain_of("nat", "nftables"))
-    assert said == "Replies pass by some functions: nftables does not filter them."
+    assert said == "Return traffic bypasses some NFs: nftables does not filter it."

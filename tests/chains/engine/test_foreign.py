@@ -49,7 +49,7 @@ def test_where_no_program_runs_their_profile_plays_them() -> None:
         ("nftables", {"ruleset": RULES + "é" * (RULESET_BYTES_MAX // 2)}, "params.ruleset", "bytes"),
         ("nftables", {"ruleset": "table inet t { }"}, "params.ruleset", "family bridge"),
         ("nftables", {"ruleset": RULES + '\ninclude "x"'}, "params.ruleset", "include"),
-        ("nftables", {"ruleset": RULES + "\0"}, "params.ruleset", "plain text"),
+        ("nftables", {"ruleset": RULES + "\0"}, "params.ruleset", "control characters"),
         ("nftables", {"ruleset": "table bridge t { flags dormant; }"}, "params.ruleset", "owner or dormant"),
         ("nftables", {"ruleset": RULES, "more": 1}, "params.more", "unknown"),
         ("ngrep", {}, "params.pattern", "text of 1 to 512"),

@@ -160,7 +160,7 @@ def test_what_cannot_be_is_refused() -> None:
     with pytest.raises(InvalidInputError, match="port p9"):
         steering_changes({MACS[0]: {"p9"}}, [], [], PORTS)
     full = [GroupEntry(number, GroupType.ALL, ()) for number in range(GROUP_FIRST, GROUP_END)]
-    with pytest.raises(InvalidInputError, match="group numbers"):
+    with pytest.raises(InvalidInputError, match="group IDs"):
         steering_changes({MACS[0]: {"p1"}}, [], full, PORTS)
 
 

@@ -77,8 +77,8 @@ def test_the_highest_priority_goes_first_then_the_most_specific_then_the_oldest(
     urgent, young = Rule("urgent", {}, 1, 3), Rule("young", {}, 0, 4)
     ranked = sorted((young, wide, narrow, urgent), key=lambda rule: rule.rank)
     assert [rule.chain for rule in ranked] == ["urgent", "narrow", "wide", "young"]
-    assert young.words_beside(wide) == "wide goes first and takes every packet of young"
-    assert wide.words_beside(narrow) == "narrow goes first and takes the packets that wide matches as well"
+    assert young.words_beside(wide) == "wide has precedence and matches all traffic of young"
+    assert wide.words_beside(narrow) == "narrow has precedence for traffic that also matches wide"
     assert not Rule("six", {"dst": "2001:db8::/32"}, 0, 5).words_beside(narrow)
 
 

@@ -52,11 +52,11 @@ def test_a_chain_gets_as_many_instances_as_its_target_needs() -> None:
 @pytest.mark.parametrize(
     ("task", "kind", "words"),
     [
-        (one_chain(1000, target_us=400), "slo", "Even on idle instances it takes up to 0.46"),
-        (one_chain(9500, single=True), "single", "one instance must take 9,500 packets/s"),
+        (one_chain(1000, target_us=400), "slo", "Even on idle instances, p99 latency is up to 0.46"),
+        (one_chain(9500, single=True), "single", "one instance must handle 9,500 packets/s"),
         (one_chain(50_000), "capacity", "needs at least 5.56 cores"),
-        (one_chain(5000, link_bps=1e4), "link", "the widest link carries 10,000"),
-        (one_chain(5000, cores=0.5), "capacity", "owns 1 cores, and no server has as many"),
+        (one_chain(5000, link_bps=1e4), "link", "the fastest link has 10,000"),
+        (one_chain(5000, cores=0.5), "capacity", "needs 1 cores; no server has that many"),
     ],
 )
 def test_who_is_refused_is_told_why(task: PlacementTask, kind: str, words: str) -> None:
@@ -69,13 +69,13 @@ def test_a_pin_to_a_server_that_is_not_there_is_refused() -> None:
     task = one_chain(1000)
     nf = replace(task.demands[0].nfs[0], pinned_server="gone")
     kind, witness = witness_of(replace(task, demands=(replace(task.demands[0], nfs=(nf,)),)))
-    assert (kind, witness) == ("pin", "n must run on gone, which is not at hand.")
+    assert (kind, witness) == ("pin", "n is pinned to gone, which is not available.")
 
 
 def test_without_servers_there_is_no_placement() -> None:
     answer = place(replace(one_chain(1000), servers=()))
     assert isinstance(answer, Infeasible)
-    assert answer.witness == "There is no server at hand."
+    assert answer.witness == "No chain server is available."
 
 
 @pytest.mark.parametrize(

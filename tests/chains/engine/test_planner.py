@@ -147,7 +147,7 @@ def test_waiting_network_functions_use_no_core() -> None:
     [
         ({"rate_pps": 60_000.0}, [Server("a", 8)], "capacity", "vpn takes 80 us per packet"),
         ({"rate_pps": 10_000.0}, [Server("a", 0.5)], "capacity", "needs 1.00 cores"),
-        ({}, [], "capacity", "no server"),
+        ({}, [], "capacity", "No chain server"),
         ({"rate_pps": 10_000.0}, [Server("a", 8, 10e6)], "link", "57.9 Mbit/s"),
         ({"slo_p99_us": 50.0}, [Server("a", 8)], "slo", "within 0.050 ms"),
     ],
@@ -169,7 +169,7 @@ def test_a_server_that_is_not_at_hand_is_named() -> None:
     chain = replace(chain, nfs=(replace(chain.nfs[0], pinned_server="z"),))
     answer = hybridize(chain, [Server("a", 8)], COSTS)
     assert isinstance(answer, Infeasible)
-    assert "z, which is not at hand" in answer.witness
+    assert "z, which is not available" in answer.witness
 
 
 def test_a_target_that_needs_no_margin_is_met_without() -> None:

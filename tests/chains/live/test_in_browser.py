@@ -51,8 +51,8 @@ def live_chain(admin_page: Page, watched: WatchedPage) -> Iterator[str]:
     expect(admin_page.locator("#chain")).to_have_attribute("data-loaded", "true")
     if remove.is_enabled():
         remove.click()
-        admin_page.get_by_role("button", name="Take it off").click()
-        job_ends(admin_page, "Take off the devices")
+        admin_page.get_by_role("dialog").get_by_role("button", name="Undeploy").click()
+        job_ends(admin_page, "Undeploy")
         expect(admin_page.locator("#live")).to_be_hidden()
     call(admin_page, "DELETE", f"chains/{name}/", headers={"If-Match": "*"})
 
@@ -64,7 +64,7 @@ def operation(page: Page, name: str) -> Locator:
 def job_ends(page: Page, words: str) -> None:
     """Wait until the job that these words name has succeeded."""
     chip = page.locator("#job-line .state")
-    expect(chip).to_have_text(re.compile(f"{words}.*: (succeeded|failed|cancelled|not done)"))
+    expect(chip).to_have_text(re.compile(f"{words}.*: (succeeded|failed|cancelled|not started)"))
     assert "succeeded" in chip.inner_text(), page.locator("#job-line").inner_text()
 
 
@@ -134,12 +134,12 @@ def test_the_hybrid_chain_and_its_latency_show_at_once(admin_page: Page, watched
     graph = panel.get_by_role("group", name=re.compile("Hybrid chain: vpn"))
     graph.focus()
     board.keyboard.press("ArrowRight")
-    expect(panel.locator(".graph-told")).to_contain_text("Packets come in")
+    expect(panel.locator(".graph-told")).to_contain_text("Ingress at")
     board.keyboard.press("ArrowRight")
     expect(panel.locator(".graph-told")).to_contain_text(re.compile("vpn on |Mirror on "))
     board.get_by_label("p99 latency target, ms").fill("0.01")
     expect(panel).to_have_attribute("data-answer", "infeasible")
-    expect(panel.locator("[data-infeasible]")).to_contain_text("No plan is fast enough")
+    expect(panel.locator("[data-infeasible]")).to_contain_text("Latency target not met")
 
 
 def test_drawn_planned_applied_traced_replanned_rolled_back(
@@ -152,12 +152,14 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
     verdict = page.locator("#verdict")
     expect(verdict).to_have_attribute("data-state", "up")
     first = epoch(page)
+    expect(page.locator("#live-graph")).to_be_visible()
+    page.get_by_role("tab", name="Counters").click()
     hops = page.locator("#hops tr:not([data-return])")
     for name in ("vpn", "monitor", "firewall", "load-balancer"):
         expect(hops.filter(has_text=name).locator('[data-counter="out"]')).to_have_text(re.compile("[1-9]"))
     back = page.locator("#hops tr[data-return]")
-    expect(back.first).to_contain_text("all replies")
-    expect(back.filter(has_text="firewall")).to_contain_text("replies: 2 firewall")
+    expect(back.first).to_contain_text("return path")
+    expect(back.filter(has_text="firewall")).to_contain_text("return: 2 firewall")
     expect(page.locator('[data-measured="p99"]')).to_contain_text(re.compile("µs|ms"))
     expect(page.locator("#spread svg.main-svg").first).to_be_visible()
     expect(page.locator("#branches svg.main-svg").first).to_be_visible()
@@ -167,7 +169,7 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
     expect(page.locator('[data-device="dc-classifier"]')).to_contain_text("applied")
 
     press(page, operation(page, "trace"))
-    job_ends(page, "Trace one packet")
+    job_ends(page, "Trace a packet")
     rows = page.locator("#trace tbody tr")
     for name in ("vpn", "monitor", "firewall", "load-balancer"):
         expect(rows.filter(has_text=name)).to_have_count(1)
@@ -178,14 +180,16 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
     met = page.locator("#verified tbody tr")
     expect(met.filter(has_text="default: allow")).to_contain_text(re.compile("[1-9]"))
     expect(page.locator("#proposal [data-caution]").first).to_contain_text("hosts may send at most 1476")
-    expect(page.locator("#proposal [data-replies]")).to_contain_text("load-balancer, then firewall")
+    expect(page.locator("#proposal [data-replies]")).to_contain_text("load-balancer → firewall")
 
+    page.get_by_role("tab", name="Editor").click()
     page.get_by_label("Rate, packets/s").fill("150")
     expect(operation(page, "plan")).to_have_text("Save and plan")
     plan_and_apply(page)
     expect(verdict).to_contain_text(f"epoch {first + 1}")
     expect(verdict).to_have_attribute("data-state", "up")
     expect(page.locator("#measured")).to_contain_text("150 packets/s")
+    page.get_by_role("tab", name="History").click()
     live, older = newest_plans(page)
     older.check()
     live.check()

@@ -192,7 +192,7 @@ def test_a_stopped_function_is_named_until_it_goes_on(operator: ChainOperator, l
     lab.exec(device, ["kill", "-STOP", *workers])
     try:
         words = wait_until(lambda: _silent(operator), "the alarm opens")
-        assert f" on {device} answers nothing" in words[0]
+        assert f" on {device} is unresponsive" in words[0]
     finally:
         lab.exec(device, ["kill", "-CONT", *workers])
     wait_until(lambda: not _silent(operator), "the alarm closes")

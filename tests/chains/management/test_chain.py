@@ -57,7 +57,9 @@ def test_verify_takes_a_capture(tmp_path: Path) -> None:
     assert (report["packets"], report["is_equal"]) == (120, True)
     with capture.open("wb") as file:
         write_pcap(file, [])
-    assert "--pcap: must hold packets" in run(tmp_path, "verify", "--pcap", str(capture), code=1)
+    assert "--pcap: must contain at least one packet" in run(
+        tmp_path, "verify", "--pcap", str(capture), code=1
+    )
     capture.write_bytes(b"no capture")
     assert "--pcap: must be a capture file" in run(tmp_path, "verify", "--pcap", str(capture), code=1)
 
@@ -65,7 +67,7 @@ def test_verify_takes_a_capture(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "words"),
     [("rate_pps: 2000", "rate_pps: -1", "chain.yml:2: rate_pps: must be a number"),
-     ("type: firewall", "type: nothing", "chain.yml:6: nfs[2].type: must be in the catalogue"),
+     ("type: firewall", "type: nothing", "chain.yml:6: nfs[2].type: must be a known NF type"),
      ("vip: 10.9.0.5", "vip: here", "chain.yml:7: nfs[3].params.vip: must be")],
 )  # fmt: skip
 def test_errors_name_file_line_and_field(old: str, new: str, words: str, tmp_path: Path) -> None:

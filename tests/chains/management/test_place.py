@@ -54,7 +54,7 @@ def test_a_list_of_chains_is_placed(tmp_path: Path) -> None:
 
 def test_servers_flag_replaces_those_of_the_file(tmp_path: Path) -> None:
     words = run(tmp_path, "place", "--servers", "tiny:0.5", text=MANY, code=1)
-    assert "web: REFUSED (capacity): An instance of monitor owns 1 cores, and no server has as many." in words
+    assert "web: REJECTED (capacity): An instance of monitor needs 1 cores; no server has that many." in words
     assert "--servers[0]: must be NAME:CORES" in run(
         tmp_path, "place", "--servers", "tiny", text=MANY, code=1
     )

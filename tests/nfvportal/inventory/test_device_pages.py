@@ -68,7 +68,7 @@ def test_an_empty_portal_says_how_to_begin(viewer: Client) -> None:
         (
             "chains.switch",
             {"groups": {"01:00": ["p1"]}},
-            "Joins the servers and copies frames to 1 group of ports",
+            "Fabric switch with 1 multicast group",
         ),
         (
             "mptcp.sensor",

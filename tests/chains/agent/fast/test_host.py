@@ -94,4 +94,4 @@ def test_a_process_that_stands_still_is_named_and_replaced(bench: SlotBench) -> 
     bench.host.check(now_s + 101 + STILL_S)
     assert bench.host.pid != stopped
     assert bench.finish() == made_of(bench.nf.spec.type, 100)[0]
-    assert [data["reason"] for data in bench.told("nf_restarted")] == ["it stood still"]
+    assert [data["reason"] for data in bench.told("nf_restarted")] == ["it was unresponsive"]
