@@ -56,7 +56,7 @@ def test_a_placement_is_started_read_and_made_again(
     expect(admin_page.locator("#verdict")).not_to_have_attribute("data-state", "unknown")
     expect(admin_page.locator("#verdict")).to_have_attribute("data-state", "degraded")
     expect(admin_page.locator('#job [data-job-state="succeeded"]')).to_be_visible()
-    refused = admin_page.locator('#refused tr[data-chain="place-three"]')
+    refused = admin_page.locator('#rejected tr[data-chain="place-three"]')
     expect(refused).to_contain_text("Even on idle instances, p99 latency is up to")
     placed = admin_page.locator('#placed tr[data-chain="place-one"]')
     expect(placed).to_contain_text("50.00 ms")

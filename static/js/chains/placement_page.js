@@ -97,8 +97,8 @@ function showChains(placement) {
   find("#placed").replaceChildren(...filter.apply(placement.chains, (chain) => `${chain.name} ${chain.servers.join(" ")}`, SORTERS).map((chain) => make("tr", { "data-chain": chain.name }, named(chain.name), make("td", null, chain.servers.join(", ")),
     figure(duration(chain.p99_us)), figure(chain.slo_p99_us === null ? "no target" : duration(chain.slo_p99_us)), figure(percent(chain.busy_limit)),
     figure(count(chain.moved_buckets)), make("td", null, sharesOf(placement, chain)), stepsOf(placement, chain))));
-  find("#refused-panel").hidden = placement.rejected.length === 0;
-  find("#refused").replaceChildren(...placement.rejected.map((chain) => make("tr", { "data-chain": chain.name }, named(chain.name), figure(String(chain.weight)), figure(packetRate(chain.rate_pps)),
+  find("#rejected-panel").hidden = placement.rejected.length === 0;
+  find("#rejected").replaceChildren(...placement.rejected.map((chain) => make("tr", { "data-chain": chain.name }, named(chain.name), figure(String(chain.weight)), figure(packetRate(chain.rate_pps)),
     make("td", { class: "reason" }, stateChip("failed", REASONS[chain.reason] ?? chain.reason), " ", chain.message))));
 }
 
