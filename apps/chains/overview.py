@@ -13,6 +13,7 @@ from django.utils import timezone
 
 from apps.chains.devices import devices_with_role
 from apps.chains.events import ChainRow
+from apps.chains.manifest import MANIFEST
 from apps.chains.models import Chain, Deployment, LatencySample, NfType
 from apps.chains.selectors import chain_alarm_list, chain_list, chain_rows
 from apps.chains.specs import SERVER_ROLE
@@ -79,7 +80,8 @@ def _live_rows() -> list[ChainRow]:
 def _state(live: Sequence[ChainRow]) -> tuple[State, str]:
     if not live:
         return "idle", "none live"
-    if severities := list(chain_alarm_list().filter(closed_at=None).values_list("severity", flat=True)):
+    kinds = chain_alarm_list().filter(closed_at=None).values_list("kind", flat=True)
+    if severities := [MANIFEST.alarms[kind].severity for kind in kinds]:
         return (
             "down" if "critical" in severities else "degraded",
             f"{len(severities)} alarm{pluralize(severities)}",

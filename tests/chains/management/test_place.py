@@ -42,7 +42,7 @@ def test_a_list_of_chains_is_placed(tmp_path: Path) -> None:
     before = tmp_path / "before.json"
     before.write_text(json.dumps(placement))
     words = run(tmp_path, "place", "--previous", str(before), text=MANY)
-    assert "moved       0 buckets, 1024 stayed" in words
+    assert "moved       0 buckets, 1024 unchanged" in words
     assert "web: " in words
     assert "target 1 ms" in words
     before.write_text("{")
@@ -68,7 +68,7 @@ def test_several_files_are_placed_together(tmp_path: Path) -> None:
     assert {row["name"] for row in placement["chains"]} == {"web", "mail", "dns"}
     other.write_text("name: web\nrate_pps: 100\nnfs: [{name: fw, type: firewall}]\n")
     words = run(tmp_path, "place", str(other), text=MANY, code=1)
-    assert "other.yml:1: name: must be unique; web came before" in words
+    assert "other.yml:1: name: must be unique; web is already used" in words
 
 
 @pytest.mark.parametrize(
