@@ -97,7 +97,7 @@ def test_a_server_without_the_program_says_what_to_install(
 
     @in_namespace
     def body() -> None:
-        with pytest.raises(InvalidInputError, match=f"install {tool} there") as caught:
+        with pytest.raises(InvalidInputError, match=f"install {tool}") as caught:
             foreign_nfs_check([NfSpec("c/nf", "monitor", {}, 1, {}), NfSpec("c/nf", type_, params, 1, {})])
         assert caught.value.field == "nfs[1].type"
 

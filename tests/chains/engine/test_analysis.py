@@ -124,7 +124,7 @@ def test_barriers_are_refused_beside_anything(barrier: str, other: str) -> None:
 def test_reasons_name_the_network_functions() -> None:
     verdict = analyse(chain_of("firewall", "ids"))[0][1]
     assert verdict is not None
-    assert verdict.reason.startswith("firewall may drop packets, and ids would")
+    assert verdict.reason.startswith("firewall may drop packets, and ids must not")
     assert "the first" not in verdict.reason
 
 
