@@ -50,7 +50,7 @@ def dsn_figure(subflows: Sequence[HasPoints]) -> dict[str, Any]:
             )
     layout = {
         "xaxis": {"type": "date"},
-        "yaxis": {"title": {"text": "MB above the lowest number seen"}, "rangemode": "tozero"},
+        "yaxis": {"title": {"text": "Relative DSN (MB)"}, "rangemode": "tozero"},
         "hovermode": "closest",
     }
     return {"data": traces, "layout": layout}
@@ -72,11 +72,11 @@ def seen_figure(ratios: Sequence[float], packets: Sequence[int]) -> dict[str, An
             "name": f"{ratio:.1%} sampled",
             "x": list(packets),
             "y": [round(seen_probability(count, ratio), 6) for count in packets],
-            "hovertemplate": "%{x} packets: seen with %{y:.1%}",
+            "hovertemplate": "%{x} packets: %{y:.1%} detected",
         }
         for ratio in ratios
     ]
-    return {"data": traces, "layout": _by_packets("subflows seen")}
+    return {"data": traces, "layout": _by_packets("Subflows detected")}
 
 
 def missed_figure(ratios: Sequence[float], packets: Sequence[int]) -> dict[str, Any]:
@@ -88,11 +88,11 @@ def missed_figure(ratios: Sequence[float], packets: Sequence[int]) -> dict[str, 
             "name": f"{ratio:.1%} sampled",
             "x": list(packets),
             "y": [round(expected_missed(count, ratio), 6) for count in packets],
-            "hovertemplate": "%{x} packets each: missed with %{y:.1%}",
+            "hovertemplate": "%{x} packets each: %{y:.1%} missed",
         }
         for ratio in ratios
     ]
-    return {"data": traces, "layout": _by_packets("overlaps missed")}
+    return {"data": traces, "layout": _by_packets("Overlaps missed")}
 
 
 def measured_figure(captures: Sequence[tuple[str, Sequence[dict[str, Any]]]]) -> dict[str, Any]:
@@ -117,14 +117,14 @@ def measured_figure(captures: Sequence[tuple[str, Sequence[dict[str, Any]]]]) ->
                     }
                 )
     layout = {
-        "xaxis": {"type": "log", "title": {"text": "share of the packets that is looked at"}},
-        "yaxis": {"title": {"text": "pairs of siblings found"}, "range": [0, 1.02]},
+        "xaxis": {"type": "log", "title": {"text": "Sampling rate"}},
+        "yaxis": {"title": {"text": "Recall"}, "range": [0, 1.02]},
     }
     return {"data": traces, "layout": layout}
 
 
 def _by_packets(words: str) -> dict[str, Any]:
     return {
-        "xaxis": {"type": "log", "title": {"text": "data packets of the subflow within the window"}},
+        "xaxis": {"type": "log", "title": {"text": "Data packets per subflow"}},
         "yaxis": {"title": {"text": words}, "range": [0, 1.02]},
     }

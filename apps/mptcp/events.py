@@ -42,6 +42,10 @@ class ConnectionRow(TypedDict):
     alarm_count: int
     coverage_ab: float | None
     coverage_ba: float | None
+    coverage_ratio_ab: float | None
+    coverage_ratio_ba: float | None
+    duplicate_ratio_ab: float | None
+    duplicate_ratio_ba: float | None
     tokens: list[str]
     evidence_kinds: list[str]
     addresses: list[str]
@@ -74,6 +78,7 @@ class EvidenceData(TypedDict):
     subflow: int
     other: int | None
     false_probability: float
+    message: str
     words: str
     at_s: float
 
@@ -112,9 +117,11 @@ class ConnectionData(ConnectionRow):
     """A connection with everything its page shows but the points. ``fallback_s``: when it went on as plain TCP."""
 
     fallback_s: float | None
+    fallback_reason: str
     fallback_words: str
     subflows: list[SubflowData]
     evidence: list[EvidenceData]
+    block_rules: list[VerdictData]
     verdicts: list[VerdictData]
     alarms: list[AlarmData]
 
@@ -144,6 +151,8 @@ class DomainData(TypedDict):
     dropped_count: int
     dropped_at_s: float | None
     subflow_count: int
+    processed_at_s: float | None
+    processed_by: str
     worked_at_s: float | None
     worked_by: str
     sensors: list[str]
@@ -153,9 +162,12 @@ class LookingData(TypedDict):
     """A device that can look at packets, and what it last said of itself."""
 
     device: str
+    device_id: int
     site: str
     status: str
     error: str
+    statistics: dict[str, Any]
+    reported_at_s: float | None
     told: dict[str, Any]
     told_at_s: float | None
 

@@ -22,6 +22,7 @@ MANIFEST = AppManifest(
     pages="apps.mptcp.urls",
     api="apps.mptcp.api.urls",
     navigation=[NavItem("MPTCP", "/mptcp/", key="m")],
+    first_steps=[NavItem("Add a sensor", "/mptcp/sensors/add/")],
     topics={
         "mptcp": Topic("apps.mptcp.selectors:mptcp_snapshot"),
         "mptcp_connection": Topic("apps.mptcp.selectors:connection_snapshot", has_key=True),
@@ -34,68 +35,105 @@ MANIFEST = AppManifest(
         "ChangeKindEnum": "apps.mptcp.models.CHANGE_KINDS",
     },
     uploads={"/api/v1/mptcp/captures/": "MAX_CAPTURE_BYTES"},
+    tile="apps.mptcp.overview:tile",
+    site_sections=("apps.mptcp.overview:site_connections",),
+    search={
+        "MPTCP connections": "apps.mptcp.overview:search_connections",
+        "Captures": "apps.mptcp.overview:search_captures",
+    },
     roles={
         "mptcp.sensor": AgentRole(
             "apps.mptcp.agent.sensor:Sensor",
             spec="apps.mptcp.specs:sensor_spec",
             summary="apps.mptcp.specs:sensor_words",
+            description="Samples the TCP packets on one interface and sends their header fields to the portal.",
+            requires="NumPy 2.2 and Numba 0.61 or newer for the system Python; enrolment does not install them.",
             samples_task="mptcp.ingest_samples",
         ),
         "mptcp.collector": AgentRole(
             "apps.mptcp.agent.collector:Collector",
             spec="apps.mptcp.specs:collector_spec",
             summary="apps.mptcp.specs:collector_words",
+            description="Receives sFlow and IPFIX packet samples from routers and switches.",
+            requires="NumPy 2.2 and Numba 0.61 or newer for the system Python; enrolment does not install them.",
             samples_task="mptcp.ingest_samples",
         ),
         "mptcp.enforcer": AgentRole(
             "apps.mptcp.agent.enforcer:Enforcer",
             spec="apps.mptcp.specs:enforcer_spec",
             summary="apps.mptcp.specs:enforcer_words",
+            description="Drops the packets of blocked connections. The traffic must be routed through the device.",
+            requires="`nftables`.",
         ),
         "mptcp.traffic": AgentRole(
             "nfvportal.lab.traffic.role:Traffic",
             spec="apps.mptcp.specs:traffic_spec",
             summary="apps.mptcp.specs:traffic_words",
+            description="Sends or receives one MPTCP connection when no other app generates traffic.",
+            requires="Demo only.",
         ),
     },
     agent_modules=["apps.mptcp.agent", "apps.mptcp.engine", "apps.mptcp.formats"],
     kernels=["apps.mptcp.engine.warming"],
     events={
-        "mptcp.verdict_create": EventType("Connection blocked", "{by} had {subject} blocked: {reason}."),
+        "mptcp.verdict_create": EventType("Connection blocked", "{by} blocked {subject}: {reason}."),
         "mptcp.verdict_undo": EventType(
-            "Connection no longer blocked", "{subject} is blocked no more: {reason}."
+            "Connection unblocked", "The block rule on {subject} ended: {reason}."
         ),
-        "mptcp.enforcer_failed": EventType("Blocking fails", "{device} cannot block connections: {error}."),
+        "mptcp.enforcer_failed": EventType(
+            "Block rules not enforced", "{device} cannot block connections: {error}."
+        ),
         "mptcp.sensor_failed": EventType("Sensor failed", "{device} cannot sample {interface}: {reason}."),
-        "mptcp.sensor_recovered": EventType("Sensor works again", "{device} samples {interface} again."),
+        "mptcp.sensor_recovered": EventType("Sensor recovered", "{device} resumed sampling {interface}."),
     },
     alarms={
         # Nothing reports the end of an attack: it is over when it has not been seen for a while.
         "mptcp.join_flood": AlarmKind(
-            "Too many subflows want to join",
+            "MP_JOIN flood",
             "warning",
             0,
             0,
             "/mptcp/connections/{connection}/",
             silence_s=600,
+            description="256 MP_JOINs were observed within 10 s, between two hosts or with one token. "
+            "Block the connection or the source host.",
         ),
         "mptcp.key_change": AlarmKind(
-            "A connection is used with a wrong key",
+            "MPTCP key mismatch",
             "warning",
             0,
             0,
             "/mptcp/connections/{connection}/",
             silence_s=3600,
+            description="An MP_CAPABLE or MP_FASTCLOSE option carries a key that differs from the handshake. "
+            "Check its source: it may be an attempt to reset or hijack the connection.",
         ),
         # The next two are no longer raised; declared so that alarms migrated from earlier versions stay visible.
         "mptcp.duplicate_add_addr": AlarmKind(
-            "An address is announced twice", "warning", 0, 0, "/mptcp/connections/{connection}/"
+            "Conflicting ADD_ADDR options",
+            "warning",
+            0,
+            0,
+            "/mptcp/connections/{connection}/",
+            description="No longer raised.",
         ),
         "mptcp.false_merge_suspected": AlarmKind(
-            "Subflows may be wrongly associated", "warning", 0, 0, "/mptcp/connections/{connection}/"
+            "Suspected false subflow match",
+            "warning",
+            0,
+            0,
+            "/mptcp/connections/{connection}/",
+            description="No longer raised.",
         ),
         "mptcp.records_lost": AlarmKind(
-            "Records of sensors are lost", "warning", 300, 60, "/mptcp/", silence_s=30
+            "MPTCP records dropped",
+            "warning",
+            300,
+            60,
+            "/mptcp/",
+            silence_s=30,
+            description="A site's backlog of 2,000 record batches is full, so connections may be missed. "
+            "Lower the sampling rate or add CPU cores.",
         ),
     },
     reactions={"alarms.opened": ["mptcp.announce_alarm"], "alarms.closed": ["mptcp.announce_alarm"]},
@@ -107,12 +145,12 @@ MANIFEST = AppManifest(
             "mptcp.retention",
             3600,
             "telemetry",
-            "keep captures and history of connections within their limits",
+            "delete old capture files and connections",
         ),
     ],
     jobs={
-        "mptcp.accuracy": JobKind("apps.mptcp.services.accuracy_job:run", "Accuracy on a capture"),
-        "mptcp.capture": JobKind("apps.mptcp.services.capture_job:run", "Reading of a capture"),
+        "mptcp.accuracy": JobKind("apps.mptcp.services.accuracy_job:run", "Measure sampling accuracy"),
+        "mptcp.capture": JobKind("apps.mptcp.services.capture_job:run", "Analyse a capture"),
     },
     retention={"mptcp.ChangeLog": Retention(at="created_at", days=7, rows=1_000_000)},
     bounded_tables={
@@ -129,13 +167,15 @@ MANIFEST = AppManifest(
     },
     demo_seeds=["apps.mptcp.seeds:seed_demo"],
     demo=Demo("apps.mptcp.seeds:demo_setup", traffic_roles=["lab.traffic", "mptcp.traffic"]),
-    settings={"MAX_CAPTURE_BYTES": Setting(2 * 1024**3, "the largest capture file that can be uploaded")},
+    settings={
+        "MAX_CAPTURE_BYTES": Setting(2 * 1024**3, "maximum size of an uploaded capture file, in bytes")
+    },
     commands={"associate": "apps.mptcp.formats.command_line:main"},
     checks=["apps.mptcp.checks:steps"],
     benchmarks={
         "mptcp": Benchmark(
             "tests.benchmarks.mptcp",
-            "Subflows associated on real traffic, sampled and partial, beside tshark",
+            "Subflow association on real traffic, sampled and partial, compared with tshark",
         )
     },
 )

@@ -34,8 +34,8 @@ class AssociationDomain(models.Model):
     snapshot = models.BinaryField(null=True)
     snapshot_position = models.CharField(max_length=40, default="0-0")
     snapshot_at = models.DateTimeField(null=True, blank=True)
-    worked_at = models.DateTimeField(null=True, blank=True)
-    worked_by = models.CharField(max_length=100, blank=True, default="")
+    worked_at = models.DateTimeField("processed at", null=True, blank=True)
+    worked_by = models.CharField("processed by", max_length=100, blank=True, default="")
     record_count = models.BigIntegerField(default=0)
     dropped_count = models.BigIntegerField(default=0)
     dropped_at = models.DateTimeField(null=True, blank=True)  # when records were last dropped
@@ -59,10 +59,11 @@ class Observer(models.Model):
     number = models.PositiveIntegerField()
     device = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="+")
     interface = models.CharField(max_length=64, blank=True, default="")
-    told = models.JSONField(default=dict, blank=True)
-    told_at = models.DateTimeField(null=True, blank=True)
+    told = models.JSONField("statistics", default=dict, blank=True)
+    told_at = models.DateTimeField("reported at", null=True, blank=True)
 
     class Meta:
+        verbose_name = "observation point"
         ordering = ("domain", "number")
         constraints = [
             models.UniqueConstraint(fields=["domain", "number"], name="observer_number_once_per_domain"),
@@ -101,7 +102,7 @@ class Collector(models.Model):
     datagram_rate_max = models.PositiveIntegerField()
 
     def __str__(self) -> str:
-        return f"{self.device.name} hears {len(self.exporters)} exporters"
+        return f"{self.device.name} ({len(self.exporters)} exporters)"
 
     @property
     def addresses(self) -> list[str]:
@@ -180,13 +181,13 @@ class Connection(models.Model):
     coverage_ba = models.FloatField(null=True, blank=True)
     tokens = ArrayField(models.BigIntegerField(), default=list)
     subflow_count = models.PositiveIntegerField(default=0)
-    client = models.CharField(max_length=60, blank=True, default="", help_text="end of the first subflow")
-    server = models.CharField(max_length=60, blank=True, default="", help_text="end of the first subflow")
+    client = models.CharField(max_length=60, blank=True, default="", help_text="of the first subflow")
+    server = models.CharField(max_length=60, blank=True, default="", help_text="of the first subflow")
     addresses = ArrayField(models.CharField(max_length=ADDRESS_LENGTH), default=list)
     evidence_kinds = ArrayField(models.CharField(max_length=16), default=list)
     dsn_base = models.JSONField(default=list)
-    fallback_s = models.FloatField(null=True, blank=True, help_text="when it went on as plain TCP")
-    fallback_words = models.CharField(max_length=200, blank=True, default="", help_text="why it did")
+    fallback_s = models.FloatField(null=True, blank=True, help_text="time of the fallback to plain TCP")
+    fallback_words = models.CharField("fallback reason", max_length=200, blank=True, default="")
     first_s = models.FloatField()
     last_s = models.FloatField()
 
@@ -295,6 +296,7 @@ class Verdict(models.Model):
     end_reason = models.CharField(max_length=500, blank=True, default="")
 
     class Meta:
+        verbose_name = "block rule"
         ordering = ("-id",)
         constraints = [
             models.UniqueConstraint(
@@ -305,7 +307,7 @@ class Verdict(models.Model):
         ]
 
     def __str__(self) -> str:
-        return f"verdict {self.pk} on {self.connection}"
+        return f"block rule {self.pk} on {self.connection}"
 
 
 class Subscription(models.Model):
@@ -313,7 +315,7 @@ class Subscription(models.Model):
 
     url = models.URLField(max_length=500)
     kinds = ArrayField(models.CharField(max_length=32), default=list, blank=True)
-    secret_sealed = models.TextField(editable=False)
+    secret_sealed = models.TextField("encrypted secret", editable=False)
     sent_seq = models.BigIntegerField(default=0)
     is_active = models.BooleanField(default=True)
     failure_count = models.PositiveIntegerField(default=0)

@@ -28,6 +28,8 @@ from apps.mptcp.events import (
     SubflowData,
     VerdictData,
 )
+from apps.mptcp.formats.coverage import coverage_ratio, duplicate_ratio
+from apps.mptcp.formats.messages import with_message
 from apps.mptcp.mapping import tokens_text
 from apps.mptcp.models import (
     AssociationDomain,
@@ -150,6 +152,10 @@ def connection_row(row: Connection) -> ConnectionRow:
         "alarm_count": int(getattr(row, "alarm_count", 0)),
         "coverage_ab": row.coverage_ab,
         "coverage_ba": row.coverage_ba,
+        "coverage_ratio_ab": coverage_ratio(row.coverage_ab),
+        "coverage_ratio_ba": coverage_ratio(row.coverage_ba),
+        "duplicate_ratio_ab": duplicate_ratio(row.coverage_ab),
+        "duplicate_ratio_ba": duplicate_ratio(row.coverage_ba),
         "tokens": tokens_text(row.tokens),
         "evidence_kinds": row.evidence_kinds,
         "addresses": row.addresses,
@@ -164,13 +170,16 @@ def connection_data(row: Connection) -> ConnectionData:
     names = observer_names(row.domain)
     subflows = row.subflows.defer("points")
     alarms = mptcp_alarm_list().filter(data__connection=row.pk)[:ALARMS_SHOWN]
+    rules = [verdict_data(verdict) for verdict in row.verdicts.all()]
     return {
         **connection_row(row),
         "fallback_s": row.fallback_s,
+        "fallback_reason": row.fallback_words,
         "fallback_words": row.fallback_words,
         "subflows": [subflow_data(subflow, names) for subflow in subflows],
         "evidence": [evidence_data(evidence) for evidence in row.evidence.all()],
-        "verdicts": [verdict_data(verdict) for verdict in row.verdicts.all()],
+        "block_rules": rules,
+        "verdicts": rules,
         "alarms": [mptcp_alarm_data(alarm) for alarm in alarms],
     }
 
@@ -221,6 +230,7 @@ def evidence_data(row: Evidence) -> EvidenceData:
         "subflow": row.subflow,
         "other": row.other,
         "false_probability": row.false_probability,
+        "message": row.words,
         "words": row.words,
         "at_s": row.at_s,
     }
@@ -251,6 +261,9 @@ def capture_list() -> QuerySet[Capture]:
 
 def capture_data(row: Capture) -> CaptureData:
     """Return a capture as plain data."""
+    report = dict(row.report)
+    if "alarms" in report:
+        report["alarms"] = [with_message(alarm) for alarm in report["alarms"]]
     return {
         "id": row.pk,
         "file_name": row.file_name,
@@ -259,7 +272,7 @@ def capture_data(row: Capture) -> CaptureData:
         "state": row.state,
         "job": str(row.job_id) if row.job_id else "",
         "options": row.options,
-        "report": row.report,
+        "report": report,
         "error": row.error,
         "created_at_s": row.created_at.timestamp(),
         "created_by": row.created_by.get_username() if row.created_by else "",
@@ -274,23 +287,33 @@ def domain_list() -> QuerySet[AssociationDomain]:
 
 def domain_data(row: AssociationDomain, sensors: Iterable[str]) -> DomainData:
     """Return what a domain does as plain data."""
+    processed_at_s = row.worked_at.timestamp() if row.worked_at else None
     return {
         "name": row.site.name,
         "record_count": row.record_count,
         "dropped_count": row.dropped_count,
         "dropped_at_s": row.dropped_at.timestamp() if row.dropped_at else None,
         "subflow_count": row.subflow_count,
-        "worked_at_s": row.worked_at.timestamp() if row.worked_at else None,
+        "processed_at_s": processed_at_s,
+        "processed_by": row.worked_by,
+        "worked_at_s": processed_at_s,
         "worked_by": row.worked_by,
         "sensors": sorted(sensors),
     }
 
 
+def sampling_devices() -> QuerySet[Device]:
+    """Return the devices with an enabled sensor or collector."""
+    return Device.objects.filter(
+        Q(sensor__interface__gt="", roles__contains=[SENSOR_ROLE])
+        | Q(collector__isnull=False, roles__contains=[COLLECTOR_ROLE])
+    )
+
+
 def sensors_by_site() -> dict[str, list[str]]:
     """Return site -> names of the devices that are told to look at packets, or at routers' samples of them."""
     found: dict[str, list[str]] = {}
-    looking = Device.objects.filter(Q(sensor__interface__gt="") | Q(collector__isnull=False))
-    for name, site in looking.order_by("name").values_list("name", "site__name"):
+    for name, site in sampling_devices().order_by("name").values_list("name", "site__name"):
         found.setdefault(site, []).append(name)
     return found
 
@@ -349,16 +372,28 @@ def _said(
     for device in devices:
         answer, told = answers.get(device.name), rows.get((device.pk, places.get(device.pk, "")))
         is_no = answer is not None and answer.word in (AnswerWord.REFUSED, AnswerWord.INCOMPLETE)
+        statistics = told.told if told else {}
+        reported_at_s = told.told_at.timestamp() if told and told.told_at else None
         data: LookingData = {
             "device": device.name,
+            "device_id": device.pk,
             "site": device.site.name,
             "status": device.status,
-            "error": answer.reason if answer and is_no else "",
-            "told": told.told if told else {},
-            "told_at_s": told.told_at.timestamp() if told and told.told_at else None,
+            "error": _with_advice(answer.reason) if answer and is_no else "",
+            "statistics": statistics,
+            "reported_at_s": reported_at_s,
+            "told": statistics,
+            "told_at_s": reported_at_s,
         }
         said[device.pk] = data, answer is not None and answer.is_applied
     return said
+
+
+def _with_advice(error: str) -> str:
+    """Explain the usual failure of a new device: enrolment does not install the decoders' libraries."""
+    if any(f"No module named '{name}'" in error for name in ("numpy", "numba", "llvmlite")):
+        return f"{error}. Install NumPy and Numba on the device and restart its agent; see the manual."
+    return error
 
 
 def subflows_find(flows: Iterable[FlowKey], capture: int | None = None) -> dict[FlowKey, Subflow]:
@@ -387,7 +422,7 @@ def change_data(row: ChangeLog) -> dict[str, Any]:
         "kind": row.kind,
         "connection": row.connection_id,
         "at_s": row.at_s,
-        "details": row.data,
+        "details": with_message(row.data),
     }
 
 

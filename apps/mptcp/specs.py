@@ -45,8 +45,8 @@ def sensor_spec(device: Device) -> dict[str, Any] | None:
 def sensor_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``mptcp.sensor`` in words."""
     if spec is None:
-        return Words("Nothing: its sensor is switched off")
-    return Words(f"Samples {100 * spec['sampling_ratio']:g} % of the packets at {spec['interface']}")
+        return Words("Sampling is disabled")
+    return Words(f"Samples {100 * spec['sampling_ratio']:g} % of the packets on {spec['interface']}")
 
 
 def collector_spec(device: Device) -> dict[str, Any] | None:
@@ -67,9 +67,9 @@ def collector_spec(device: Device) -> dict[str, Any] | None:
 def collector_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``mptcp.collector`` in words."""
     if spec is None:
-        return Words("Nothing yet: no exporter is entered whose samples it would take")
+        return Words("No exporters are configured")
     names = [one["address"] for one in spec["exporters"]]
-    return Words(f"Takes the samples of {len(names)} exporter{pluralize(names)}: {', '.join(names)}")
+    return Words(f"Collects samples from {len(names)} exporter{pluralize(names)}: {', '.join(names)}")
 
 
 def enforcer_spec(device: Device) -> dict[str, Any] | None:
@@ -101,7 +101,7 @@ def enforcer_spec(device: Device) -> dict[str, Any] | None:
 def enforcer_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``mptcp.enforcer`` in words."""
     if spec is None:
-        return Words("Nothing now: no connection is blocked")
+        return Words("No block rules")
     verdicts = spec["verdicts"]
     return Words(f"Blocks {len(verdicts)} connection{pluralize(verdicts)} with all their subflows")
 
@@ -119,7 +119,7 @@ def traffic_spec(device: Device) -> dict[str, Any] | None:
 def traffic_words(device: Device, spec: Spec | None) -> Words:
     """Return a summary of the spec of ``mptcp.traffic``."""
     if spec is None:
-        return Words("Nothing: needed only in a demo without other Multipath TCP traffic")
+        return Words("Idle: needed only in a demo without other Multipath TCP traffic")
     return Words(f"{'Sends' if 'endpoints' in spec else 'Receives'} the demo's Multipath TCP connection")
 
 

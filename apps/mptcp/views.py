@@ -4,15 +4,41 @@ from django.conf import settings
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 
+from apps.mptcp.forms import CollectorForm, SensorForm
 from apps.mptcp.models import ConnectionState
 from apps.mptcp.selectors import capture_data, capture_list, connection_get
 from nfvportal.accounts.access import Role, role_required
+from nfvportal.inventory.guided_form import guided_page
 
 
 @role_required(Role.VIEWER)
 def index(request: HttpRequest) -> HttpResponse:
-    """List connections, alarms and captures."""
+    """List the live connections."""
     return render(request, "mptcp/index.html")
+
+
+@role_required(Role.VIEWER)
+def sensors(request: HttpRequest) -> HttpResponse:
+    """List the sensors, which operators can configure in place."""
+    return render(request, "mptcp/sensors.html")
+
+
+@role_required(Role.VIEWER)
+def collectors(request: HttpRequest) -> HttpResponse:
+    """List the collectors, which operators can configure in place."""
+    return render(request, "mptcp/collectors.html")
+
+
+@role_required(Role.ADMIN)
+def sensor_add(request: HttpRequest) -> HttpResponse:
+    """Add a sensor, and show its enrolment command."""
+    return guided_page(request, SensorForm)
+
+
+@role_required(Role.ADMIN)
+def collector_add(request: HttpRequest) -> HttpResponse:
+    """Add a collector, and show its enrolment command."""
+    return guided_page(request, CollectorForm)
 
 
 @role_required(Role.OPERATOR)

@@ -24,7 +24,7 @@ def capture_path(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def upload(page: Page, path: Path) -> None:
     """Upload by the form and wait for the capture's page."""
     page.get_by_label("Capture file").set_input_files(path)
-    page.get_by_role("button", name="Upload and read").click()
+    page.get_by_role("button", name="Upload", exact=True).click()
     page.wait_for_url(re.compile(r"/mptcp/captures/\d+/"))
 
 
@@ -52,12 +52,13 @@ def test_upload_leads_to_the_picture(admin_page: Page, watched: WatchedPage, cap
     expect(page.locator("#verdict .state")).to_have_text("ready")
     expect(page.get_by_role("heading", level=1)).to_have_text(capture_path.name)
     expect(page.locator("#verdict .verdict-words")).to_contain_text(
-        "1 connection with several subflows, 2 in all"
+        "1 connection with multiple subflows, 2 in total"
     )
     expect(page.locator("#connections tr")).to_have_count(1)
     picture = page.locator("#picture")
     expect(picture).to_have_attribute("data-traces", "3")
     expect(picture.locator(".scatterlayer .trace")).to_have_count(3)
+    expect(page.locator("#connections")).to_contain_text("100.0 %")
     expect(page.locator("#picture-legend li")).to_have_count(3)
     expect(page.locator("#report")).to_contain_text("pcap")
     page.get_by_role("button", name="Show more").click()
@@ -72,10 +73,10 @@ def test_progress_is_shown_and_garbage_is_told(
     garbage.write_text("no capture at all\n" * 1000)
     watched.open("/mptcp/upload/")
     admin_page.get_by_label("Capture file").set_input_files(garbage)
-    admin_page.get_by_role("button", name="Upload and read").click()
-    expect(admin_page.locator('[data-step="send"] .state')).to_have_text("sent")
+    admin_page.get_by_role("button", name="Upload", exact=True).click()
+    expect(admin_page.locator('[data-step="send"] .state')).to_have_text("uploaded")
     expect(admin_page.get_by_role("alert")).to_contain_text("neither pcap nor pcapng")
-    expect(admin_page.get_by_role("button", name="Upload and read")).to_be_enabled()
+    expect(admin_page.get_by_role("button", name="Upload", exact=True)).to_be_enabled()
 
 
 def test_file_that_is_too_large_is_told_before_it_is_sent(
@@ -84,8 +85,8 @@ def test_file_that_is_too_large_is_told_before_it_is_sent(
     watched.open("/mptcp/upload/")
     admin_page.locator("#upload").evaluate("(form) => { form.dataset.maxBytes = '1000'; }")
     admin_page.get_by_label("Capture file").set_input_files(capture_path)
-    admin_page.get_by_role("button", name="Upload and read").click()
-    expect(admin_page.get_by_role("alert")).to_contain_text("at most")
+    admin_page.get_by_role("button", name="Upload", exact=True).click()
+    expect(admin_page.get_by_role("alert")).to_contain_text("the limit is")
     expect(admin_page.locator("#progress")).to_be_hidden()
 
 
@@ -102,7 +103,7 @@ def test_connection_page_reads_in_both_themes_wide_and_narrow(
         assert mark is not None
         assert mark["height"] < 20, "the mark of a subflow is as small as its text"
         expect(page.locator("#evidence tr")).to_have_count(2)
-        expect(page.locator("#evidence tr").first).to_contain_text("token of a join")
+        expect(page.locator("#evidence tr").first).to_contain_text("MP_JOIN token")
         expect(page.locator("#picture")).to_have_attribute("data-traces", "3")
         expect(page.locator("#live-status .state")).to_have_text("live")
         assert_all_looks(page, address)
@@ -122,7 +123,7 @@ def test_keyboard_alone_from_list_to_connection_and_its_direction(
     page.wait_for_url("**/mptcp/upload/")
     # The file dialog is the browser's own; what it answers is put in.
     page.get_by_label("Capture file").set_input_files(capture_path)
-    press_until_focused(page, page.get_by_role("button", name="Upload and read"))
+    press_until_focused(page, page.get_by_role("button", name="Upload", exact=True))
     page.keyboard.press("Enter")
     page.wait_for_url(re.compile(r"/mptcp/captures/\d+/"))
     press_until_focused(page, page.locator("#connections a").first)
@@ -131,43 +132,38 @@ def test_keyboard_alone_from_list_to_connection_and_its_direction(
     expect(page.locator("#picture")).to_have_attribute("data-traces", "3")
     press_until_focused(page, page.get_by_label("Direction"))
     page.keyboard.press("ArrowDown")
-    expect(page.locator("#picture")).to_contain_text("No data was seen in this direction")
+    expect(page.locator("#picture")).to_contain_text("No data in this direction")
 
 
-def test_search_finds_by_address_and_token(read_capture: Page, watched: WatchedPage) -> None:
+def test_the_live_filter_continues_in_the_history(read_capture: Page, watched: WatchedPage) -> None:
     page = read_capture
     token = page.locator("#connections .tokens").first.inner_text().split()[0]
     watched.open("/mptcp/")
     expect(page.locator("#live-status .state")).to_have_text("live")
     page.keyboard.press("/")
-    search = page.get_by_role("searchbox", name="Address or token")
-    expect(search).to_be_focused()
-    for text in (token, "10.1.2.2"):
-        search.fill(text)
-        search.press("Enter")
-        expect(page.locator("#connections tr").first).to_contain_text("10.1.1.2")
-        expect(page.locator("#shown")).to_contain_text("found")
-    search.fill("10.255.0.9")
-    search.press("Enter")
-    expect(page.locator("#connections-none")).to_be_visible()
+    expect(page.get_by_role("searchbox", name="Filter")).to_be_focused()
+    page.keyboard.type(token)
+    page.get_by_role("link", name="Search all").click()
+    expect(page.locator("#connections tr").first).to_contain_text(token)
+    expect(page.get_by_role("searchbox", name="Filter")).to_have_value(token)
 
 
-def test_block_asks_for_a_reason_and_undo_ends_it(read_capture: Page, watched: WatchedPage) -> None:
+def test_block_asks_for_a_reason_and_unblock_ends_it(read_capture: Page, watched: WatchedPage) -> None:
     page = read_capture
     page.locator("#connections a").first.click()
     expect(page.locator("#subflows tr")).to_have_count(3)
-    page.get_by_role("button", name="Block this connection").click()
+    page.get_by_role("button", name="Block …").click()
     dialog = page.get_by_role("dialog", name="Block this connection?")
-    expect(dialog.locator(".confirm-words")).to_contain_text("All 3 subflows")
+    expect(dialog.locator(".confirm-words")).to_contain_text("(3 now)")
     dialog.get_by_label("Reason").fill("seen by a test")
     dialog.get_by_role("button", name="Block", exact=True).click()
     expect(dialog).to_be_hidden()
     expect(page.locator("#verdict .state")).to_have_text("blocked")
     row = page.get_by_role("row", name="seen by a test")
     expect(row).to_contain_text("gw-a")
-    row.get_by_role("button", name="Undo").click()
+    row.get_by_role("button", name="Unblock").click()
     expect(page.locator("#verdict .state")).not_to_have_text("blocked")
-    expect(row).to_contain_text("undone")
+    expect(row).to_contain_text("unblocked")
 
 
 def test_viewer_may_look_and_not_decide(read_capture: Page, browser: Browser, portal: WholePortal) -> None:

@@ -178,7 +178,7 @@ def test_paths_name_links_and_disjoint_siblings(
     assert advice["disjoint"] == [[one, other]]
     assert advice["unknown"] == [third]
     assert [entry["links"] for entry in advice["subflows"]] == [["fiber"], ["dsl"], []]
-    assert "2 siblings" in advice["words"]
+    assert "2 observed subflows" in advice["message"]
     assert Observer.objects.count() == 3
 
 

@@ -81,7 +81,7 @@ def test_connections_of_a_capture_have_their_subflows_evidence_and_picture(opera
     detail = operator.get(f"/api/v1/mptcp/connections/{row['id']}/").json()
     assert {flow["a"] for flow in detail["subflows"]} == {"10.1.1.8", "10.1.2.8", "10.1.3.8"}
     assert {evidence["kind"] for evidence in detail["evidence"]} == {"token"}
-    assert all(evidence["words"] for evidence in detail["evidence"])
+    assert all(evidence["message"] for evidence in detail["evidence"])
     figure = operator.get(f"/api/v1/mptcp/connections/{row['id']}/picture/").json()
     up = [trace for trace in figure["data"] if trace["meta"]["side"] == 0]
     assert len(up) == 3
@@ -191,7 +191,7 @@ def test_connection_that_ends_early_leaves_nothing(operator: Client) -> None:
 def test_disk_without_room_is_told(operator: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("apps.mptcp.services.uploads.DISK_RESERVE_BYTES", 1 << 60)
     problem = uploaded(operator, capture_of(whole(1)), status=507)
-    assert "no room" in problem["detail"]
+    assert "not enough disk space" in problem["detail"]
     assert list(captures_dir().iterdir()) == []
 
 

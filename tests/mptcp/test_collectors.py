@@ -52,7 +52,7 @@ def spec_now() -> dict[str, Any]:
 
 def test_collector_is_switched_on_changed_and_off(operator: Client) -> None:
     (row,) = operator.get(URL).json()
-    assert (row["exporters"], row["sflow_port"], row["ipfix_port"], row["told"]) == ([], 6343, 4739, {})
+    assert (row["exporters"], row["sflow_port"], row["ipfix_port"], row["statistics"]) == ([], 6343, 4739, {})
     (row,) = put(operator, {"exporters": EXPORTERS, "ipfix_port": None, "datagram_rate_max": 50}).json()
     assert (row["exporters"], row["sflow_port"], row["ipfix_port"]) == (EXPORTERS, 6343, None)
     spec = parse_collector_spec(spec_now())
@@ -141,9 +141,9 @@ def test_sensor_and_collector_of_one_device_speak_for_themselves(operator: Clien
         columns = {**empty.samples[0], "observer": [number], "packet_count": [count]}
         sensor_samples_ingest(device_id=device_id("gw"), columns=columns)
     (heard,), (seen,) = operator.get(URL).json(), operator.get("/api/v1/mptcp/sensors/").json()
-    assert (heard["told"]["packet_count"], seen["told"]["packet_count"]) == (22, 11)
+    assert (heard["statistics"]["packet_count"], seen["statistics"]["packet_count"]) == (22, 11)
     put(operator, {"exporters": []})
-    assert operator.get(URL).json()[0]["told"] == {}
+    assert operator.get(URL).json()[0]["statistics"] == {}
 
 
 async def _quiet(context: Context) -> None:
@@ -220,6 +220,6 @@ def test_what_exporters_send_arrives_under_their_observers(operator: Client, tmp
     seen_by = {row.a: row.seen_by for row in Subflow.objects.all()}
     assert {seen_by["10.1.1.2"][0], seen_by["10.1.1.3"][0]} == set(numbers)
     (row,) = operator.get(URL).json()
-    told = row["told"]
+    told = row["statistics"]
     assert (told["sflow_port"], told["not_allowed_count"], told["malformed_count"]) == (6343, 3, 0)
     assert Observer.objects.exclude(interface="lan0").count() == 2, "the device named no place of its own"

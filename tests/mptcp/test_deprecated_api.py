@@ -1,4 +1,4 @@
-"""What clients of release a82d4e8 read of MPTCP alarms: their routes, and their fields on connections."""
+"""The deprecated MPTCP routes and fields that clients of earlier releases use."""
 
 from typing import Any
 
@@ -13,6 +13,8 @@ from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_report, alarms_clear_where
 from nfvportal.inventory.models import Site
 from tests.support.alarms import alarm_make
+from tests.support.mptcp_rows import connections_make, gateway_make
+from tests.support.mptcp_scene import whole
 from tests.support.people import token_client
 
 pytestmark = pytest.mark.django_db
@@ -96,3 +98,20 @@ def test_lists_and_lookup_count_alarms_in_few_queries(
         assert len(client.get(f"{API}/alarms/").json()["results"]) == 10
     found = client.get(f"{API}/lookup/?src=10.0.0.1&src_port=3&dst=10.0.0.2&dst_port=443").json()
     assert found["connection"]["alarm_count"] == 1
+
+
+def test_old_names_give_the_same_data_as_the_new_ones(client: Client) -> None:
+    gateway_make()
+    (row,) = connections_make(whole(1))
+    body = {"connection": row.pk, "reason": "exfiltration"}
+    rule = client.post(f"{API}/verdicts/", body, content_type="application/json").json()
+    detail = client.get(f"{API}/connections/{row.pk}/").json()
+    assert detail["verdicts"] == detail["block_rules"] == [rule]
+    assert "MP_JOIN" in detail["evidence"][0]["words"]
+    assert detail["evidence"][0]["words"] == detail["evidence"][0]["message"]
+    picture, chart = (
+        client.get(f"{API}/connections/{row.pk}/{name}/").json() for name in ("picture", "chart")
+    )
+    assert picture["data"] == chart["data"] != []
+    client.post(f"{API}/verdicts/{rule['id']}/undo/", {}, content_type="application/json")
+    assert client.get(f"{API}/block-rules/{rule['id']}/").json()["is_open"] is False

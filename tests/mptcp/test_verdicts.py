@@ -20,7 +20,7 @@ from tests.support.mptcp_scene import SceneConnection, whole
 from tests.support.people import token_client
 
 pytestmark = pytest.mark.django_db
-URL = "/api/v1/mptcp/verdicts/"
+URL = "/api/v1/mptcp/block-rules/"
 Answer = dict[str, Any]
 
 
@@ -68,11 +68,13 @@ def test_verdict_reaches_the_gateway_with_all_flows_and_tokens(
 def test_undo_takes_it_off_the_gateway(operator: Client, connection: Connection) -> None:
     verdict = block(operator, connection)
     answer = operator.post(
-        f"{URL}{verdict['id']}/undo/", {"reason": "wrong one"}, content_type="application/json"
+        f"{URL}{verdict['id']}/unblock/", {"reason": "wrong one"}, content_type="application/json"
     )
     assert (answer.json()["is_open"], answer.json()["end_reason"]) == (False, "wrong one")
     assert spec() == ()
-    again = operator.post(f"{URL}{verdict['id']}/undo/", {"reason": "twice"}, content_type="application/json")
+    again = operator.post(
+        f"{URL}{verdict['id']}/unblock/", {"reason": "twice"}, content_type="application/json"
+    )
     assert again.json()["end_reason"] == "wrong one"
     block(operator, connection)
 
@@ -130,7 +132,7 @@ def test_verdict_follows_its_connection_into_another(operator: Client, gateway: 
     verdicts_follow(changed=[], gone=gone)
     assert Verdict.objects.get().connection_id == other.pk
     assert spec()[0].id == verdict["id"]
-    assert "part of connection" in block(operator, connection, 409)["detail"]
+    assert "merged into connection" in block(operator, connection, 409)["detail"]
 
 
 def test_verdict_ends_by_time(operator: Client, connection: Connection) -> None:
@@ -154,6 +156,6 @@ def test_every_blocked_connection_is_enforced_and_undone_at_a_renamed_gateway(
     verdicts = [block(operator, row)["id"] for row in connections_make([*whole(1), *whole(2)])]
     assert [one.id for one in spec()] == verdicts
     Device.objects.filter(pk=gateway.pk).update(name="gw-new")
-    operator.post(f"{URL}{verdicts[0]}/undo/", {"reason": "wrong one"}, content_type="application/json")
+    operator.post(f"{URL}{verdicts[0]}/unblock/", {"reason": "wrong one"}, content_type="application/json")
     (enforced,) = desired_spec("gw-new", "mptcp.enforcer")["verdicts"]
     assert enforced["id"] == verdicts[1]

@@ -183,6 +183,10 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/mptcp/connections/{pk}/": READ,
     "/api/v1/mptcp/connections/{pk}/picture/": READ,
     "/api/v1/mptcp/connections/{pk}/paths/": READ,
+    "/api/v1/mptcp/connections/{pk}/chart/": READ,
+    "/api/v1/mptcp/block-rules/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
+    "/api/v1/mptcp/block-rules/{pk}/": READ,
+    "/api/v1/mptcp/block-rules/{pk}/unblock/": {"POST": Rule(OPERATOR)},
     "/api/v1/mptcp/verdicts/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
     "/api/v1/mptcp/verdicts/{pk}/": READ,
     "/api/v1/mptcp/verdicts/{pk}/undo/": {"POST": Rule(OPERATOR)},
@@ -251,6 +255,11 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/mptcp/": READ,
     "/mptcp/upload/": {"GET": Rule(OPERATOR)},
     "/mptcp/accuracy/": READ,
+    **{f"/mptcp/{name}/": READ for name in ("connections", "block-rules", "captures", "sites")},
+    **{f"/mptcp/{name}/": READ for name in ("sensors", "collectors")},
+    **{
+        f"/mptcp/{name}/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)} for name in ("sensors", "collectors")
+    },
     "/mptcp/captures/{capture_id}/": READ,
     "/mptcp/connections/{connection_id}/": READ,
     "/cluster/": READ,

@@ -193,6 +193,7 @@ def _mptcp_things() -> dict[str, Any]:
         "/mptcp/captures/": capture,
         "/api/v1/mptcp/domains/": domain,
         "/api/v1/mptcp/verdicts/": verdict,
+        "/api/v1/mptcp/block-rules/": verdict,
         "/api/v1/mptcp/subscriptions/": subscription,
         "/api/v1/mptcp/changes/": change,
     }

@@ -128,6 +128,6 @@ class Collector:
                 for listener in listeners:
                     listener.socket.close()
                 raise InvalidInputError(
-                    name, f"{port} at {spec.address} cannot be listened at: {error}"
+                    name, f"cannot listen on {spec.address} port {port}: {error}"
                 ) from error
         return CollectorWorker(self._context, spec, listeners)

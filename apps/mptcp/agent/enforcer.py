@@ -48,7 +48,7 @@ def parse_enforcer_spec(spec: Mapping[str, Any]) -> tuple[EnforcedVerdict, ...]:
     """
     if unknown := sorted(spec.keys() - {"verdicts"}):
         raise InvalidInputError(str(unknown[0])[:64], "is not a field of an enforcer")
-    verdicts = list_of("verdicts", spec.get("verdicts", []), 0, VERDICTS_MAX, "verdicts")
+    verdicts = list_of("verdicts", spec.get("verdicts", []), 0, VERDICTS_MAX, "block rules")
     return tuple(_verdict(f"verdicts[{index}]", item) for index, item in enumerate(verdicts))
 
 

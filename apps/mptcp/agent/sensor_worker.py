@@ -95,7 +95,7 @@ class SensorWorker:
         if taken:
             self.outlet.add(self._decoder.feed(taken), self.counts, time.monotonic())
         elif events and events[0][1] & select.POLLERR:
-            self._lose("it went down")
+            self._lose("the interface went down")
 
     def _look_after(self) -> None:
         """Read the kernel's counters; notice that the interface is another one, or there again."""
@@ -107,9 +107,9 @@ class SensorWorker:
         self.counts.kernel_drop_count = self._before[1] + counts.drop_count
         try:
             if socket.if_nametoindex(self.spec.interface) != self._ring.interface_index:
-                self._lose("it was replaced")
+                self._lose("the interface was replaced")
         except OSError:
-            self._lose("it is gone")
+            self._lose("the interface was removed")
 
     def _lose(self, reason: str) -> None:
         assert self._ring is not None

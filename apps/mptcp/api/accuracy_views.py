@@ -22,11 +22,11 @@ CAPTURES_MAX = 10
 
 
 class AccuracyView(APIView):
-    """What sampling rate and window cost."""
+    """The effect of the sampling rate on accuracy."""
 
     @extend_schema(responses=OpenApiTypes.OBJECT)
     def get(self, request: Request) -> Response:
-        """Return three Plotly figures, the packets that theory asks for, and the measured rows of each capture."""
+        """Return expected and measured accuracy by sampling rate, as Plotly figures and rows."""
         check_filters(request, (), paged=False)
         rows = selectors.capture_list().filter(report__has_key="accuracy")[:CAPTURES_MAX]
         measured: list[tuple[str, list[dict[str, Any]]]] = [
@@ -46,11 +46,11 @@ class AccuracyView(APIView):
 
 
 class CaptureAccuracyView(APIView):
-    """Measure on one capture."""
+    """Accuracy measurement on one capture."""
 
     @extend_schema(request=None, responses={202: OpenApiResponse(JobSerializer)})
     def post(self, request: Request, pk: int) -> Response:
-        """Start a job that reads the capture again at 10 %, 1 %, 0.5 % and 0.1 %, at 64 and at 32 bit."""
+        """Start a job that analyses the capture at 10 %, 1 %, 0.5 % and 0.1 %, with 64-bit and 32-bit DSNs."""
         check_filters(request, (), paged=False)
         assert isinstance(request.user, User)
         job = accuracy_start(row=get_object_or_404(selectors.capture_list(), pk=pk), user=request.user)

@@ -16,21 +16,21 @@ from nfvportal.rest.strict import check_filters
 
 
 class CollectorsView(APIView):
-    """All devices with the role."""
+    """Devices with the role `mptcp.collector`."""
 
     @extend_schema(responses=CollectorSerializer(many=True))
     def get(self, request: Request) -> Response:
-        """Return whom each hears, what came, and what was dropped and why."""
+        """List collectors with their exporters, counters and drops by cause."""
         check_filters(request, (), paged=False)
         return Response(collector_list())
 
 
 class CollectorView(APIView):
-    """One device."""
+    """One collector."""
 
     @extend_schema(request=CollectorChangeSerializer, responses=CollectorSerializer(many=True))
     def put(self, request: Request, device: str) -> Response:
-        """Take samples of these exporters from now on, or of nobody; return all collectors."""
+        """Configure or disable a collector. Returns all collectors."""
         check_filters(request, (), paged=False)
         row = get_object_or_404(
             Device.objects.select_related("site"), name=device, roles__contains=[COLLECTOR_ROLE]

@@ -1,4 +1,4 @@
-"""REST of what is decided about connections, and of who is told: verdicts, subscriptions."""
+"""REST of block rules and webhook subscriptions."""
 
 from typing import Any, ClassVar
 
@@ -29,26 +29,25 @@ from nfvportal.rest.problems import ConflictError
 from nfvportal.rest.strict import check_filters, choice_filter
 from nfvportal.rest.views import ReadViewSet
 
+STATE_FILTER = OpenApiParameter("state", OpenApiTypes.STR, enum=["open", "ended"])
 
-@extend_schema_view(
-    list=extend_schema(parameters=[OpenApiParameter("state", OpenApiTypes.STR, enum=["open", "ended"])])
-)
-class VerdictViewSet(ReadViewSet):
-    """Verdicts on connections, newest first."""
+
+class BlockRuleBase(ReadViewSet):
+    """What `block-rules/` and the deprecated `verdicts/` have in common."""
 
     serializer_class = VerdictRowSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-id",)
     filters: ClassVar[tuple[str, ...]] = ("state",)
 
     def get_queryset(self) -> QuerySet[Verdict]:
-        """Return verdicts, open or ended ones in filtered lists."""
+        """Return block rules, open or ended ones in filtered lists."""
         rows = Verdict.objects.all()
         state = choice_filter(self.request, "state", ("open", "ended")) if self.action == "list" else ""
         return rows.filter(ended_at__isnull=state == "open") if state else rows
 
     @extend_schema(request=VerdictCreateSerializer, responses={201: VerdictRowSerializer})
     def create(self, request: Request) -> Response:
-        """Stop a connection, its later subflows too; 409 says why not, e.g. for weak evidence without ``force``."""
+        """Block a connection and its future subflows. Fails with 409 on weak evidence, unless `force` is set."""
         check_filters(request, (), paged=False)
         serializer = VerdictCreateSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
@@ -66,10 +65,8 @@ class VerdictViewSet(ReadViewSet):
             raise ConflictError(str(error)) from error
         return Response(VerdictRowSerializer(row).data, status=status.HTTP_201_CREATED)
 
-    @extend_schema(request=UndoSerializer, responses=VerdictRowSerializer)
-    @action(detail=True, methods=["post"])
-    def undo(self, request: Request, pk: str) -> Response:
-        """End a verdict now; one that is over stays as it ended."""
+    def end_rule(self, request: Request) -> Response:
+        """End the rule that the URL names."""
         serializer = UndoSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         assert isinstance(request.user, User)
@@ -77,6 +74,17 @@ class VerdictViewSet(ReadViewSet):
         return Response(
             VerdictRowSerializer(verdict_undo(row=self.get_object(), actor=actor, reason=reason)).data
         )
+
+
+@extend_schema_view(list=extend_schema(parameters=[STATE_FILTER]))
+class BlockRuleViewSet(BlockRuleBase):
+    """Block rules, newest first."""
+
+    @extend_schema(request=UndoSerializer, responses=VerdictRowSerializer)
+    @action(detail=True, methods=["post"])
+    def unblock(self, request: Request, pk: str) -> Response:
+        """End a block rule now. A rule that has already ended is not changed."""
+        return self.end_rule(request)
 
 
 class OperatorOnly(RolePermission):
@@ -87,7 +95,7 @@ class OperatorOnly(RolePermission):
 
 @extend_schema_view(destroy=extend_schema(responses={204: None}))
 class SubscriptionViewSet(ReadViewSet):
-    """Webhooks; browsers follow the live topics instead, programs may also ask ``changes/?after=``."""
+    """Webhook subscriptions. To poll instead, use `changes/?after=`."""
 
     serializer_class = SubscriptionSerializer
     permission_classes = (OperatorOnly,)
@@ -98,7 +106,7 @@ class SubscriptionViewSet(ReadViewSet):
 
     @extend_schema(request=SubscriptionCreateSerializer, responses={201: SubscriptionMadeSerializer})
     def create(self, request: Request) -> Response:
-        """Add a webhook; the answer holds the secret of its signatures, shown this once."""
+        """Add a webhook. The response contains its signing secret, which is shown only once."""
         check_filters(request, (), paged=False)
         serializer = SubscriptionCreateSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)

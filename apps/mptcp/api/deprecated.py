@@ -9,7 +9,8 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from apps.mptcp.api.serializers import MptcpAlarmSerializer
+from apps.mptcp.api.decisions import STATE_FILTER, BlockRuleBase
+from apps.mptcp.api.serializers import MptcpAlarmSerializer, UndoSerializer, VerdictRowSerializer
 from apps.mptcp.selectors import mptcp_alarm_list
 from apps.mptcp.services.announcements import announce_alarm
 from nfvportal.alarms.models import Alarm
@@ -33,7 +34,19 @@ class AlarmViewSet(ReadViewSet):
     @extend_schema(request=None, responses=MptcpAlarmSerializer, deprecated=True)
     @action(detail=True, methods=["post"])
     def acknowledge(self, request: Request, pk: str) -> Response:
-        """Acknowledge an open alarm; the first user counts. Use `POST alarms/{id}/take/` instead."""
+        """Acknowledge an open alarm. Use `POST alarms/{id}/acknowledge/` instead."""
         assert isinstance(request.user, User)
         announce_alarm(alarm_take(alarm=self.get_object(), user=request.user).pk)
         return Response(MptcpAlarmSerializer(self.get_object()).data)
+
+
+@extend_schema(deprecated=True)
+@extend_schema_view(list=extend_schema(parameters=[STATE_FILTER]))
+class VerdictViewSet(BlockRuleBase):
+    """Use `block-rules/` instead, where the rules have the same IDs."""
+
+    @extend_schema(request=UndoSerializer, responses=VerdictRowSerializer, deprecated=True)
+    @action(detail=True, methods=["post"])
+    def undo(self, request: Request, pk: str) -> Response:
+        """Use `POST block-rules/{id}/unblock/` instead."""
+        return self.end_rule(request)

@@ -6,22 +6,25 @@ from rest_framework import serializers
 
 from apps.mptcp.selectors import DATAGRAM_RATE_MAX, IPFIX_PORT, SFLOW_PORT
 from apps.mptcp.services.collectors import EXPORTERS_MAX, PORT_MAX, RATE_MAX
+from nfvportal.rest.renamed import renamed_fields
 from nfvportal.rest.strict import FiniteFloatField, StrictSerializer
 
 
+@renamed_fields(told="statistics", told_at_s="reported_at_s")
 class LookingSerializer(serializers.Serializer[Any]):
-    """A device that can look at packets; ``told``: what it last said of itself, its counts among it."""
+    """A sensor or collector with its latest counters."""
 
     device = serializers.CharField()
+    device_id = serializers.IntegerField()
     site = serializers.CharField()
     status = serializers.CharField()
     error = serializers.CharField()
-    told = serializers.JSONField()
-    told_at_s = serializers.FloatField(allow_null=True)
+    statistics = serializers.JSONField(help_text="counters from the latest report of the device")
+    reported_at_s = serializers.FloatField(allow_null=True)
 
 
 class SensorSerializer(LookingSerializer):
-    """A device that can sample its packets; ``interface`` null: it does not."""
+    """A sensor. `interface` is null while sampling is disabled."""
 
     interfaces = serializers.ListField(child=serializers.CharField())
     interface = serializers.CharField(allow_null=True)
@@ -29,14 +32,14 @@ class SensorSerializer(LookingSerializer):
 
 
 class SensorChangeSerializer(StrictSerializer):
-    """What a device is to sample; ``interface`` null: nothing."""
+    """The interface to sample, or null to disable sampling, and the sampling rate."""
 
     interface = serializers.CharField(max_length=15, allow_null=True)
     sampling_ratio = FiniteFloatField(required=False, default=0.01)
 
 
 class CollectorSerializer(LookingSerializer):
-    """A device that can take samples of routers; ``exporters`` empty: it hears nobody."""
+    """An sFlow and IPFIX collector. It is disabled while `exporters` is empty."""
 
     exporters = serializers.ListField(child=serializers.CharField())
     sflow_port = serializers.IntegerField(allow_null=True)
@@ -46,12 +49,12 @@ class CollectorSerializer(LookingSerializer):
 
 
 class CollectorChangeSerializer(StrictSerializer):
-    """Whose samples a device is to take; no exporters: nobody's. A port that is null is not listened at."""
+    """The allowed exporters; an empty list disables the collector. A null port disables that protocol."""
 
     exporters = serializers.ListField(
         child=serializers.CharField(max_length=64),
         max_length=EXPORTERS_MAX,
-        help_text="addresses or networks; the first that fits a sender counts",
+        help_text="addresses or networks; the first match applies",
     )
     sflow_port = serializers.IntegerField(
         required=False, allow_null=True, default=SFLOW_PORT, min_value=1, max_value=PORT_MAX
@@ -64,5 +67,5 @@ class CollectorChangeSerializer(StrictSerializer):
         default=DATAGRAM_RATE_MAX,
         min_value=1,
         max_value=RATE_MAX,
-        help_text="datagrams per second from one address",
+        help_text="limit in datagrams per second and source address",
     )

@@ -16,21 +16,21 @@ from nfvportal.rest.strict import check_filters
 
 
 class SensorsView(APIView):
-    """All devices with the role."""
+    """Devices with the role `mptcp.sensor`."""
 
     @extend_schema(responses=SensorSerializer(many=True))
     def get(self, request: Request) -> Response:
-        """Return what each samples."""
+        """List sensors with their configuration and counters."""
         check_filters(request, (), paged=False)
         return Response(sensor_list())
 
 
 class SensorView(APIView):
-    """One device."""
+    """One sensor."""
 
     @extend_schema(request=SensorChangeSerializer, responses=SensorSerializer(many=True))
     def put(self, request: Request, device: str) -> Response:
-        """Sample an interface of the device from now on, or nothing; return all sensors."""
+        """Configure or disable a sensor. Returns all sensors."""
         check_filters(request, (), paged=False)
         row = get_object_or_404(
             Device.objects.select_related("site"), name=device, roles__contains=[SENSOR_ROLE]

@@ -33,13 +33,15 @@ from apps.mptcp.selectors import (
     verdict_data,
 )
 from nfvportal.alarms.models import Alarm
+from nfvportal.rest.renamed import renamed_fields
 from nfvportal.rest.strict import FiniteFloatField, StrictSerializer
 
 FLOWS_MAX = 1000
 
 
+@extend_schema_serializer(deprecate_fields=["coverage_ab", "coverage_ba"])
 class ConnectionRowSerializer(serializers.Serializer[Connection]):
-    """A connection in a list; ``tokens`` are eight hexadecimal digits, as ``ss -M`` shows them."""
+    """A connection in a list. `tokens` are eight hexadecimal digits, as in `ss -M`."""
 
     id = serializers.IntegerField()
     domain = serializers.CharField()
@@ -52,8 +54,18 @@ class ConnectionRowSerializer(serializers.Serializer[Connection]):
     is_blockable = serializers.BooleanField()
     is_blocked = serializers.BooleanField()
     alarm_count = serializers.IntegerField(help_text="open alarms that are not acknowledged")
-    coverage_ab = serializers.FloatField(allow_null=True)
-    coverage_ba = serializers.FloatField(allow_null=True)
+    coverage_ratio_ab = serializers.FloatField(
+        allow_null=True, help_text="share of the bytes observed, 0 to 1"
+    )
+    coverage_ratio_ba = serializers.FloatField(allow_null=True, help_text="the same for the return direction")
+    duplicate_ratio_ab = serializers.FloatField(
+        allow_null=True, help_text="share of observed bytes that were repeats"
+    )
+    duplicate_ratio_ba = serializers.FloatField(
+        allow_null=True, help_text="the same for the return direction"
+    )
+    coverage_ab = serializers.FloatField(allow_null=True, help_text="includes duplicates, so it can exceed 1")
+    coverage_ba = serializers.FloatField(allow_null=True, help_text="includes duplicates, so it can exceed 1")
     tokens = serializers.ListField(child=serializers.CharField())
     evidence_kinds = serializers.ListField(child=serializers.ChoiceField(choices=EVIDENCE_KINDS))
     addresses = serializers.ListField(child=serializers.CharField())
@@ -67,7 +79,7 @@ class ConnectionRowSerializer(serializers.Serializer[Connection]):
 
 
 class SubflowSerializer(serializers.Serializer[Subflow]):
-    """A subflow: 4-tuple with the lower end first. ``is_a_client``: whether ``a`` opened it; null: not seen."""
+    """A subflow, lower endpoint first. `is_a_client`: whether `a` opened it; null if unknown."""
 
     id = serializers.IntegerField()
     epoch = serializers.IntegerField()
@@ -84,7 +96,7 @@ class SubflowSerializer(serializers.Serializer[Subflow]):
 
 
 class SubflowRowSerializer(SubflowSerializer):
-    """A subflow in the list of all, with its connection; observation points by number."""
+    """A subflow with the ID of its connection. Observation points are given by number."""
 
     connection = serializers.IntegerField()
 
@@ -93,19 +105,20 @@ class SubflowRowSerializer(SubflowSerializer):
         return {**subflow_data(instance, {}), "connection": instance.connection_id}
 
 
+@renamed_fields(words="message")
 class EvidenceSerializer(serializers.Serializer[Any]):
-    """Why a subflow belongs to its connection; ``other`` null: tested against all of the connection."""
+    """Evidence that a subflow belongs to its connection. `other` is the sibling it was compared with, if any."""
 
     kind = serializers.ChoiceField(choices=EVIDENCE_KINDS)
     subflow = serializers.IntegerField()
     other = serializers.IntegerField(allow_null=True)
     false_probability = serializers.FloatField()
-    words = serializers.CharField()
+    message = serializers.CharField()
     at_s = serializers.FloatField()
 
 
 class VerdictSerializer(serializers.Serializer[Any]):
-    """A verdict on a connection."""
+    """A block rule on a connection."""
 
     id = serializers.IntegerField()
     connection = serializers.IntegerField()
@@ -138,15 +151,16 @@ class MptcpAlarmSerializer(serializers.Serializer[Alarm]):
         return dict(mptcp_alarm_data(instance))
 
 
-@extend_schema_serializer(deprecate_fields=["alarms"])
+@extend_schema_serializer(deprecate_fields=["alarms", "coverage_ab", "coverage_ba"])
+@renamed_fields(fallback_words="fallback_reason", verdicts="block_rules")
 class ConnectionSerializer(ConnectionRowSerializer):
-    """A connection with subflows, evidence and verdicts; ``fallback_words`` say why it went on as plain TCP, if so."""
+    """A connection with its subflows, evidence and block rules."""
 
     fallback_s = serializers.FloatField(allow_null=True)
-    fallback_words = serializers.CharField()
+    fallback_reason = serializers.CharField(help_text="why it fell back to plain TCP; empty if it did not")
     subflows = SubflowSerializer(many=True)
     evidence = EvidenceSerializer(many=True)
-    verdicts = VerdictSerializer(many=True)
+    block_rules = VerdictSerializer(many=True)
     alarms = MptcpAlarmSerializer(many=True)
 
     def to_representation(self, instance: Connection) -> dict[str, Any]:
@@ -155,18 +169,18 @@ class ConnectionSerializer(ConnectionRowSerializer):
 
 
 class VerdictCreateSerializer(StrictSerializer):
-    """Which connection to stop, why, and for how long."""
+    """The connection to block, the reason and the duration."""
 
     connection = serializers.IntegerField(min_value=1)
     reason = serializers.CharField(max_length=500)
     expires_in_s = FiniteFloatField(required=False, default=3600.0)
     force = serializers.BooleanField(
-        required=False, default=False, help_text="although the evidence is weak, for the given reason"
+        required=False, default=False, help_text="block even if the evidence is weak"
     )
 
 
 class VerdictRowSerializer(VerdictSerializer):
-    """A verdict as a row."""
+    """A block rule."""
 
     def to_representation(self, instance: Verdict) -> dict[str, Any]:
         """Return the same data as the live stream."""
@@ -174,13 +188,13 @@ class VerdictRowSerializer(VerdictSerializer):
 
 
 class UndoSerializer(StrictSerializer):
-    """Why a verdict ends."""
+    """The reason for unblocking."""
 
     reason = serializers.CharField(max_length=500, required=False, default="", allow_blank=True)
 
 
 class SubscriptionSerializer(serializers.Serializer[Subscription]):
-    """Who is told by webhook; ``sent_seq`` is the last change that was taken, ``kinds`` empty means all."""
+    """A webhook subscription. `sent_seq` is the last acknowledged change; empty `kinds` means all."""
 
     id = serializers.IntegerField()
     url = serializers.CharField()
@@ -193,13 +207,13 @@ class SubscriptionSerializer(serializers.Serializer[Subscription]):
 
 
 class SubscriptionMadeSerializer(SubscriptionSerializer):
-    """A new subscription with the secret that signs what it gets, shown this once."""
+    """A new subscription with its signing secret, which is shown only once."""
 
     secret = serializers.CharField()
 
 
 class SubscriptionCreateSerializer(StrictSerializer):
-    """Where to tell, of what, from where on."""
+    """The receiver's URL, the kinds of changes to send, and the starting point."""
 
     url = serializers.CharField(max_length=500)
     kinds = serializers.ListField(
@@ -210,12 +224,12 @@ class SubscriptionCreateSerializer(StrictSerializer):
         allow_null=True,
         default=None,
         min_value=0,
-        help_text="sequence number; null: from now on",
+        help_text="replay changes after this sequence number; null: start now",
     )
 
 
 class CaptureSerializer(serializers.Serializer[Capture]):
-    """An uploaded capture and what was found in it."""
+    """An uploaded capture and its analysis report."""
 
     id = serializers.IntegerField()
     file_name = serializers.CharField()
@@ -236,25 +250,23 @@ class CaptureSerializer(serializers.Serializer[Capture]):
 
 
 class CaptureUploadSerializer(StrictSerializer):
-    """A capture file (pcap or pcapng) and how it is to be read."""
+    """A capture file (pcap or pcapng) and analysis options."""
 
     file = serializers.FileField()
-    sample = FiniteFloatField(
-        required=False, default=1.0, help_text="share of the packets that are looked at, above 0 up to 1"
-    )
+    sample = FiniteFloatField(required=False, default=1.0, help_text="sampling rate, above 0 and at most 1")
     seed = serializers.IntegerField(required=False, default=1, min_value=0, max_value=2**32 - 1)
     start_after_s = FiniteFloatField(
         required=False,
         default=0.0,
         min_value=0,
-        help_text="pass over what comes earlier, s after the first packet",
+        help_text="seconds to skip after the first packet",
     )
     direction = serializers.ChoiceField(
         choices=[direction for direction in DIRECTIONS if direction],
         required=False,
         default="",
         allow_blank=True,
-        help_text="only packets from the client, or only those to it",
+        help_text="analyse only client-to-server or server-to-client packets",
     )
     without_tokens = serializers.BooleanField(required=False, default=False)
     width32 = serializers.BooleanField(required=False, default=False)
@@ -270,14 +282,14 @@ class FlowSerializer(StrictSerializer):
 
 
 class BulkLookupSerializer(StrictSerializer):
-    """4-tuples to look up, in what sensors see or in a capture."""
+    """4-tuples to look up, in live traffic or in a capture."""
 
     flows = serializers.ListField(child=FlowSerializer(), allow_empty=False, max_length=FLOWS_MAX)
     capture = serializers.IntegerField(required=False, allow_null=True, default=None, min_value=1)
 
 
 class LookupSerializer(serializers.Serializer[Any]):
-    """Whose a subflow is. ``connection`` null: the 4-tuple was not seen; ``siblings`` are the other subflows."""
+    """A subflow with its connection and siblings. `connection` is null if the 4-tuple was not observed."""
 
     flow = FlowSerializer()
     subflow = SubflowSerializer(allow_null=True)
@@ -287,40 +299,42 @@ class LookupSerializer(serializers.Serializer[Any]):
 
 
 class BulkLookupAnswerSerializer(serializers.Serializer[Any]):
-    """One answer per asked 4-tuple, in their order."""
+    """One result per 4-tuple, in request order."""
 
     results = LookupSerializer(many=True)
 
 
 class SubflowPathSerializer(serializers.Serializer[Any]):
-    """Where a sibling was seen; ``links`` are those of the inventory at these observation points."""
+    """The observation points that saw a subflow, and the inventory links at those points."""
 
     subflow = serializers.IntegerField()
     seen_by = serializers.ListField(child=serializers.CharField())
     links = serializers.ListField(child=serializers.CharField())
 
 
+@renamed_fields(words="message")
 class PathAdviceSerializer(serializers.Serializer[Any]):
-    """Which siblings take disjoint paths, as far as was seen; ``unknown``: seen at no observation point with a link."""
+    """Which subflows use disjoint links. `unknown` lists subflows not observed on any known link."""
 
     connection = serializers.IntegerField()
     subflows = SubflowPathSerializer(many=True)
     disjoint = serializers.ListField(child=serializers.ListField(child=serializers.IntegerField()))
     shared_links = serializers.DictField(child=serializers.ListField(child=serializers.IntegerField()))
     unknown = serializers.ListField(child=serializers.IntegerField())
-    words = serializers.CharField()
+    message = serializers.CharField()
 
 
+@renamed_fields(worked_at_s="processed_at_s", worked_by="processed_by")
 class DomainSerializer(serializers.Serializer[AssociationDomain]):
-    """An association domain: what the sensors of one site see."""
+    """An association domain: the records from one site's sensors and collectors."""
 
     name = serializers.CharField()
     record_count = serializers.IntegerField()
     dropped_count = serializers.IntegerField()
     dropped_at_s = serializers.FloatField(allow_null=True)
     subflow_count = serializers.IntegerField()
-    worked_at_s = serializers.FloatField(allow_null=True)
-    worked_by = serializers.CharField()
+    processed_at_s = serializers.FloatField(allow_null=True)
+    processed_by = serializers.CharField(help_text="the worker process")
     sensors = serializers.ListField(child=serializers.CharField())
 
     def to_representation(self, instance: AssociationDomain) -> dict[str, Any]:
@@ -332,7 +346,7 @@ class DomainSerializer(serializers.Serializer[AssociationDomain]):
 
 
 class ChangeSerializer(serializers.Serializer[ChangeLog]):
-    """What happened to a connection; ``seq`` grows."""
+    """A change to a connection. `seq` increases monotonically."""
 
     seq = serializers.IntegerField()
     kind = serializers.ChoiceField(choices=CHANGE_KINDS)

@@ -77,7 +77,7 @@ class CaptureViewSet(ReadViewSet):
         responses={202: OpenApiResponse(CaptureSerializer)},
     )
     def create(self, request: Request) -> Response:
-        """Keep a capture and start the job that reads it: ``Location`` is the job's address, ``job`` its id."""
+        """Upload a capture and start its analysis. `Location` is the URL of the job, `job` its ID."""
         check_filters(request, (), paged=False)
         assert isinstance(request.user, User)
         if "HTTP_TRANSFER_ENCODING" in request.META:
@@ -98,7 +98,7 @@ class CaptureViewSet(ReadViewSet):
         return Response(CaptureSerializer(row).data, status=status.HTTP_202_ACCEPTED, headers=headers)
 
     def destroy(self, request: Request, pk: str) -> Response:
-        """Delete a capture, its file and what was found in it; a job that still reads it is cancelled."""
+        """Delete a capture with its file and results, and cancel a running analysis."""
         assert isinstance(request.user, User)
         capture_delete(row=self.get_object(), actor=request.user)
         return Response(status=status.HTTP_204_NO_CONTENT)

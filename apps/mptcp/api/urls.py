@@ -18,7 +18,8 @@ router.register("connections", views.ConnectionViewSet, basename="mptcp-connecti
 router.register("subflows", views.SubflowViewSet, basename="mptcp-subflow")
 router.register("captures", uploads.CaptureViewSet, basename="mptcp-capture")
 router.register("domains", views.DomainViewSet, basename="mptcp-domain")
-router.register("verdicts", decisions.VerdictViewSet, basename="mptcp-verdict")
+router.register("block-rules", decisions.BlockRuleViewSet, basename="mptcp-block-rule")
+router.register("verdicts", deprecated.VerdictViewSet, basename="mptcp-verdict")
 router.register("subscriptions", decisions.SubscriptionViewSet, basename="mptcp-subscription")
 router.register("changes", views.ChangeViewSet, basename="mptcp-change")
 router.register("alarms", deprecated.AlarmViewSet, basename="mptcp-alarm")
@@ -31,8 +32,8 @@ urlpatterns = [
         name="mptcp-capture-accuracy",
     ),
     path("sensors/", sensor_views.SensorsView.as_view(), name="mptcp-sensors"),
-    path("sensors/<slug:device>/", sensor_views.SensorView.as_view(), name="mptcp-sensor"),
+    path("sensors/<str:device>/", sensor_views.SensorView.as_view(), name="mptcp-sensor"),
     path("collectors/", collector_views.CollectorsView.as_view(), name="mptcp-collectors"),
-    path("collectors/<slug:device>/", collector_views.CollectorView.as_view(), name="mptcp-collector"),
+    path("collectors/<str:device>/", collector_views.CollectorView.as_view(), name="mptcp-collector"),
     path("lookup/", views.LookupView.as_view(), name="mptcp-lookup"),
 ]

@@ -75,11 +75,11 @@ def address_filter(request: Request, name: str) -> str:
         parameters=[
             OpenApiParameter("state", OpenApiTypes.STR, enum=ConnectionState.values),
             *_parameters(
-                address="of one of its subflows' ends",
+                address="IP address of any subflow endpoint",
                 token="eight hexadecimal digits, as ss -M shows it",  # noqa: S106  a token of Multipath TCP
-                domain="name of a site whose sensors see it",
+                domain="site name",
             ),
-            OpenApiParameter("capture", OpenApiTypes.INT, description="found in this capture"),
+            OpenApiParameter("capture", OpenApiTypes.INT, description="capture ID"),
             OpenApiParameter("min_confidence", OpenApiTypes.NUMBER, description="0..1"),
             OpenApiParameter("min_subflows", OpenApiTypes.INT),
         ],
@@ -114,16 +114,22 @@ class ConnectionViewSet(ReadViewSet):
 
     @extend_schema(responses=OpenApiTypes.OBJECT, filters=False)
     @action(detail=True, pagination_class=None)
-    def picture(self, request: Request, pk: str) -> Response:
+    def chart(self, request: Request, pk: str) -> Response:
         """Return a Plotly figure: data sequence numbers over time, a trace per subflow and direction."""
         check_filters(request, (), paged=False)
         row = self.get_object()
         return Response(dsn_figure(list(row.subflows.all())))
 
+    @extend_schema(responses=OpenApiTypes.OBJECT, filters=False, deprecated=True)
+    @action(detail=True, pagination_class=None)
+    def picture(self, request: Request, pk: str) -> Response:
+        """Use `chart/` instead."""
+        return self.chart(request, pk)
+
     @extend_schema(responses=PathAdviceSerializer, filters=False)
     @action(detail=True, pagination_class=None)
     def paths(self, request: Request, pk: str) -> Response:
-        """Return on which links and observation points each sibling was seen, and which siblings share none."""
+        """Return the observation points and links of each subflow, and which subflows share no link."""
         check_filters(request, (), paged=False)
         return Response(selectors.connection_paths(self.get_object()))
 
@@ -168,12 +174,12 @@ class ReadsByPost(RolePermission):
         """Let every viewer ask, with read-only tokens too."""
         from nfvportal.accounts.access import has_role
 
-        self.message = f"this needs the role {self.reads.value}"
+        self.message = f"this requires the role {self.reads.value}"
         return has_role(request.user, self.reads)
 
 
 class LookupView(APIView):
-    """Whose subflow is this, and who are its siblings."""
+    """Find the connection and siblings of a subflow."""
 
     permission_classes = (ReadsByPost,)
 
@@ -184,11 +190,11 @@ class LookupView(APIView):
             OpenApiParameter("src_port", OpenApiTypes.INT, required=True),
             OpenApiParameter("dst", OpenApiTypes.STR, required=True),
             OpenApiParameter("dst_port", OpenApiTypes.INT, required=True),
-            OpenApiParameter("capture", OpenApiTypes.INT, description="look in this capture"),
+            OpenApiParameter("capture", OpenApiTypes.INT, description="capture ID; omit for live traffic"),
         ],
     )
     def get(self, request: Request) -> Response:
-        """Look one 4-tuple up, in either direction."""
+        """Look up one 4-tuple, in either direction."""
         check_filters(request, ("src", "src_port", "dst", "dst_port", "capture"), paged=False)
         flow = flow_key(
             text_filter(request, "src"), _port(request, "src_port"),
@@ -201,7 +207,7 @@ class LookupView(APIView):
 
     @extend_schema(request=BulkLookupSerializer, responses=BulkLookupAnswerSerializer)
     def post(self, request: Request) -> Response:
-        """Look up to 1000 4-tuples up; nothing is changed, so that read-only tokens may ask."""
+        """Look up as many as 1,000 4-tuples. Read-only tokens are allowed."""
         check_filters(request, (), paged=False)
         serializer = BulkLookupSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
@@ -256,12 +262,14 @@ class DomainViewSet(ReadViewSet):
 @extend_schema_view(
     list=extend_schema(
         parameters=[
-            OpenApiParameter("after", OpenApiTypes.INT, description="sequence number; 0: all that is kept")
+            OpenApiParameter(
+                "after", OpenApiTypes.INT, description="sequence number; 0 for all stored changes"
+            )
         ]
     )
 )
 class ChangeViewSet(ReadViewSet):
-    """What happened to connections, in order: replay from any sequence number that is still kept."""
+    """Changes to connections, in order. Replay from any sequence number of the last 7 days."""
 
     serializer_class = ChangeSerializer
     filters: ClassVar[tuple[str, ...]] = ("after",)

@@ -19,6 +19,8 @@ from apps.mptcp.engine.packets.capture import CaptureDecoder, read_capture, unpa
 from apps.mptcp.engine.packets.records import PacketRecords
 from apps.mptcp.engine.packets.report import DecodeReport
 from apps.mptcp.formats.capture_options import CaptureOptions, Filter
+from apps.mptcp.formats.coverage import coverage_ratio, duplicate_ratio
+from apps.mptcp.formats.messages import with_message
 from nfvportal.lib.errors import InvalidInputError
 
 FILES_MAX: Final = 64
@@ -80,7 +82,7 @@ class FileAnswer:
                 "subflow_count": sum(counts),
             },
             "connections": connections,
-            "alarms": list(self.alarms),
+            "alarms": [with_message(alarm) for alarm in self.alarms],
         }
 
 
@@ -170,8 +172,10 @@ def connection_json(connection: Connection) -> dict[str, Any]:
         "first_s": connection.first_s,
         "last_s": connection.last_s,
         "coverage": list(connection.coverage),
+        "coverage_ratio": [coverage_ratio(ratio) for ratio in connection.coverage],
+        "duplicate_ratio": [duplicate_ratio(ratio) for ratio in connection.coverage],
         "tokens": [f"{token:08x}" for token in connection.tokens],
-        "fallback": None if connection.fallback is None else connection.fallback._asdict(),
+        "fallback": None if connection.fallback is None else with_message(connection.fallback._asdict()),
         "subflows": [
             _subflow_json(subflow, [one.flow for one in connection.subflows if one.same_as == subflow.id])
             for subflow in connection.subflows
@@ -208,6 +212,7 @@ def _evidence_json(evidence: Evidence, flows: dict[int, FlowKey]) -> dict[str, A
         "subflow": evidence.subflow,
         "other": evidence.other if evidence.other in flows else None,
         "false_probability": evidence.false_probability,
+        "message": evidence.words,
         "words": evidence.words,
     }
 
@@ -215,7 +220,8 @@ def _evidence_json(evidence: Evidence, flows: dict[int, FlowKey]) -> dict[str, A
 def _file_json(file: FileReport) -> dict[str, Any]:
     decoded = asdict(file.decoded)
     decoded |= {name: {str(k): v for k, v in decoded[name].items()} for name in _LINK_COUNTS}
-    said = {"trouble": file.trouble, "unread": list(file.decoded.unread)}
+    error, warnings = file.trouble, list(file.decoded.unread)
+    said = {"error": error, "warnings": warnings, "trouble": error, "unread": warnings}
     return {"path": file.path, "observer": file.observer, **said, **decoded}
 
 
@@ -224,27 +230,27 @@ def answer_lines(answer: FileAnswer) -> Iterator[str]:
     data = answer.as_json()
     for file in data["files"]:
         yield (
-            f"{file['path']}: {file['packet_count']} packets, {file['tcp_count']} of TCP, {file['mptcp_count']} with "
-            f"Multipath TCP, {sum(file['malformed'].values())} malformed, {file['truncated_count']} truncated"
-            + "".join(f"; {words}" for words in file["unread"])
+            f"{file['path']}: {_counted(file['packet_count'], 'packet')}, {file['tcp_count']} TCP, "
+            f"{file['mptcp_count']} MPTCP, {sum(file['malformed'].values())} malformed, "
+            f"{file['truncated_count']} truncated" + "".join(f"; {words}" for words in file["unread"])
         )
     for connection in data["connections"]:
         yield ""
         yield (
-            f"connection {connection['id']}: {len(connection['subflows'])} subflows, confidence "
+            f"connection {connection['id']}: {_counted(len(connection['subflows']), 'subflow')}, confidence "
             f"{connection['confidence']:.6f}{', ended' if connection['is_ended'] else ''}"
         )
         if fallback := connection["fallback"]:
-            yield f"  went on as plain TCP at {fallback['at_s']:.6f} s: {fallback['words']}"
+            yield f"  fell back to plain TCP at {fallback['at_s']:.6f} s: {fallback['words']}"
         for flow in connection["subflows"]:
             first, last = ("b", "a") if flow["client"] == "b" else ("a", "b")
             arrow = "->" if flow["client"] else "<->"  # who opened it was not seen
             yield (
-                f"  {_endpoint(flow, first)} {arrow} {_endpoint(flow, last)}  {flow['packet_count']} packets, "
-                f"{flow['state']}"
+                f"  {_endpoint(flow, first)} {arrow} {_endpoint(flow, last)}  "
+                f"{_counted(flow['packet_count'], 'packet')}, {flow['state']}"
             )
             for other in flow["translated"]:
-                yield f"    The same packets as {_endpoint(other, first)} {arrow} {_endpoint(other, last)}: translated."
+                yield f"    Also seen across NAT as {_endpoint(other, first)} {arrow} {_endpoint(other, last)}."
             yield from (
                 f"    {evidence['words']}"
                 for evidence in connection["evidence"]
@@ -255,10 +261,14 @@ def answer_lines(answer: FileAnswer) -> Iterator[str]:
     numbers = data["statistics"]
     yield ""
     yield (
-        f"{numbers['connection_count']} connections, {numbers['multipath_count']} with several subflows, "
-        f"{numbers['subflow_count']} subflows; {numbers['packet_count']} packets in {numbers['seconds']:.3f} s, "
-        f"{numbers['packets_per_s']} packets/s"
+        f"{_counted(numbers['connection_count'], 'connection')} ({numbers['multipath_count']} with multiple subflows), "
+        f"{_counted(numbers['subflow_count'], 'subflow')}, {_counted(numbers['packet_count'], 'packet')}; "
+        f"analysed in {numbers['seconds']:.3f} s"
     )
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def _endpoint(flow: dict[str, Any], side: str) -> str:

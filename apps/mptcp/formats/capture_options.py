@@ -44,6 +44,11 @@ class CaptureOptions:
         if self.direction not in DIRECTIONS:
             raise InvalidInputError("direction", "must be empty, c2s or s2c")
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether every packet is analysed unchanged."""
+        return self == CaptureOptions(seed=self.seed)
+
     def reader(self, number: int = 0) -> Filter:
         """Return a filter for the batches of one capture, in order: what is left of each.
 

@@ -11,7 +11,7 @@ from apps.mptcp.formats.capture_files import answer_lines, associate_files
 from apps.mptcp.formats.capture_options import DIRECTIONS, CaptureOptions
 from nfvportal.lib.errors import InvalidInputError
 
-HELP: Final = "Tell which subflows in capture files form which Multipath TCP connection."
+HELP: Final = "Associate the Multipath TCP subflows in capture files with their connections."
 DONE, FAILED, PARTLY = 0, 1, 3
 
 
@@ -26,18 +26,18 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Declare the command's arguments."""
     parser.add_argument(
         "files", type=Path, nargs="+", metavar="FILE",
-        help="pcap or pcapng, also compressed by gzip; one per observation point; - is the standard input",
+        help="pcap or pcapng, optionally gzipped; one per observation point; - for standard input",
     )  # fmt: skip
     parser.add_argument(
-        "--sample", type=float, default=1.0, metavar="P", help="look at this share of the packets"
+        "--sample", type=float, default=1.0, metavar="P", help="sampling rate, above 0 and at most 1"
     )
-    parser.add_argument("--seed", type=int, default=1, metavar="S", help="which packets are sampled")
+    parser.add_argument("--seed", type=int, default=1, metavar="S", help="random seed for sampling")
     parser.add_argument(
-        "--start-after", type=float, default=0.0, metavar="SEC", help="pass over the first seconds"
+        "--start-after", type=float, default=0.0, metavar="SEC", help="skip the first SEC seconds"
     )
-    parser.add_argument("--direction", choices=DIRECTIONS[1:], default="", help="look at one direction only")
-    parser.add_argument("--without-tokens", action="store_true", help="pass over keys and tokens")
-    parser.add_argument("--width32", action="store_true", help="cut sequence numbers to 32 bits")
+    parser.add_argument("--direction", choices=DIRECTIONS[1:], default="", help="analyse one direction only")
+    parser.add_argument("--without-tokens", action="store_true", help="ignore keys and tokens")
+    parser.add_argument("--width32", action="store_true", help="truncate data sequence numbers to 32 bits")
     parser.add_argument("--json", action="store_true", help="print one JSON object")
 
 

@@ -23,11 +23,11 @@ def run(job: JobHandle) -> dict[str, Any]:
     """Read the capture in full, then as each reading of the table; keep the comparison with its report."""
     row = Capture.objects.filter(pk=job.params["capture"]).first()
     if row is None:
-        raise InvalidInputError("capture", "is gone")
+        raise InvalidInputError("capture", "was deleted")
     full = _connections(job, row, CaptureOptions())
     rows = []
     for index, options in enumerate(READINGS):
-        job.progress((index + 1) / (len(READINGS) + 1), f"reading at {options.sample:g}")
+        job.progress((index + 1) / (len(READINGS) + 1), f"analysing a {100 * options.sample:g} % sample")
         compared = compare(full, _connections(job, row, options))
         rows.append({"sample": options.sample, "width32": options.width32, **asdict(compared)})
     row.refresh_from_db()

@@ -19,5 +19,5 @@ def accuracy_start(*, row: Capture, user: User) -> Job:
         InvalidInputError: it is not ready, or its file is no longer kept.
     """
     if row.state != CaptureState.READY or not row.is_file_kept:
-        raise InvalidInputError("", "needs a capture that was read and whose file is still kept")
+        raise InvalidInputError("", "requires an analysed capture whose file is still stored")
     return job_start(kind=JOB_KIND, params={"capture": row.pk, "file": row.file_name}, user=user)

@@ -9,8 +9,8 @@ from nfvportal.alarms.services import alarm_report
 # TABLE: what is an attack, and what to do. All else that the engine finds odd (an address that is announced twice,
 # bytes that do not add up) is a doubt about one connection: subscribers hear of it, nobody has to get up for it.
 ATTACKS: Final = {
-    AlarmKind.JOIN_FLOOD: "Block the connection, or the host that joins.",
-    AlarmKind.KEY_CHANGE: "Somebody may try to close or take over a connection; look who sends it.",
+    AlarmKind.JOIN_FLOOD: "Block the connection or the source host.",
+    AlarmKind.KEY_CHANGE: "This may be an attempt to reset or hijack the connection. Check the source.",
 }
 
 
@@ -42,6 +42,7 @@ def loss_report(*, domain: AssociationDomain) -> None:
         kind="mptcp.records_lost",
         key=f"domain:{domain.pk}",
         subject=str(domain.site),
-        words="More records arrive than are read: connections go unseen. Sample less, or add processors.",
+        words="Records arrive faster than they are processed, so connections may be missed. "
+        "Lower the sampling rate or add CPU cores.",
         site_id=domain.site_id,
     )

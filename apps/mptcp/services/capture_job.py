@@ -40,12 +40,16 @@ def run(job: JobHandle) -> dict[str, Any]:
     """
     row = Capture.objects.filter(pk=job.params["capture"]).first()
     if row is None:
-        raise InvalidInputError("capture", "is gone")
+        raise InvalidInputError("capture", "was deleted")
     capture_state_set(row, CaptureState.READING, error="")
     try:
         report = _read(job, row)
     except BaseException as error:
-        words = str(error) if isinstance(error, InvalidInputError) else "the reading ended early; see its job"
+        words = (
+            str(error)
+            if isinstance(error, InvalidInputError)
+            else "the analysis was interrupted; see its job"
+        )
         capture_state_set(row, CaptureState.FAILED, error=words[:500], finished_at=timezone.now())
         raise
     capture_state_set(row, CaptureState.READY, report=report, finished_at=timezone.now())
@@ -85,7 +89,7 @@ def _wait_compiled(job: JobHandle) -> None:
     """Let the first job on a machine wait for the loops that read captures, and say so."""
     while not is_ready(engine.KERNEL_SET):
         job.checkpoint()
-        job.progress(0, "compiling the loops that read captures: once, about a minute")
+        job.progress(0, "compiling the packet decoders (first use only, about a minute)")
         time.sleep(1)
 
 
@@ -100,7 +104,7 @@ def _records(
     while (records := decoder.feed_from(plain)) is not None:
         done = file.tell()
         if decoder.report.byte_count > UNPACKED_BYTES_MAX:
-            raise InvalidInputError("file", f"unpacks to more than {UNPACKED_BYTES_MAX >> 30} GiB")
+            raise InvalidInputError("file", f"decompresses to more than {UNPACKED_BYTES_MAX >> 30} GiB")
         if done - shown >= size / 50 or done == size:
             shown = done
             job.checkpoint()

@@ -70,7 +70,7 @@ def capture_open(row: Capture) -> BinaryIO:
     try:
         return capture_path(row).open("rb")
     except FileNotFoundError as error:
-        raise InvalidInputError("file", "is no longer kept; upload it again") from error
+        raise InvalidInputError("file", "was deleted after 7 days; upload it again") from error
 
 
 def capture_state_set(row: Capture, state: CaptureState, **fields: Any) -> None:
@@ -90,7 +90,7 @@ def capture_delete(*, row: Capture, actor: User) -> None:
         InvalidInputError: a verdict on one of its connections is open.
     """
     if Verdict.objects.filter(connection__capture=row, ended_at=None).exists():
-        raise InvalidInputError("", "a verdict on one of its connections is in force; undo it first")
+        raise InvalidInputError("", "one of its connections is blocked; unblock it first")
     path, key = capture_path(row), row.pk
     with transaction.atomic():
         for job in Job.objects.filter(pk=row.job_id or UUID(int=0)):

@@ -50,7 +50,7 @@ def collector_set(
     if sflow_port is None and ipfix_port is None:
         raise InvalidInputError("sflow_port", "or ipfix_port must be given")
     if sflow_port == ipfix_port:
-        raise InvalidInputError("ipfix_port", "must be another port than sflow_port")
+        raise InvalidInputError("ipfix_port", "must differ from sflow_port")
     _check_range("datagram_rate_max", datagram_rate_max, RATE_MAX)
     with transaction.atomic():
         AssociationDomain.objects.get_or_create(site=device.site)
@@ -106,9 +106,9 @@ def _networks(exporters: Sequence[str]) -> list[Network]:
     for text in exporters:
         network = _network(text)
         if network in networks:
-            raise InvalidInputError("exporters", f"must name {text} once")
+            raise InvalidInputError("exporters", f"must list {text} only once")
         if before := next((one for one in networks if _holds(one, network)), None):
-            raise InvalidInputError("exporters", f"must name {text} before {before}, which holds it")
+            raise InvalidInputError("exporters", f"must list {text} before {before}, which contains it")
         networks.append(network)
     return networks
 

@@ -150,7 +150,7 @@ def _restored(domain: AssociationDomain) -> _Held:
         association = Association.restored(bytes(domain.snapshot))
         return _Held(domain.snapshot_position, association, PointLog(is_late=True))
     except Exception:  # a snapshot of another version may fail in any way
-        logger.exception("snapshot of %s cannot be read; its association begins anew", domain)
+        logger.exception("snapshot of %s cannot be read; restarting its association", domain)
         return _Held(domain.snapshot_position, Association())
 
 

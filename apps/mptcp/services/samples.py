@@ -21,8 +21,8 @@ from nfvportal.inventory.models import Device
 from nfvportal.jobs.each import for_each
 from nfvportal.lib.errors import InvalidInputError
 
-REFUSED = Counter("nfvportal_mptcp_batches_refused", "Batches of sensors that break a limit")
-DROPPED = Counter("nfvportal_mptcp_records_dropped", "Records dropped because a domain's log was full")
+REFUSED = Counter("nfvportal_mptcp_batches_refused", "Record batches rejected as invalid")
+DROPPED = Counter("nfvportal_mptcp_records_dropped", "Records dropped because a site's backlog was full")
 TOLD_EVERY: Final = timedelta(seconds=2)
 # What a sensor says of itself in each batch; the second half: a collector only.
 TOLD: Final = (

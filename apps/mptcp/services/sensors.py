@@ -3,8 +3,10 @@
 from django.db import transaction
 
 from apps.mptcp.models import AssociationDomain, Sensor
+from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device
+from nfvportal.inventory.models import Device, Interface
+from nfvportal.inventory.services import Actor, entity_save
 from nfvportal.lib.errors import InvalidInputError
 
 
@@ -17,12 +19,30 @@ def sensor_set(*, device: Device, interface: str, sampling_ratio: float) -> Sens
     if not 1e-6 <= sampling_ratio <= 1:
         raise InvalidInputError("sampling_ratio", "must be from 0.000001 to 1")
     if not device.interfaces.filter(name=interface).exists():
-        raise InvalidInputError("interface", f"must be one of {device.name}'s interfaces in the inventory")
+        known = ", ".join(device.interfaces.values_list("name", flat=True)) or "none"
+        raise InvalidInputError(
+            "interface", f"must be one of {device.name}'s interfaces in the inventory: {known}"
+        )
     with transaction.atomic():
         AssociationDomain.objects.get_or_create(site=device.site)
         values = {"interface": interface, "sampling_ratio": sampling_ratio}
         row, _ = Sensor.objects.update_or_create(device=device, defaults=values)
         devices_mark([device.pk])
+    return row
+
+
+def sensor_add(*, device: Device, interface: str, sampling_ratio: float, actor: Actor) -> Sensor:
+    """Like ``sensor_set``, with an audit entry. A device that is not enrolled yet gets the interface, too.
+
+    Raises:
+        InvalidInputError: an enrolled device lacks the interface, or the ratio is out of range.
+    """
+    with transaction.atomic():
+        if not device.token_hash and not device.interfaces.filter(name=interface).exists():
+            entity_save(entity=Interface(device=device, name=interface), actor=actor)
+        row = sensor_set(device=device, interface=interface, sampling_ratio=sampling_ratio)
+        after = {"interface": interface, "sampling_ratio": sampling_ratio}
+        audit_record(actor=actor, action="mptcp.sensor_set", subject=device.name, before=None, after=after)
     return row
 
 

@@ -37,8 +37,8 @@ class CaptureTooLargeError(APIException):
     def __init__(self) -> None:
         limit = settings.MAX_CAPTURE_BYTES
         super().__init__(
-            f"a capture must be at most {limit} bytes ({limit / 2**30:.3g} GiB); cut it by time or keep 128 bytes of "
-            "each packet (editcap -s 128), which is all that is looked at"
+            f"a capture must be at most {limit} bytes ({limit / 2**30:.3g} GiB); split it, or truncate "
+            "packets to 128 bytes (editcap -s 128)"
         )
 
 
@@ -47,7 +47,7 @@ class LengthMissingError(APIException):
 
     status_code = status.HTTP_411_LENGTH_REQUIRED
     default_code = "length_missing"
-    default_detail = "a capture must come with its length: send Content-Length instead of chunks"
+    default_detail = "the upload requires Content-Length; chunked encoding is not supported"
 
 
 class DiskFullError(APIException):
@@ -55,7 +55,7 @@ class DiskFullError(APIException):
 
     status_code = status.HTTP_507_INSUFFICIENT_STORAGE
     default_code = "disk_full"
-    default_detail = "the portal's disk has no room for this capture; delete others first"
+    default_detail = "not enough disk space for this capture; delete other captures first"
 
 
 def captures_dir() -> Path:
@@ -70,7 +70,7 @@ class IncompleteUploadError(APIException):
 
     status_code = status.HTTP_400_BAD_REQUEST
     default_code = "incomplete"
-    default_detail = "the upload ended before the file did; nothing of it was kept"
+    default_detail = "the upload was incomplete and has been discarded"
 
 
 class StoredUpload(UploadedFile[Any]):
@@ -131,14 +131,14 @@ class CaptureUploadHandler(FileUploadHandler):
         if self.field_name != FILE_FIELD or self._file is not None or self.stored is not None:
             self.close()
             raise InvalidInputError(
-                str(self.field_name)[:64], f"one file is taken, in the field {FILE_FIELD}"
+                str(self.field_name)[:64], f"send exactly one file, in the field {FILE_FIELD}"
             )
         self._path = captures_dir() / (secrets.token_hex(16) + PART_SUFFIX)
         self._file = self._path.open("xb")
         try:  # taken at once, so that uploads at the same time see what is left
             os.posix_fallocate(self._file.fileno(), 0, max(self._told_bytes, 1))
             if shutil.disk_usage(self._path).free < DISK_RESERVE_BYTES:
-                raise OSError(errno.ENOSPC, "no room")
+                raise OSError(errno.ENOSPC, "not enough disk space")
         except OSError as error:
             self.close()
             raise DiskFullError from error

@@ -38,7 +38,7 @@ def verdict_create(
             gateway can enforce it.
     """
     if not reason.strip():
-        raise InvalidInputError("reason", "is required: say why the connection is to be stopped")
+        raise InvalidInputError("reason", "is required")
     if not EXPIRES_MIN_S <= expires_in_s <= EXPIRES_MAX_S:
         raise InvalidInputError("expires_in_s", f"must be from {EXPIRES_MIN_S} to {EXPIRES_MAX_S} seconds")
     with transaction.atomic():
@@ -51,7 +51,10 @@ def verdict_create(
         gateways = list(enforcers_of(locked))
         if not gateways:
             where = locked.domain.site.name if locked.domain else "any site"
-            raise VerdictRefusedError(f"no gateway of {where} has the role {ENFORCER_ROLE}")
+            raise VerdictRefusedError(
+                f"no device at {where} has the role {ENFORCER_ROLE}; "
+                'use "Add a sensor" on the gateway, with "Enforce block rules"'
+            )
         row = Verdict.objects.create(
             connection=locked,
             reason=reason.strip(),
@@ -68,16 +71,20 @@ def verdict_create(
 
 def _refuse(connection: Connection, is_forced: bool) -> None:
     if connection.state == ConnectionState.GONE:
-        raise VerdictRefusedError(f"it is part of connection {connection.merged_into_id} now; block that one")
+        raise VerdictRefusedError(
+            f"it was merged into connection {connection.merged_into_id}; block that one"
+        )
     if connection.verdicts.filter(ended_at=None).exists():
-        raise VerdictRefusedError("the connection is blocked already")
+        raise VerdictRefusedError("the connection is already blocked")
     if not connection.is_blockable and not is_forced:
         raise VerdictRefusedError(
-            "the evidence that its subflows belong together is weak: neither tokens, keys or last numbers, nor an "
-            "overlap in both directions; others may be hit. Force it, with a reason, if that is worth it"
+            "the evidence is weak: a subflow has neither a token nor a DSN match in both directions, so the rule "
+            "could block unrelated traffic. Set force to block anyway"
         )
     if Verdict.objects.filter(ended_at=None).count() >= VERDICTS_MAX:
-        raise VerdictRefusedError(f"at most {VERDICTS_MAX} verdicts can be in force; undo one first")
+        raise VerdictRefusedError(
+            f"at most {VERDICTS_MAX} block rules can be active; unblock a connection first"
+        )
 
 
 def verdict_undo(*, row: Verdict, actor: str, reason: str) -> Verdict:
@@ -113,7 +120,7 @@ def verdicts_follow(*, changed: Iterable[int], gone: Iterable[int]) -> None:
         if kept is None:
             continue
         if kept.verdicts.filter(ended_at=None).exists():
-            verdict_undo(row=row, actor="", reason=f"part of connection {kept.pk}, which is blocked too")
+            verdict_undo(row=row, actor="", reason=f"merged into connection {kept.pk}, which is also blocked")
             continue
         with transaction.atomic():
             Verdict.objects.filter(pk=row.pk).update(connection=kept)
@@ -139,7 +146,8 @@ def enforcers_mark(connection: Connection) -> None:
 
 
 def _note(row: Verdict, action: str, actor: str, severity: Any) -> None:
-    after = {"verdict": row.pk, "connection": row.connection_id, "reason": row.end_reason or row.reason}
+    reason = (row.end_reason or f"unblocked by {actor}") if row.ended_at else row.reason
+    after = {"verdict": row.pk, "connection": row.connection_id, "reason": reason}
     audit_record(
         actor=actor or None,
         action=action,
@@ -152,5 +160,5 @@ def _note(row: Verdict, action: str, actor: str, severity: Any) -> None:
         at_s=timezone.now().timestamp(),
         severity=severity,
         subject=f"connection {row.connection_id}",
-        data={**after, "gateways": row.gateways, "by": actor},
+        data={**after, "block_rule": row.pk, "gateways": row.gateways, "by": actor},
     )

@@ -42,7 +42,9 @@ def subscription_create(
     if unknown := [kind for kind in kinds if kind not in CHANGE_KINDS]:
         raise InvalidInputError("kinds", f"must be among {', '.join(CHANGE_KINDS)}, not {unknown[0][:32]}")
     if Subscription.objects.count() >= SUBSCRIPTIONS_MAX:
-        raise InvalidInputError("", f"at most {SUBSCRIPTIONS_MAX} subscriptions are kept; delete one first")
+        raise InvalidInputError(
+            "", f"at most {SUBSCRIPTIONS_MAX} subscriptions are allowed; delete one first"
+        )
     secret = secrets.token_hex(32)
     newest = ChangeLog.objects.order_by("-pk").values_list("pk", flat=True).first() or 0
     with transaction.atomic():

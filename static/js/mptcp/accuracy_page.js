@@ -43,7 +43,7 @@ async function load() {
     find("#failure").replaceChildren(make("p", { class: "notice", "data-level": "error" }, failureWords(error)));
     return;
   }
-  setText(find("#needed"), `seen with 99 %: ${data.packets_needed.map((row) => `${count(row.packets)} packets at ${percent(row.sample)}`).join(", ")}`);
+  setText(find("#needed"), `For 99 % detection: ${data.packets_needed.map((row) => `${count(row.packets)} packets at ${percent(row.sample)}`).join(", ")}`);
   showTable();
   paint();
 }

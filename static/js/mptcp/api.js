@@ -10,7 +10,7 @@ export function connections(filters) {
   return call("GET", `${BASE}/connections/?${query}`);
 }
 export const nextPage = (address) => call("GET", address);
-export const picture = (id) => call("GET", `${BASE}/connections/${part(id)}/picture/`);
+export const picture = (id) => call("GET", `${BASE}/connections/${part(id)}/chart/`);
 export const captureGet = (id) => call("GET", `${BASE}/captures/${part(id)}/`);
 export const captureDelete = (id) => call("DELETE", `${BASE}/captures/${part(id)}/`);
 export const measureAccuracy = (id) => call("POST", `${BASE}/captures/${part(id)}/accuracy/`);
@@ -18,8 +18,8 @@ export const sensors = () => call("GET", `${BASE}/sensors/`);
 export const sensorSet = (device, body) => call("PUT", `${BASE}/sensors/${part(device)}/`, body);
 export const collectors = () => call("GET", `${BASE}/collectors/`);
 export const collectorSet = (device, body) => call("PUT", `${BASE}/collectors/${part(device)}/`, body);
-export const block = (body) => call("POST", `${BASE}/verdicts/`, body);
-export const undo = (id, reason) => call("POST", `${BASE}/verdicts/${part(id)}/undo/`, { reason });
+export const block = (body) => call("POST", `${BASE}/block-rules/`, body);
+export const unblock = (id) => call("POST", `${BASE}/block-rules/${part(id)}/unblock/`, {});
 export const jobCancel = (id) => call("POST", `/api/v1/jobs/${part(id)}/cancel/`);
 export const jobGet = (id) => call("GET", `/api/v1/jobs/${part(id)}/`);
 
@@ -39,12 +39,12 @@ export function upload(form, onProgress, signal) {
       try {
         data = JSON.parse(request.responseText);
       } catch {
-        data = { detail: `the portal answered ${request.status} with something that is not JSON` };
+        data = { detail: `the portal returned status ${request.status} without a JSON body` };
       }
       if (request.status === 202) resolve(data);
       else reject(new ProblemError(request.status, data));
     };
-    request.onerror = () => reject(new TypeError("the connection ended while the file was being sent"));
+    request.onerror = () => reject(new TypeError("The connection was lost during the upload."));
     request.onabort = () => reject(new DOMException("cancelled", "AbortError"));
     signal.addEventListener("abort", () => request.abort());
     request.send(form);

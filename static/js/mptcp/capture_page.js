@@ -21,10 +21,10 @@ const VERDICTS = { waiting: "unknown", reading: "unknown", ready: "up", failed: 
 function verdictWords() {
   const { report } = capture;
   if (capture.state === "failed") return `${capture.file_name}: ${capture.error}`;
-  if (capture.state !== "ready") return "The file is being read.";
-  const cut = report.is_broken ? " From somewhere on the file could not be read." : report.is_cut ? " The file ends within a packet." : "";
-  const alarms = report.alarms?.length ? ` ${many(report.alarms.length, "alarm")}, see below.` : "";
-  return `${many(report.multipath_count, "connection")} with several subflows, ${count(report.connection_count)} in all, from ${many(report.packet_count, "packet")}.${cut}${alarms}`;
+  if (capture.state !== "ready") return "Analysing the file.";
+  const cut = report.is_broken ? " Part of the file is corrupt." : report.is_cut ? " The last packet is truncated." : "";
+  const alarms = report.alarms?.length ? ` ${many(report.alarms.length, "alarm")}; see the file details.` : "";
+  return `${many(report.multipath_count, "connection")} with multiple subflows, ${count(report.connection_count)} in total, from ${many(report.packet_count, "packet")}.${cut}${alarms}`;
 }
 
 function fact(name, value) {
@@ -36,12 +36,12 @@ const counted = (counts) => Object.entries(counts ?? {}).map(([kind, number]) =>
 function showReport() {
   const { report } = capture;
   find("#report").replaceChildren(
-    ...fact("Size", size(capture.size_bytes)), ...fact("Read as if seen", optionWords(capture.options)),
-    ...fact("Format", report.format), ...fact("Packets", report.packet_count && count(report.packet_count)), ...fact("of them TCP", report.tcp_count && count(report.tcp_count)),
-    ...fact("of them with a Multipath TCP option", report.mptcp_count !== undefined ? count(report.mptcp_count) : ""), ...fact("Looked at", report.record_count !== undefined ? count(report.record_count) : ""),
-    ...fact("Begins", report.first_s ? moment(report.first_s) : ""), ...fact("Spans", report.span_s ? span(report.span_s) : ""),
-    ...fact("Options cut off", report.truncated_count ? count(report.truncated_count) : ""), ...fact("Broken", counted(report.malformed)), ...fact("Passed over", counted(report.passed_over)),
-    ...fact("Link layers not known", counted(report.unsupported_link_types)), ...fact("Alarms", (report.alarms ?? []).map((alarm) => alarm.words).join("; ")),
+    ...fact("Size", size(capture.size_bytes)), ...fact("Packets analysed", optionWords(capture.options)),
+    ...fact("Format", report.format), ...fact("Packets", report.packet_count && count(report.packet_count)), ...fact("TCP packets", report.tcp_count && count(report.tcp_count)),
+    ...fact("MPTCP packets", report.mptcp_count !== undefined ? count(report.mptcp_count) : ""), ...fact("Records", report.record_count !== undefined ? count(report.record_count) : ""),
+    ...fact("Start", report.first_s ? moment(report.first_s) : ""), ...fact("Duration", report.span_s ? span(report.span_s) : ""),
+    ...fact("Truncated options", report.truncated_count ? count(report.truncated_count) : ""), ...fact("Malformed", counted(report.malformed)), ...fact("Skipped", counted(report.passed_over)),
+    ...fact("Unsupported link types", counted(report.unsupported_link_types)), ...fact("Alarms", (report.alarms ?? []).map((alarm) => alarm.message).join("; ")),
     ...fact("SHA-256", make("code", null, capture.sha256)), ...fact("Uploaded", `${moment(capture.created_at_s)}${capture.created_by ? ` by ${capture.created_by}` : ""}`));
 }
 
@@ -79,7 +79,7 @@ async function showLargest() {
   if (!largest) return;
   figure = await picture(largest.id);
   find("#picture-panel").hidden = false;
-  find("#picture-of").replaceChildren("of ", make("a", { href: `/mptcp/connections/${largest.id}/` }, `${largest.client} → ${largest.server}`));
+  find("#picture-of").replaceChildren(make("a", { href: `/mptcp/connections/${largest.id}/` }, `${largest.client} → ${largest.server}`));
   paint();
 }
 
@@ -136,7 +136,7 @@ function wireDelete() {
   const dialog = find("#confirm-delete");
   find("#delete").addEventListener("click", () => dialog.showModal());
   dialog.addEventListener("close", () => {
-    if (dialog.returnValue === "yes") captureDelete(capture.id).then(() => location.assign("/mptcp/"), failed);
+    if (dialog.returnValue === "yes") captureDelete(capture.id).then(() => location.assign("/mptcp/captures/"), failed);
   });
 }
 

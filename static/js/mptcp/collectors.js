@@ -2,20 +2,20 @@
 
 import { find, findAll, make, setText } from "../dom.js";
 import { collectorSet, collectors } from "./api.js";
-import { DeviceTable, isSilent, silentSince } from "./device_table.js";
+import { DeviceTable, problemOf } from "./device_table.js";
 import { count, many } from "./words.js";
 
-const COLUMNS = [["takes samples of", "heard"], ["datagrams", "figure"], ["records", "figure"], ["dropped, and why", "losses small"]];
+const COLUMNS = [["Configuration"], ["Datagrams", "figure"], ["Records", "figure"], ["Dropped", "losses small"]];
 const EXPORTERS_MAX_CHARACTERS = 256 * 50;
 // TABLE: what a collector counts as lost, and why.
 const LOSSES = [
-  ["not_allowed_count", "from others than the exporters"],
-  ["over_rate_count", "over the limit of an address"],
+  ["not_allowed_count", "from unlisted exporters"],
+  ["over_rate_count", "over the rate limit"],
   ["too_long_count", "too long"],
-  ["refused_count", "of more IPFIX domains or templates than it can hold"],
+  ["refused_count", "over the IPFIX template limit"],
   ["malformed_count", "malformed"],
-  ["kernel_drop_count", "lost in the kernel's queue"],
-  ["own_drop_count", "records beyond what one collector may send"],
+  ["kernel_drop_count", "in the socket buffer"],
+  ["own_drop_count", "records over the record rate limit"],
 ];
 
 const listed = (text) => text.split(/[\s,;]+/).filter(Boolean);
@@ -32,13 +32,14 @@ export class CollectorTable extends DeviceTable {
   }
 
   stateOf(row, nowS) {
-    if (row.status !== "online") return [row.status, row.status, ""];
-    if (row.error) return ["failed", "not listening", row.error];
-    if (!row.exporters.length) return ["unknown", "hears nobody", ""];
-    if (!row.is_applied || row.told_at_s === null) return ["running", "being told", ""];
-    if (isSilent(row, nowS)) return silentSince(row);
-    const ports = [["sFlow", row.told.sflow_port], ["IPFIX", row.told.ipfix_port]].filter(([, port]) => port);
-    return ["online", "listening", ports.map(([name, port]) => `${name} at ${port}`).join(", ")];
+    const problem = problemOf(row, row.exporters.length > 0, nowS);
+    if (problem) return problem;
+    const ports = [["sFlow", row.statistics.sflow_port], ["IPFIX", row.statistics.ipfix_port]].filter(([, port]) => port);
+    return ["online", "listening", ports.map(([name, port]) => `${name} on UDP ${port}`).join(", ")];
+  }
+
+  sorters() {
+    return { datagrams: (row) => row.statistics.datagram_count, records: (row) => row.statistics.record_count };
   }
 
   form(row) {
@@ -49,9 +50,9 @@ export class CollectorTable extends DeviceTable {
     };
     const port = { type: "number", min: 1, max: 65535, placeholder: "none" };
     const form = make("form", { class: "collector-form" },
-      field("textarea", "exporters", "Exporters: addresses, networks", { rows: 2, maxlength: EXPORTERS_MAX_CHARACTERS, spellcheck: "false", placeholder: "192.0.2.1, 198.51.100.0/24" }),
+      field("textarea", "exporters", "Exporters", { rows: 2, maxlength: EXPORTERS_MAX_CHARACTERS, spellcheck: "false", placeholder: "192.0.2.1, 198.51.100.0/24" }),
       field("input", "sflow_port", "sFlow port", port), field("input", "ipfix_port", "IPFIX port", port),
-      field("input", "datagram_rate_max", "At most a second, each", { type: "number", min: 1, max: 100000, required: true }),
+      field("input", "datagram_rate_max", "Datagrams/s per exporter", { type: "number", min: 1, max: 100000, required: true }),
       this.button(row, { class: "button", type: "submit" }));
     form.addEventListener("submit", (event) => this.change(event, device, form));
     return form;
@@ -60,11 +61,11 @@ export class CollectorTable extends DeviceTable {
   update(element, row) {
     const [, , heard, datagrams, records, losses] = element.cells;
     if (this.canOperate) findAll("[data-field]", heard).forEach((field) => this.fill(field, row));
-    else setText(heard, row.exporters.length ? `${row.exporters.join(", ")}; at most ${count(row.datagram_rate_max)} datagrams a second of each` : "nobody");
-    setText(datagrams, count(row.told.datagram_count));
-    setText(records, count(row.told.record_count));
-    const lost = LOSSES.filter(([name]) => row.told[name] > 0).map(([name, words]) => `${count(row.told[name])} ${words}`);
-    setText(losses, lost.join("; ") || (row.told.datagram_count > 0 ? "none" : row.exporters.length ? "nothing came yet" : "–"));
+    else setText(heard, row.exporters.length ? `${row.exporters.join(", ")}; up to ${count(row.datagram_rate_max)} datagrams/s each` : "no exporters");
+    setText(datagrams, count(row.statistics.datagram_count));
+    setText(records, count(row.statistics.record_count));
+    const lost = LOSSES.filter(([name]) => row.statistics[name] > 0).map(([name, words]) => `${count(row.statistics[name])} ${words}`);
+    setText(losses, lost.join("; ") || (row.statistics.datagram_count > 0 ? "none" : row.exporters.length ? "no datagrams yet" : "–"));
   }
 
   /** Show what is set, but never over what a person is writing. */
@@ -84,7 +85,7 @@ export class CollectorTable extends DeviceTable {
       return rows;
     }, (rows) => {
       const heard = rows.find((row) => row.device === device)?.exporters.length ?? 0;
-      return heard ? `${device} is told to take samples of ${many(heard, "exporter")}.` : `${device} is told to take samples of nobody.`;
+      return heard ? `Saved: ${device} will accept ${many(heard, "exporter")}.` : `Saved: the collector on ${device} is disabled.`;
     });
   }
 }

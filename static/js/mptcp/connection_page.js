@@ -2,13 +2,13 @@
 
 import { openAlarms } from "../alarms.js";
 import { find, make, setData, setState, setText, stateChip } from "../dom.js";
-import { clock, clockFine, moment, percent, span } from "../format.js";
+import { clock, moment, percent, span } from "../format.js";
 import { openLive } from "../live_status.js";
 import { failureWords } from "../rest.js";
 import { picture } from "./api.js";
+import { BlockRuleControls } from "./block_rules.js";
 import { busierSide, showPicture, subflowsOf } from "./picture.js";
 import { chance, confidence, connectionChip, count, evidenceWords, isHard, many, seriesMark } from "./words.js";
-import { VerdictControls } from "./verdicts.js";
 
 const PICTURE_EVERY_MS = 3000;
 const canOperate = find("#connection").dataset.canOperate === "true";
@@ -27,10 +27,17 @@ function card(name, figureText, words) {
   return make("div", { class: "figure-card", "data-figure": name }, make("span", { class: "small soft" }, name), make("span", { class: "big number" }, figureText), make("span", { class: "small soft" }, words));
 }
 
-function coverageCard(share, from, to) {
-  const words = share === null ? "not known yet" : share > 1.5 ? "more than it carried: a merge may be false" : share > 1.05 ? "some bytes were sent again on another subflow" : share < 0.95 ? "some siblings are not seen here" : "of its bytes pass here";
-  return card(`Coverage ${from} → ${to}`, percent(share), words);
+// Below this, a shortfall or surplus is within the error of the estimate.
+const ESTIMATE_ERROR_RATIO = 0.05;
+
+function coverageNote(share, duplicates) {
+  if (share === null) return "too little data";
+  if (duplicates > 1 / 3) return `${percent(duplicates)} duplicates: NAT or a false match`;
+  if (duplicates > ESTIMATE_ERROR_RATIO) return `${percent(duplicates)} duplicates (reinjection)`;
+  return share < 1 - ESTIMATE_ERROR_RATIO ? "a subflow may be unobserved" : "of the bytes observed";
 }
+
+const coverageCard = (share, duplicates, from, to) => card(`Coverage ${from} → ${to}`, percent(share), coverageNote(share, duplicates));
 
 /** Who the two ends are: side 0 runs from a to b of the lower end first. */
 function ends() {
@@ -43,33 +50,31 @@ function showFigures() {
   const hard = connection.evidence.filter((row) => isHard(row.kind)).length;
   find("#figures").replaceChildren(
     card("Subflows", String(connection.subflow_count), `${connection.subflows.filter((row) => row.state === "active").length} active`),
-    card("Confidence", connection.subflow_count > 1 ? confidence(connection.confidence) : "–", connection.subflow_count > 1 ? `${hard} of ${connection.evidence.length} by hard evidence` : "one subflow so far"),
-    coverageCard(connection.coverage_ab, a, b), coverageCard(connection.coverage_ba, b, a),
-    card("Tokens", connection.tokens.join(" ") || "–", connection.tokens.length ? "named by joins; see ss -M" : "none was seen"));
+    card("Confidence", connection.subflow_count > 1 ? confidence(connection.confidence) : "–", connection.subflow_count > 1 ? `${hard} of ${connection.evidence.length} associations by token` : "one subflow"),
+    coverageCard(connection.coverage_ratio_ab, connection.duplicate_ratio_ab, a, b), coverageCard(connection.coverage_ratio_ba, connection.duplicate_ratio_ba, b, a),
+    card("Tokens", connection.tokens.join(" ") || "–", connection.tokens.length ? "as in ss -M" : "none sampled"));
 }
 
 const markIndex = (subflow) => Math.max(0, connection.subflows.findIndex((row) => row.id === subflow));
 
 function subflowName(subflow) {
   const row = connection.subflows.find((each) => each.id === subflow);
-  if (!row) return make("span", null, "a subflow that is gone");
+  if (!row) return make("span", null, "expired subflow");
   const isTurned = row.is_a_client === false;
   const [from, to] = isTurned ? [end(row.b, row.b_port), end(row.a, row.a_port)] : [end(row.a, row.a_port), end(row.b, row.b_port)];
   return make("span", { class: "ends number" }, make("span", null, seriesMark(markIndex(subflow)), ` ${from}`), make("span", { class: "small" }, `${row.is_a_client === null ? "↔" : "→"} ${to}`));
 }
 
-const SUBFLOW_STATES = { active: "live", idle: "unknown", closed: "queued" };
-
 function showSubflows() {
   find("#subflows").replaceChildren(...connection.subflows.map((row) => make("tr", { "data-subflow": row.id },
-    make("th", { scope: "row" }, subflowName(row.id)), make("td", null, connection.is_blocked ? stateChip("alarm", "blocked") : stateChip(SUBFLOW_STATES[row.state] ?? "unknown", row.state)),
-    make("td", { class: "figure" }, count(row.packet_count)), make("td", null, row.seen_by.join(", ") || "–"), make("td", { class: "small" }, moment(row.first_s)), make("td", { class: "small" }, clockFine(row.last_s)))));
+    make("th", { scope: "row" }, subflowName(row.id)), make("td", null, connection.is_blocked ? stateChip("alarm", "blocked") : stateChip(...connectionChip(row.state))),
+    make("td", { class: "figure" }, count(row.packet_count)), make("td", null, row.seen_by.join(", ") || "–"), make("td", { class: "small" }, moment(row.first_s)), make("td", { class: "small" }, moment(row.last_s)))));
 }
 
 function showEvidence() {
   find("#evidence").replaceChildren(...connection.evidence.map((row) => make("tr", { "data-evidence": row.kind },
     make("th", { scope: "row" }, subflowName(row.subflow)), make("td", null, make("span", { class: "tag" }, `${isHard(row.kind) ? "◆ hard:" : "◇"} ${evidenceWords(row.kind)}`)),
-    make("td", { class: "evidence-words" }, row.words), make("td", { class: "figure" }, chance(row.false_probability)), make("td", { class: "small" }, clock(row.at_s)))));
+    make("td", { class: "evidence-words" }, row.message), make("td", { class: "figure" }, chance(row.false_probability)), make("td", { class: "small" }, clock(row.at_s)))));
   find("#evidence-empty").hidden = connection.evidence.length > 0;
 }
 
@@ -77,12 +82,12 @@ function showVerdict() {
   const holder = find("#verdict");
   const isOld = stream?.state === "stale";
   const lasted = span(connection.last_s - connection.first_s);
-  const chip = connection.is_blocked ? ["alarm", "blocked"] : connection.state === "gone" ? ["unknown", "merged"] : connectionChip(connection.state);
+  const chip = connection.is_blocked ? ["alarm", "blocked"] : connection.state === "gone" ? ["idle", "merged"] : connectionChip(connection.state);
   setData(holder, "state", isOld ? "unknown" : connection.is_blocked || openAlarms(`connection:${id}`).length ? "down" : connection.state === "active" ? "up" : "unknown");
   setState(find(".state", holder), ...(isOld ? ["stale", "stale"] : chip));
-  const words = connection.state === "gone" ? "This connection turned out to be part of another one." : `${connection.client} → ${connection.server}, ${many(connection.subflow_count, "subflow")}, seen for ${lasted}.${connection.fallback_words && ` It went on as plain TCP at ${clock(connection.fallback_s)}: ${connection.fallback_words}.`}`;
-  setText(find(".verdict-words", holder), isOld ? `When last heard, at ${clock(stream.sinceMs / 1000)}: ${words}` : words);
-  setText(find(".total", holder), connection.is_blockable ? "evidence is strong enough to block" : "evidence is weak");
+  const words = connection.state === "gone" ? "This connection was merged into another." : `${connection.client} → ${connection.server}, ${many(connection.subflow_count, "subflow")}, observed for ${lasted}.${connection.fallback_reason && ` Fell back to plain TCP at ${clock(connection.fallback_s)}: ${connection.fallback_reason}.`}`;
+  setText(find(".verdict-words", holder), isOld ? `As of ${clock(stream.sinceMs / 1000)}: ${words}` : words);
+  setText(find(".total", holder), connection.is_blockable ? "strong evidence" : "weak evidence");
 }
 
 function showSides() {
@@ -146,7 +151,7 @@ function takeEvent(event, data) {
   else if (event === "telemetry" && data.counters && connection) take({ ...connection, ...data.counters });
 }
 
-const controls = new VerdictControls(canOperate, failed);
+const controls = new BlockRuleControls(canOperate, failed);
 find("#side").addEventListener("change", (event) => {
   side = Number(event.target.value);
   paint();

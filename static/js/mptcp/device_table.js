@@ -1,19 +1,24 @@
 // A table of devices that look at packets: asks for its rows, changes them in place, and tells how a change ended.
 
 import { find, make, makeCell, setState, setText, stateChip } from "../dom.js";
+import { Filter } from "../filter.js";
 import { clock } from "../format.js";
 import { showRows } from "../rows.js";
 
 const ASK_EVERY_MS = 5000;
 const SILENT_S = 10;
 
-/** Whether a device has not spoken of itself for long. */
-export const isSilent = (row, nowS) => nowS - row.told_at_s > SILENT_S;
+/** The state of a device that is not working, as [state, label, reason]; null while it reports. */
+export function problemOf(row, isEnabled, nowS) {
+  if (row.status === "unknown") return ["queued", "not enrolled", ""];
+  if (row.status !== "online") return [row.status, row.status, ""];
+  if (row.error) return ["failed", "failed", row.error];
+  if (!isEnabled) return ["idle", "disabled", ""];
+  if (row.reported_at_s === null || row.is_applied === false) return ["running", "starting", ""];
+  return nowS - row.reported_at_s > SILENT_S ? ["stale", "no data", `since ${clock(row.reported_at_s)}`] : null;
+}
 
-/** The state of who fell silent. */
-export const silentSince = (row) => ["stale", "silent", `since ${clock(row.told_at_s)}`];
-
-/** What a kind of table adds: cells() of a new row, update(element, row), stateOf(row, nowS) -> [state, word, why]. */
+/** What a kind of table adds: sorters(), fillIn(element, row), update(element, row), stateOf(row, nowS) -> [state, word, why]. */
 export class DeviceTable {
   /**
    * Args: kind, "sensor" or "collector", names elements of the page; columns, [label, class] after the device and its
@@ -21,7 +26,8 @@ export class DeviceTable {
    * say(words, level) tells how a change ended.
    */
   constructor(kind, columns, ask, canOperate, nowS, say) {
-    Object.assign(this, { kind, columns, ask, canOperate, nowS, say });
+    Object.assign(this, { kind, columns, ask, canOperate, nowS, say, rows: [] });
+    this.filter = new Filter(() => this.show(this.rows));
     this.refresh();
     setInterval(() => document.visibilityState === "visible" && this.refresh(), ASK_EVERY_MS);
   }
@@ -37,7 +43,10 @@ export class DeviceTable {
       setText(find(".why", element), why);
       this.update(element, row);
     };
-    showRows(find(`#${this.kind}s`), rows, { keyOf: (row) => row.device, build: (row) => this.row(row), update });
+    this.rows = rows;
+    const label = (row) => this.stateOf(row, this.nowS())[1];
+    const shown = this.filter.apply(rows, (row) => `${row.device} ${row.site} ${label(row)}`, { device: (row) => row.device, state: label, ...this.sorters() });
+    showRows(find(`#${this.kind}s`), shown, { keyOf: (row) => row.device, build: (row) => this.row(row), update });
     find(`#${this.kind}s-table`).hidden = !rows.length;
     find(`#${this.kind}s-empty`).hidden = rows.length > 0;
   }
@@ -45,8 +54,8 @@ export class DeviceTable {
   /** On a narrow page rows are stacks of cells, each under its label; roles keep them a table for who listens to it. */
   row(row) {
     const cell = ([label, kind], ...children) => makeCell(label, kind, ...children);
-    const element = make("tr", { role: "row", "data-device": row.device, [`data-${this.kind}`]: row.device }, make("th", { role: "rowheader", scope: "row" }, row.device),
-      cell(["state"], stateChip("unknown"), make("div", { class: "small soft why" })), ...this.columns.map((column) => cell(column)));
+    const element = make("tr", { role: "row", "data-device": row.device, [`data-${this.kind}`]: row.device }, make("th", { role: "rowheader", scope: "row" }, make("a", { href: `/devices/${row.device_id}/` }, row.device), make("div", { class: "small soft" }, row.site)),
+      cell(["State"], stateChip("unknown"), make("div", { class: "small soft why" })), ...this.columns.map((column) => cell(column)));
     if (this.canOperate) this.fillIn(element, row);
     return element;
   }
@@ -67,6 +76,6 @@ export class DeviceTable {
 
   /** A button that sets what the row's fields say. */
   button(row, attributes) {
-    return make("button", attributes, "Set", make("span", { class: "visually-hidden" }, ` the ${this.kind} of ${row.device}`));
+    return make("button", attributes, "Save", make("span", { class: "visually-hidden" }, ` the ${this.kind} of ${row.device}`));
   }
 }

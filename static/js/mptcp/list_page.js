@@ -1,25 +1,38 @@
-// The list of connections: state first, kept by the live stream; a search asks the API, for history and captures too.
+// The newest connections, kept current by the live stream.
 
 import { openAlarms } from "../alarms.js";
 import { find, make, setData, setState, setText, stateChip } from "../dom.js";
-import { clock, moment, span } from "../format.js";
+import { Filter } from "../filter.js";
+import { clock, moment } from "../format.js";
 import { openLive } from "../live_status.js";
-import { failureWords } from "../rest.js";
-import { connections as searchConnections } from "./api.js";
-import { CollectorTable } from "./collectors.js";
-import { SensorTable } from "./sensors.js";
-import { captureChip, confidence, connectionChip, connectionLink, count, coverage, evidenceTags, many, optionWords, size } from "./words.js";
+import { showRows } from "../rows.js";
+import { confidence, connectionChip, connectionLink, count, coverage, coverages, evidenceTags, many } from "./words.js";
 
-const canOperate = find("#mptcp").dataset.canOperate === "true";
 const ORDER = ["active", "idle", "ended"];
-const ADDRESS = /[.:]/;
-const WORKED_S = 10;
+const CONNECTIONS_SHOWN = 200; // as in a snapshot
+const PROCESSED_WITHIN_S = 10;
+const SITES_NAMED = 3;
+const SORTERS = {
+  client: (row) => row.client,
+  state: (row) => ORDER.indexOf(row.state),
+  subflows: (row) => row.subflow_count,
+  confidence: (row) => (row.subflow_count > 1 ? row.confidence : null),
+  coverage: (row) => (coverages(row).length ? Math.min(...coverages(row)) : null),
+  site: (row) => row.domain,
+  last: (row) => row.last_s,
+};
 const connections = new Map();
 const domains = new Map();
-const captures = new Map();
-let found = null; // rows of a search; null: the live list
+const filter = new Filter(show);
 let stream = null;
 let isLoaded = false;
+
+function chipOf(row) {
+  if (row.is_blocked) return ["alarm", "blocked"];
+  return openAlarms(`connection:${row.id}`).length ? ["warning", `${row.state}, alarm`] : connectionChip(row.state);
+}
+
+const textOf = (row) => [row.client, row.server, ...row.addresses, ...row.tokens, row.domain, chipOf(row)[1]].join(" ");
 
 function rowOf(row) {
   return make("tr", { "data-connection": row.id },
@@ -32,7 +45,7 @@ function updateRow(element, row) {
   const [client, server] = find("a", name).children;
   setText(client, row.client);
   setText(server, `→ ${row.server}`);
-  setState(find(".state", state), ...(row.is_blocked ? ["alarm", "blocked"] : openAlarms(`connection:${row.id}`).length ? ["warning", `${row.state}, alarm`] : connectionChip(row.state)));
+  setState(find(".state", state), ...chipOf(row));
   setText(subflows, String(row.subflow_count));
   setText(sure, row.subflow_count > 1 ? confidence(row.confidence) : "–");
   const kinds = row.evidence_kinds.join(" ");
@@ -42,141 +55,85 @@ function updateRow(element, row) {
   }
   setText(share, coverage(row));
   setText(tokens, row.tokens.join(" ") || "–");
-  setText(where, row.capture ? `capture ${row.capture}` : row.domain);
+  setText(where, row.domain);
   setText(seen, moment(row.last_s));
 }
 
-function filtered() {
-  if (found) return found;
-  const state = find("#state").value;
-  const least = Number(find("#least").value);
-  return [...connections.values()]
-    .filter((row) => row.state !== "gone" && (!state || row.state === state) && row.subflow_count >= least)
-    .sort((one, other) => ORDER.indexOf(one.state) - ORDER.indexOf(other.state) || other.subflow_count - one.subflow_count || other.id - one.id);
-}
-
 function showConnections() {
-  const body = find("#connections");
-  const rows = filtered();
-  rows.forEach((row, index) => {
-    const element = find(`[data-connection="${row.id}"]`, body) ?? rowOf(row);
-    if (body.rows[index] !== element) body.insertBefore(element, body.rows[index] ?? null);
-    updateRow(element, row);
-  });
-  while (body.rows.length > rows.length) body.lastElementChild.remove();
-  const isNew = !connections.size && !found;
+  const rows = [...connections.values()].sort((one, other) => SORTERS.state(one) - SORTERS.state(other) || other.subflow_count - one.subflow_count || other.id - one.id);
+  showRows(find("#connections"), filter.apply(rows, textOf, SORTERS), { keyOf: (row) => row.id, build: rowOf, update: updateRow });
   find("#connections-loading").hidden = true;
-  find("#connections-empty").hidden = !isNew;
-  find("#connections-none").hidden = isNew || rows.length > 0;
-  setText(find("#shown"), found ? `${rows.length} found, captures and history too` : `${rows.length} of the newest ${connections.size}`);
+  find("#connections-empty").hidden = rows.length > 0;
+  const text = find("#filter").value.trim();
+  find("#search-all").search = text && new URLSearchParams({ find: text });
 }
 
-function showVerdict() {
-  const rows = [...connections.values()];
-  const active = rows.filter((row) => row.state === "active");
-  const several = active.filter((row) => row.subflow_count > 1).length;
-  const open = openAlarms("connection: domain:");
+/** The sites whose sensors deliver nothing, as a sentence; empty if there are none. */
+function missingData() {
   const nowS = stream.nowS();
-  const silent = [...domains.values()].filter((domain) => domain.sensors.length && (domain.worked_at_s === null || nowS - domain.worked_at_s > WORKED_S));
-  const summary = `${many(active.length, "active connection")}, ${several} with several subflows.`;
-  const words = [
-    ...(open.length ? [`${many(open.length, "alarm")} to look at`] : []),
-    ...silent.map((domain, index) => `${open.length || index ? "nothing" : "Nothing"} arrives at ${domain.name} from ${domain.sensors.join(", ")}`),
-  ];
-  const isOld = stream.state === "stale";
-  const state = open.length ? "down" : words.length ? "degraded" : active.length ? "up" : "unknown";
-  const chip = { down: ["alarm", "needs a look"], degraded: ["degraded", "needs a look"], up: ["up", "all well"], unknown: ["unknown", "nothing seen"] }[state];
+  const names = [...domains.values()].filter((domain) => domain.sensors.length && (domain.processed_at_s === null || nowS - domain.processed_at_s > PROCESSED_WITHIN_S)).map((domain) => domain.name);
+  if (!names.length) return "";
+  return `No sensor data from ${names.length > SITES_NAMED ? many(names.length, "site") : names.join(", ")}. `;
+}
+
+function statusOf(alarmCount, missing) {
+  if (alarmCount) return ["down", many(alarmCount, "alarm")];
+  if (missing) return ["degraded", "degraded"];
+  return [...domains.values()].some((domain) => domain.sensors.length) ? ["up", "sampling"] : ["idle", "no sensors"];
+}
+
+function showStatus() {
+  const active = [...connections.values()].filter((row) => row.state === "active");
+  const missing = missingData();
+  const scope = connections.size >= CONNECTIONS_SHOWN ? ` among the newest ${CONNECTIONS_SHOWN}` : "";
+  const text = `${missing}${many(active.length, "active connection")}${scope}, ${count(active.filter((row) => row.subflow_count > 1).length)} with multiple subflows.`;
+  const [state, label] = statusOf(openAlarms("connection: domain:").length, missing);
+  const isStale = stream.state === "stale";
   const holder = find("#verdict");
-  const text = words.length ? `${words.join("; ")}. ${summary}` : active.length ? summary : "No connection is active.";
-  setData(holder, "state", isOld ? "unknown" : state);
-  setState(find(".state", holder), ...(isOld ? ["stale", "stale"] : chip));
-  setText(find(".verdict-words", holder), isOld ? `When last heard, at ${clock(stream.sinceMs / 1000)}: ${text}` : text);
-}
-
-const failed = (words) => find("#failure").replaceChildren(make("p", { class: "notice", "data-level": "error" }, words));
-
-function showCaptures() {
-  const rows = [...captures.values()].sort((one, other) => other.id - one.id);
-  find("#captures").replaceChildren(...rows.map((row) => make("tr", { "data-capture": row.id },
-    make("th", { scope: "row" }, make("a", { href: `/mptcp/captures/${row.id}/` }, row.file_name)), make("td", null, captureChip(row.state)), make("td", { class: "figure" }, size(row.size_bytes)),
-    make("td", { class: "figure" }, count(row.report.connection_count)), make("td", { class: "figure" }, count(row.report.subflow_count)),
-    make("td", { class: "small" }, optionWords(row.options)), make("td", { class: "small soft" }, `${moment(row.created_at_s)}${row.created_by ? ` by ${row.created_by}` : ""}`))));
-  find("#captures-empty").hidden = rows.length > 0;
-}
-
-function showDomains() {
-  const rows = [...domains.values()].sort((one, other) => one.name.localeCompare(other.name));
-  const nowS = stream.nowS();
-  find("#domains").replaceChildren(...rows.map((row) => make("tr", null, make("th", { scope: "row" }, row.name), make("td", null, row.sensors.join(", ") || "none"), make("td", { class: "figure" }, count(row.subflow_count)),
-    make("td", { class: "figure" }, count(row.record_count)), make("td", { class: "figure" }, count(row.dropped_count), row.dropped_at_s === null ? null : make("div", { class: "small soft" }, `last ${moment(row.dropped_at_s)}`)), make("td", { class: "small soft" }, row.worked_at_s ? `${span(nowS - row.worked_at_s)} ago` : "never"))));
-  find("#domains-empty").hidden = rows.length > 0;
+  setData(holder, "state", isStale ? "unknown" : state);
+  setState(find(".state", holder), ...(isStale ? ["stale", "stale"] : [state, label]));
+  setText(find(".verdict-words", holder), isStale ? `As of ${clock(stream.sinceMs / 1000)}: ${text}` : text);
 }
 
 function show() {
   if (!isLoaded) return;
   showConnections();
-  showDomains();
-  showVerdict();
+  showStatus();
 }
 
 function takeSnapshot(data) {
-  for (const [held, rows, key] of [[connections, data.connections, "id"], [domains, data.domains, "name"], [captures, data.captures, "id"]]) {
-    held.clear();
-    for (const row of rows) held.set(row[key], row);
-  }
+  connections.clear();
+  domains.clear();
+  for (const row of data.connections) connections.set(row.id, row);
+  for (const row of data.domains) domains.set(row.name, row);
   isLoaded = true;
-  showCaptures();
   show();
+}
+
+function takeConnection(row) {
+  if (row.state === "gone") connections.delete(row.id);
+  else connections.set(row.id, row);
+  if (connections.size > CONNECTIONS_SHOWN) connections.delete(Math.min(...connections.keys()));
 }
 
 function takeTelemetry(data) {
   for (const [key, row] of Object.entries(data)) {
     if (key.startsWith("domain:")) domains.set(row.name, row);
-    else if (connections.has(row.id)) connections.set(row.id, row);
+    else if (connections.has(row.id)) takeConnection(row);
   }
 }
 
 function takeEvent(event, data) {
-  if (event === "connection_changed") {
-    if (data.connection.state === "gone") connections.delete(data.connection.id);
-    else connections.set(data.connection.id, data.connection);
-  } else if (event === "capture_changed") captures.set(data.capture.id, data.capture);
-  else if (event === "capture_removed") captures.delete(data.id);
+  if (event === "connection_changed") takeConnection(data.connection);
   else if (event === "telemetry") takeTelemetry(data);
-  if (event.startsWith("capture")) showCaptures();
   show();
 }
 
-async function search(event) {
-  event?.preventDefault();
-  const text = find("#search").value.trim();
-  found = null;
-  find("#failure").replaceChildren();
-  if (text) {
-    const name = ADDRESS.test(text) ? "address" : "token";
-    try {
-      const least = find("#least").value;
-      found = (await searchConnections({ [name]: text, state: find("#state").value, min_subflows: least === "1" ? "" : least, page_size: 200 })).results;
-    } catch (error) {
-      failed(failureWords(error));
-      return;
-    }
-  }
-  show();
-}
+const failed = (error) => find("#failure").replaceChildren(make("p", { class: "notice", "data-level": "error" }, error.message));
 
-find("#filters").addEventListener("submit", search);
-find("#filters").addEventListener("reset", () => setTimeout(search));
-for (const name of ["#state", "#least"]) find(name).addEventListener("change", () => search());
-/** Tell how a change ended, in the panel where it was made. */
-const sayIn = (selector) => (said, level) => find(selector).replaceChildren(make("p", { class: "notice", "data-level": level, role: level === "error" ? "alert" : "status" }, level === "error" ? failureWords(said) : said));
-
-const nowS = () => (stream ? stream.nowS() : Date.now() / 1000);
-new SensorTable(canOperate, nowS, sayIn("#sensors-said"));
-new CollectorTable(canOperate, nowS, sayIn("#collectors-said"));
 stream = openLive((made) => {
   stream = made;
-  made.subscribe("mptcp", takeSnapshot, takeEvent, (error) => failed(error.message));
+  made.subscribe("mptcp", takeSnapshot, takeEvent, failed);
 });
 setInterval(show, 1000);
 addEventListener("livechange", show);

@@ -20,7 +20,7 @@ export function showPicture(holder, legend, figure, side) {
   const shown = figure.data.filter((trace) => trace.meta.side === side);
   if (!shown.length) {
     erase(holder);
-    holder.replaceChildren(make("p", { class: "empty" }, figure.data.length ? "No data was seen in this direction." : "No data sequence number was seen yet."));
+    holder.replaceChildren(make("p", { class: "empty" }, figure.data.length ? "No data in this direction." : "No data sequence numbers sampled yet."));
     legend.replaceChildren();
     return 0;
   }

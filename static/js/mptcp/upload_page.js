@@ -25,7 +25,7 @@ function show(name, state, word, ratio, words) {
 }
 
 function fail(words) {
-  find("#failure").replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", "not done"), make("span", null, words)));
+  find("#failure").replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", "failed"), make("span", null, words)));
   find("#cancel").hidden = true;
   form.hidden = false;
   find("button[type=submit]", form).disabled = false;
@@ -45,12 +45,12 @@ function followReading(capture) {
     if (!fresh?.id || job === null) return;
     const words = fresh.state === "failed" ? fresh.error : fresh.message;
     const state = fresh.state === "succeeded" ? "ok" : fresh.state;
-    show("read", state, fresh.state === "running" ? "reading" : fresh.state, fresh.progress_ratio, words);
+    show("read", state, fresh.state === "running" ? "analysing" : fresh.state, fresh.progress_ratio, words);
     if (!FINISHED.has(fresh.state)) return;
     clearInterval(timer);
     job = null;
     if (fresh.state === "succeeded") location.assign(`/mptcp/captures/${capture.id}/`);
-    else fail(fresh.state === "cancelled" ? "The reading was cancelled." : `${capture.file_name}: ${words}`);
+    else fail(fresh.state === "cancelled" ? "The analysis was cancelled." : `${capture.file_name}: ${words}`);
   };
   const timer = setInterval(() => jobGet(capture.job).then(take, () => {}), ASK_AGAIN_MS);
   stream.subscribe(`job:${capture.job}`, (data) => take(data.job), (event, data) => take(data));
@@ -63,26 +63,26 @@ async function start(event) {
   const limit = Number(form.dataset.maxBytes);
   if (!file) return;
   if (file.size > limit) {
-    fail(`${file.name} has ${size(file.size)}; at most ${size(limit)} are taken. Cut it by time, or keep 128 bytes of each packet (editcap -s 128).`);
+    fail(`${file.name} is ${size(file.size)}; the limit is ${size(limit)}. Split it, or truncate packets to 128 bytes (editcap -s 128).`);
     return;
   }
   find("button[type=submit]", form).disabled = true;
   form.hidden = true;
   Object.assign(find("#cancel"), { hidden: false, disabled: false });
   find("#progress").hidden = false;
-  show("send", "running", "sending", 0, `0 of ${size(file.size)}`);
-  show("read", "queued", "reading", 0, "");
-  setText(find("#announce"), `Sending ${file.name}`);
+  show("send", "running", "uploading", 0, `0 of ${size(file.size)}`);
+  show("read", "queued", "analysing", 0, "");
+  setText(find("#announce"), `Uploading ${file.name}`);
   giveUp = new AbortController();
   try {
-    const capture = await upload(formData(), (ratio, bytes) => show("send", "running", "sending", ratio, `${size(Math.min(bytes, file.size))} of ${size(file.size)}, ${percent(ratio)}`), giveUp.signal);
-    show("send", "ok", "sent", 1, size(file.size));
-    setText(find("#announce"), `${file.name} was sent and is being read`);
+    const capture = await upload(formData(), (ratio, bytes) => show("send", "running", "uploading", ratio, `${size(Math.min(bytes, file.size))} of ${size(file.size)}, ${percent(ratio)}`), giveUp.signal);
+    show("send", "ok", "uploaded", 1, size(file.size));
+    setText(find("#announce"), `${file.name} was uploaded and is being analysed`);
     job = capture.job;
     followReading(capture);
   } catch (error) {
-    show("send", "failed", "not sent", null, "");
-    fail(error.name === "AbortError" ? "The upload was cancelled; nothing of it was kept." : error instanceof TypeError ? error.message : failureWords(error));
+    show("send", "failed", "failed", null, "");
+    fail(error.name === "AbortError" ? "The upload was cancelled." : error instanceof TypeError ? error.message : failureWords(error));
   } finally {
     giveUp = null;
   }

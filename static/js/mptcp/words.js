@@ -1,21 +1,21 @@
 // What an operator reads of connections: states, evidence, confidence, sizes.
 
-import { make, makeSvg, stateChip } from "../dom.js";
+import { make, makeSvg } from "../dom.js";
 import { percent } from "../format.js";
 
 export const EVIDENCE = {
-  token: "token of a join",
+  token: "MP_JOIN token",
   key: "same key",
-  idsn: "first number follows from the key",
-  data_fin: "same last number",
-  both_spaces: "overlap in both directions",
-  one_space_64: "overlap in one direction",
-  aligned_32: "overlap aligned in time",
-  equal_32: "same number in one direction",
-  coverage: "completeness",
+  idsn: "initial DSN",
+  data_fin: "same DATA_FIN",
+  both_spaces: "DSN overlap, both directions",
+  one_space_64: "DSN overlap, one direction",
+  aligned_32: "32-bit DSN alignment",
+  equal_32: "same 32-bit DSN",
+  coverage: "coverage",
 };
 const HARD = new Set(["token"]); // a join proves that it knows both keys; numbers may be chosen
-const STATES = { active: "live", idle: "unknown", ended: "queued", gone: "unknown", closed: "queued" };
+const STATES = { active: "live", idle: "idle", ended: "idle", gone: "idle", closed: "idle" };
 
 export const evidenceWords = (kind) => EVIDENCE[kind] ?? kind.replaceAll("_", " ");
 export const isHard = (kind) => HARD.has(kind);
@@ -33,7 +33,7 @@ export function chance(value) {
   if (typeof value !== "number") return "–";
   if (value === 0) return "0";
   if (value >= 0.001) return percent(value);
-  return `10^${Math.round(Math.log10(value))}`;
+  return value.toExponential(1);
 }
 
 export function size(bytes) {
@@ -48,28 +48,26 @@ export const count = (value) => (typeof value === "number" ? value.toLocaleStrin
 /** How many of what: 1 alarm, 2 alarms. */
 export const many = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 
-export function coverage(row) {
-  const known = [row.coverage_ab, row.coverage_ba].filter((value) => typeof value === "number");
-  return known.length ? known.map((value) => percent(value)).join(" / ") : "–";
-}
+/** The coverage of each direction for which there is an estimate. */
+export const coverages = (row) => [row.coverage_ratio_ab, row.coverage_ratio_ba].filter((value) => typeof value === "number");
+export const coverage = (row) => coverages(row).map((value) => percent(value)).join(" / ") || "–";
 
-export const evidenceTags = (kinds) => make("span", { class: "tags" }, kinds.map((kind) => make("span", { class: "tag", title: isHard(kind) ? "hard evidence" : "evidence by numbers" }, `${isHard(kind) ? "◆" : "◇"} ${evidenceWords(kind)}`)));
+export const evidenceTags = (kinds) => make("span", { class: "tags" }, kinds.map((kind) => make("span", { class: "tag", title: isHard(kind) ? "hard evidence" : "statistical evidence" }, `${isHard(kind) ? "◆" : "◇"} ${evidenceWords(kind)}`)));
 
 export const connectionLink = (row) => make("a", { href: `/mptcp/connections/${row.id}/`, class: "ends number" }, make("span", null, row.client), make("span", { class: "small" }, `→ ${row.server}`));
 
-/** What a capture was read as if. */
+/** The options of an analysis. */
 export function optionWords(options) {
   const words = [];
   if (options.sample < 1) words.push(`${percent(options.sample)} of the packets`);
-  if (options.start_after_s > 0) words.push(`from ${options.start_after_s} s on`);
+  if (options.start_after_s > 0) words.push(`first ${options.start_after_s} s skipped`);
   if (options.direction) words.push(options.direction === "c2s" ? "client to server only" : "server to client only");
   if (options.without_tokens) words.push("without keys and tokens");
-  if (options.width32) words.push("32-bit numbers");
-  return words.join(", ") || "all of it";
+  if (options.width32) words.push("32-bit DSNs");
+  return words.join(", ") || "all";
 }
 
 const CAPTURE_STATES = { waiting: "queued", reading: "running", ready: "ok", failed: "failed" };
-export const captureChip = (state) => stateChip(CAPTURE_STATES[state] ?? "unknown", state);
 export const captureState = (state) => [CAPTURE_STATES[state] ?? "unknown", state];
 
 const MARKS = ["circle", "square", "triangle-up", "diamond", "x"];

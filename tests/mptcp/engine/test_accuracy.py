@@ -37,7 +37,7 @@ def connection(*flows: FlowKey) -> Connection:
 
 
 def test_a_subflow_of_460_packets_is_seen_with_99_percent_at_one_percent() -> None:
-    """Brief, 'What it must beat': a subflow is seen at 1 % with 99 % probability from 460 data packets on."""
+    """A subflow is seen at 1 % with 99 % probability from 460 data packets on."""
     assert seen_probability(460, 0.01) > 0.99
     assert packets_needed(0.01) <= 460
     assert all(

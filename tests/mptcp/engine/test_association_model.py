@@ -71,7 +71,7 @@ def test_the_false_association_law(connections: int, length: int, tolerance: int
 
 
 def test_range_overlap_alone_is_worth_little_at_32_bit() -> None:
-    """The brief's warning: with 1000 connections of 3 subflows, most that meet are strangers."""
+    """With 1000 connections of 3 subflows, most overlaps are false matches."""
     expected = expected_meetings(1000, 5_000_000, 8_000_000, 32)
     assert 2000 / (2000 + expected) < 0.6
     assert chance_meetings(1000, 5_000_000, 8_000_000, 32, seed=1) > expected / 2

@@ -1,4 +1,4 @@
-"""The association engine on packets written by hand: each test of the brief, lives, widths, middleboxes."""
+"""The association engine on packets written by hand: each kind of evidence, lives, widths, middleboxes."""
 
 from collections import Counter
 

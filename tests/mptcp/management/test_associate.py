@@ -100,7 +100,7 @@ def test_connections_with_confidence_and_evidence_in_words(tmp_path: Path, captu
     assert found["files"][0]["input_format"] == "pcap"
     words = run(capture)[0]
     assert "10.0.0.1:40001 <-> 10.0.0.2:443  10 packets" in words
-    assert "2 connections, 2 with several subflows, 5 subflows; 60 packets in" in words
+    assert "2 connections (2 with multiple subflows), 5 subflows, 60 packets; analysed in" in words
 
 
 def test_two_observation_points_make_one_picture(tmp_path: Path) -> None:

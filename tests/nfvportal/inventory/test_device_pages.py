@@ -73,9 +73,9 @@ def test_an_empty_portal_says_how_to_begin(viewer: Client) -> None:
         (
             "mptcp.sensor",
             {"interface": "lan0", "sampling_ratio": 0.005},
-            "Samples 0.5 % of the packets at lan0",
+            "Samples 0.5 % of the packets on lan0",
         ),
-        ("mptcp.collector", {"exporters": [{"address": "::1"}]}, "Takes the samples of 1 exporter: ::1"),
+        ("mptcp.collector", {"exporters": [{"address": "::1"}]}, "Collects samples from 1 exporter: ::1"),
         ("mptcp.enforcer", {"verdicts": [{}, {}]}, "Blocks 2 connections with all their subflows"),
     ],
 )

@@ -1,6 +1,6 @@
 """What sampling costs: closed formulas of theory, and the comparison of two readings of one capture. Pure.
 
-Source: the brief's table: a subflow's samples are binomial; two spans with a and b samples interleave unless all of one
+Theory: a subflow's samples are binomial; two spans with a and b samples interleave unless all of one
 come before all of the other, which has probability 2/C(a+b, a).
 """
 

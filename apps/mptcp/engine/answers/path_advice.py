@@ -27,6 +27,7 @@ def path_advice(
         link: sorted(subflow for subflow in known if link in on_links[subflow])
         for link in sorted(set().union(*on_links.values()))
     }
+    message = _words(known, disjoint, len(seen))
     return {
         "subflows": [
             {
@@ -39,19 +40,18 @@ def path_advice(
         "disjoint": disjoint,
         "shared_links": {link: subflows for link, subflows in shared.items() if len(subflows) > 1},
         "unknown": sorted(seen.keys() - set(known)),
-        "words": _words(known, disjoint, len(seen)),
+        "message": message,
+        "words": message,
     }
 
 
 def _words(known: list[int], disjoint: list[list[int]], count: int) -> str:
     if len(known) < 2:
-        return (
-            "Fewer than two siblings were seen on known links: nothing can be said. Put sensors on the links."
-        )
+        return "Fewer than two subflows were observed on known links. Add sensors on the links."
     pairs = len(known) * (len(known) - 1) // 2
     if len(disjoint) == pairs:
-        return f"All {len(known)} siblings that were seen take different links."
+        return f"All {len(known)} observed subflows use different links."
     if not disjoint:
-        return f"All {len(known)} siblings that were seen share a link: one failure there stops them all."
-    rest = f"; of {count - len(known)} more nothing is known" if count > len(known) else ""
-    return f"{len(disjoint)} of {pairs} pairs of siblings take different links{rest}."
+        return f"All {len(known)} observed subflows share a link, which is a single point of failure."
+    rest = f"; the links of {count - len(known)} more are unknown" if count > len(known) else ""
+    return f"{len(disjoint)} of {pairs} subflow pairs use different links{rest}."

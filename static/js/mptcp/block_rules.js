@@ -1,11 +1,12 @@
-// Verdicts on one connection: what is in force, block with a reason, undo.
+// The block rules of one connection: list, block with a reason, unblock.
 
 import { find, make, stateChip } from "../dom.js";
 import { moment } from "../format.js";
 import { failureWords } from "../rest.js";
-import { block, undo } from "./api.js";
+import { reveal } from "../tabs.js";
+import { block, unblock } from "./api.js";
 
-export class VerdictControls {
+export class BlockRuleControls {
   /** Args: canOperate, whether this person may decide; onFail(error) shows what went wrong. */
   constructor(canOperate, onFail) {
     Object.assign(this, { canOperate, onFail, connection: null, rows: "" });
@@ -28,7 +29,7 @@ export class VerdictControls {
     find("#block-failure").replaceChildren();
     find("#force-field").hidden = !weak;
     find("#force").checked = false;
-    find(".confirm-words", dialog).textContent = `All ${connection.subflow_count} subflows of ${connection.client} → ${connection.server} stop at the site's gateways, and each that joins later.${weak ? " The evidence that they belong together is weak: others may be hit." : ""}`;
+    find(".confirm-words", dialog).textContent = `Drops all current and future subflows of ${connection.client} → ${connection.server} (${connection.subflow_count} now) on the enforcing devices ${connection.capture ? "of every site" : `at ${connection.domain}`}.${weak ? " The evidence is weak, so unrelated traffic may be blocked." : ""}`;
     dialog.showModal();
     find("#reason").focus();
   }
@@ -39,15 +40,16 @@ export class VerdictControls {
       await block(body);
       find("#reason").value = "";
       dialog.close();
+      reveal(find("#block-rules"));
     } catch (error) {
       find("#block-failure").replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", "not blocked"), make("span", null, failureWords(error))));
     }
   }
 
-  async end(verdict, button) {
+  async end(rule, button) {
     button.disabled = true;
     try {
-      await undo(verdict.id, "");
+      await unblock(rule.id);
     } catch (error) {
       button.disabled = false;
       this.onFail(error);
@@ -58,23 +60,23 @@ export class VerdictControls {
     this.connection = connection;
     const button = find("#block");
     if (button) button.disabled = connection.is_blocked || connection.state === "gone";
-    const rows = JSON.stringify(connection.verdicts);
+    const rows = JSON.stringify(connection.block_rules);
     if (rows === this.rows) return;
     this.rows = rows;
-    find("#verdicts").replaceChildren(...connection.verdicts.map((verdict) => this.row(verdict)));
-    find("#verdicts-empty").hidden = connection.verdicts.length > 0;
+    find("#block-rules").replaceChildren(...connection.block_rules.map((rule) => this.row(rule)));
+    find("#block-rules-empty").hidden = connection.block_rules.length > 0;
   }
 
-  row(verdict) {
-    const state = verdict.is_open ? stateChip("alarm", "blocked") : stateChip("queued", verdict.end_reason || "undone");
+  row(rule) {
+    const state = rule.is_open ? stateChip("alarm", "blocked") : stateChip("idle", rule.end_reason || "unblocked");
     const cells = make("td");
-    if (verdict.is_open && this.canOperate) {
-      const button = make("button", { class: "button button-small", type: "button" }, "Undo");
-      button.addEventListener("click", () => this.end(verdict, button));
+    if (rule.is_open && this.canOperate) {
+      const button = make("button", { class: "button button-small", type: "button" }, "Unblock");
+      button.addEventListener("click", () => this.end(rule, button));
       cells.append(button);
     }
-    const until = verdict.is_open ? verdict.expires_at_s : verdict.ended_at_s;
-    return make("tr", { "data-verdict": verdict.id }, make("th", { scope: "row" }, state), make("td", null, verdict.reason, verdict.is_forced ? make("span", { class: "small soft" }, " (forced)") : ""),
-      make("td", { class: "small" }, `${moment(verdict.created_at_s)} by ${verdict.created_by}`), make("td", { class: "small" }, moment(until)), make("td", { class: "small" }, verdict.gateways.join(", ") || "no gateway"), cells);
+    const until = rule.is_open ? rule.expires_at_s : rule.ended_at_s;
+    return make("tr", { "data-rule": rule.id }, make("th", { scope: "row" }, state), make("td", null, rule.reason, rule.is_forced ? make("span", { class: "small soft" }, " (forced)") : ""),
+      make("td", { class: "small" }, `${moment(rule.created_at_s)} by ${rule.created_by}`), make("td", { class: "small" }, moment(until)), make("td", { class: "small" }, rule.gateways.join(", ") || "none"), cells);
   }
 }
