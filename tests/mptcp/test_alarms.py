@@ -77,7 +77,7 @@ def doubled() -> list[Segment]:
 
 ATTACKS = {
     "join_flood": (flood, "domain:", "256 joins between two hosts within 10 s"),
-    "key_change": (other_key, "connection:", "another key"),
+    "key_change": (other_key, "connection:", "key differs"),
 }
 DOUBTS = {"duplicate_add_addr": two_addresses, "false_merge_suspected": doubled}
 

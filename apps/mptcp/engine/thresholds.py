@@ -1,4 +1,4 @@
-"""Every threshold of the association, with the probability or the reason behind it. The README explains the words.
+"""Every threshold of the association, with the probability or the reason behind it. See docs/mptcp/association.md.
 
 N is the number of connections in play. A 64-bit number of a stranger meets ours within d bytes with the probability
 2 d / 2^64, a 32-bit one with 2 d / 2^32: so at 32 bit a threshold has to be five thousand times as tight for N = 5000.

@@ -33,7 +33,7 @@ def test_a_connection_that_stays_multipath() -> None:
     assert fallback_of(wire) is None
 
 
-@pytest.mark.parametrize(("has", "words"), [(0, "answered without"), (int(Has.MALFORMED), "own option back")])
+@pytest.mark.parametrize(("has", "words"), [(0, "responded without"), (int(Has.MALFORMED), "echoed")])
 def test_an_answer_without_the_option(has: int, words: str) -> None:
     found = fallback_of(opened(has))
     assert found is not None
@@ -50,7 +50,7 @@ def test_an_infinite_mapping_and_the_checksum_before_it() -> None:
     wire.data(FLOW, 1, 5 << 60, seq=10)
     wire.put(FLOW, 3, has=DSS, dsn=(5 << 60) + 1000, ssn=1001, map_bytes=0, payload_bytes=500)
     found = fallback_of(wire)
-    assert found == Fallback(START_S + 3, "the sender stopped mapping its data")
+    assert found == Fallback(START_S + 3, "the sender switched to an infinite mapping")
     wire.put(FLOW, 2, up=False, has=int(Has.FAIL))
     wire.packets.sort(key=lambda packet: packet["at_us"])
     found = fallback_of(wire)

@@ -27,7 +27,7 @@ def test_acknowledgements_that_keep_step() -> None:
     assert len(stranger.subflows) == 1
     (evidence,) = siblings.evidence
     assert evidence.kind is EvidenceKind.ALIGNED_32
-    assert "of one direction move together" in evidence.words
+    assert "of one direction advance together" in evidence.words
     assert not siblings.is_blockable
 
 

@@ -174,7 +174,7 @@ def test_messages_name_the_cause(tmp_path: Path, capture: Path) -> None:
     assert file(whole[:60]).trouble == "ends within a packet"
     absurd = whole[:32] + b"\xff\xff\xff\x7f" + whole[36:]
     assert (
-        file(absurd).trouble == f"is broken: the last {len(whole) - 24} of {len(whole)} bytes cannot be read"
+        file(absurd).trouble == f"is corrupt: the last {len(whole) - 24} of {len(whole)} bytes cannot be read"
     )
     foreign = file(whole[:20] + b"\x69\0\0\0" + whole[24:])
     assert foreign.trouble == "has packets of link type 105 only, which is not supported"
@@ -185,9 +185,7 @@ def test_messages_name_the_cause(tmp_path: Path, capture: Path) -> None:
     ]
     path.write_bytes(pcap(Seen(n, frame).cut(60) for n, frame in enumerate(frames)))
     first = next(answer_lines(associate_files([path], CaptureOptions())))
-    assert first.endswith(
-        "; 1 are encrypted; 1 were cut off before their options end: capture more bytes of each"
-    )
+    assert first.endswith("; 1 are encrypted; 1 have truncated options: increase the snapshot length")
 
 
 def test_a_file_that_is_cut_off_tells_what_it_holds(tmp_path: Path, capture: Path) -> None:

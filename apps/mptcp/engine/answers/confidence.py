@@ -55,5 +55,7 @@ def suspect(domain: Domain) -> None:
         if label not in domain.suspects and not translated(domain, np.array(groups.members(row))):
             domain.suspects.add(label)
             seen = [share for share in coverage_of(domain, [row])[0] if share is not None]
-            words = f"The subflows carried {max(seen):.0%} of the connection's bytes: one of them may be a stranger"
+            words = (
+                f"The subflows carried {max(seen):.1f} times the connection's bytes: one may be a false match"
+            )
             domain.alarm(AlarmKind.FALSE_MERGE_SUSPECTED, row, words)

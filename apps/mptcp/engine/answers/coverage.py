@@ -2,7 +2,7 @@
 
 1 means that all subflows were seen; .6 that others carry the rest. More than 1 is ordinary up to 1.3: senders repeat
 on one subflow what another is slow to acknowledge (measured: 1.00 to 1.30, median 1.13, over links with queues of
-400 ms). Two connections taken for one carry 2. So a suspicion needs 1.5, not the 1.05 of the brief, and a connection
+400 ms). Two connections taken for one carry 2. So a suspicion needs 1.5, and a connection
 that soft evidence holds together: tokens and keys are not mistaken. Of k
 samples that fall evenly into a span, the outermost show (k - 1) / (k + 1) of it on average: sum and whole are each
 corrected by that. It tells of completeness, never of identity.

@@ -18,7 +18,7 @@ class FlowKey(NamedTuple):
 
 
 class EvidenceKind(StrEnum):
-    """Tests that join a subflow to a connection, strongest first; see the brief's table T1 to T8."""
+    """Tests that join a subflow to a connection, strongest first; docs/mptcp/association.md lists T1 to T8."""
 
     TOKEN = "token"  # noqa: S105  # T1: MP_JOIN names the token of the connection's key, or two joins the same one
     KEY = "key"  # T2

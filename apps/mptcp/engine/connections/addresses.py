@@ -57,7 +57,7 @@ def take_address(domain: Domain, packet: AddressPacket) -> None:
         if other is not None:
             words = f"announces one address, {_text(end)}, under IDs {other.address_id} and {address_id}"
     elif before.end != end:
-        words = f"gives address ID {address_id} a second address, {_text(end)} beside {_text(before.end)}"
+        words = f"gives address ID {address_id} a second address, {_text(end)}, in addition to {_text(before.end)}"
     if words:
         domain.alarm(AlarmKind.DUPLICATE_ADD_ADDR, row, f"ADD_ADDR {words}")
 

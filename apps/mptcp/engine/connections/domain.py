@@ -67,7 +67,7 @@ class Domain:
             elif kind == handshakes.UNITED:
                 self._note_united(connection, other, subflow if subflow >= 0 else None, at_s)
             elif kind == handshakes.KEY_CHANGED:
-                words = f"{'MP_CAPABLE' if is_handshake else 'MP_FASTCLOSE'} carries another key than the handshake"
+                words = f"{'MP_CAPABLE' if is_handshake else 'MP_FASTCLOSE'} key differs from the handshake"
                 alarm = AlarmKind.KEY_CHANGE
                 self.changes.append(
                     Change(

@@ -3,7 +3,7 @@
 A second holder of the same token, key or DATA_FIN is evidence. What is told on is written as edges and *notes*; the
 caller sees to it that there is room for what one packet can cause.
 
-Source: RFC 8684 sections 3.1, 3.2; brief, tests T1, T2, T4.
+Source: RFC 8684 sections 3.1, 3.2; docs/mptcp/association.md, tests T1, T2, T4.
 """
 
 from typing import Any, Final, NamedTuple

@@ -92,14 +92,14 @@ class Edges:
 
 
 _WORDS: Final = {
-    EvidenceKind.TOKEN: "MP_JOIN names token {number:08x} of this connection ({chance}).",
-    EvidenceKind.KEY: "Both carried key {number:016x} ({chance}).",
-    EvidenceKind.IDSN: "Its first number follows, within {gap}, the one that the key gives ({chance}).",
-    EvidenceKind.DATA_FIN: "Both ended their data at number {number} ({chance}).",
-    EvidenceKind.BOTH_SPACES: "Numbers of both directions meet, within {gap} ({chance} {others}).",
-    EvidenceKind.EQUAL_32: "One direction stood at the same 32-bit number ({chance} {others}).",
-    EvidenceKind.ONE_SPACE_64: "64-bit numbers of one direction meet, within {gap} ({chance} {others}).",
-    EvidenceKind.ALIGNED_32: "32-bit numbers of {directions} move together in time, within {gap} ({chance} {others}).",
+    EvidenceKind.TOKEN: "MP_JOIN carries the connection's token {number:08x} ({chance}).",
+    EvidenceKind.KEY: "Both subflows carried key {number:016x} ({chance}).",
+    EvidenceKind.IDSN: "The first DSN is within {gap} of the one derived from the key ({chance}).",
+    EvidenceKind.DATA_FIN: "Both subflows sent DATA_FIN at DSN {number} ({chance}).",
+    EvidenceKind.BOTH_SPACES: "DSNs overlap in both directions, within {gap} ({chance}, {others}).",
+    EvidenceKind.EQUAL_32: "An idle direction has the same 32-bit DSN ({chance}, {others}).",
+    EvidenceKind.ONE_SPACE_64: "64-bit DSNs overlap in one direction, within {gap} ({chance}, {others}).",
+    EvidenceKind.ALIGNED_32: "32-bit DSNs of {directions} advance together, within {gap} ({chance}, {others}).",
 }
 
 
@@ -109,12 +109,12 @@ def words(kind: EvidenceKind, number: int, false_probability: float, gap: Sequen
     gaps = [one for one in gap if not math.isnan(one)]
     text = _WORDS[kind].format(
         number=number,
-        chance=f"by chance {false_probability:.1e}",
-        others=f"with {rivals:,.0f} others in play",
+        chance=f"false match probability {false_probability:.1e}",
+        others=f"other candidates: {rivals:,.0f}",
         gap=_bytes(gaps),
         directions="one direction" if len(gaps) == 1 else "both directions",
     )
-    return text + " Found through a subflow that is gone." * is_inherited
+    return text + " Inherited from an expired subflow." * is_inherited
 
 
 def _bytes(gaps: list[float]) -> str:

@@ -1,6 +1,6 @@
 """Hard evidence T1 to T4: tokens, keys, initial numbers, DATA_FIN, held in compiled tables.
 
-Source: RFC 8684 sections 3.1, 3.2 and RFC 6824 (version 0 uses SHA-1); brief, tests T1, T2, T4.
+Source: RFC 8684 sections 3.1, 3.2 and RFC 6824 (version 0 uses SHA-1); docs/mptcp/association.md, tests T1, T2, T4.
 """
 
 import hashlib

@@ -38,7 +38,7 @@ class DecodeReport:
         if not self.input_format:
             return "is neither pcap nor pcapng" if self.byte_count else "is empty"
         if self.is_broken:
-            return f"is broken: the last {self.ignored_byte_count} of {self.byte_count} bytes cannot be read"
+            return f"is corrupt: the last {self.ignored_byte_count} of {self.byte_count} bytes cannot be read"
         if self.is_cut:
             return "ends within a packet"
         if not self.packet_count:
@@ -52,7 +52,7 @@ class DecodeReport:
         """How many packets say nothing of TCP although they may hold it, or were cut short, and why, in words."""
         others = {"encrypted": "are encrypted", "later_fragment": "are later fragments"}
         if not self.tcp_count:  # nothing at all: then what is ordinary may be the reason
-            others |= {"not_ip": "hold no IP packet that is known how to find", "not_tcp": "hold no TCP"}
+            others |= {"not_ip": "contain no recognised IP packet", "not_tcp": "contain no TCP"}
         found = [
             f"{count} are of link type {link}" for link, count in sorted(self.unsupported_link_types.items())
         ]
@@ -60,7 +60,5 @@ class DecodeReport:
             f"{self.passed_over[name]} {words}" for name, words in others.items() if name in self.passed_over
         ]
         if self.truncated_count:
-            found.append(
-                f"{self.truncated_count} were cut off before their options end: capture more bytes of each"
-            )
+            found.append(f"{self.truncated_count} have truncated options: increase the snapshot length")
         return tuple(found)

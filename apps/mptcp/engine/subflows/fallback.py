@@ -10,10 +10,10 @@ from nfvportal.plane.jit.kernels import inlined
 # Why, as stored in the record.
 PLAIN_ANSWER, MIRRORED_OPTIONS, CHECKSUM, INFINITE_MAPPING, NO_OPTIONS = range(1, 6)
 WORDS: Final = {
-    PLAIN_ANSWER: "the server answered without Multipath TCP, or a middlebox removed its option",
-    MIRRORED_OPTIONS: "a middlebox sent the client's own option back",
-    CHECKSUM: "a checksum was wrong: a middlebox changed the data",
-    INFINITE_MAPPING: "the sender stopped mapping its data",
+    PLAIN_ANSWER: "the server responded without Multipath TCP, or a middlebox removed its option",
+    MIRRORED_OPTIONS: "a middlebox echoed the client's option",
+    CHECKSUM: "a DSS checksum failed: a middlebox changed the payload",
+    INFINITE_MAPPING: "the sender switched to an infinite mapping",
     NO_OPTIONS: "after the handshake the options were missing: a middlebox removes them",
 }
 
