@@ -1,19 +1,18 @@
 """Coverage is a share: what the engine counts beyond all bytes is reported as duplicates."""
 
-import pytest
+from apps.mptcp.formats.capture_files import connection_json
+from tests.support.mptcp_wire import Wire
 
-from apps.mptcp.selectors import connection_get, connection_row
-from tests.support.mptcp_rows import connections_make, gateway_make
-from tests.support.mptcp_scene import whole
-
-pytestmark = pytest.mark.django_db
+WIFI, LTE = ("10.0.0.1", 1000, "10.9.0.1", 443), ("10.0.1.1", 1001, "10.9.0.1", 443)
 
 
 def test_a_fully_observed_connection_has_a_coverage_of_exactly_one() -> None:
-    gateway_make()
-    (stored,) = connections_make(whole(1, data_count=300))
-    row = connection_row(connection_get(stored.pk))
-    assert row["coverage_ab"] > 1, "the correction for sampling overshoots"
-    assert row["coverage_ratio_ab"] == 1
-    assert 0 < row["duplicate_ratio_ab"] < 0.05
-    assert (row["coverage_ratio_ba"], row["duplicate_ratio_ba"]) == (None, None)
+    wire = Wire()
+    for index in range(2000):
+        flow = LTE if index % 2 else WIFI
+        wire.data(flow, index * 0.002, (5 << 60) + index * 1000, ack=3 << 60, ssn=1 + index // 2 * 1000)
+    (connection,) = wire.run().connections()
+    data = connection_json(connection)
+    assert data["coverage"][0] > 1, "the correction for sampling overshoots, although no byte was repeated"
+    assert data["coverage_ratio"] == [1, None]
+    assert 0 < data["duplicate_ratio"][0] < 0.005
