@@ -141,7 +141,7 @@ export class WanModel {
       sinceS: valueOr(row.since_s),
       capacityBps: valueOr(row.capacity_bps),
       delayMs: valueOr(row.delay_ms),
-      goodputBps: throughput(row.goodput_bps, row.capacity_bps),
+      goodputBps: row.state === "down" ? 0 : throughput(row.goodput_bps, row.capacity_bps),
       rttMs: valueOr(row.rtt_ms),
       jitterMs: valueOr(row.jitter_ms),
       lossRatio: valueOr(row.loss_ratio),
