@@ -50,7 +50,7 @@ function showCopies(element, row) {
 function build(row, links) {
   const button = make("button", { class: "button button-small", type: "button", "data-class": row.name, hidden: true });
   return make("tr", { role: "row" },
-    makeCell("Class", null, make("strong", null, CLASS_LABELS[row.name]), " ", make("span", { class: "soft class-words", title: row.match.join(", ") }), " ", row.name === "voice" ? copiesChoice(row) : null, " ", button),
+    makeCell("", null, make("strong", null, CLASS_LABELS[row.name]), " ", make("span", { class: "soft class-words", title: row.match.join(", ") }), " ", row.name === "voice" ? copiesChoice(row) : null, " ", button),
     ...links.map((link) => makeCell(link.name, "figure number")));
 }
 

@@ -121,5 +121,6 @@ month.addEventListener("change", () => {
 });
 addEventListener("load", paint);
 addEventListener("themechange", paint);
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", paint);
 load();
 openLive(() => {});
