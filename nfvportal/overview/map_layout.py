@@ -106,7 +106,7 @@ def _stars(part: Sequence[int], neighbours: Neighbours) -> list[tuple[list[int],
 
 def _star(hubs: Sequence[int], spokes: Sequence[int]) -> Spots:
     """Return hubs around the origin, then their spokes."""
-    gap = max(1.0, sqrt(len(spokes)) / 8)
+    gap = max(1.0, sqrt(len(spokes)) / 16)
     spots = {hub: (gap * (index - (len(hubs) - 1) / 2), 0.0) for index, hub in enumerate(hubs)}
     inner = gap * (len(hubs) + 1) / 2
     for index, site in enumerate(spokes):

@@ -52,8 +52,7 @@ def site_page(request: HttpRequest, site: Site) -> dict[str, Any]:
     alarm_sites = Site.objects.filter(pk__in=[alarm.site_id for alarm in shown_alarms])
     labels = {each.pk: str(each) for each in alarm_sites}
     sections, failed_apps = _app_sections(site, user)
-    # By the links' own columns, for the reason given in ``links_of``.
-    ends = list(Interface.objects.filter(device__in=device_ids).values_list("pk", flat=True))
+    ends = Interface.objects.filter(device__in=device_ids).values("pk")
     links = Link.objects.filter(Q(a__in=ends) | Q(b__in=ends)).prefetch_related(
         "a__device__site", "b__device__site"
     )

@@ -14,6 +14,7 @@ from nfvportal.plugins import MapLink
 from nfvportal.plugins.registry import registry
 
 LINK_STATES: Final = frozenset(BADGES.values())
+FEW_SITES: Final = 12  # a schematic of so few has space for the name of every link
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +40,8 @@ def topology_of(sites: Sequence[SiteStatus], layout: str = "") -> Topology:
     """Return the map of all sites. Three queries, and those of the apps.
 
     Args:
-        layout: ``geographic`` or ``schematic``; otherwise geographic if most sites have coordinates.
+        layout: ``geographic`` or ``schematic``; otherwise geographic if most sites, and more than a few, have
+            coordinates.
     """
     ids = {site.pk for site in sites}
     links, failed_apps = _app_links()
@@ -52,7 +54,7 @@ def topology_of(sites: Sequence[SiteStatus], layout: str = "") -> Topology:
     located = {site.pk: site.coordinates for site in sites if site.coordinates}
     has_coordinates = len(set(located.values())) > 1
     is_geographic = has_coordinates and (
-        layout == "geographic" or (layout != "schematic" and 2 * len(located) > len(ids))
+        layout == "geographic" or (layout != "schematic" and len(located) > max(len(ids) / 2, FEW_SITES))
     )
     spots = geographic_layout(ids, located) if is_geographic else schematic_layout(ids, bundles)
     data = {

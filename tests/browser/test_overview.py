@@ -67,7 +67,7 @@ def test_a_large_map_keeps_problems_on_top_and_zooms(watched: WatchedPage, scene
     scene.manage("shell", "--command", SCENE + "s = sites_make(300); links_make(s[2], s); night_make(s, 60)")
     page.reload()
     sites, labels = page.locator("#map .site"), page.locator("#map .label")
-    expect(sites.nth(-2)).to_have_text("Lyon: down")  # only the hub is drawn later
+    expect(sites.last).to_have_text("Lyon: down")
     expect(labels.filter(has_text="Lyon")).to_be_visible()
     assert_all_looks(page, "/ with 300 sites")
     assert page.evaluate(OVERLAPPING_LABELS) == 0

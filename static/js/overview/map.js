@@ -19,6 +19,8 @@ const SITE_ICON = "M-7 10V-10H7V10M-10.5 10h21M-3-5.5h1M2-5.5h1M-3-1.5h1M2-1.5h1
 const HUB_ICON = "M-3.5-11h7v7h-7ZM-11 4h7v7h-7ZM4 4h7v7H4ZM0-4v4M-7.5 4V0h15v4";
 const LINK_STATES = { up: "up", degraded: "degraded", down: "down", unknown: "no data", idle: "not monitored" };
 const SIGN_FROM_PX = 5;
+const REDRAWN_SITES_MAX = 200;
+const SETTLE_MS = 150;
 
 function setAttributes(element, attributes) {
   for (const [name, value] of Object.entries(attributes)) if (element.getAttribute(name) !== String(value)) element.setAttribute(name, value);
@@ -47,21 +49,21 @@ const describe = ({ ends, members }) => [`${ends[0].name} – ${ends[1].name}`, 
 
 function updateLink(element, link) {
   setAttributes(element, { href: link.url, "data-state": link.state, tabindex: link.label ? 0 : -1 });
-  const [title, target, wire, pill] = element.children;
+  const [title, ...paths] = element.children;
   setText(title, describe(link));
-  for (const path of [target, wire]) setAttributes(path, { d: link.path });
-  setAttributes(pill, { display: link.label ? "inline" : "none" });
-  if (!link.label) return;
-  const { width, height, text } = link.label;
-  setAttributes(pill, { transform: at(link.label) });
-  setAttributes(pill.firstChild, { x: -width / 2, y: -height / 2, width, height, rx: height / 2 });
-  setText(pill.lastChild, text);
+  for (const path of paths) setAttributes(path, { d: link.path });
 }
 
-const buildLink = () =>
-  makeSvg("a", { class: "link" }, makeSvg("title"), makeSvg("path", { class: "target" }), makeSvg("path", { class: "wire" }), makeSvg("g", { class: "pill" }, makeSvg("rect"), makeSvg("text", { y: 4 })));
+const buildLink = () => makeSvg("a", { class: "link" }, makeSvg("title"), makeSvg("path", { class: "target" }), makeSvg("path", { class: "wire" }));
+const buildPill = () => makeSvg("a", { class: "pill", tabindex: -1 }, makeSvg("rect"), makeSvg("text", { y: 4 }));
 
-// The site's own element has the name for screen readers and the keyboard.
+function updatePill(element, { label, url, state }) {
+  const { width, height, text } = label;
+  setAttributes(element, { href: url, "data-state": state, transform: at(label) });
+  setAttributes(element.firstChild, { x: -width / 2, y: -height / 2, width, height, rx: height / 2 });
+  setText(element.lastChild, text);
+}
+
 const buildLabel = (site) => makeSvg("a", { class: "label", href: `/sites/${site.id}/`, tabindex: -1 }, makeSvg("text"), makeSvg("text", { class: "note", y: 13 }));
 
 function updateLabel(element, { label, state }) {
@@ -80,13 +82,17 @@ function textMeasurer(element) {
 export class TopologyMap {
   #network = null;
   #frame = null;
+  #drawn = null;
+  #settling = null;
 
   constructor(svg) {
     this.svg = svg;
     const background = WORST_FIRST.toReversed().map((state) => makeSvg("path", { class: "wire", "data-state": state }));
-    svg.append(makeSvg("g", { class: "background" }, background), makeSvg("g", { class: "links" }), makeSvg("g", { class: "sites" }), makeSvg("g", { class: "labels", "aria-hidden": "true" }));
+    svg.append(makeSvg("g", { class: "background" }, background), makeSvg("g", { class: "links" }), makeSvg("g", { class: "sites" }));
+    // Screen readers and the keyboard get the names from the links and sites themselves.
+    svg.append(...["pills", "labels"].map((layer) => makeSvg("g", { class: layer, "aria-hidden": "true" })));
     this.widthOf = textMeasurer(svg);
-    this.viewport = new Viewport(svg, () => this.#drawSoon());
+    this.viewport = new Viewport(svg, () => this.#onMove());
     new ResizeObserver(() => this.#drawSoon()).observe(svg.parentElement);
   }
 
@@ -95,6 +101,17 @@ export class TopologyMap {
     if (this.#network?.isGeographic !== data.is_geographic) this.viewport.reset();
     this.#network = networkOf(data);
     this.#drawSoon();
+  }
+
+  /** Many sites take too long to draw in every frame: move their picture, and draw once the view has settled. */
+  #onMove() {
+    if (!(this.#drawn?.count > REDRAWN_SITES_MAX)) return this.#drawSoon();
+    const { x, y, zoom } = this.viewport;
+    const scale = zoom / this.#drawn.zoom;
+    this.svg.style.transform = `translate(${x - this.#drawn.x * scale}px, ${y - this.#drawn.y * scale}px) scale(${scale})`;
+    clearTimeout(this.#settling);
+    this.#settling = setTimeout(() => this.#drawSoon(), SETTLE_MS);
+    return undefined;
   }
 
   #drawSoon() {
@@ -106,12 +123,17 @@ export class TopologyMap {
 
   #draw() {
     const { svg } = this;
-    const { width, height } = svg.getBoundingClientRect();
+    const { width, height } = svg.parentElement.getBoundingClientRect();
     const scene = sceneOf(this.#network, { width, height }, this.viewport, this.widthOf);
+    const { x, y, zoom } = this.viewport;
+    this.#drawn = { x, y, zoom, count: scene.sites.length };
+    this.viewport.zoomMax = scene.zoomMax;
+    svg.style.transform = "";
     setAttributes(svg, { viewBox: `${-width / 2} ${-height / 2} ${width} ${height}`, "data-crowded": scene.isCrowded });
     for (const path of find(".background", svg).children) setAttributes(path, { d: scene.background[path.dataset.state] });
     showRows(find(".links", svg), scene.links.toReversed(), { keyOf: (link) => link.key, build: buildLink, update: updateLink });
-    const sites = scene.sites.toReversed().sort((one, other) => one.isHub - other.isHub);
+    showRows(find(".pills", svg), scene.links.filter((link) => link.label), { keyOf: (link) => link.key, build: buildPill, update: updatePill });
+    const sites = scene.sites.toReversed().sort((one, other) => one.layer - other.layer);
     const keyOf = (site) => `${site.id} ${site.state} ${site.isCard} ${site.isHub} ${hasSign(site)}`;
     showRows(find(".sites", svg), sites, { keyOf, build: buildSite, update: updateSite });
     showRows(find(".labels", svg), sites.filter((site) => site.label), { keyOf: (site) => site.id, build: buildLabel, update: updateLabel });

@@ -1,6 +1,6 @@
 // Rates and latencies change without an event, so these pages are also fetched at an interval while they are visible.
 
-import "../fetched_page.js";
+import { ask } from "../fetched_page.js";
 
 const EVERY_MS = 5000;
 
@@ -9,7 +9,7 @@ export function refreshRegularly(onRequest = () => {}) {
   const refresh = () => {
     if (document.hidden) return;
     onRequest();
-    dispatchEvent(new CustomEvent("alarmschange")); // fetched_page.js fetches the page on this event
+    ask();
   };
   setInterval(refresh, EVERY_MS);
   document.addEventListener("visibilitychange", refresh);

@@ -7,10 +7,13 @@ export const WORST_FIRST = ["down", "degraded", "unknown", "idle", "up"];
 export const CARD_PX = 20; // half the side of a site's card
 const MARGIN = { x: 64, y: 62 };
 const UNIT_MAX_PX = 230;
+const GEOGRAPHIC_ZOOM_MAX = 400;
 const STRETCH_MAX = 2.3;
 const CARDS_FROM_PX = 84;
 const SINGLE_LINKS_FROM_PX = 44;
 const NAMES_FROM_PX = 34;
+const NAMES_UP_TO_SITES = 60;
+const ZOOM_BUTTONS = { width: 80, height: 224 }; // twice their size: a box around the corner
 const CLICKABLE_LINKS_MAX = 250;
 const LABEL_TRIES_MAX = 300;
 const PROBLEM_LABELS_MAX = 14; // while sites are dots
@@ -18,6 +21,7 @@ const HUB_FROM_NEIGHBOURS = 3;
 const LINE_PX = 16;
 
 const rank = (state) => WORST_FIRST.indexOf(state);
+const isDown = ({ state }) => state === "down";
 const isProblem = ({ state }) => state === "down" || state === "degraded";
 const shortened = (text) => (text.length > 26 ? `${text.slice(0, 25)}…` : text);
 
@@ -66,15 +70,16 @@ function project({ sites, isGeographic }, { width, height }, view) {
   return { placed, spacing: Math.min(scaleX, scaleY) };
 }
 
-/** Return a bundle's links as curves that fan out between its ends; the label's place is the middle of each. */
+/** Return a bundle's links as curves that fan out between its ends, each with the places for its label, best first. */
 function curvesOf({ ends: [a, b], links }, gapPx) {
   const length = Math.hypot(b.x - a.x, b.y - a.y) || 1;
   const gap = Math.min(gapPx, length / 6, length / 2 / links.length);
   return links.map((link, index) => {
     const offset = ((index - (links.length - 1) / 2) * gap) / length;
     const [dx, dy] = [(a.y - b.y) * offset, (b.x - a.x) * offset];
-    const [x, y] = [(a.x + b.x) / 2 + dx, (a.y + b.y) / 2 + dy];
-    return { ...link, key: `${a.id} ${b.id} ${link.name}`, members: [link], ends: [a, b], x, y, path: `M${pointOf(a)}Q${pointOf({ x: x + dx, y: y + dy })} ${pointOf(b)}` };
+    const along = (t) => ({ x: a.x + (b.x - a.x) * t + 4 * t * (1 - t) * dx, y: a.y + (b.y - a.y) * t + 4 * t * (1 - t) * dy });
+    const { x, y } = along(0.5);
+    return { ...link, key: `${a.id} ${b.id} ${link.name}`, members: [link], ends: [a, b], places: [0.5, 0.62, 0.38, 0.74, 0.26].map(along), path: `M${pointOf(a)}Q${pointOf({ x: x + dx, y: y + dy })} ${pointOf(b)}` };
   });
 }
 
@@ -107,30 +112,35 @@ function linksOf(bundles, sites, spacing) {
 
 const overlaps = (one, other) => Math.abs(one.x - other.x) * 2 < one.width + other.width && Math.abs(one.y - other.y) * 2 < one.height + other.height;
 
-/** Give sites, then links, a label where it is inside the picture and covers no other label and no large symbol. */
+/** Give sites, then links, a label where it is free. Only those of hubs and of sites that are down may cover a symbol. */
 function addLabels({ sites, links, hasCards, spacing }, size, widthOf) {
-  const obstacles = sites.filter((site) => spacing >= NAMES_FROM_PX || site.isHub);
-  const taken = obstacles.map(({ x, y, radius }) => ({ x, y, width: 2 * radius, height: 2 * radius }));
-  const claim = (boxes) => {
-    const isInside = (box) => Math.abs(box.x) * 2 + box.width <= size.width && Math.abs(box.y) * 2 + box.height <= size.height;
-    const free = boxes.find((box) => isInside(box) && !taken.some((other) => overlaps(box, other)));
+  const hasNames = spacing >= NAMES_FROM_PX || sites.length <= NAMES_UP_TO_SITES;
+  const problems = sites.filter(isProblem);
+  const obstacles = hasNames ? sites : [...sites.filter((site) => site.isHub), ...problems.slice(0, NAMES_UP_TO_SITES)];
+  const symbols = obstacles.map(({ x, y, radius }) => ({ x, y, width: 2 * radius, height: 2 * radius }));
+  const taken = [{ x: size.width / 2, y: size.height / 2, ...ZOOM_BUTTONS }];
+  const isInside = (box) => Math.abs(box.x) * 2 + box.width <= size.width && Math.abs(box.y) * 2 + box.height <= size.height;
+  const claim = (boxes, mayCoverSymbols = false) => {
+    const usable = boxes.filter((box) => isInside(box) && !taken.some((other) => overlaps(box, other)));
+    const free = usable.find((box) => !symbols.some((other) => overlaps(box, other))) ?? (mayCoverSymbols ? usable[0] : undefined);
     if (free) taken.push(free);
     return free;
   };
   const hubs = sites.filter((site) => site.isHub);
   const others = sites.filter((site) => !site.isHub);
-  const named = spacing >= NAMES_FROM_PX ? others : others.filter(isProblem).slice(0, PROBLEM_LABELS_MAX);
-  for (const site of [...hubs, ...named].slice(0, LABEL_TRIES_MAX)) {
+  const named = hasNames ? others : others.filter(isProblem).slice(0, PROBLEM_LABELS_MAX);
+  for (const site of [...named.filter(isDown), ...hubs, ...named.filter((site) => !isDown(site))].slice(0, LABEL_TRIES_MAX)) {
     const text = shortened(site.name);
     const note = hasCards ? (site.state === "up" || site.state === "idle" ? `${site.devices} device${site.devices === 1 ? "" : "s"}` : site.status) : "";
     const [width, height] = [Math.max(widthOf(text), widthOf(note)) + 4, note ? 2 * LINE_PX : LINE_PX];
     const [aside, below] = [site.radius + 4 + width / 2, site.radius + 4 + height / 2];
-    const box = claim([[0, below], [0, -below], [aside, 0], [-aside, 0]].map(([dx, dy]) => ({ x: site.x + dx, y: site.y + dy, width, height })));
+    const boxes = [[0, below], [0, -below], [aside, 0], [-aside, 0]].map(([dx, dy]) => ({ x: site.x + dx, y: site.y + dy, width, height }));
+    const box = claim(boxes, site.isHub || isDown(site));
     if (box) site.label = { ...box, text, note };
   }
-  for (const link of hasCards ? links : []) {
+  for (const link of hasCards ? links.filter(({ places }) => places) : []) {
     const text = shortened(link.name);
-    const box = claim([{ x: link.x, y: link.y, width: widthOf(text) + 18, height: 22 }]);
+    const box = claim(link.places.map((place) => ({ ...place, width: widthOf(text) + 18, height: 22 })));
     if (box) link.label = { ...box, text };
   }
 }
@@ -145,10 +155,13 @@ export function sceneOf(network, size, view, widthOf) {
   const dotPx = Math.max(2, Math.min(8, spacing / 4));
   const hasFewHubs = sites.filter((site) => site.isHub).length <= 4;
   for (const site of sites) {
+    site.layer = site.isHub ? 1 : 2 * isProblem(site);
     site.isCard = hasCards || (site.isHub && hasFewHubs);
     site.radius = site.isCard ? CARD_PX : isProblem(site) || site.isHub ? Math.max(6, dotPx * 1.25) : dotPx;
   }
   const scene = { sites, ...linksOf(network.bundles, placed, spacing), hasCards, spacing };
+  // A schematic has nothing more to show once sites are cards; on a geographic map they can be arbitrarily close.
+  scene.zoomMax = network.isGeographic ? GEOGRAPHIC_ZOOM_MAX : Math.max(2, (1.3 * CARDS_FROM_PX * view.zoom) / unitPx);
   addLabels(scene, size, widthOf);
   return scene;
 }

@@ -2,7 +2,6 @@
 
 import { findAll } from "../dom.js";
 
-const ZOOM_MAX = 400;
 const ZOOM_STEP = 1.8;
 const PAN_STEP_PX = 80;
 const DRAG_FROM_PX = 5;
@@ -12,6 +11,7 @@ const clamp = (value, limit) => Math.max(-limit, Math.min(limit, value));
 /** A point at (x, y) from the centre of the fitted picture appears at (x * zoom + this.x, y * zoom + this.y). */
 export class Viewport {
   zoom = 1;
+  zoomMax = 1;
   x = 0;
   y = 0;
   #pointers = new Map();
@@ -41,7 +41,7 @@ export class Viewport {
   }
 
   #pointOf({ clientX, clientY }) {
-    const box = this.element.getBoundingClientRect();
+    const box = this.element.parentElement.getBoundingClientRect();
     return [clientX - box.left - box.width / 2, clientY - box.top - box.height / 2];
   }
 
@@ -75,8 +75,8 @@ export class Viewport {
 
   /** Zoom about a point, then shift; the picture never leaves the view. */
   #move(factor, [aboutX, aboutY] = [0, 0], [shiftX, shiftY] = [0, 0]) {
-    const zoom = Math.min(ZOOM_MAX, this.zoom * factor < 1.001 ? 1 : this.zoom * factor);
-    const { width, height } = this.element.getBoundingClientRect();
+    const zoom = Math.min(this.zoomMax, this.zoom * factor < 1.001 ? 1 : this.zoom * factor);
+    const { width, height } = this.element.parentElement.getBoundingClientRect();
     const ratio = zoom / this.zoom;
     this.x = clamp(aboutX + (this.x - aboutX) * ratio + shiftX, ((zoom - 1) * width) / 2);
     this.y = clamp(aboutY + (this.y - aboutY) * ratio + shiftY, ((zoom - 1) * height) / 2);

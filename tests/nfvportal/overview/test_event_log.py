@@ -60,7 +60,7 @@ def test_a_site_has_what_its_devices_told_and_its_alarms() -> None:
     event_make(type="wan.gateway.state", severity="info", subject="nice-gw", device_name="nice-gw")
     assert "Alarm for nice-fiber: It is down." in log(site="nice")
     assert "lyon-fiber failed" not in log(site="nice")
-    assert "lyon-fiber failed: lyon-gw noticed" in log(site="lyon")
+    assert "lyon-fiber failed: lyon-gw detected" in log(site="lyon")
     assert "lyon-fiber failed" in log(device="lyon-gw", kind="wan.link_failed", severity="alarm")
     assert "No events match" in log(device="nice-gw")
     assert "No site has this name." in log(site="nowhere")
