@@ -5,7 +5,7 @@ from typing import ClassVar
 from django import forms
 from django.urls import reverse
 
-from apps.chains.devices import ROLE_TITLES, devices_with_role
+from apps.chains.selectors.devices import ROLE_TITLES, devices_with_role
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE
 from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
 from nfvportal.inventory.models import DeviceKind

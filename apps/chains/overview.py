@@ -11,15 +11,15 @@ from django.template.defaultfilters import pluralize
 from django.urls import reverse
 from django.utils import timezone
 
-from apps.chains.devices import devices_with_role
 from apps.chains.events import ChainRow
-from apps.chains.manifest import MANIFEST
 from apps.chains.models import Chain, Deployment, LatencySample, NfType
 from apps.chains.selectors import chain_alarm_list, chain_list, chain_rows
+from apps.chains.selectors.devices import devices_with_role
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.accounts.access import AnyUser, Role, has_role
 from nfvportal.inventory.models import DeviceStatus, Site
 from nfvportal.plugins.overview import Cell, Chart, Metric, SearchHit, SiteSection, State, Tile
+from nfvportal.plugins.registry import registry
 
 CHART_WINDOW: Final = timedelta(minutes=5)
 CHART_STEP_S: Final = 5
@@ -81,7 +81,7 @@ def _state(live: Sequence[ChainRow]) -> tuple[State, str]:
     if not live:
         return "idle", "none live"
     kinds = chain_alarm_list().filter(closed_at=None).values_list("kind", flat=True)
-    if severities := [MANIFEST.alarms[kind].severity for kind in kinds]:
+    if severities := [registry().alarms[kind].severity for kind in kinds]:
         return (
             "down" if "critical" in severities else "degraded",
             f"{len(severities)} alarm{pluralize(severities)}",

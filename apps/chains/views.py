@@ -3,9 +3,9 @@
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
-from apps.chains.devices import ROLE_TITLES, chain_devices, devices_with_role
 from apps.chains.forms import ClassifierForm, ServerForm
 from apps.chains.selectors import chain_get, plan_data, plan_list, steering_list
+from apps.chains.selectors.devices import ROLE_TITLES, chain_devices, devices_with_role
 from apps.chains.services.baselines import baseline_pair
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE
 from nfvportal.accounts.access import Role, role_required

@@ -2,14 +2,15 @@
 
 from django.urls import path
 
-from apps.mptcp import list_views, views
+from apps.mptcp import views
+from apps.mptcp.views import lists
 
 urlpatterns = [
     path("", views.index, name="mptcp"),
-    path("connections/", list_views.history, name="mptcp-history"),
-    path("block-rules/", list_views.block_rules, name="mptcp-block-rules-page"),
-    path("captures/", list_views.captures, name="mptcp-captures-page"),
-    path("sites/", list_views.sites, name="mptcp-sites-page"),
+    path("connections/", lists.history, name="mptcp-history"),
+    path("block-rules/", lists.block_rules, name="mptcp-block-rules-page"),
+    path("captures/", lists.captures, name="mptcp-captures-page"),
+    path("sites/", lists.sites, name="mptcp-sites-page"),
     path("sensors/", views.sensors, name="mptcp-sensors-page"),
     path("sensors/add/", views.sensor_add, name="mptcp-sensor-add"),
     path("collectors/", views.collectors, name="mptcp-collectors-page"),

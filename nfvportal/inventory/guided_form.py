@@ -11,7 +11,7 @@ from django.shortcuts import render
 
 from nfvportal.inventory.enrolment import enrolment_open, join_line, portal_url
 from nfvportal.inventory.models import Device, DeviceKind, Site
-from nfvportal.inventory.services import Actor, entity_save
+from nfvportal.inventory.services import Actor, Entity, entity_save
 from nfvportal.lib.errors import InvalidInputError
 
 
@@ -81,18 +81,15 @@ def device_with_roles(
     if device is not None and device.site.name != site:
         raise InvalidInputError(field, f"The device {name} already exists at the site {device.site.name}.")
     if device is None:
-        place = Site.objects.filter(name=site).first() or Site(name=site)
-        if place.pk is None:
-            _save(place, "site", actor)
+        place = Site.objects.filter(name=site).first() or _save(Site(name=site), "site", actor)
         device = Device(name=name, site=place, kind=kind)
     device.roles = list(dict.fromkeys([*device.roles, *roles]))
-    _save(device, field, actor)
-    return device
+    return _save(device, field, actor)
 
 
-def _save(entity: Site | Device, field: str, actor: Actor) -> None:
+def _save(entity: Entity, field: str, actor: Actor) -> Entity:
     try:
-        entity_save(entity=entity, actor=actor)
+        return entity_save(entity=entity, actor=actor)
     except InvalidInputError as error:
         raise InvalidInputError(field, error.limit) from error
 

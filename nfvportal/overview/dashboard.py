@@ -97,5 +97,7 @@ def _summary(
         "up": "healthy",
         "unknown": "no data",
     }
-    state = next((state for state in statuses if state in states), "idle")
-    return Summary(state, statuses.get(state, "not set up"), " ".join(sentences))
+    for state, status in statuses.items():
+        if state in states:
+            return Summary(state, status, " ".join(sentences))
+    return Summary("idle", "not set up", " ".join(sentences))

@@ -6,8 +6,8 @@ import pytest
 from django.utils import timezone
 
 from apps.chains import overview
-from apps.chains.devices import chain_devices
 from apps.chains.models import LatencySample
+from apps.chains.selectors.devices import chain_devices
 from nfvportal.accounts.models import SiteLimit
 from nfvportal.alarms.services import alarm_report
 from nfvportal.inventory.desired_states import devices_mark

@@ -124,7 +124,7 @@ class ConnectionViewSet(ReadViewSet):
     @action(detail=True, pagination_class=None)
     def picture(self, request: Request, pk: str) -> Response:
         """Use `chart/` instead."""
-        return self.chart(request, pk)
+        return self.chart(request, pk)  # type: ignore[call-arg]  # the stubs lose the binding
 
     @extend_schema(responses=PathAdviceSerializer, filters=False)
     @action(detail=True, pagination_class=None)

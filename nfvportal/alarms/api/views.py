@@ -101,13 +101,13 @@ class AlarmViewSet(ReadViewSet):
     @action(detail=True, methods=["post"])
     def take(self, request: Request, pk: str) -> Response:
         """Use `POST alarms/{id}/acknowledge/` instead."""
-        return self.acknowledge(request, pk)
+        return self.acknowledge(request, pk)  # type: ignore[call-arg]  # the stubs lose the binding
 
     @extend_schema(request=None, responses=AlarmSerializer, deprecated=True)
     @action(detail=True, methods=["post"])
     def release(self, request: Request, pk: str) -> Response:
         """Use `POST alarms/{id}/unacknowledge/` instead."""
-        return self.unacknowledge(request, pk)
+        return self.unacknowledge(request, pk)  # type: ignore[call-arg]  # the stubs lose the binding
 
     @extend_schema(request=HandOverSerializer, responses=AlarmSerializer(many=True), deprecated=True)
     @action(detail=False, methods=["post"], url_path="hand-over", pagination_class=None)
