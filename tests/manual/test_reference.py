@@ -95,6 +95,6 @@ async def test_rest_examples_return_the_statuses_in_their_comments(tmp_path: Pat
         _, trace = await output_of(["sh", "-ec", script], environment)
         frames, _ = await output_of([sys.executable, "-c", program], environment)
     expected = re.findall(r"^# (\d{3})\b", script, re.MULTILINE)
-    assert len(expected) == script.count("curl ")
+    assert len(expected) == script.count("curl -s")
     assert re.findall(r"< HTTP/1.1 (\d{3})", trace) == expected
     assert frames.startswith("snapshot alarms")
