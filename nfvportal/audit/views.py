@@ -12,9 +12,8 @@ COLUMNS = (
     Column("User", "user", "actor"),
     Column("Action", "action", "action"),
     Column("Object", "object", "subject"),
-    Column("Before"),
-    Column("After"),
     Column("Address", "address", "address"),
+    Column("Values"),
 )
 
 
