@@ -137,7 +137,8 @@ class Command(BaseCommand):
         paths.state.mkdir(mode=0o700, parents=True, exist_ok=True)
         keys_ensure(paths)
         kept: dict[str, Any] = json.loads(paths.settings.read_text()) if paths.settings.exists() else {}
-        names = dict.fromkeys([name, *filter(None, kept.get("allowed_hosts", "").split(","))])
+        hosts = kept.get("allowed_hosts", "")
+        names = dict.fromkeys([name, *filter(None, hosts.split(",") if isinstance(hosts, str) else hosts)])
         content = {**PLACES, **kept, **places, "nfv_profile": "production", "allowed_hosts": ",".join(names)}
         if os.environ.get("NFV_APPS"):  # the services do not inherit this shell's environment
             content["nfv_apps"] = ",".join(registry().apps)
