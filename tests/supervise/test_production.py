@@ -268,7 +268,7 @@ def test_a_full_disk_is_told_on_every_page_and_costs_no_event(
         wait_until(is_refused, "a change is refused")
         for path in ("/", "/devices/", "/wan/", "/alarms/"):
             status, _, page = trip.browser.request("GET", path)
-            assert b"Make room there" in page, (path, status)
+            assert b"Free some disk space" in page, (path, status)
             assert status == 200, path
     fleet.check_events()
     fleet.wait_seen()
