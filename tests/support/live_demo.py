@@ -3,8 +3,6 @@
 from collections.abc import Callable
 from typing import Any
 
-from apps.chains.seeds import HYBRID, SEQUENTIAL
-
 Ask = Callable[[str], list[tuple[Any, ...]]]
 RECENTLY = "now() - interval '6 seconds'"
 # TABLE: app -> a query that is true while it works on live traffic.
@@ -40,6 +38,11 @@ def alarms_opened(ask: Ask) -> list[str]:
 
 def median_latencies_us(ask: Ask, seconds: int) -> tuple[float, float]:
     """Return the median latency of the hybrid chain and of its baseline over the last seconds."""
+    from apps.chains.seeds import (
+        HYBRID,
+        SEQUENTIAL,
+    )  # needs Django, which the screenshot script does not load
+
     query = f"""
         SELECT c.name, percentile_cont(0.5) WITHIN GROUP (ORDER BY latency_us_p50)
         FROM chains_latencysample s JOIN chains_chain c ON c.id = s.chain_id
