@@ -31,7 +31,7 @@ def tile() -> Tile:
     reporting = Observer.objects.filter(told_at__gte=now - REPORTS_WITHIN).values("device")
     devices = sampling_devices().aggregate(total=Count("pk"), up=Count("pk", filter=Q(pk__in=reporting)))
     if not devices["total"]:
-        return Tile("idle", "No sensors")
+        return Tile("idle", "no sensors")
     active = Connection.objects.filter(capture=None, state=ConnectionState.ACTIVE).aggregate(
         total=Count("pk"), multipath=Count("pk", filter=Q(subflow_count__gt=1))
     )
@@ -52,7 +52,7 @@ def _status(missing_count: int, alarm_count: int) -> tuple[State, str]:
         return "degraded", f"{missing_count:,} not reporting"
     if alarm_count:
         return "degraded", f"{alarm_count:,} alarm{'' if alarm_count == 1 else 's'}"
-    return "up", "Sampling"
+    return "up", "sampling"
 
 
 def _connections_chart(now_s: float) -> Chart:
