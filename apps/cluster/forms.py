@@ -6,13 +6,14 @@ from typing import Any, ClassVar, Final
 from django import forms
 from django.urls import reverse
 
+from apps.cluster.agent.relay import PORT as RELAY_PORT
 from apps.cluster.mapping import SWITCH_ROLE, missing_links
 from apps.cluster.models import Cluster
 from apps.cluster.services.clusters import EDITABLE, SECRETS, cluster_check, cluster_save
 from apps.cluster.specs import ROLE, probe_port
 from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
 from nfvportal.inventory.models import MAX_RATE_BPS, Device, DeviceKind, Interface, Link, LinkKind
-from nfvportal.inventory.services import entity_save
+from nfvportal.inventory.services import Actor, entity_save
 from nfvportal.inventory.table_admin import WordsField
 from nfvportal.lib.errors import InvalidInputError
 
@@ -91,12 +92,13 @@ class ClusterAddForm(ClusterForm, GuidedForm):
     site = site_field(required=False)
     hosts = forms.CharField(label="Member hosts", required=False, max_length=2000, help_text=HOSTS_HELP)
 
-    def add(self, actor: Any) -> Added:
+    def add(self, actor: Actor) -> Added:
         """Add the cluster and the devices."""
         cluster = cluster_save(cluster=self.instance, secrets=self.secrets(), actor=actor)
         devices = _devices_add(self.cleaned_data, actor)
         notes = [
-            f"Allow UDP port {probe_port(cluster)} between the members. Blocked probes look like a partition.",
+            f"Before enrolling, allow UDP ports {probe_port(cluster)} (probes) and {RELAY_PORT} (relays) between the "
+            "members. Blocked probes look like a partition.",
             "Check that each member shows its agent on the cluster's page.",
         ]
         url = reverse("cluster_one", args=[cluster.pk])
@@ -119,7 +121,7 @@ class DevicesForm(GuidedForm):
         required=False, max_length=7000, help_text="A device name for each Linux router between the members."
     )
 
-    def add(self, actor: Any) -> Added:
+    def add(self, actor: Actor) -> Added:
         """Add the devices."""
         devices = _devices_add(self.cleaned_data, actor)
         if not devices:
@@ -152,7 +154,7 @@ class LinksForm(GuidedForm):
         self._ends = {f"{a.pk}-{b.pk}": (a, b) for a, b in missing_links()}
         field = self.fields["links"]
         assert isinstance(field, forms.MultipleChoiceField)
-        field.choices = [(key, f"{a} to {b}") for key, (a, b) in self._ends.items()]
+        field.choices = [(key, f"{a} and {b}") for key, (a, b) in self._ends.items()]
         field.initial = [*self._ends]
         field.help_text = (
             "Clear any link that must not carry cluster traffic, such as a management network."
@@ -160,7 +162,7 @@ class LinksForm(GuidedForm):
             else "No new link was detected. Enrol the switches first."
         )
 
-    def add(self, actor: Any) -> Added:
+    def add(self, actor: Actor) -> Added:
         """Add the chosen links."""
         capacity_bps = round(self.cleaned_data["capacity_mbps"] * 1e6)
         for key in dict.fromkeys(self.cleaned_data["links"]):
@@ -183,7 +185,7 @@ def _names(text: str) -> list[str]:
     return text.replace(",", " ").split()
 
 
-def _devices_add(fields: Mapping[str, Any], actor: Any) -> list[Device]:
+def _devices_add(fields: Mapping[str, Any], actor: Actor) -> list[Device]:
     """Give the named devices their roles; those that do not exist are created."""
     named = [(field, name) for field in DEVICE_FIELDS for name in _names(fields.get(field, ""))]
     if named and not fields["site"]:

@@ -21,7 +21,7 @@ def test_one_form_adds_the_cluster_and_its_hosts() -> None:
     assert access_of(cluster).password == "s3cret"
     assert [*Device.objects.values_list("name", "roles")] == [(name, ["cluster.member"]) for name in "ab"]
     assert re.findall(r'data-enrolment="(\w+)">curl', page) == ["a", "b"]
-    assert f"UDP port {4800 + cluster.pk % 200}" in page
+    assert f"UDP ports {4800 + cluster.pk % 200}" in page
 
 
 @pytest.mark.parametrize(

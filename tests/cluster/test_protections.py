@@ -1,5 +1,6 @@
 """*Protect* and its undo, from an inventory like the lab's to what each switch shall do."""
 
+import re
 from datetime import timedelta
 from typing import Any
 
@@ -59,6 +60,7 @@ def test_the_page_previews_applies_tells_of_an_old_plan_and_undoes(cluster: Clus
     client, url = session_client("operator"), f"/cluster/{cluster.pk}/protection/"
     page = client.get(url, {"failures": 1}).content.decode()
     assert "After any single link failure, members stay connected if a physical path remains" in page
+    assert re.search(r"Single links: [1-9] with static shortest paths, 0 with the planned routes", page)
     assert client.post(url, {"failures": 2, "extra_ms": ""}).status_code == 302
     assert "installed on 0 of 6 switches" in client.get("/cluster/").content.decode()
     ClusterMember.objects.get(name="ctl-5").delete()

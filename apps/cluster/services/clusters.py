@@ -36,7 +36,7 @@ ENDPOINTS_MAX: Final = 20
 Actor = AbstractBaseUser | AnonymousUser
 
 
-def cluster_save(*, cluster: Cluster, secrets: Mapping[str, str], actor: Actor) -> Cluster:
+def cluster_save(*, cluster: Cluster, secrets: Mapping[str, str], actor: Actor | str | None) -> Cluster:
     """Create or change a cluster.
 
     Args:

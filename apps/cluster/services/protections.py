@@ -1,5 +1,6 @@
 """Protection of a cluster: routes between its members that survive failures, previewed, applied and taken back."""
 
+from collections import Counter
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
@@ -41,6 +42,12 @@ class Plan:
     says: str
     cuts_now: tuple[HarmfulCut, ...]
     cuts_then: tuple[HarmfulCut, ...]
+
+    @property
+    def cut_counts(self) -> list[tuple[int, int, int]]:
+        """For one and two failed links: that number, and how many such cuts are harmful now and with the plan."""
+        now, then = (Counter(len(cut.links) for cut in cuts) for cuts in (self.cuts_now, self.cuts_then))
+        return [(size, now[size], then[size]) for size in (1, 2)]
 
     @property
     def route_counts(self) -> dict[str, int]:
