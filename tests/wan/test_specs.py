@@ -213,7 +213,7 @@ def test_host_that_cannot_be_seated_is_told_why_and_the_others_go_on(
 ) -> None:
     Device.objects.filter(name=name).update(roles=["wan.host"])
     Interface.objects.filter(device__name=name).update(addresses=addresses)
-    if "small" in words:
+    if "does not fit" in words:
         VirtualSubnet.objects.filter(index=3).update(prefix="10.1.3.0/26")
     with pytest.raises(InvalidInputError, match=words):
         host_spec(_device(name))
