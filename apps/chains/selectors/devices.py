@@ -73,5 +73,5 @@ def _readiness(
         )
         return "down", "no fabric", detail
     if answer is None or answer.word == AnswerWord.WAITING:
-        return "running", "configuring", "The first start takes about a minute."
+        return "running", "configuring", "The first start takes up to a minute."
     return ("up", "ready", "") if answer.is_applied else ("down", "failed", answer.reason)

@@ -42,7 +42,7 @@ function rowOf(type) {
   return make("tr", { "data-type": type.slug },
     make("th", { scope: "row" }, make("div", null, type.title), make("code", { class: "small soft" }, type.slug), type.is_builtin ? "" : make("div", null, make("span", { class: "tag" }, "custom"))),
     make("td", null, type.can_run ? stateChip("ok", "runs") : stateChip("idle", "model only")),
-    small(type.description || "–", type.provenance ? make("div", { class: "soft" }, `Profile: ${type.provenance}`) : ""),
+    small(type.description || "–", type.provenance ? make("div", { class: "soft" }, `Source: ${type.provenance}`) : ""),
     small(fieldWords(profile.reads)), small(fieldWords(profile.writes)), small(dropsOf(profile)), small(propertiesOf(profile)),
     make("td", { class: "figure" }, duration(service.mean_us), make("div", { class: "small soft" }, `SCV ${service.scv}${service.is_waiting ? ", waits" : ""}`)),
     make("td", null, actions(type)));
