@@ -229,6 +229,8 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/sites/": READ,
     "/sites/{pk}/": READ,
     "/search/": READ,
+    "/manual/": READ,
+    "/manual/{path}": READ,
     "/devices/": READ,
     "/devices/{device_id}/": READ,
     "/devices/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
@@ -319,7 +321,7 @@ BY_SITE = {
     ),
     *(f"GET {path}" for path in ("/tokens/", "/password/", "/alarms/", "/devices/", "/devices/{device_id}/")),
     "GET /health/kernel-builds/",
-    *("GET /sites/", "GET /sites/{pk}/", "GET /search/"),
+    *("GET /sites/", "GET /sites/{pk}/", "GET /search/", "GET /manual/", "GET /manual/{path}"),
     *("POST /tokens/", "POST /password/", "POST /tokens/{token_id}/revoke/"),
     *(f"GET /wan/{path}" for path in ("", "report/", "pairs/", "pairs/{name}/", "hosts/{name}/")),
 }
