@@ -31,7 +31,7 @@ FIRST = TwinSpec(200, (("lan0", "10.1.1.1/24"), ("lan0", "10.1.2.1/24"), ("lan0"
 def test_a_gateway_shares_its_addresses_only_when_that_is_safe_and_gets_them_back(tmp_path: Path) -> None:
     add_lan()
     twin = Twin(tmp_path)
-    with pytest.raises(InvalidInputError, match="own on lan0"):
+    with pytest.raises(InvalidInputError, match="own address on lan0"):
         twin.follow(FIRST)
     assert (twin.is_active, twin.public_key) == (True, ""), "it works on alone, and lets no second one begin"
     ip("address add 10.1.1.2/24 dev lan0")
@@ -48,7 +48,7 @@ def test_a_gateway_shares_its_addresses_only_when_that_is_safe_and_gets_them_bac
         assert (tmp_path / "keepalived.pid").read_text() == process
         os.kill(int(process), signal.SIGTERM)
         wait_until(lambda: not (tmp_path / "keepalived.pid").exists(), "all is as after a power cut")
-        with pytest.raises(InvalidInputError, match="own on late0"):
+        with pytest.raises(InvalidInputError, match="own address on late0"):
             Twin(tmp_path).follow(replace(FIRST, addresses=(*FIRST.addresses, ("late0", "192.0.2.1/24"))))
         wait_until(lambda: set(FIRST.addresses) <= held_addresses(), "the site has its gateway all the same")
     finally:
