@@ -67,7 +67,7 @@ class Lived:
 
 def cellular_rows(options: BenchOptions) -> list[Row]:
     """Return goodput and a call's gaps beside doing nothing, false alarms, and how cuts are found, both ways."""
-    folder = Path(os.environ.get("TRACES") or ROOT.parent / "shared" / "traces").resolve()
+    folder = Path(os.environ.get("TRACES") or ROOT / "var" / "traces").resolve()
     recordings = [folder / name for name in names_of(folder)] if folder.is_dir() else []
     if len(recordings) < len(PHONES):
         return [Row("cellular: not measured", None, "", goal=0.0, detail={"reason": "no recordings found"})]

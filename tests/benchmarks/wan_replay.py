@@ -3,7 +3,7 @@
 Each recorded link stands beside a steady one, idle and half loaded, and either direction carries the traffic once. The
 same detectors and the same planner as on devices decide; ``wan_replay_outcome.py`` says what follows. Recordings are
 files ``NAME.up`` and ``NAME.down`` of the Mahimahi emulator in the folder that ``TRACES`` names, else in
-``../shared/traces``. Links of other kinds (``MADE_UP``) keep the rules from being fitted to the recordings.
+``var/traces``. Links of other kinds (``MADE_UP``) keep the rules from being fitted to the recordings.
 """
 
 import os
@@ -52,7 +52,7 @@ MADE_UP = {
 
 def replay_rows(options: BenchOptions) -> list[Row]:
     """Return the figures of all recordings, and of links of other kinds."""
-    folder = Path(os.environ.get("TRACES") or ROOT.parent / "shared" / "traces")
+    folder = Path(os.environ.get("TRACES") or ROOT / "var" / "traces")
     duration_ms = 60_000 * (2 if options.quick else MINUTES)
     rng = np.random.default_rng(options.seed)
     recordings = {name: _recording(folder, name, duration_ms) for name in names_of(folder)}
