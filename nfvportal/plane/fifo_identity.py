@@ -20,7 +20,7 @@ packets may: whichever of them passes, the same bytes go on in the same place.
 
 Packets have running numbers. Fingerprints lie where who calls has them, until their packets are settled.
 
-Source: the brief's "FIFO order + fingerprint of fields it does not write". Deviation: markers.
+Matching is by FIFO order and a fingerprint of the fields that the NF does not write; markers reveal drops.
 """
 
 import struct
