@@ -30,7 +30,7 @@ export function showPicture(holder, legend, figure, side) {
     return { ...trace, x: trace.x.map(local), line: { color: colour, width: 1.5, dash: dashOf(index) }, marker: { color: colour, size: 6, symbol: markOf(index) }, hoverlabel: { namelength: -1 } };
   });
   const layout = baseLayout();
-  Object.assign(layout.xaxis, { type: "date", nticks: 6, tickangle: 0, showgrid: false });
+  Object.assign(layout.xaxis, { type: "date", nticks: innerWidth < 640 ? 3 : 6, tickangle: 0, showgrid: false });
   Object.assign(layout.yaxis, { title: figure.layout.yaxis.title, rangemode: "normal" });
   layout.hovermode = "closest";
   const paint = () => draw(holder, traces, layout);
