@@ -33,6 +33,10 @@ function switchTheme() {
   dispatchEvent(new CustomEvent("themechange", { detail: theme }));
 }
 
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
+  dispatchEvent(new CustomEvent("themechange", { detail: isDark() ? "dark" : "light" }));
+});
+
 function toggleNav(button) {
   const nav = find("#page-nav");
   const open = !nav.hasAttribute("data-open");

@@ -269,7 +269,6 @@ function start() {
   for (const event of ["livechange", "chainbusy", "chaindraft"]) addEventListener(event, () => (event === "livechange" ? show() : showOperations()));
   addEventListener("themechange", redraw);
   addEventListener("tabshown", redraw);
-  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", redraw);
 }
 
 start();

@@ -140,4 +140,3 @@ setInterval(tick, 1000);
 addEventListener("livechange", tick);
 addEventListener("themechange", redraw);
 addEventListener("tabshown", redraw);
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", redraw);

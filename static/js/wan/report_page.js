@@ -121,6 +121,5 @@ month.addEventListener("change", () => {
 });
 addEventListener("load", paint);
 addEventListener("themechange", paint);
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", paint);
 load();
 openLive(() => {});
