@@ -122,7 +122,7 @@ def address(pair: SitePair) -> Address:
             path.replace("{token_id}", str(_own_token(client)))
             .replace("{name}", name)
             .replace("{slug}", "monitor")
-            .replace("{path}", "tour.md")
+            .replace("{path}", "users.md")
             .replace("{link}", name)
             .replace("{device}", "gw-a")
         )
