@@ -50,7 +50,7 @@ run_all() {
     patient=$!
     background="$background $patient"
     step machine $BIN/python -m pytest -m machine
-    step busy $BIN/python -m pytest -m busy $PARALLEL 4
+    step busy $BIN/python -m pytest -m busy $PARALLEL 3
     collect patient $patient
 }
 

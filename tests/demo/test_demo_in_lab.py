@@ -41,25 +41,14 @@ def test_demo_starts_with_a_hybrid_chain_and_without_an_alarm(portal: WholePorta
     assert alarms_opened(portal.ask) == []
 
 
-def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
-    assert 0 < chains_pps(portal.ask) < HEAVY_PPS
-    assert 0 < wan_bps(portal.ask) < HEAVY_BPS
-    trip = RoundTrip(portal.url, portal.password)
-    trip.login()
-    with trip.browser.live() as stream:
-        stream.send(json.dumps({"subscribe": ["wan_pair:branch-hq", "chain:inspection"]}))
-        wait_until(lambda: wan_bps(portal.ask) > HEAVY_BPS, "the WAN is loaded", every_s=0.5)
-        wait_until(lambda: chains_pps(portal.ask) > HEAVY_PPS, "the chains are loaded", every_s=0.5)
-
-
 NEW_TOKEN = """
 from nfvportal.accounts.services import api_token_create
 print(api_token_create(user=User.objects.get(username="admin"), name="tour", days=1, can_write=True)[1])
 """
 # A fragment of each of the tour's commands, in order, and a query that becomes true once it has had its effect.
 TOUR = {
-    "fiber blackhole": "SELECT count(*) > 0 FROM wan_failover",
-    "etcd3-ring3 blackhole": "SELECT count(*) > 0 FROM alarms_alarm WHERE kind LIKE 'cluster.%'",
+    "fiber blackhole": "SELECT count(*) > 0 FROM wan_failoverevent",
+    "etcd3-ring3 blackhole": "SELECT count(*) > 0 FROM alarms_alarm WHERE words LIKE '%etcd-3%'",
     "clear etcd3-ring3": LIVE["cluster"],
     "/api/v1/": "SELECT last_used_at IS NOT NULL FROM accounts_apitoken",
 }
@@ -82,3 +71,16 @@ def test_the_commands_of_the_tour(portal: WholePortal) -> None:
         )
         assert done.returncode == 0, script + done.stderr
         wait_until(lambda effect=effect: portal.ask(effect) == [(True,)], fragment, every_s=0.5)
+
+
+def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
+    trip = RoundTrip(portal.url, portal.password)
+    trip.login()
+    # The tour has just requested full traffic.
+    trip.browser.request("POST", "/api/v1/lab/traffic/", b'{"duration_s": 0}', "application/json")
+    wait_until(lambda: 0 < chains_pps(portal.ask) < HEAVY_PPS, "the chains are quiet", every_s=0.5)
+    wait_until(lambda: 0 < wan_bps(portal.ask) < HEAVY_BPS, "the WAN is quiet", every_s=0.5)
+    with trip.browser.live() as stream:
+        stream.send(json.dumps({"subscribe": ["wan_pair:branch-hq", "chain:inspection"]}))
+        wait_until(lambda: wan_bps(portal.ask) > HEAVY_BPS, "the WAN is loaded", every_s=0.5)
+        wait_until(lambda: chains_pps(portal.ask) > HEAVY_PPS, "the chains are loaded", every_s=0.5)

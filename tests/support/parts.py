@@ -8,9 +8,10 @@ import re
 PARTS = ("machine", "busy", "patient")
 QUICK = "quick"
 
-# "machine": timed traffic, or gateways that fail over after 30 ms without CPU time, or the whole demo, which
-# needs most of two cores. These run one at a time.
+# "machine": timed traffic, or a portal with a lab or a fleet of agents. Such a portal uses CPU time for as long as it
+# runs, so sharing the cores with other tests multiplies its cost. These run one at a time.
 MACHINE = (
+    "tests/browser/in_lab/",
     "tests/chains/live/",
     "tests/crash/",
     "tests/demo/",
@@ -21,6 +22,7 @@ MACHINE = (
     "tests/mptcp/test_in_lab.py",
     "tests/package/",
     "tests/sites/",
+    "tests/supervise/test_production.py",
     "tests/wan/agent/test_failover_in_lab.py",
 )
 # "busy": browsers, agents, portals and child processes. The product's own timeouts apply to them, so they must not
@@ -71,9 +73,8 @@ NOT_QUICK = (
     "tests/wan/test_live.py",
 )
 
-# One portal serves all tests of a folder here. The top folder is split in two, or it alone would set the run's length.
+# One portal serves all tests of a folder here.
 BROWSER = "tests/browser/"
-BROWSER_SECOND_HALF = (f"{BROWSER}test_chains", f"{BROWSER}test_cluster")
 # The longest tests, and timed tests that can run while the JIT kernels still compile.
 FIRST = (
     BROWSER,
@@ -105,8 +106,6 @@ def marks_of(name: str) -> set[str]:
 def scope_of(test_id: str) -> str:
     """Return the name of the group that one worker runs as a whole."""
     file = test_id.partition("::")[0]
-    if file.startswith(BROWSER_SECOND_HALF):
-        return BROWSER_SECOND_HALF[0]
     if file.startswith(BROWSER):
         return file.rpartition("/")[0]
     return file if WHOLE_FILES.search(file) else test_id
