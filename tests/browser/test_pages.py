@@ -14,6 +14,7 @@ CONTRAST = (Path(__file__).parent / "contrast.js").read_text()
 LIVE_PAGES = {
     "/": "Overview",
     "/alarms/": "Alarms",
+    "/sites/": "Sites",
     "/devices/": "Devices",
     "/wan/": "WAN",
     "/chains/": "Chains",
@@ -24,12 +25,13 @@ LIVE_PAGES = {
 PAGES = {
     **LIVE_PAGES,
     "/tokens/": "API tokens",
-    "/alarms/silences/": "Maintenance",
+    "/alarms/silences/": "Maintenance windows",
     "/audit/": "Audit log",
     "/wan/report/": "WAN report",
     "/wan/gateways/gw-a/": "Gateways of Branch office",
     "/mptcp/upload/": "Upload a capture",
     "/mptcp/accuracy/": "Accuracy",
+    "/manual/tour.md": "Tour of the demo",
 }
 LOOKS = [("light", 1400), ("dark", 1400), ("dark", 360), ("light", 360)]
 

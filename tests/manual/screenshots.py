@@ -16,7 +16,7 @@ from tests.support.whole_portal import WholePortal, whole_portal
 # File name -> the page, and the height of the picture in pixels.
 SCREENSHOTS = {"overview": ("/", 800), "wan": ("/wan/", 900), "chain": ("/chains/inspection/", 860)}
 WIDTH = 1360
-HISTORY_S = 60  # charts need something to show
+HISTORY_S = 40  # charts need something to show
 
 
 def traffic_run(portal: WholePortal) -> None:
