@@ -149,7 +149,7 @@ def test_waiting_network_functions_use_no_core() -> None:
         ({"rate_pps": 10_000.0}, [Server("a", 0.5)], "capacity", "needs 1.00 cores"),
         ({}, [], "capacity", "No chain server"),
         ({"rate_pps": 10_000.0}, [Server("a", 8, 10e6)], "link", "57.9 Mbit/s"),
-        ({"slo_p99_us": 50.0}, [Server("a", 8)], "slo", "within 0.050 ms"),
+        ({"slo_p99_us": 50.0}, [Server("a", 8)], "slo", "target of test is 0.050 ms"),
     ],
 )
 def test_infeasible_says_why(change: dict[str, float], servers: list[Server], kind: str, says: str) -> None:

@@ -576,7 +576,7 @@ def test_an_address_id_with_two_addresses_raises_an_alarm() -> None:
     alarms = [change for change in changes if change.kind is ChangeKind.ALARM]
     assert [change.alarm for change in alarms] == [AlarmKind.DUPLICATE_ADD_ADDR]
     assert "address ID 2" in alarms[0].words
-    assert "10.66.0.1 beside 10.9.0.2" in alarms[0].words, "an operator needs both addresses"
+    assert "10.66.0.1, in addition to 10.9.0.2" in alarms[0].words, "an operator needs both addresses"
 
 
 def test_an_address_with_two_ids_raises_an_alarm() -> None:
