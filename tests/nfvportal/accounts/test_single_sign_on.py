@@ -158,6 +158,7 @@ def test_without_a_provider_there_is_none(settings: Any) -> None:
 
 
 def _code(secret: str, step: int = 0) -> str:
+    """The code of this period or the next. That of the previous one could expire before it is checked."""
     return format_hotp_value(hotp_value(secret, list(yield_hotp_counters_from_time())[1 + step]))
 
 
@@ -177,7 +178,7 @@ def secret(django_capture_on_commit_callbacks: Any) -> str:
     assert found
     assert client.post(activate, {"code": "000000"}).status_code == 200
     with django_capture_on_commit_callbacks(execute=True):
-        assert client.post(activate, {"code": _code(found[1], -1)}).status_code == 302
+        assert client.post(activate, {"code": _code(found[1])}).status_code == 302
     return found[1]
 
 
@@ -188,7 +189,7 @@ def test_password_alone_opens_no_door_any_more(secret: str, door: str) -> None:
     assert answer.headers["Location"] == "/second-factor/authenticate/"
     assert client.get("/jobs/").status_code == 302
     assert client.post("/second-factor/authenticate/", {"code": "000000"}).status_code == 200
-    answer = client.post("/second-factor/authenticate/", {"code": _code(secret)})
+    answer = client.post("/second-factor/authenticate/", {"code": _code(secret, 1)})
     assert answer.headers["Location"] == "/jobs/"
     assert client.get("/jobs/").status_code == 200
 
