@@ -125,12 +125,23 @@ def _ladder(snapshot: Snapshot, findings: list[Finding], over: Mapping[Pair, str
         yield Repair(RepairKind.WAIT, "The cluster is expected to recover within seconds.")
         return
     leader = leader_of(snapshot, predict(snapshot))
+    if leader is not None:
+        snapshot = _without_write_errors_of_cuts(snapshot, leader)
     if leader is not None and (heir := _heir(snapshot, leader)):
         after = sentence(led := led_by(snapshot, heir), diagnose(led))
         says = f"Transfer leadership from {leader} to {heir}; writes pause for less than a second. {EXPECTED}{after}"
         yield Repair(RepairKind.MOVE_LEADER, says, heir)
     if pairs := {frozenset(pair) for finding in findings for pair in finding.pairs}:
         yield from _ways_around(snapshot, leader, pairs, over)
+
+
+def _without_write_errors_of_cuts(snapshot: Snapshot, leader: str) -> Snapshot:
+    """Drop the write errors of members that are cut off from the leader: they end when the member is reconnected."""
+    members = tuple(
+        replace(member, refuses="") if is_linked(snapshot, leader, member.name) is False else member
+        for member in snapshot.members
+    )
+    return replace(snapshot, members=members)
 
 
 def _settings(kinds: Collection[FindingKind], variant: Variant) -> Iterator[Repair]:

@@ -23,6 +23,14 @@ def test_nothing_is_offered_where_nothing_is_wrong() -> None:
     assert repairs(cluster()) == ()
 
 
+def test_a_write_error_caused_by_the_cut_is_not_expected_after_the_repair() -> None:
+    world = cluster(cut=[("m1", "m2")])
+    members = tuple(
+        replace(each, refuses="timed out") if each.name == "m2" else each for each in world.members
+    )
+    assert repairs(replace(world, members=members)) == repairs(world)
+
+
 def test_one_pair_is_cut_and_a_third_member_can_lead_all() -> None:
     move, protect, mend = repairs(cluster(cut=[("m1", "m2")]))
     assert (move.kind, move.leader, mend.kind) == (RepairKind.MOVE_LEADER, "m3", RepairKind.MEND_PATHS)
