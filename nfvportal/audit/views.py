@@ -1,12 +1,17 @@
 """The page of the audit log, for administrators."""
 
+from contextlib import suppress
+
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from nfvportal.accounts.access import Role, role_required
 from nfvportal.audit.selectors import audit_data, audit_list
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.rest.strict import BIGGEST_KEY, whole_number
 
+FILTERS = ("actor", "action", "subject")
 COLUMNS = (
     Column("Time", "time", "id"),
     Column("User", "user", "actor"),
@@ -24,10 +29,13 @@ def _choice(title: str, field: str) -> Choice:
 
 @role_required(Role.ADMIN)
 def index(request: HttpRequest) -> HttpResponse:
-    """List the entries, newest first; ``?subject=`` limits them to one object."""
+    """List the entries, newest first; ``FILTERS`` and the deprecated ``?before=ID`` narrow the list."""
+    rows = audit_list(**{name: request.GET.get(name, "")[:200].replace("\x00", "") for name in FILTERS})
+    with suppress(InvalidInputError):
+        rows = rows.filter(id__lt=whole_number(request.GET.get("before", ""), "before", 1, BIGGEST_KEY))
     listing = listing_of(
         request,
-        audit_list(subject=request.GET.get("subject", "").replace("\x00", "")),
+        rows,
         COLUMNS,
         find_in=("actor", "action", "subject", "address"),
         choices=(_choice("User", "actor"), _choice("Action", "action")),

@@ -10,7 +10,7 @@
 groups:
   - name: nfvportal
     rules:
-      - alert: PortalDown
+      - alert: PortalAway
         expr: up{job="nfvportal"} == 0
         for: 2m
         labels: {severity: critical}
@@ -42,7 +42,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.link }} of {{ $labels.site }} is at {{ $value | humanizePercentage }} of its capacity."
-      - alert: NotificationsPending
+      - alert: AlarmsReachNobody
         expr: max(nfvportal_notices_waiting) > 0
         for: 10m
         labels: {severity: warning}

@@ -134,6 +134,18 @@ def test_page_walks_back_and_bears_odd_filters() -> None:
         assert client.get(f"/audit/?{query}").status_code == 200
 
 
+def test_page_keeps_the_query_parameters_of_earlier_releases() -> None:
+    for subject in ("old", "new"):
+        _entry(subject=subject)
+    client = session_client("admin")
+
+    def subjects(query: str) -> list[str]:
+        return [entry["subject"] for entry in client.get(f"/audit/?{query}").context["entries"]]
+
+    assert subjects(f"actor=ann&before={AuditEntry.objects.get(subject='new').pk}") == ["old"]
+    assert subjects("actor=unknown") == []
+
+
 def test_page_escapes_what_people_wrote() -> None:
     _entry(subject="<script>alert(1)</script>", after={"note": "<img src=x>"})
     text = session_client("admin").get("/audit/").content.decode()

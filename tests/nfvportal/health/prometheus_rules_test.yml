@@ -34,12 +34,12 @@ tests:
           - exp_labels: {severity: warning, site: trier, link: trier-lte}
             exp_annotations: {summary: "trier-lte of trier is at 95% of its capacity."}
       - eval_time: 17m
-        alertname: NotificationsPending
+        alertname: AlarmsReachNobody
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {summary: "2 notifications have been waiting for ten minutes."}
       - eval_time: 19m
-        alertname: PortalDown
+        alertname: PortalAway
         exp_alerts:
           - exp_labels: {severity: critical, job: nfvportal}
             exp_annotations:
