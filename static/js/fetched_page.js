@@ -63,7 +63,7 @@ async function fetchPage() {
   const startedMs = performance.now();
   const address = location.pathname + location.search;
   const answer = await fetch(address).catch(() => null); // away: the live stream says so, and asks when it is back
-  if (address !== location.pathname + location.search) return undefined; // whoever went on has asked again
+  if (address !== location.pathname + location.search) return undefined; // a newer request is under way
   if (answer?.status === 404 || answer?.redirected) return location.reload();
   if (answer?.ok) {
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
