@@ -134,16 +134,14 @@ def join_script(request: HttpRequest, code: str) -> HttpResponse:
     if device is None:
         words = "This enrolment command is expired, used or revoked. Generate a new one in the portal."
         return HttpResponse(f"echo '{words}' >&2; exit 1\n", content_type="text/x-shellscript")
+    roles = [SPECS[role] for role in device.roles if role in SPECS]
     shown = {
         "device": device.name,
         "portal": portal_url(request),
         "code": code,
         "sha256": agent_sha256(),
-        "python_packages": {
-            module: package
-            for role in SPECS.keys() & device.roles
-            for module, package in SPECS[role].python_packages.items()
-        },
+        "python_packages": dict(item for role in roles for item in role.python_packages.items()),
+        "pypi_packages": dict(item for role in roles for item in role.pypi_packages.items()),
     }
     return render(request, "inventory/join.sh", shown, content_type="text/x-shellscript")
 

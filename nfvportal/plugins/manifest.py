@@ -40,6 +40,8 @@ class AgentRole:
         description: what the role does, as Markdown for the manual.
         requires: what the device needs for it, as Markdown for the manual.
         python_packages: Python module -> the Debian package that enrolment installs if the module is missing.
+        pypi_packages: distribution -> its lowest version, such as ``0.61``. If one is missing or older, enrolment gives
+            the agent a virtual environment and installs them there. ``python_packages`` is then the fallback.
     """
 
     implementation: str
@@ -53,6 +55,7 @@ class AgentRole:
     description: str = ""
     requires: str = ""
     python_packages: Mapping[str, str] = field(default_factory=dict)
+    pypi_packages: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,7 +56,9 @@ class PlaneRole:
             TimeoutError: it did not answer.
         """
         if find_spec("numba") is None:
-            raise InvalidInputError("", "numba is not installed on this device: install python3-numba")
+            raise InvalidInputError(
+                "", "numba is not installed on this device: run a new enrolment command on it"
+            )
         await self._use_local_fabric(local_fabric_of(spec))
         if self._keeper is None:
             self._keeper = asyncio.create_task(self._keep(), name=f"chains {self._kind}")
