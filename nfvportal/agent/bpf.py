@@ -15,10 +15,10 @@ _CALL_NUMBERS: Final = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le"
 _MAP_CREATE, _LOOKUP, _UPDATE, _DELETE, _NEXT_KEY, _PROGRAM_LOAD = range(6)
 _PROGRAM_BY_ID, _MAP_BY_ID, _INFO, _LINK_CREATE = 13, 14, 15, 28
 _TYPE_HASH, _NO_PREALLOCATION = 1, 1
-_TYPE_ARRAY, _SHARED = 2, 1 << 10
+_TYPE_ARRAY, _TYPE_PER_CPU_ARRAY, _SHARED = 2, 6, 1 << 10
 TYPE_SOCKET_FILTER: Final = 1
 TYPE_CLASSIFIER: Final = 3
-_EGRESS: Final = 47
+_INGRESS, _EGRESS, _BEFORE_OTHERS = 46, 47, 1 << 3
 _INSTRUCTION: Final = struct.Struct("=BBhi")
 _LOG_BYTES: Final = 1 << 16
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -105,15 +105,21 @@ class BpfMap:
         os.close(self.descriptor)
 
 
-def shared_memory(name: str, size_bytes: int) -> tuple[int, mmap.mmap]:
-    """Return the descriptor of a map with one value, and that value: programs and this process both write to it.
+def shared_memory(name: str, size_bytes: int, count: int = 1) -> tuple[int, mmap.mmap]:
+    """Return the descriptor of an array map, and its values: programs and this process both write to them.
 
     Raises:
         OSError: the kernel refused.
     """
-    attributes = struct.pack("=IIIIIII16s", _TYPE_ARRAY, 4, size_bytes, 1, _SHARED, 0, 0, name.encode())
+    attributes = struct.pack("=IIIIIII16s", _TYPE_ARRAY, 4, size_bytes, count, _SHARED, 0, 0, name.encode())
     descriptor = _call(_MAP_CREATE, attributes)
-    return descriptor, mmap.mmap(descriptor, mmap.PAGESIZE)
+    return descriptor, mmap.mmap(descriptor, -(-size_bytes * count // mmap.PAGESIZE) * mmap.PAGESIZE)
+
+
+def per_cpu_array(name: str, size_bytes: int, count: int) -> int:
+    """Return the descriptor of an array map of which each CPU has its own copy; errors as of ``shared_memory``."""
+    attributes = struct.pack("=IIIIIII16s", _TYPE_PER_CPU_ARRAY, 4, size_bytes, count, 0, 0, 0, name.encode())
+    return _call(_MAP_CREATE, attributes)
 
 
 def load_program(kind: int, name: str, instructions: Sequence[Instruction]) -> int:
@@ -161,8 +167,13 @@ def attach_to_egress(interface: int, program: int) -> int:
     return _call(_LINK_CREATE, struct.pack("=IIIIIIQ", program, interface, _EGRESS, 0, 0, 0, 0))
 
 
+def attach_to_ingress(interface: int, program: int) -> int:
+    """Like ``attach_to_egress``, for what arrives. The program runs before those that are already there."""
+    return _call(_LINK_CREATE, struct.pack("=IIIIIIQ", program, interface, _INGRESS, _BEFORE_OTHERS, 0, 0, 0))
+
+
 def is_attached(link: int) -> bool:
-    """Return whether ``attach_to_egress`` still holds: interfaces go, and administrators detach programs."""
+    """Return whether a program is still attached: interfaces go, and administrators detach programs."""
     info = ctypes.create_string_buffer(64)
     _call(_INFO, struct.pack("=IIQ", link, len(info), _address(info)))
     return bool(struct.unpack_from("=I", info, 16)[0])

@@ -11,17 +11,19 @@ from nfvportal.agent.bpf import Instruction
 
 # To register from memory at (register, offset); to memory from a register; to memory a number.
 LOAD_8, LOAD_16, LOAD_32, LOAD_64 = 0x71, 0x69, 0x61, 0x79
-STORE_16, STORE_32, STORE_64 = 0x6B, 0x63, 0x7B
-PUT_16, PUT_32, PUT_64 = 0x6A, 0x62, 0x7A
+STORE_8, STORE_16, STORE_32, STORE_64 = 0x73, 0x6B, 0x63, 0x7B
+PUT_8, PUT_16, PUT_32, PUT_64 = 0x72, 0x6A, 0x62, 0x7A
 # With a number; with a register. Those with 32 clear the upper half.
 SET, SET_32, ADD, SHIFT_LEFT_32, SHIFT_RIGHT_32 = 0xB7, 0xB4, 0x07, 0x64, 0x74
 COPY, COPY_32, ADD_32, XOR_32, OR_32 = 0xBF, 0xBC, 0x0C, 0xAC, 0x4C
+SUBTRACT_32, MULTIPLY_32, DIVIDE_32 = 0x1C, 0x2C, 0x3C
+ATOMIC_ADD: Final = 0xDB  # a register to memory
 NETWORK_ORDER: Final = 0xDC  # the value: bits to swap
 EXCHANGE, IS_EXCHANGE = 0xDB, 0xE1  # of a register and memory, atomic; it needs this value
 # Jumps: with a number; with a register.
-IF_UNLIKE, IF_UNLIKE_32, IF_LESS = 0x55, 0x56, 0xA5
+IF_EQUAL, IF_ANY_BIT, IF_UNLIKE, IF_UNLIKE_32, IF_LESS = 0x15, 0x45, 0x55, 0x56, 0xA5
 IF_ABOVE_THAT, IF_UNLIKE_THAT, IF_LESS_THAT, IF_AT_MOST_THAT = 0x2D, 0x5D, 0xAD, 0xBD
-_JUMP, _CALL, _EXIT, _LOAD_ADDRESS, _MAP_VALUE, _OWN_FUNCTION = 0x05, 0x85, 0x95, 0x18, 2, 1
+_JUMP, _CALL, _EXIT, _LOAD_ADDRESS, _MAP, _MAP_VALUE, _OWN_FUNCTION = 0x05, 0x85, 0x95, 0x18, 1, 2, 1
 
 
 class Code:
@@ -58,10 +60,16 @@ class Code:
         self._jumps[len(self._rows)] = place
         self.do(_CALL, 0, _OWN_FUNCTION)
 
-    def leave(self, answer: int = 0) -> None:
-        """End the program, or the function."""
-        self.do(SET_32, 0, value=answer)
+    def leave(self, answer: int | None = 0) -> None:
+        """End the program, or the function; with ``None``, register 0 is the result."""
+        if answer is not None:
+            self.do(SET_32, 0, value=answer)
         self.do(_EXIT, 0)
+
+    def load_map(self, target: int, descriptor: int) -> None:
+        """Put a map into a register, as an argument of a call."""
+        self.do(_LOAD_ADDRESS, target, _MAP, value=descriptor)
+        self.do(0, 0)
 
     def load_memory(self, target: int, descriptor: int, at: int = 0) -> None:
         """Let a register point into what ``shared_memory`` made."""

@@ -44,13 +44,18 @@ def key_crc(key: int) -> int:
 
 
 @inlined
-def bucket_of(table: int, key: int) -> int:
-    """Return where the list of a key begins."""
+def key_hash(key: int) -> int:
+    """Return a hash of a key; its upper half is the better one."""
     mixed = load64(key)
     for at in range(8, KEY_BYTES, 8):
         mixed = (mixed ^ (mixed >> 29)) * _FACTOR + load64(key + at)
-    mixed = (mixed ^ (mixed >> 32)) * _FACTOR
-    return table + _HEADER + 8 * ((mixed >> 32) & load64(table + MASK))
+    return (mixed ^ (mixed >> 32)) * _FACTOR
+
+
+@inlined
+def bucket_of(table: int, key: int) -> int:
+    """Return where the list of a key begins."""
+    return table + _HEADER + 8 * ((key_hash(key) >> 32) & load64(table + MASK))
 
 
 @compiled

@@ -2,8 +2,8 @@
 
 A ring's record is memory of this shape: where its slots are, how many, the next one to look at, how many we hold,
 whether bundles are opened, the size of a slot, whether the kernel tells what is left to do with a frame (see
-``offloads.py``), how many frames we hold and how many of them a loop is done with; then the address and length of each
-of them. Length 0: a long one, ask ``long_frame``.
+``offloads.py``), how many frames we hold and how many of them a loop is done with, the socket; then the address and
+length of each frame. Length 0: a long one, for ``long_frames.py`` or ``long_frame``.
 
 Layout of slots: TPACKET_V2 of Linux' packet(7). Unlike blocks (``packet_ring.py``) each frame is ours at once.
 """
@@ -37,12 +37,12 @@ from nfvportal.plane.offloads import HEADER, NEEDS_CHECKSUM, UDP_SUM_AT, Offload
 from nfvportal.plane.packet_ring import ETH_P_ALL, SOL_PACKET
 from nfvportal.plane.packet_socket import (
     FRAME_MAX,
-    RECEIVE_BYTES,
     TAG_TYPE,
     TAG_TYPE_VALID,
     TAG_VALID,
     PacketSocket,
     add_tag,
+    enlarge_buffers,
 )
 from nfvportal.plane.shared_memory import SharedMemory
 
@@ -58,15 +58,19 @@ _LISTED_BYTES: Final = PACKET_MAX + 320
 _BLOCK, _BLOCK_COUNT, _DEEP_BLOCK_COUNT = 63 * 4096, 24, 144
 # Before each frame, for headers that loops put there.
 _HEAD_ROOM: Final = 64
-SLOTS, COUNT, NEXT, HELD, HAS_BUNDLES, BYTES, HAS_OFFLOADS, HELD_FRAMES, DONE, FRAMES = range(0, 80, 8)
+SLOTS, COUNT, NEXT, HELD, HAS_BUNDLES, BYTES, HAS_OFFLOADS, HELD_FRAMES, DONE, DESCRIPTOR, FRAMES = range(
+    0, 88, 8
+)
 RECORD_BYTES: Final = FRAMES + 16 * FRAMES_MAX
 # Of a slot: whose it is and how the tag is told, then length, start, tag and its type.
 STATUS = struct.Struct("=I4xIH10xHH")
-TO_US, _IS_COPIED = 1, 2
-_WHOLE_AT, _LENGTH_AT, _START_AT, _TAG_AT, _TAG_TYPE_AT = 4, 8, 12, 24, 26
+TO_US, IS_COPIED = 1, 2
+WHOLE_AT, LENGTH_AT, _START_AT, _TAG_AT, _TAG_TYPE_AT = 4, 8, 12, 24, 26
 _LEFT_BYTES: Final = HEADER.size
 _LONGEST: Final = 1 << 17
 _SLOTS_MAX: Final = 256
+# A burst ends after this many bytes, so that its long frames are still in the CPU cache when they leave.
+_BURST_BYTES: Final = 1 << 19
 _BUNDLED_MAX: Final = JUMBO_BYTES // 40  # frames in a bundle
 _TAKE_UP_TO: Final = FRAMES_MAX - _BUNDLED_MAX
 
@@ -101,7 +105,7 @@ class RingSocket(PacketSocket):
             self._socket.setsockopt(SOL_PACKET, _COPY_LONG, 1)
             # The other one would want to be told of offloads as well.
             self._sender = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_CLOEXEC, 0)
-            self._sender.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, RECEIVE_BYTES)
+            enlarge_buffers(self._sender)
             self._sender.bind((interface, 0))
             self._sender.setblocking(False)
             self.out = self._sender.fileno()
@@ -119,6 +123,7 @@ class RingSocket(PacketSocket):
         self._record.write(
             0, struct.pack("=7q", slots, count, 0, 0, has_bundles, slot_bytes, not has_bundles)
         )
+        self._record.write(DESCRIPTOR, struct.pack("=q", self.fileno()))
 
     def long_frame(self, number: int) -> list[bytes]:
         """Return the packets of a long frame; to be asked once for each, in their order.
@@ -129,10 +134,11 @@ class RingSocket(PacketSocket):
         at = (first + number) % count * slot_bytes
         status, size, start, tag, tag_type = STATUS.unpack_from(self._slots, at)
         data = self._slots[at + start - _LEFT_BYTES : at + start + size]
-        if status & _IS_COPIED:
+        if status & IS_COPIED:
+            self.clear_error()
             data = self._socket.recv(_LONGEST)
         is_whole = len(data) - _LEFT_BYTES == int.from_bytes(
-            self._slots[at + _WHOLE_AT : at + _WHOLE_AT + 4], "little"
+            self._slots[at + WHOLE_AT : at + WHOLE_AT + 4], "little"
         )
         left = Offload(*HEADER.unpack_from(data))
         packets = finish(data[_LEFT_BYTES:], left) if is_whole else []
@@ -178,6 +184,12 @@ def frame_size(ring: int, number: int) -> int:
     return load64(ring + FRAMES + 16 * number + 8)
 
 
+@inlined
+def slot_of(ring: int, number: int) -> int:
+    """Return the slot of a frame, in a ring without bundles."""
+    return load64(ring + SLOTS) + (load64(ring + NEXT) + number) % load64(ring + COUNT) * load64(ring + BYTES)
+
+
 def frame_copy(ring: int, number: int) -> bytes:
     """Return a frame."""
     return ctypes.string_at(*struct.unpack("=QQ", ctypes.string_at(ring + FRAMES + 16 * number, 16)))
@@ -189,22 +201,23 @@ def receive(ring: int) -> int:
     if load64(ring + HELD):
         return load64(ring + HELD_FRAMES)
     slots, place, held, count = load64(ring), load64(ring + NEXT), 0, 0
-    while held < _SLOTS_MAX and count < _TAKE_UP_TO:
+    budget = _BURST_BYTES
+    while held < _SLOTS_MAX and count < _TAKE_UP_TO and budget > 0:
         slot = slots + place * load64(ring + BYTES)
         status = load_shared(slot)
         if not status & TO_US:
             break
-        frame, size = slot + load16(slot + _START_AT), load32(slot + _LENGTH_AT)
+        frame, size = slot + load16(slot + _START_AT), load32(slot + LENGTH_AT)
         fetch(slot + 2 * load64(ring + BYTES), 1)
         fetch(frame, size)
         if load64(ring + HAS_OFFLOADS):
-            size = _complete(frame, size, load32(slot + _WHOLE_AT))
-        elif size < load32(slot + _WHOLE_AT) or size > HELD_MAX:
+            size = _complete(frame, size, load32(slot + WHOLE_AT))
+            budget -= load32(slot + WHOLE_AT)
+        elif size < load32(slot + WHOLE_AT) or size > HELD_MAX:
             size = 0  # a part of a frame must not pass for the whole
         if status & TAG_VALID and size >= 12:
-            tag_type = load16(slot + _TAG_TYPE_AT) if status & TAG_TYPE_VALID else TAG_TYPE
             frame, size = frame - 4, size + 4
-            _put_tag(frame, tag_type, load16(slot + _TAG_AT))
+            put_tag(frame, slot)
         opened = _open_bundle(ring, count, frame, size)
         if not opened:
             _hold(ring, count, frame, min(size, HELD_MAX))
@@ -247,19 +260,23 @@ def _complete(frame: int, size: int, whole: int) -> int:
     if load8(left + 1) or size < whole or size > FRAME_MAX:
         return 0
     if load8(left) & NEEDS_CHECKSUM:
-        at, end, total = frame + load16(left + 6), frame + size, 0
-        place = at + load16(left + 8)
-        while at + 4 <= end:
-            total += load32(at)
-            at += 4
-        if at + 2 <= end:
-            total += load16(at)
-            at += 2
-        if at < end:
-            total += load8(at)
-        rest = total % 0xFFFF
+        start = frame + load16(left + 6)
+        place, rest = start + load16(left + 8), sum_of(start, frame + size) % 0xFFFF
         store16(place, 0xFFFF - rest if rest or load16(left + 8) == UDP_SUM_AT else 0)
     return size
+
+
+@inlined
+def sum_of(at: int, end: int) -> int:
+    """Return the sum of a range's words in host byte order; modulo 0xFFFF, it is their one's complement sum."""
+    total = 0
+    while at + 4 <= end:
+        total += load32(at)
+        at += 4
+    if at + 2 <= end:
+        total += load16(at)
+        at += 2
+    return total + load8(at) if at < end else total
 
 
 @inlined
@@ -269,12 +286,12 @@ def _hold(ring: int, number: int, frame: int, size: int) -> None:
 
 
 @inlined
-def _put_tag(frame: int, tag_type: int, tag: int) -> None:
+def put_tag(frame: int, slot: int) -> None:
     """Put a tag that the kernel took off back between addresses and type."""
     for at in range(0, 12, 4):
         store32(frame + at, load32(frame + 4 + at))
-    store_net16(frame + 12, tag_type)
-    store_net16(frame + 14, tag)
+    store_net16(frame + 12, load16(slot + _TAG_TYPE_AT) if load32(slot) & TAG_TYPE_VALID else TAG_TYPE)
+    store_net16(frame + 14, load16(slot + _TAG_AT))
 
 
 @inlined

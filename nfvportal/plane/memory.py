@@ -77,6 +77,12 @@ store_net16, store_net32 = (_store(bits, is_network_order=True) for bits in (16,
 load_shared, store_shared = _load(64, is_acquiring=True), _store(64, is_releasing=True)
 
 
+@inlined
+def add64(address: int, count: int) -> None:
+    """Add to a word; not atomic."""
+    store64(address, load64(address) + count)
+
+
 def _in_order(_context: Any) -> Any:
     """Keep the compiler from moving any reading or writing across this line: a process may be killed between two."""
 

@@ -1,5 +1,6 @@
 """Sockets that take whole frames from an interface and put them there."""
 
+import contextlib
 import fcntl
 import socket
 import struct
@@ -17,7 +18,7 @@ _ADD_MEMBERSHIP, _MR_PROMISC, _AUXDATA, _IGNORE_OUTGOING = 1, 1, 8, 23
 _TAG = struct.Struct("=IIIHHHH")
 TAG_VALID, TAG_TYPE_VALID = 1 << 4, 1 << 6
 TAG_TYPE: Final = 0x8100
-_SO_RCVBUFFORCE = 33
+_SO_DETACH_FILTER, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE, _SO_ATTACH_BPF = 27, 32, 33, 50
 _SIOCGIFMTU, _SIOCSIFMTU = 0x8921, 0x8922
 
 
@@ -51,11 +52,7 @@ class PacketSocket:
             self.mtu = mtu_of(interface)
             self.frame_max = min(self.mtu + 14, FRAME_MAX)
             self._socket.setsockopt(SOL_PACKET, _IGNORE_OUTGOING, 1)
-            try:
-                self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, RECEIVE_BYTES)
-            except PermissionError:
-                self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BYTES)
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, RECEIVE_BYTES)
+            enlarge_buffers(self._socket)
             self._socket.bind((interface, ether_type))
             if is_promiscuous:
                 member = struct.pack("iHH8s", socket.if_nametoindex(interface), _MR_PROMISC, 0, bytes(8))
@@ -124,9 +121,31 @@ class PacketSocket:
         """Return how many frames the kernel dropped since the last call, because we were too slow to take them."""
         return int(struct.unpack("=II", self._socket.getsockopt(SOL_PACKET, PACKET_STATISTICS, 8))[1])
 
+    def clear_error(self) -> None:
+        """Forget that the interface was down. Until then, polling reports the socket as ready."""
+        self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+
+    def set_filter(self, program: int) -> None:
+        """Take only the frames that a loaded BPF program accepts."""
+        self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_BPF, program)
+
+    def clear_filter(self) -> None:
+        """Take all frames again. The socket may be closed."""
+        with contextlib.suppress(OSError):
+            self._socket.setsockopt(socket.SOL_SOCKET, _SO_DETACH_FILTER, 0)
+
     def close(self) -> None:
         """Give the socket back."""
         self._socket.close()
+
+
+def enlarge_buffers(opened: socket.socket) -> None:
+    """Set both buffers to ``RECEIVE_BYTES``, or without privileges to the system's limit."""
+    for forced, limited in ((_SO_RCVBUFFORCE, socket.SO_RCVBUF), (_SO_SNDBUFFORCE, socket.SO_SNDBUF)):
+        try:
+            opened.setsockopt(socket.SOL_SOCKET, forced, RECEIVE_BYTES)
+        except PermissionError:
+            opened.setsockopt(socket.SOL_SOCKET, limited, RECEIVE_BYTES)
 
 
 def _tagged(frame: bytes, auxiliary: bytes) -> bytes:

@@ -36,6 +36,7 @@ SYSTEM_TOOLS = {
 }
 # The same for ``test``.
 TEST_TOOLS: dict[str, tuple[str, str]] = {
+    "iperf3": ("iperf3", "bulk throughput is not measured"),
     "tshark": ("tshark", "capture analysis is not compared with tshark"),
     "ovs-vswitchd": ("openvswitch-switch", "steering over OpenFlow is not tested against a real switch"),
     "nginx": ("nginx-light", "the TLS proxy of an installed portal is not tested"),

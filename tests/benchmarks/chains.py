@@ -12,6 +12,7 @@ from apps.chains.engine.plane.compile import compile_plan
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.traffic_split import Refused, tail_split
 from nfvportal.bench.rows import BenchOptions, Row
+from tests.benchmarks.chains_bulk import bulk_rows
 from tests.benchmarks.chains_calibration import calibration_rows
 from tests.benchmarks.chains_differential import differential_rows
 from tests.benchmarks.chains_mirror import mirror_rows
@@ -58,6 +59,7 @@ PARTS = {
     "mirror": mirror_rows,
     "plane": plane_rows,
     "speed": speed_rows,
+    "bulk": bulk_rows,
     "mixed": mixed_rows,
     "calibration": calibration_rows,
     "operated": operated_rows,

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from statistics import median
@@ -69,9 +70,15 @@ def speed_rows(options: BenchOptions) -> list[Row]:
         measures.append(partial(_latency_us, running))
         *floods, latency_us = _in_turn(running, options, measures)
         (awake_us,) = _in_turn(running, options, measures[-1:], keeps_awake=True)
+        offloaded = _in_turn(running, options, measures[:-1], is_offloadable=True)
         facts = {"cores": os.cpu_count(), **steal.facts()}
         return [
             *(row for kind, pps in zip(FLOODS, floods, strict=True) for row in _rows(*kind, *pps, facts)),
+            *(
+                replace(row, figure=f"{row.figure}, with flow offload")
+                for kind, pps in zip(FLOODS, offloaded, strict=True)
+                for row in _rows(*kind, *pps, facts)
+            ),
             _foreign_row(running, options),
             _latency_row("", *latency_us),
             _latency_row(", keeps_awake", *awake_us),
@@ -141,23 +148,21 @@ def _widen_fabric(running: Rack) -> None:
         _exec(running, node, "ip", "link", "set", "dev", interface, "mtu", "9000")
 
 
-def _run(case: Case, keeps_awake: bool = False) -> Run:
+def _run(case: Case, **options: bool) -> Run:
     """Return a chain as the portal applies it: the classifier remembers its connections."""
     split = {"buckets": [0], "by": split_by(case.chain)}
-    return Run(
-        case.chain, row_of(3), split=split, timeout_us=1_000_000, is_checked=False, keeps_awake=keeps_awake
-    )
+    return Run(case.chain, row_of(3), split=split, timeout_us=1_000_000, is_checked=False, **options)
 
 
 def _in_turn(
-    running: Rack, options: BenchOptions, measures: Sequence[Measure], keeps_awake: bool = False
+    running: Rack, options: BenchOptions, measures: Sequence[Measure], **path_options: bool
 ) -> list[tuple[list[float], list[float]]]:
     """Return what each measured of the kernel's forwarding and of a chain, a few times."""
     found: list[tuple[list[float], list[float]]] = [([], []) for _ in measures]
     for _ in range(_turns(options)):
         for (kernel, _), value in zip(found, _kernel(running, measures), strict=True):
             kernel.append(value)
-        running.install([_run(NORTH_SOUTH, keeps_awake)])
+        running.install([_run(NORTH_SOUTH, **path_options)])
         for (_, chain), measure in zip(found, measures, strict=True):
             chain.append(measure(*CHAIN_ENDS))
         running.install([])

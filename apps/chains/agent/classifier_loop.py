@@ -5,12 +5,13 @@ Both sides are alike: what comes in at one may take a path, and leaves by the ot
 
 import select
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 from apps.chains.agent.classifying import EGRESS, INGRESS, KNOWN_MAX, PathFlow, Rules, try_switch
 from apps.chains.agent.fast.classifier import ClassifierPlane
-from apps.chains.agent.fast.exits import TRACED, Desk
+from apps.chains.agent.fast.exits import TRACED
+from apps.chains.agent.offload.flows import FlowOffload
 from apps.chains.agent.plane_reports import percentile
 from apps.chains.agent.resolver import Resolver
 from apps.chains.agent.runs import Device, Emit
@@ -20,13 +21,13 @@ from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket
-from nfvportal.plane.linux import offloads_off
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
 from nfvportal.plane.waiting import Waiter
 
 HELD_MAX: Final = 8192
 # While an epoch empties, frames wait in the ring for so long. Only then does Python hold them: it is slow.
 RING_WAIT_S: Final = 0.05
+IDLE_TICK_S: Final = 0.2
 DEFAULT_TIMEOUT_US: Final = 200_000
 
 
@@ -49,6 +50,7 @@ class ClassifierLoop:
         self._trace_left = 0
         self._overflows, self._ring_waits_until_s = 0, 0.0
         self._plane = ClassifierPlane(device, self._flows, emit)
+        self.offload = FlowOffload(self._plane, self._flows, waiter.time_us)
         self._resolver = Resolver(self._plane.segments, self._send)
         # Those of a new spec, until they are adopted with its rules.
         self._next_addresses: list[ChainAddress] | None = None
@@ -56,12 +58,13 @@ class ClassifierLoop:
     @property
     def is_busy(self) -> bool:
         """Whether something is under way or waits."""
+        if self.offload.is_due_within(IDLE_TICK_S):
+            return True
         return any(flow.in_flight or flow.epoch != flow.wanted for flow in self._flows.values())
 
-    @property
-    def desk(self) -> Desk:
-        """What goes to the fabric leaves by it."""
-        return self._plane.desk
+    def use_readers(self, readers: Mapping[bytes, int]) -> None:
+        """Note the longest frame that each neighbour announced."""
+        self._plane.use_readers(readers)
 
     def apply(self, spec: PlaneSpec) -> list[tuple[PacketSocket, int]]:
         """Follow a spec; return sockets that were opened, each with the descriptor it replaces or -1.
@@ -74,13 +77,14 @@ class ClassifierLoop:
             old = self._sides[side]
             if old is not None and old.interface == wanted:
                 continue
-            # Else it joins what comes in, and packets would have to be cut again.
-            offloads_off(wanted)
             opened = RingSocket(wanted, is_promiscuous=True, is_deep=True)
             changes.append((opened, old.fileno() if old is not None else -1))
             self._sides[side] = opened
             if old is not None:
                 old.close()
+        is_offloading = any(path.is_offloadable for path in spec.paths)
+        self.offload.attach(self._opened if is_offloading else [])
+        self._plane.frame_max = max(FRAME_MAX, min(self._fabric().frame_max - HEADER_BYTES, PACKET_MAX))
         self._next_rules = (Rules(spec.rules), Rules(spec.return_rules))
         self._next_addresses = [one for one in spec.addresses if one.path in spec.active]
         returning = {path.path for path in spec.paths if path.is_return}
@@ -93,7 +97,9 @@ class ClassifierLoop:
             flow.wanted = spec.active.get(path, 0)
             self._switch(path, flow)
         self._adopt_rules()
-        if spec.trace is not None and (self._trace is None or self._trace.nonce != spec.trace.nonce):
+        if spec.trace is None:
+            self._trace_left = self._plane.traced = 0
+        elif self._trace is None or self._trace.nonce != spec.trace.nonce:
             self._trace_left = spec.trace.count
         self._trace = spec.trace
         self._plane.nonce = spec.trace.nonce if spec.trace is not None else ""
@@ -102,12 +108,17 @@ class ClassifierLoop:
         return changes
 
     @property
+    def _opened(self) -> list[PacketSocket]:
+        return [opened for opened in self._sides if opened is not None]
+
+    @property
     def _is_settled(self) -> bool:
         return all(flow.epoch == flow.wanted for flow in self._flows.values())
 
     def _adopt_rules(self) -> None:
         """Follow the newest rules once no path waits: until then its packets must not pass by those under way."""
         if self._is_settled and self._rules != self._next_rules:
+            self.offload.revoke()  # other paths may have offloaded flows while one was waiting
             self._rules = self._next_rules
             self._plane.follow(self._rules)
         if self._is_settled and self._next_addresses is not None:
@@ -122,6 +133,7 @@ class ClassifierLoop:
         if ingress is None or egress is None or self._trace_left or is_waiting:
             return False
         self._plane.carry(self._waiter, self._fabric(), (ingress, egress))
+        self.offload.take_results()
         return True
 
     def reader(self, opened: PacketSocket) -> Callable[[], None]:
@@ -133,7 +145,6 @@ class ClassifierLoop:
         if time.monotonic() < self._ring_waits_until_s and not self._is_settled:
             select.select([self._fabric()], [], [], 0.001)
         elif other is not None:
-            self._plane.frame_max = max(FRAME_MAX, min(self._fabric().frame_max - HEADER_BYTES, PACKET_MAX))
             self._plane.traced = self._trace.path if self._trace is not None and self._trace_left else 0
             for frame in self._plane.take_in(side, opened, other, self._fabric(), now_us):
                 self._take_in(side, frame, now_us)
@@ -163,6 +174,7 @@ class ClassifierLoop:
         ingress, egress = self._sides
         if ingress is not None and egress is not None:
             yield from self._plane.fabric(self._fabric(), ingress, egress, now_us)
+            self.offload.take_results()
         for path, flow in self._flows.items():
             if flow.epoch != flow.wanted and not flow.in_flight:
                 self._switch(path, flow)
@@ -190,6 +202,9 @@ class ClassifierLoop:
             flow.give_up(now_us, 2 * self._timeout_us(path, flow))
             self._switch(path, flow)
         self._resolver.tick(time.monotonic())
+        self.offload.tick()
+        for opened in self._opened:
+            opened.clear_error()
 
     def _timeout_us(self, path: int, flow: PathFlow) -> int:
         run = self._device.runs.get((path, flow.epoch))
@@ -224,7 +239,7 @@ class ClassifierLoop:
         """Return counters per path, and the last second's latencies, which start anew."""
         columns: dict[str, list[object]] = {}
         self._plane.count()
-        lost = self._lost()
+        lost, offloaded_flows = self._lost(), self.offload.flow_counts()
         for path, flow in self._flows.items():
             latencies = sorted(flow.latencies_us)
             flow.latencies_us = []
@@ -240,6 +255,10 @@ class ClassifierLoop:
                 "in_flight": flow.in_flight,
                 "held": len(flow.held),
                 "lost": lost,
+                "processed": sum(route.next_id - 1 for route in flow.routes),
+                "offloaded": flow.counters["offloaded"],
+                "offloaded_bytes": flow.counters["offloaded_bytes"],
+                "offloaded_flows": offloaded_flows[path],
                 "latency_us_p50": percentile(latencies, 0.5),
                 "latency_us_p95": percentile(latencies, 0.95),
                 "latency_us_p99": percentile(latencies, 0.99),
@@ -251,7 +270,7 @@ class ClassifierLoop:
 
     def _lost(self) -> int:
         """Return how many frames were lost at both sides so far: too many to read, or too long to send."""
-        sides = [opened for opened in self._sides if opened is not None]
+        sides = self._opened
         self._overflows += sum(opened.overflow_count() for opened in sides)
         return self._overflows + self._plane.refused + sum(opened.dropped for opened in sides)
 
@@ -264,6 +283,7 @@ class ClassifierLoop:
             "active": {str(path): flow.epoch for path, flow in self._flows.items()},
             "untouched": self._plane.untouched,
             "overflow": self._overflows,
+            "flow_offload": {"is_active": self._plane.is_offloading, "error": self.offload.error},
             "addresses": self._resolver.state(),
             "flows": {
                 str(path): {

@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from apps.chains.agent.classifier_loop import ClassifierLoop
+from apps.chains.agent.classifier_loop import IDLE_TICK_S, ClassifierLoop
 from apps.chains.agent.fast.host import FunctionHost
 from apps.chains.agent.fast.server import ServerPlane
 from apps.chains.agent.plane_reports import server_columns
@@ -41,7 +41,6 @@ from nfvportal.plane.packet_socket import PacketSocket, mtu_ensure
 from nfvportal.plane.waiting import Waiter
 
 BUSY_TICK_S: Final = 0.005
-IDLE_TICK_S: Final = 0.2
 REPORT_EVERY_S: Final = 1.0
 SLOW_READS_MAX: Final = 16_000_000
 
@@ -105,6 +104,7 @@ class Forwarder:
     def _tick(self, now_s: float) -> None:
         self._waiter.poll(any(run.spec.keeps_awake for run in self._device.runs.values()))
         if self._fabric is not None:
+            self._fabric.clear_error()
             self._plane.tick()
         for host in self._hosts():
             host.check(now_s)
@@ -181,6 +181,8 @@ class Forwarder:
         spec = parse_server_spec(raw) if self._classifier is None else parse_classifier_spec(raw)
         for nf in spec.nfs:
             check_nf(nf)
+        if self._classifier is not None:
+            self._classifier.offload.revoke()
         self._open_fabric(spec.fabric)
         self._device.install(spec.paths)
         if self._classifier is not None:
@@ -242,7 +244,7 @@ class Forwarder:
         readers = self._neighbours.readers(time.monotonic())
         for mac in {mac for run in self._device.runs.values() for mac in run.spec.peers.values()} - {own_mac}:
             self._fabric.send(hello(mac, own_mac, ETHER_TYPE, limit))
-        self._plane.desk.burst.bundle_for({mac: min(size_max, limit) for mac, size_max in readers.items()})
+        self._plane.use_readers({mac: min(size_max, limit) for mac, size_max in readers.items()})
 
     def _report(self) -> None:
         self._follow_fabric()

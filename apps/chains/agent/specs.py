@@ -10,6 +10,7 @@ from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, FlowMatch, read_match
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.plane.addresses import ChainAddress, addresses_from_json
+from apps.chains.engine.plane.bulk import LongFrames
 from apps.chains.engine.plane.operators import (
     ROUTES_MAX,
     OperatorKind,
@@ -69,6 +70,8 @@ class PathSpec:
     is_return: bool = False
     split: SplitSpec | None = None
     keeps_awake: bool = False
+    long_frames: LongFrames = LongFrames.SEGMENTS
+    is_offloadable: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,6 +235,10 @@ def _path(at: str, value: object) -> PathSpec:
         is_return=flag_of(f"{at}.is_return", row.get("is_return", False)),
         split=_split(f"{at}.split", row.get("split"), len(table.entries)),
         keeps_awake=flag_of(f"{at}.keeps_awake", row.get("keeps_awake", False)),
+        long_frames=LongFrames(
+            choice_of(f"{at}.long_frames", row.get("long_frames", "segments"), LongFrames)
+        ),
+        is_offloadable=flag_of(f"{at}.is_offloadable", row.get("is_offloadable", False)),
     )
 
 

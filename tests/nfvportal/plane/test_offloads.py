@@ -69,3 +69,30 @@ def test_what_nobody_knows_how_to_cut_is_told() -> None:
     ring = FakeRing(has_bundles=False, has_offloads=True)
     ring.put(long[:1500], left=HEADER.pack(1, 1, 0, 700, 34, 16))
     assert (receive(ring.address), frame_copy(ring.address, 0)) == (1, b"")
+
+
+def tunnelled(kind, frame, ip_id):
+    if kind == "pppoe":
+        return frame[:12] + b"\x88\x64\x11\0\0\1" + (len(frame) - 12).to_bytes(2) + b"\0\x21" + frame[14:]
+    gre = b"\x80\0" + frame[12:14] + bytes(4) + frame[14:]
+    proto, body = {
+        "ip-in-ip": (4, frame[14:]),
+        "gre": (47, gre[:4] + (-int.from_bytes(gre) % 0xFFFF).to_bytes(2) + gre[6:]),
+        "vxlan": (UDP, b"\x08" + bytes(7) + frame),
+    }[kind]
+    return frame_of(4, proto, body, ip_id=ip_id)
+
+
+@pytest.mark.parametrize("kind", ["ip-in-ip", "gre", "vxlan", "pppoe"])
+@pytest.mark.parametrize("version", [4, 6])
+def test_segments_inside_a_tunnel_get_their_own_outer_headers(kind, version):
+    payload = random.Random(1).randbytes(2500)
+    long = tunnelled(kind, frame_of(version, TCP, payload), 0)
+    expected = [
+        tunnelled(kind, frame_of(version, TCP, payload[at : at + 1000], seq=at, ip_id=number), number)
+        for number, at in enumerate((0, 1000, 2000))
+    ]
+    assert (
+        finish(long, Offload(NEEDS_CHECKSUM, 1 if version == 4 else 4, 0, 1000, len(long) - 2520, 16))
+        == expected
+    )

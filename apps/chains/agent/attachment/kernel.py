@@ -17,7 +17,7 @@ from apps.chains.agent.attachment.spec import Attachment
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.netlink import Link, Netlink
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import offloads_of, offloads_on
+from nfvportal.plane.linux import offloads_on
 
 # The forwarder reports once a second. One late report must not open the bypass.
 LEASE_S: Final = 2.5
@@ -87,8 +87,8 @@ class AttachmentKernel:
             for name in record["was_promiscuous"].keys() - (attachment.promiscuous if attachment else ()):
                 if not record["was_promiscuous"].pop(name) and netlink.link(name):
                     run("ip", "link", "set", "dev", name, "promisc", "off")
-        # The forwarder turns them off on the interfaces that it opens.
-        for name in record["offloads"].keys() - (attachment.wire if attachment else ()):
+        # Release 0.5.0 turned them off.
+        for name in list(record["offloads"]):
             offloads_on(name, record["offloads"].pop(name))
         if attachment is None:
             self._path.unlink()
@@ -121,9 +121,7 @@ class AttachmentKernel:
         record["has_tables"] |= attachment.has_rules
         for name in attachment.promiscuous:
             record["was_promiscuous"].setdefault(name, links[name].is_promiscuous)
-        for name in attachment.wire - record["offloads"].keys():
-            record["offloads"][name] = offloads_of(name)
-        if record != self._record():
+        if record != self._record() or not self.is_in_use:
             replace_json(self._path, record)
 
     def _tables_ensure(self, attachment: Attachment, links: dict[str, Link]) -> None:

@@ -15,7 +15,7 @@ from apps.chains.agent.attachment.programs import run
 from apps.chains.agent.attachment.spec import OWN_PREFIX
 from nfvportal.agent.netlink import Link, Netlink
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import offloads_off, set_interface_up
+from nfvportal.plane.linux import offloads_of, offloads_on, set_interface_up
 
 LAN_END, INGRESS = f"{OWN_PREFIX}lan", f"{OWN_PREFIX}ingress"
 EGRESS, STACK_END = f"{OWN_PREFIX}egress", f"{OWN_PREFIX}stack"
@@ -38,10 +38,11 @@ def splice_ensure(netlink: Netlink, lan: Link) -> None:
         links = [netlink.link(name) for name in pair]
         if not all(link is not None and link.is_up and link.mtu_bytes == lan.mtu_bytes for link in links):
             _pair_create(netlink, *pair, lan.mtu_bytes)
-            # The kernel then segments what it hands to the forwarder, which is faster at it.
-            offloads_off(pair[0])
             for name in pair:
                 set_interface_up(name, is_up=True)
+        for name in pair:
+            if "tso" not in offloads_of(name):  # as release 0.5.0 left them
+                offloads_on(name, ("rx", "tx", "gso", "tso"))
     if f"Ingress Redirect to device {lan.name})" not in run(
         "tc", "filter", "show", "dev", STACK_END, "ingress"
     ):

@@ -2,7 +2,8 @@
 
     ingress -> classifier -> fabric -> forwarder -> NFs -> forwarder -> fabric -> classifier -> egress
 
-1. The classifier matches its rules and writes the NSH header in front of the frame, in the receive ring.
+1. The classifier matches its rules and writes the NSH header in front of the frame, in the receive ring
+   (``sides.py``). Offloaded frames stay there while ``stand_ins.py`` sends what the NFs need of them.
 2. A server's forwarder looks up the header (``arrivals.py``) and copies the frame into a slot of shared memory.
 3. One process runs all compiled NFs of a path on that slot. It touches only shared memory and journals each change, so
    it can be killed at any point: the forwarder rolls back and a new process repeats the packet. Parallel compiled NFs

@@ -21,6 +21,7 @@ from apps.chains.engine.nfs.nat import Nat
 from apps.chains.engine.nfs.network_function import FlowFunction
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.protocols import ICMP, TCP, UDP
+from apps.chains.engine.plane.shim import BYTES_AT, PACKETS_AT
 from nfvportal.plane.flow_table import (
     KEY_BYTES,
     OLDEST,
@@ -78,11 +79,17 @@ _ANY_BYTES: Final = 144
 
 
 @inlined
-def handle(journal: int, instance: int, frame: int, seen: int, at_us: int) -> int:
+def handle(journal: int, instance: int, frame: int, seen: int, at_us: int, is_stand_in: int) -> int:
     """Do what a network function does with a plain packet; return DROP, PASS, or ASK when its twin must say."""
     kind = load64(instance)
     if kind == MONITOR:
-        return _monitor(journal, load64(instance + FLOWS), seen, at_us)
+        packets, size = 1, load64(seen + IP_BYTES)
+        if is_stand_in:
+            packets, size = (
+                net32(frame + PACKETS_AT),
+                net32(frame + BYTES_AT) << 32 | net32(frame + BYTES_AT + 4),
+            )
+        return _monitor(journal, load64(instance + FLOWS), seen, packets, size, at_us) if packets else PASS
     if kind == FIREWALL:
         return _firewall(journal, instance, seen)
     if kind == ENRICHMENT:
@@ -93,16 +100,15 @@ def handle(journal: int, instance: int, frame: int, seen: int, at_us: int) -> in
 
 
 @inlined
-def _monitor(journal: int, flows: int, seen: int, at_us: int) -> int:
-    size = load64(seen + IP_BYTES)
+def _monitor(journal: int, flows: int, seen: int, packets: int, size: int, at_us: int) -> int:
     entry = flow_find(flows, seen)
     if entry:
         flow_touch(journal, flows, entry)
-        put64(journal, entry + VALUE, load64(entry + VALUE) + 1)
+        put64(journal, entry + VALUE, load64(entry + VALUE) + packets)
         put64(journal, entry + VALUE + 8, load64(entry + VALUE + 8) + size)
     else:
         entry = flow_add(journal, flows, seen)
-        put64(journal, entry + VALUE, 1)
+        put64(journal, entry + VALUE, packets)
         put64(journal, entry + VALUE + 8, size)
         put64(journal, entry + VALUE + 16, at_us)
     put64(journal, entry + VALUE + 24, at_us)

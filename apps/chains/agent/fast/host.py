@@ -314,10 +314,11 @@ class FunctionHost:
                 functions[one]
                 for one in struct.unpack(f"={count}q", ctypes.string_at(program + 8, 8 * count))
             ]
+        frame = self.memory.read(at + FRAME, size)
         if flags & QUESTION:
-            answer = _DIGEST.pack(*state_digest(row[0].nf.state()))
+            answer: bytes | bytearray = _DIGEST.pack(*state_digest(row[0].nf.state()))
         else:
-            packet = parse(self.memory.read(at + FRAME, size), bool(flags & HEADER_ONLY))
+            packet = parse(frame, bool(flags & HEADER_ONLY))
             for number, function in enumerate(row[stage:], stage):
                 is_kept = self._process(function, packet, at_us, end)
                 if isinstance(function.nf, BaseFunction) and function.nf.alerts:
@@ -326,9 +327,10 @@ class FunctionHost:
                 if not is_kept:
                     self._change(self.address + at + FATE, _WORD.pack(number))
                     break
-            answer = bytes(packet.data)
-        self._change(self.address + at + FRAME, answer)
-        self._change(self.address + at + SIZE, _WORD.pack(len(answer)))
+            answer = packet.data
+        if answer != frame:
+            self._change(self.address + at + FRAME, bytes(answer))
+            self._change(self.address + at + SIZE, _WORD.pack(len(answer)))
         self._change(self.address + at + STAGE, _WORD.pack(len(row)))
 
     def _process(self, function: HostedFunction, packet: Packet, at_us: int, end: socket.socket) -> bool:

@@ -21,6 +21,7 @@ from apps.chains.agent.fast.exits import (
     NIL,
     NOW_NS,
     NOW_US,
+    STAND_IN,
     TRACED,
     Exit,
     Told,
@@ -156,7 +157,13 @@ def leave(desk: int, slot: int) -> None:
         memcpy(row + 8, slot + TIMES, _STAGES)
         _since(row, 1 + load64(lane), load64(slot + ENTERED_NS))
         store64(lane + TIMED_COUNT, timed + 1)
-    pass_on(desk, load64(lane + EXIT), slot + SHIM, HEADER_BYTES + size, flags & (NIL | HEADER_ONLY | TRACED))
+    pass_on(
+        desk,
+        load64(lane + EXIT),
+        slot + SHIM,
+        HEADER_BYTES + size,
+        flags & (NIL | HEADER_ONLY | TRACED | STAND_IN),
+    )
 
 
 @inlined

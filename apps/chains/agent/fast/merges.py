@@ -48,7 +48,7 @@ from nfvportal.plane.headers import (
     write_port,
 )
 from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load8, load64, net16, store8, store64
+from nfvportal.plane.memory import add64, load8, load64, net16, store8, store64
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcmp, memcpy
 
@@ -76,11 +76,6 @@ _NO_ID: Final = 1 << 62
 
 
 @inlined
-def _add(place: int, count: int) -> None:
-    store64(place, load64(place) + count)
-
-
-@inlined
 def _entry_at(merge: int, branch: int, number: int) -> int:
     return merge + _ENTRIES + room_at(branch * _PLACES + (number & (_PLACES - 1)))
 
@@ -98,15 +93,15 @@ def join(desk: int, merge: int, shim: int, size: int) -> None:
     """Take a frame of a branch."""
     branch, packet_id = load8(shim + BRANCH_AT), id_of(shim)
     queue = merge + QUEUES + branch * _QUEUE_BYTES
-    _add(merge + IN, 1)
+    add64(merge + IN, 1)
     if branch >= load64(merge + BRANCHES) or packet_id <= max(
         load64(merge + LAST_ID), load64(queue + NEWEST)
     ):
-        _add(merge + FATES + 8 * LATE, 1)
+        add64(merge + FATES + 8 * LATE, 1)
         return
     place = load64(queue + NEXT)
     if place - load64(queue) >= _DEPTH_MAX:
-        _add(merge + FATES + 8 * TABLE_FULL, 1)
+        add64(merge + FATES + 8 * TABLE_FULL, 1)
         return
     entry = _entry_at(merge, branch, place)
     store64(entry, size)
@@ -252,7 +247,7 @@ def release(desk: int, merge: int, packet_id: int, fate: int) -> None:
     else:
         flags, size = NIL | traced, HEADER_BYTES + 1
         store8(shim + HEADER_BYTES, dropped_by)
-    _add(merge + FATES + 8 * fate, 1)
+    add64(merge + FATES + 8 * fate, 1)
     if traced:
         tell(desk, merge, shim, flags)
     pass_on(desk, load64(merge), shim, size, flags)

@@ -116,6 +116,10 @@ class ServerPlane:
             {key: record.address + _KINDS[type(record)] for key, record in self._records.items()}
         )
 
+    def use_readers(self, readers: Mapping[bytes, int]) -> None:
+        """Note the longest frame that each neighbour announced."""
+        self.desk.burst.bundle_for(readers)
+
     def _start(self, nf: NfSpec) -> Instance:
         """Return a new network function: in the process of its path, or in one of its own."""
         if nf.type in FOREIGN:

@@ -10,6 +10,7 @@ empties them up to OUT. A process that dies has done a packet whole or not at al
 
 from typing import Final
 
+from apps.chains.agent.fast.exits import STAND_IN
 from apps.chains.agent.fast.functions import ASK, BALANCER, DROP, NAT, PASS, handle
 from apps.chains.agent.fast.rooms import ROOM_BYTES, ROOM_STRIDE, page_up, room_at
 from apps.chains.engine.plane.shim import HEADER_BYTES, ShimFlag
@@ -87,7 +88,7 @@ def work(host: int, slot: int) -> int:
         if not is_plain and not flags & QUESTION:
             is_plain = read_plain(frame, size, seen)
         if is_plain:
-            verdict = handle(journal, instance, frame, seen, load64(slot + AT_US))
+            verdict = handle(journal, instance, frame, seen, load64(slot + AT_US), flags & STAND_IN)
         if verdict == ASK:
             put64(journal, slot + STAGE, stage)
             return ASK

@@ -12,6 +12,9 @@ A *nil* stands for a dropped packet, so that nobody waits for it; its body is on
 function that dropped it (255: unknown). Times are widened by who reads them, to the moment nearest to its own clock, so
 clocks may differ by years.
 
+A *stand-in* represents packets that the classifier or its kernel forwards. It has no valid transport checksum, and in
+place of MAC addresses it carries the number of those packets and their IP bytes.
+
 Source: RFC 8300. Deviation: the service index names an operator instead of counting down; loops cannot arise since
 operator tables have none.
 """
@@ -33,6 +36,8 @@ _SHIM = struct.Struct("!6s6sHIIBBHIHHI")
 assert _SHIM.size == HEADER_BYTES
 # Where parts of it are, for compiled loops.
 BASE_AT, PATH_AT, FLAGS_AT, BRANCH_AT, EPOCH_AT, PACKET_ID_AT, TIME_AT = 14, 18, 22, 23, 24, 26, 32
+# In the body of a stand-in: 32 and 64 bits.
+PACKETS_AT, BYTES_AT = 0, 4
 
 
 class ShimFlag(IntFlag):
@@ -41,6 +46,7 @@ class ShimFlag(IntFlag):
     NIL = 1
     HEADER_ONLY = 2
     TRACED = 4
+    STAND_IN = 8
 
 
 class Shim(NamedTuple):

@@ -14,8 +14,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from apps.chains.agent.local_fabric import VETH_MTU
 from apps.chains.engine.chain import Chain
+from apps.chains.engine.hybrid import Node
+from apps.chains.engine.plane.addresses import addresses_to_json
+from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
+from apps.chains.engine.plane.operators import operator_table_from_json
 from nfvportal.agent.commands import run_command
 from nfvportal.plane.linux import die_with_parent, inside_network, new_network, write_sysctls
 from tests.chains.agent.test_plane_in_lab import in_sequence
@@ -44,7 +49,8 @@ class Box:
         ip(
             f"link add fabric0 address {MACS[CLASSIFIER]} up type veth peer fabric1 address {MACS[SERVERS[0]]}"
         )
-        ip("link set fabric1 up")
+        for name in ("fabric0", "fabric1"):
+            ip(f"link set {name} mtu {VETH_MTU} up")
         write_sysctls({"net/ipv4/ip_forward": "1", "net/ipv6/conf/all/forwarding": "1"} if is_router else {})
         self.plug("lan0")
         self.plug("wan0")
@@ -107,13 +113,48 @@ class Box:
         if self.agent is not None:
             self.agent.send_signal(signal.SIGHUP)
 
+    def deploy(self, chain: Chain, *, waits_for_samples: bool = True, **options: Any) -> None:
+        """Replace the chain and wait until it is active; ``options`` as of ``specs_of``."""
+        epoch = next(self._numbers)
+        server, classifier = specs_of(chain, SERVERS[0], epoch=epoch, **options)
+        nfs = [{"type": nf.type, "params": nf.params} for nf in chain.nfs]
+        addresses = [one for path in classifier["paths"] for one in addresses_to_json(path["path"], nfs)]
+        self.want(server, "chains.server")
+        self.want(
+            {**classifier, "addresses": addresses, "mode": "routed" if self._is_router else "transparent"}
+        )
+        if self.agent is None:
+            self.start()
+        wait_until(
+            lambda: any(one["epoch"] == epoch for one in self.events("chains.epoch_active")),
+            "the classifier has switched",
+        )
+        if not waits_for_samples:
+            return
+        # By their first samples, both forwarders have announced themselves to each other.
+        wait_until(
+            lambda: all(epoch in self.samples(role).get("epoch", ()) for role in self._desired),
+            "it is active",
+        )
+
+    def samples(self, role: str = ROLE) -> dict[str, list[Any]]:
+        """Return a role's newest samples; the classifier has a row for each direction."""
+        lines = [
+            line for line in journal_of(self._directory) if line.get("role") == role and "samples" in line
+        ]
+        return lines[-1]["samples"] if lines else {}
+
+    def events(self, name: str) -> list[dict[str, Any]]:
+        """Return the data of all events of a type."""
+        return [line["data"] for line in journal_of(self._directory) if line.get("event") == name]
+
     def wait_withdrawn(self) -> None:
         """Wait until the agent has undone the classifier role."""
         wait_until(lambda: ROLE not in (self._directory / "desired.json").read_text(), "the role has ended")
 
     def states(self) -> list[dict[str, Any]]:
         """Return all states that the classifier has reported."""
-        return [line["data"] for line in journal_of(self._directory) if line.get("event") == f"{ROLE}.state"]
+        return self.events(f"{ROLE}.state")
 
     def wait_for(self, **wanted: object) -> None:
         """Wait until the attachment point's status has these values."""
@@ -155,14 +196,26 @@ class Box:
         return str(ends[1]["peer"])
 
 
-def specs_of(chain: Chain, device: str) -> tuple[dict[str, Any], dict[str, Any]]:
+def specs_of(
+    chain: Chain, device: str, *, offloads_flows: bool = True, epoch: int = 1, root: Node | None = None
+) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the specs of server and classifier for a chain on one device, whose fabric is ``fabric0``-``fabric1``."""
     runs = [
-        Run(chain, in_sequence(chain, device), has_replies=True, peers={**MACS, device: MACS[SERVERS[0]]})
+        Run(
+            chain,
+            root or in_sequence(chain, device),
+            epoch=epoch,
+            has_replies=True,
+            peers={**MACS, device: MACS[SERVERS[0]]},
+        )
     ]
     rack = Rack(None, Path())  # type: ignore[arg-type]
     interfaces = {key: NO_CHAIN[key] for key in ("fabric", "ingress", "egress")}
-    return rack.server_spec(device, runs) | {"fabric": "fabric1"}, rack.classifier_spec(runs) | interfaces
+    classifier = rack.classifier_spec(runs) | interfaces
+    nfs = [{"type": nf.type, "params": nf.params} for nf in chain.nfs]
+    for path in classifier["paths"]:
+        path |= bulk_to_json(operator_table_from_json(path), nfs, offloads_flows=offloads_flows)
+    return rack.server_spec(device, runs) | {"fabric": "fabric1"}, classifier
 
 
 @contextlib.contextmanager

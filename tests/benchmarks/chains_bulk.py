@@ -1,0 +1,166 @@
+"""Bulk TCP through a chain on one machine, in turn with a kernel that routes with the same rules in nftables.
+
+Alone: ``python -m tests.benchmarks.chains_bulk [--quick]``. All interfaces keep their default offloads.
+"""
+
+import contextlib
+import json
+import multiprocessing
+import os
+import random
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
+from statistics import median
+
+from nfvportal.agent.commands import run_command
+from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.lab.isolation import probe_isolation
+from nfvportal.plane.linux import die_with_parent, inside_network, new_network
+from tests.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
+from tests.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC
+from tests.chains.agent.test_plane_in_lab import chain_of
+from tests.nfvportal.agent.in_namespace import enter, ip
+from tests.support.rack import loops_ensure
+from tests.support.waiting import wait_until
+
+SIGNATURES = [
+    {"name": f"s{n}", "pattern_hex": random.Random(n).randbytes(8 + n % 24).hex()} for n in range(1000)
+]
+IDS, IPS = ((kind, kind, {"signatures": SIGNATURES}) for kind in ("ids", "ips"))
+# Name -> NFs, whether flows are offloaded, and the goals as a share of the kernel and in Gbit/s.
+CASES = {
+    "firewall + NAT, flow offload": ((FIREWALL, NAT), True, 0.8, None),
+    "firewall + NAT, user space": ((FIREWALL, NAT), False, 0.3, None),
+    "firewall + NAT + IDS": ((FIREWALL, NAT, IDS), True, None, 1.0),
+    "firewall + NAT + IPS": ((FIREWALL, NAT, IPS), True, None, None),
+}
+NFTABLES = f"""table ip peer {{
+  chain filter {{
+    type filter hook forward priority 0; policy drop;
+    ct state established,related accept; udp dport {DENIED_PORT} drop; ip saddr {CLIENT} accept;
+  }}
+  chain nat {{ type nat hook postrouting priority 100; ip saddr 10.1.0.0/24 oifname wan0 snat to {PUBLIC}; }}
+}}"""
+
+
+def bulk_rows(options: BenchOptions) -> list[Row]:
+    """Return throughput, CPU time, memory and added latency of each case in both modes."""
+    return isolated("bulk", _measure, options)
+
+
+def isolated(part, measure, options):
+    """Return the rows that ``measure`` makes in a network namespace of its own."""
+    if reason := probe_isolation() or (None if shutil.which("iperf3") else "iperf3 is not installed"):
+        return [Row(f"{part}: not measured", None, "ratio", detail={"why": reason})]
+    loops_ensure()
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork"), initializer=enter) as pool:
+        return pool.submit(measure, options).result()
+
+
+def _measure(options):
+    rows, rounds = [], 1 if options.quick else 3
+    with served_box(is_router=True) as kernel:
+        ip(f"address add {PUBLIC}/32 dev wan0")
+        run_command(["nft", "-f", "-"], NFTABLES)
+        for mode in ("transparent", "routed"):
+            for name, (nfs, offloads_flows, *goals) in CASES.items():
+                with served_box(is_router=mode == "routed") as box:
+                    box.deploy(chain_of(*nfs), offloads_flows=offloads_flows)
+                    box.wait_passes()
+                    rows += _rows(f"bulk: {mode}, {name}", box, kernel, rounds, *goals)
+    return rows
+
+
+@contextlib.contextmanager
+def served_box(*, is_router):
+    """Yield a machine whose server runs iperf3; the body runs in the machine's namespace."""
+    with (
+        inside_network(new_network()),
+        tempfile.TemporaryDirectory() as directory,
+        running_box(Path(directory), is_router=is_router) as box,
+    ):
+        with inside_network(box.server):
+            server = subprocess.Popen(["iperf3", "-s"], stdout=subprocess.DEVNULL, preexec_fn=die_with_parent)
+            wait_until(lambda: run_command(["ss", "-Hltn"]), "iperf3 listens")
+        try:
+            yield box
+        finally:
+            server.kill()
+            server.wait()
+
+
+def _rows(name, box, kernel, rounds, share_goal, rate_goal):
+    runs = [(*transfer(box, *flags), *transfer(kernel, *flags)) for flags in [(), ("-R",)] * rounds]
+    rates, costs, kernel_rates, kernel_costs = zip(*runs, strict=True)
+    shares = [ours / theirs for ours, theirs in zip(rates, kernel_rates, strict=True)]
+    return [
+        median_row(f"{name}, throughput", rates, "Gbit/s", rate_goal, "higher"),
+        median_row(
+            f"{name}, share of the kernel",
+            shares,
+            "ratio",
+            share_goal,
+            "higher",
+            kernel_gbps=median(kernel_rates),
+        ),
+        median_row(f"{name}, CPU per Gbit/s, with iperf3", costs, "cores", kernel_cores=median(kernel_costs)),
+        Row(f"{name}, added latency", latency_us(box) - latency_us(kernel), "us"),
+        Row(f"{name}, memory (PSS)", _memory_kb(box.agent.pid) / 1000, "MB"),
+    ]
+
+
+def median_row(name, values, unit, goal=None, better="lower", **detail):
+    return Row(name, median(values), unit, goal, better, len(values), (min(values), max(values)), detail)
+
+
+def transfer(box, *flags):
+    """Return the Gbit/s of one stream, and the machine's busy cores per Gbit/s."""
+    time.sleep(0.2)  # the server listens again after each test
+    began_s = _busy_s()
+    with inside_network(box.client):
+        printed = subprocess.check_output(["iperf3", "-c", SERVER, "-t", "3", "-J", *flags], timeout=30)
+    received = json.loads(printed)["end"]["sum_received"]
+    return received["bits_per_second"] / 1e9, (_busy_s() - began_s) / (received["bytes"] * 8 / 1e9)
+
+
+def _busy_s():
+    user, nice, system, _, _, hard, soft = map(int, Path("/proc/stat").read_text().split()[1:8])
+    return (user + nice + system + hard + soft) / os.sysconf("SC_CLK_TCK")
+
+
+def latency_us(box):
+    """Return the median one-way latency of a UDP flow of about 1,000 packets/s."""
+    with inside_network(box.client):
+        sender = socket.socket(type=socket.SOCK_DGRAM)
+    with inside_network(box.server):
+        receiver = socket.socket(type=socket.SOCK_DGRAM)
+    with sender, receiver:
+        receiver.bind((SERVER, 0))
+        receiver.settimeout(5)
+        sender.connect(receiver.getsockname())
+        times_us = []
+        for _ in range(1500):
+            time.sleep(0.001)
+            began_ns = time.monotonic_ns()
+            sender.send(bytes(64))
+            receiver.recv(64)
+            times_us.append((time.monotonic_ns() - began_ns) / 1000)
+    return median(times_us[500:])
+
+
+def _memory_kb(pid):
+    try:
+        own = int(Path(f"/proc/{pid}/smaps_rollup").read_text().partition("Pss:")[2].split()[0])
+        return own + sum(map(_memory_kb, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
+    except OSError:
+        return 0
+
+
+if __name__ == "__main__":
+    print(format_table(bulk_rows(BenchOptions(quick="--quick" in sys.argv))))

@@ -1,0 +1,235 @@
+"""Offloaded frames and offloaded flows leave a real kernel as the sequential chain would send them."""
+
+import os
+import random
+import signal
+from dataclasses import replace
+from ipaddress import ip_address
+from pathlib import Path
+
+import pytest
+
+from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
+from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
+from apps.chains.engine.packets.protocols import TCP, UDP
+from nfvportal.lab.bring_up import require_tools
+from nfvportal.plane.linux import CLONE_NEWNET, CLONE_NEWUSER, inside_network, unshare
+from tests.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6, running_box
+from tests.chains.agent.attachment.test_inline import NAT, PUBLIC
+from tests.chains.agent.attachment.wire import Wire
+from tests.chains.agent.test_plane_in_lab import ONE, chain_of
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.examples import examples
+from tests.support.rack import loops_ensure
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.lab
+needs_bpf = pytest.mark.skipif(os.geteuid() != 0, reason="flow offload needs root")
+VIP_6, MARKER = "2001:db8:9::1", b"split-over-two-pieces"
+FIREWALL = ("firewall", "firewall", {"default": "allow", "rules": [{"action": "deny", "dst_port": 23}]})
+BALANCER = (
+    "lb",
+    "load_balancer",
+    {"vip": VIP_6, "backends": [{"address": f"2001:db8:8::{n}"} for n in "12"]},
+)
+MONITOR, MARKING = ("monitor", "monitor", {}), ("mark", "header_enrichment", {"rules": [{"dscp": 46}]})
+IDS, IPS = (
+    (kind, kind, {"signatures": [{"name": "m", "pattern": MARKER.decode()}]}) for kind in ("ids", "ips")
+)
+IN_PARALLEL = Series((Nf(0, ONE), Parallel((Nf(1, ONE), Nf(2, ONE)), (Copy.SHARED, Copy.HEADER), ONE)))
+FLOWS = [
+    FrameParts(
+        ip_address(source).packed, ip_address(target).packed, proto, b"", 4000 + (tag or 0), 80, tag=tag
+    )
+    for proto in (TCP, UDP)
+    for source, target in ((CLIENT, SERVER), (CLIENT_6, VIP_6))
+    for tag in (None, 7)
+]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _prerequisites():
+    if reason := require_tools():
+        pytest.skip(reason)
+    loops_ensure()
+
+
+def exchange(wire, rng, flow, *, sizes=(0, 1, 1401, 2800, 9001, 65_000), mss=0):
+    """Send a random frame of a flow and a reply to it."""
+    mss = mss or rng.choice((536, 1399, 1400))
+    parts = replace(
+        flow,
+        payload=rng.randbytes(rng.choice(sizes) if flow.proto == TCP else rng.randrange(mss)),
+        seq=2**32 - rng.randrange(1, 100_000),
+        ip_id=2**16 - rng.randrange(1, 100),
+        tcp_flags=rng.choice((0x10, 0x18, 0x19)),
+        tos=rng.randrange(256),
+        has_udp_checksum=len(flow.src) == 16 or rng.random() < 0.8,
+    )
+    wire.send(parts, mss=mss)
+    wire.send(replace(parts, payload=b"must not overtake"))
+    if wire.expected[0]:
+        reply = wire.reply_to(parts)
+        wire.check()
+        wire.send(reply, mss=mss, side=1)
+    wire.check()
+
+
+def offload(box, wire, flows):
+    """Keep flows busy until the kernel forwards both directions of each."""
+    rng = random.Random(1)
+
+    def is_offloaded():
+        for flow in flows * 10:
+            exchange(wire, rng, flow, sizes=(0, 100, 3000))
+            for _ in range(4):
+                wire.send(flow)
+            reply = wire.reply_to(flow)
+            wire.check()
+            for _ in range(8):
+                wire.send(reply, side=1)
+            wire.check()
+        return box.samples()["offloaded_flows"] == [len(flows)] * 2
+
+    wait_until(is_offloaded, "all flows are in the kernel", every_s=0.03)
+
+
+@pytest.mark.parametrize(
+    ("nfs", "root", "fabric_mtu", "packets_per_frame"),
+    [
+        pytest.param((FIREWALL, MONITOR, NAT, BALANCER, MARKING), None, 1600, 6, id="headers"),
+        pytest.param((FIREWALL, IDS, NAT), IN_PARALLEL, 9254, 3, id="payload"),
+        pytest.param((FIREWALL, NAT, IDS), None, 1600, 1, id="payload on a narrow fabric"),
+        pytest.param((FIREWALL, NAT, IPS), None, 9254, 1, id="segments"),
+    ],
+)
+@in_namespace
+def test_offloaded_frames_equal_the_sequential_chain(tmp_path, nfs, root, fabric_mtu, packets_per_frame):
+    with running_box(tmp_path, is_router=False) as box:
+        for name in ("fabric0", "fabric1"):
+            ip(f"link set {name} mtu {fabric_mtu}")
+        box.deploy(chain := chain_of(*nfs), offloads_flows=False, root=root)
+        wire, rng = Wire(box, chain), random.Random(fabric_mtu)
+        wire.send(replace(FLOWS[0], dst_port=23, payload=bytes(14_000)), mss=1400)
+        # Six segments fit a piece, so the marker spans two of either.
+        wire.send(replace(FLOWS[0], src_port=9, payload=bytes(8390) + MARKER + bytes(5000)), mss=1400)
+        for _ in range(200 + examples(2000)):
+            exchange(wire, rng, rng.choice(FLOWS[:4]))
+
+        known = box.samples()
+        counts = wait_until(
+            lambda: (now := box.samples())["at_s"][0] > known["at_s"][0] + 1.5 and now, "counters"
+        )
+        assert sum(counts["dropped"]) == (14 if IPS in nfs else 10)
+        assert sum(counts["in"]) == sum(counts["out"]) + sum(counts["dropped"]) + sum(counts["in_flight"])
+        assert sum(counts["in"]) >= packets_per_frame * sum(counts["processed"])
+        assert len(box.events("chains.nf_alert")) == (IDS in nfs or IPS in nfs)
+
+
+@needs_bpf
+@in_namespace
+def test_flows_equal_the_sequential_chain_into_and_out_of_the_kernel(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain := chain_of(FIREWALL, MONITOR, NAT, BALANCER))
+        wire, rng = Wire(box, chain), random.Random(2)
+        for leave in (lambda: box.deploy(chain), lambda: None):  # by a new plan, then by idling
+            for flows in (FLOWS[:4], FLOWS[4:]):
+                offload(box, wire, flows)
+                for flow in flows * 10:
+                    exchange(wire, rng, flow)
+                whole = build_frame(replace(flows[0], payload=bytes(16)))
+                for odd in (
+                    whole[:40],
+                    whole[:46] + b"\x10" + whole[47:],
+                    build_frame(replace(flows[0], payload=whole[34:], fragment=5, ip_id=77)),
+                    build_frame(replace(flows[0], options=b"\1\1\1\0")),
+                ):
+                    wire.send_frame(odd)
+                    wire.check()
+            leave()
+            wait_until(lambda: box.samples()["offloaded_flows"] == [0, 0], "all flows have left the kernel")
+            for flow in FLOWS:
+                exchange(wire, rng, flow)
+        assert min(box.samples()["offloaded"]) > 500
+
+
+@needs_bpf
+@in_namespace
+def test_a_rule_change_stops_an_offloaded_flow(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain := chain_of(FIREWALL))
+        wire = Wire(box, chain)
+        offload(box, wire, FLOWS[:1])
+        rules = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp"}]}
+        box.deploy(chain := chain_of(("firewall", "firewall", rules)), waits_for_samples=False)
+        wire.follow(chain)
+        wire.send(FLOWS[0])
+        assert wire.expected == ([], [])
+        box.wait_passes()
+        wire.check()
+
+
+@needs_bpf
+@pytest.mark.parametrize("failure", ["server gone", "classifier hangs", "agent killed"])
+@in_namespace
+def test_offloaded_flows_fail_closed(tmp_path, failure):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain := chain_of(FIREWALL))
+        wire = Wire(box, chain)
+        offload(box, wire, FLOWS[:1])
+        if failure == "server gone":
+            box.want(None, "chains.server")
+        elif failure == "classifier hangs":
+            os.kill(box.forwarder_pid(), signal.SIGSTOP)
+        else:
+            box.stop()
+
+        def is_blocked():
+            wire.found[0].clear()
+            for _ in range(20):
+                wire.send(FLOWS[0])
+            wire.receive()
+            return not wire.found[0]
+
+        wait_until(is_blocked, "the kernel no longer forwards the busy flow")
+
+
+@needs_bpf
+@pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
+@in_namespace
+def test_real_transfers_are_offloaded(tmp_path, is_router):
+    with running_box(tmp_path, is_router=is_router) as box:
+        box.deploy(chain_of(FIREWALL, NAT))
+        box.wait_passes()
+
+        def is_offloaded():
+            assert (box.transfer(SERVER, 30_000_000), box.transfer(SERVER_6)) == (PUBLIC, CLIENT_6)
+            return min(box.samples()["offloaded_bytes"]) > 1_000_000
+
+        wait_until(is_offloaded, "the kernel has forwarded both directions")
+
+
+@in_namespace
+def test_without_privileges_flows_stay_in_user_space(tmp_path):
+    unshare(CLONE_NEWUSER | CLONE_NEWNET)
+    for name, text in (("setgroups", "deny"), ("uid_map", "0 0 1"), ("gid_map", "0 0 1")):
+        Path("/proc/self", name).write_text(text)
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain_of(FIREWALL, NAT))
+        box.wait_passes()
+        assert box.transfer(size_bytes=5_000_000) == PUBLIC
+        assert "CAP_BPF" in box.states()[-1]["flow_offload"]["error"]
+
+
+@in_namespace
+def test_offloaded_frames_inside_a_tunnel_arrive(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain_of(FIREWALL), offloads_flows=False)
+        for number, (host, peer) in enumerate(((box.client, SERVER), (box.server, CLIENT)), 1):
+            with inside_network(host):
+                ip(f"link add tunnel up type vxlan id 1 remote {peer} dstport 4789 dev eth0 udpcsum")
+                ip(f"address add 10.9.0.{number}/24 dev tunnel")
+        assert box.transfer("10.9.0.2") == "10.9.0.1"
+        with inside_network(box.server):
+            rows = [line.split() for line in Path("/proc/thread-self/net/snmp").read_text().splitlines()]
+        assert dict(zip(*(row for row in rows if row[0] == "Udp:"), strict=True))["InErrors"] == "0"
