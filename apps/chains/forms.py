@@ -89,7 +89,7 @@ class AttachmentForm(GuidedForm):
     steps = (
         Step("Device", ["site", "name", "runs_functions"]),
         Step("Interfaces", ["mode", "lan_interface", "wan_interface"]),
-        Step("Options", ["on_failure", "variables", "propagates_link_state"]),
+        Step("Options", ["on_failure", "variables", "propagates_link_state", "offloads_flows"]),
     )
 
     site = site_field()
@@ -122,6 +122,12 @@ class AttachmentForm(GuidedForm):
         label="Propagate link state",
         required=False,
         help_text="Transparent mode: when one interface loses its link, take the other down.",
+    )
+    offloads_flows = forms.BooleanField(
+        label="Flow offload",
+        required=False,
+        initial=True,
+        help_text=AttachmentPoint._meta.get_field("offloads_flows").help_text,
     )
     variables = VariablesField(
         required=False, help_text="For rollouts, such as lan=10.1.0.0/24 public=203.0.113.1"

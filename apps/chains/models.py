@@ -69,6 +69,10 @@ class AttachmentPoint(models.Model):
     propagates_link_state = models.BooleanField(
         default=False, help_text="Transparent mode: when one interface loses its link, take the other down."
     )
+    offloads_flows = models.BooleanField(
+        default=True,
+        help_text="Let the kernel forward busy flows on paths of firewall, NAT, load balancer and monitor.",
+    )
     variables = models.JSONField(
         default=dict, blank=True, help_text="This site's values, such as its LAN prefix, for rollouts."
     )

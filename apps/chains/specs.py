@@ -17,6 +17,7 @@ from apps.chains.engine.analysis.pairs import decrements_ttl
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.fields import Field
 from apps.chains.engine.plane.addresses import addresses_to_json
+from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import OperatorKind, OperatorTable, operator_table_to_json
 from apps.chains.engine.plane.return_path import Running, replies_to, return_number, return_table
@@ -120,16 +121,21 @@ def classifier_spec(device: Device) -> dict[str, Any]:
         (row for row in rows if row.deployment.is_active),
         key=lambda row: rule_of(row.chain, row.deployment.plan).rank,
     )
+    point = attachment_of(device)
     spec: dict[str, Any] = {
         **_fabric_spec(device, CLASSIFIER_ROLE),
-        **_attachment_spec(attachment_of(device)),
+        **_attachment_spec(point),
         "rules": [
             {"path": row.path, "match": rule_of(row.chain, row.deployment.plan).match}
             for row in active
             if not row.replies
         ],
         "return_rules": [{"path": row.path, "match": match} for row in active for match in row.replies],
-        "paths": [_path_spec(row, fabric, device) for row in rows],
+        "paths": [
+            _path_spec(row, fabric, device)
+            | bulk_to_json(row.table, row.nfs, offloads_flows=point.offloads_flows)
+            for row in rows
+        ],
         "active": {str(row.path): row.deployment.epoch for row in active},
     }
     if addresses := [one for row in active for one in addresses_to_json(row.path, row.nfs)]:

@@ -12,6 +12,7 @@ from apps.chains.models import AttachmentPoint
 from apps.chains.selectors import overlaps_of
 from apps.chains.selectors.devices import chain_devices
 from apps.chains.services import deployments, losses
+from apps.chains.services.calibration import measured_of
 from apps.chains.services.plans import plan_make, servers_at_hand
 from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.desired_states import devices_mark
@@ -231,7 +232,8 @@ def test_the_pages_add_change_and_remove_an_attachment_point():
     fields = {"runs_functions": "on", "lan_interface": "lan0", "wan_interface": "wan0"}
     page = client.post("/chains/classifiers/add/", {"site": "lyon", "name": "box", **fields}).text
     (code,) = {part.split()[0] for part in page.split("/join/")[1:]}
-    assert "need numba python3-numba" in client.get(f"/join/{code}").text
+    script = client.get(f"/join/{code}").text
+    assert "from_pypi numba 0.61\nfrom_pypi hyperscan 0.9\nneed numba python3-numba" in script
     edit = f"/chains/classifiers/{Device.objects.get().pk}/"
     assert 'value="wan0"' in client.get(edit).text
     assert "each variable once" in client.post(edit, {**fields, "variables": "a=1 a=2"}).text
@@ -244,3 +246,37 @@ def test_the_pages_add_change_and_remove_an_attachment_point():
     deployments.removal_finish(row)
     assert client.post(f"{edit}remove/").status_code == 302
     assert (Device.objects.get().roles, AttachmentPoint.objects.count()) == ([], 0)
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_on", "wanted"),
+    [
+        ("firewall", True, ("headers", True)),
+        ("firewall", False, ("headers", False)),
+        ("ids", True, ("payload", False)),
+        ("ips", True, ("segments", False)),
+    ],
+)
+def test_paths_get_the_shortcuts_that_their_nfs_allow(kind, is_on, wanted):
+    box_make("box", offloads_flows=is_on)
+    deployed(runnable("edge", ["monitor", kind]))
+    paths = desired_spec("box", "chains.classifier")["paths"]
+    assert [(path["long_frames"], path["is_offloadable"]) for path in paths] == [wanted] * 2
+
+
+def test_the_device_list_says_why_flows_are_not_offloaded():
+    box_make("box")
+    devices_answer()
+    event = agent_event("chains.classifier.state", "box", flow_offload={"error": "it needs Linux 6.6"})
+    type(event).objects.filter(pk=event.pk).update(device_id=Device.objects.get().pk)
+    assert (
+        "No flow offload: it needs Linux 6.6." in session_client("admin").get("/chains/fabric/devices/").text
+    )
+
+
+def test_offloaded_packets_are_not_load_on_the_nfs(fabric):
+    row, now = deployed(runnable("edge", NFS)), time.time()
+    for second in range(16):
+        counts = {"in": [1_000_000 * second], "processed": [200 * second]}
+        tasks.ingest_classifier_samples(0, classifier_columns(row, now + second, **counts))
+    assert measured_of(row).rate_pps == pytest.approx(200)

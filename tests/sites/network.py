@@ -10,6 +10,7 @@ Each provider is one bridge, and so is each LAN. Agents reach the portal over a 
 import contextlib
 import fcntl
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -143,6 +144,18 @@ def box_wire() -> None:
         _ip(client, "route add default via 10.1.0.1")
 
 
+def shop_wire(name: str, number: int) -> None:
+    """Add a machine that reaches the portal, between ``NAME-client`` (10.1.0.10) and ``NAME-web`` (10.1.0.20)."""
+    for space in (name, f"{name}-client", f"{name}-web"):
+        run("ip", "netns", "add", f"{PREFIX}{space}")
+    for port, host, last in (("lan0", f"{name}-client", 10), ("wan0", f"{name}-web", 20)):
+        _wire(name, port, host, "eth0")
+        _ip(host, f"address add 10.1.0.{last}/24 dev eth0")
+    run(*f"ip link add nfv{name} up master {MANAGEMENT} type veth peer mgmt netns {PREFIX}{name}".split())
+    _ip(name, f"address add 10.255.7.{100 + number}/24 dev mgmt")
+    _ip(name, "link set mgmt up")
+
+
 @contextlib.contextmanager
 def cut_off(gateway: str) -> Iterator[None]:
     """Pull the cables of a gateway's LAN and links at once."""
@@ -154,7 +167,7 @@ def cut_off(gateway: str) -> Iterator[None]:
 
 def _remove() -> None:
     """Remove all of it, with what a killed test run has left: its processes would keep the networks."""
-    for name in (*DEVICES, *PROVIDERS, *BESIDE_BOX):
+    for name in re.findall(rf"^{PREFIX}(\S+)", run("ip", "netns", "list"), re.MULTILINE):
         for process in run("ip", "netns", "pids", f"{PREFIX}{name}", may_fail=True).split():
             run("kill", "-KILL", process, may_fail=True)
         run("ip", "netns", "delete", f"{PREFIX}{name}", may_fail=True)

@@ -12,8 +12,9 @@ import pytest
 
 from apps.wan.engine.pair_verdict import WORKING
 from nfvportal.plane.jit.directory import cache_directory
-from tests.sites.network import box_wire, dropped, inside, run
+from tests.sites.network import box_wire, dropped, inside, run, shop_wire
 from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic
+from tests.support.examples import IS_LONG_RUN
 from tests.support.waiting import wait_until
 
 WEB, HEADQUARTERS = "198.51.100.10", "10.20.0.10"
@@ -32,7 +33,7 @@ def seen_as(client, port=OPEN, server=WEB):
 
 
 def submit(operator, path, **fields):
-    body = urlencode({"runs_functions": "on", **fields}).encode()
+    body = urlencode({"runs_functions": "on", "offloads_flows": "on", **fields}).encode()
     status, _, page = operator.browser.request("POST", path, body, "application/x-www-form-urlencoded")
     assert status < 400
     assert "field-error" not in page.decode(), page.decode()
@@ -59,14 +60,20 @@ def deploy(operator, name, device, nfs):
     operator.run_job(f"chains/plans/{operator.run_job(f'chains/chains/{name}/plan')['plan']}/apply")
 
 
+def enrol(operator, **fields):
+    line = re.search(
+        r'data-enrolment="[^"]+">([^<]+)<', submit(operator, "/chains/classifiers/add/", **fields)
+    )
+    # The checkout's Python has numba and compiled kernels.
+    path = f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"
+    operator.join(fields["name"], html.unescape(line[1]), path, f"NFV_CACHE_DIR={cache_directory()}")
+
+
 @pytest.fixture(scope="module")
 def box(operator):
     box_wire()
     operator.start("box-web", sys.executable, str(TRAFFIC), "mirror")
-    line = re.search(r'data-enrolment="box">([^<]+)<', submit(operator, "/chains/classifiers/add/", **BOX))
-    # The checkout's Python has numba and compiled kernels.
-    path = f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"
-    operator.join("box", html.unescape(line[1]), path, f"NFV_CACHE_DIR={cache_directory()}")
+    enrol(operator, **BOX)
     return wait_ready(operator, "box")
 
 
@@ -120,8 +127,32 @@ def test_a_chain_on_a_gateway_filters_through_a_failover(operator: SiteOperator)
         assert seen_as("b2-host", CLOSED, HEADQUARTERS) == ""
     latest = operator.browser.get_json("/api/v1/chains/chains/branch/latency/")["newest"]
     assert latest["counters"]["out"] > 1000, "the transfer went through the chain"
+    assert latest["counters"]["offloaded"] > 1000, "the kernel forwarded it"
 
     operator.run_job("chains/chains/branch/remove")
     submit(operator, f"/chains/classifiers/{gateway}/remove/")
     wait_until(lambda: "nfv-" not in run(*inside("b2-gw", "ip", "-br", "link")), "the gateway is as before")
     wait_until(lambda: seen_as("b2-host", CLOSED, HEADQUARTERS), "the gateway routes by itself again")
+
+
+def test_a_rollout_filters_at_every_site(operator: SiteOperator):
+    shops = {}
+    for number in range(20 if IS_LONG_RUN else 2):
+        name, public = f"shop{number}", f"203.0.113.{number + 1}"
+        shop_wire(name, number)
+        on(f"{name}-web", f"ip route add {public} dev eth0", f"ip address add {WEB}/32 dev eth0")
+        on(f"{name}-client", "ip route add default via 10.1.0.20")
+        operator.start(f"{name}-web", sys.executable, str(TRAFFIC), "mirror")
+        enrol(operator, **BOX | {"site": name, "name": name}, variables=f"public={public}")
+        shops[name] = public, wait_ready(operator, name)
+    nfs = {
+        "firewall": {"default": "allow", "rules": [DENY]},
+        "nat": {"inside": "10.1.0.0/24", "public": "203.0.113.1"},
+    }
+    deploy(operator, "shops", "shop0", nfs)
+    operator.run_job("chains/chains/shops/rollout", {"devices": ["shop*"], "stage_size": 5, "pause_s": 1})
+    for name, (public, device) in shops.items():
+        assert wait_until(lambda name=name: seen_as(f"{name}-client"), f"{name} gets a response") == public
+        assert seen_as(f"{name}-client", CLOSED) == ""
+        operator.run_job(f"chains/chains/{'shops' if name == 'shop0' else f'shops-{name}'}/remove")
+        submit(operator, f"/chains/classifiers/{device}/remove/")

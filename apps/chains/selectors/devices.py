@@ -53,16 +53,23 @@ def devices_with_role(role: str) -> QuerySet[Device]:
     return Device.objects.filter(roles__contains=[role]).order_by("pk")
 
 
-def attachment_errors(device_ids: Iterable[int]) -> dict[int, str]:
-    """Return what broke at attachment points after they were applied, such as a deleted interface. One query."""
+def _attachment_reports(device_ids: Iterable[int]) -> dict[int, tuple[str, str]]:
+    """Return each classifier's fault, and why it cannot offload flows; empty for none. One query."""
     reports = Event.objects.filter(type=f"{CLASSIFIER_ROLE}.state", device_id__in=list(device_ids))
     newest = reports.order_by("device_id", "-id").distinct("device_id")
-    rows = newest.values_list("device_id", "data__attachment__error", "data__attachment__is_bypassing")
+    rows = newest.values_list(
+        "device_id", "data__attachment__error", "data__attachment__is_bypassing", "data__flow_offload__error"
+    )
     return {
-        pk: str(error or BYPASSING)[:500]
-        for pk, error, is_bypassing in rows
-        if pk and (error or is_bypassing)
+        pk: (str(error or (BYPASSING if is_bypassing else ""))[:500], str(offload_error or "")[:500])
+        for pk, error, is_bypassing, offload_error in rows
+        if pk
     }
+
+
+def attachment_errors(device_ids: Iterable[int]) -> dict[int, str]:
+    """Return what broke at attachment points after they were applied, such as a deleted interface. One query."""
+    return {pk: error for pk, (error, _) in _attachment_reports(device_ids).items() if error}
 
 
 def chain_devices() -> list[ChainDevice]:
@@ -70,14 +77,18 @@ def chain_devices() -> list[ChainDevice]:
     devices = Device.objects.filter(roles__has_any_keys=list(ROLE_TITLES))
     devices = devices.select_related("site", "attachment_point").prefetch_related("interfaces")
     answers = {(row.device, row.role): row for row in answers_of([one.pk for one in devices], ROLE_TITLES)}
-    errors = attachment_errors(device.pk for device in devices)
+    reports = _attachment_reports(device.pk for device in devices)
     rows = []
     for device in devices:
         macs = {interface.name: interface.mac for interface in device.interfaces.all()}
         for role in (role for role in ROLE_TITLES if role in device.roles):
             readiness = _readiness(device, role, macs, answers.get((device.name, role)))
-            if readiness[0] == "up" and role == CLASSIFIER_ROLE and device.pk in errors:
-                readiness = "down", "failed", errors[device.pk]
+            if readiness[0] == "up" and role == CLASSIFIER_ROLE:
+                error, offload_error = reports.get(device.pk, ("", ""))
+                if error:
+                    readiness = "down", "failed", error
+                elif offload_error:
+                    readiness = "up", "ready", f"No flow offload: {offload_error}."
             rows.append(ChainDevice(device, role, macs.get(FABRIC, ""), *readiness))
     return rows
 

@@ -24,6 +24,7 @@ EDITABLE: Final = (
     "wan_interface",
     "on_failure",
     "propagates_link_state",
+    "offloads_flows",
     "variables",
 )
 VARIABLES_MAX: Final = 32

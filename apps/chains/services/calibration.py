@@ -45,7 +45,7 @@ class Measured:
     """What the live counters of a deployment say; ``None`` where too little was measured.
 
     Args:
-        rate_pps: packets per second into the chain.
+        rate_pps: frames per second that the NFs process; without what offloads spare them.
         services_us: per network function, its mean service time.
         by_server_us: the same by its name and the server it runs on.
         operators_us: operator id -> median of its time, without the queue before it.
@@ -66,6 +66,14 @@ def active_deployment(name: str) -> Deployment | None:
     return rows.select_related("chain", "plan").first()
 
 
+def _processed_ratio(first: LatencySample, last: LatencySample) -> float:
+    """Return how many frames the NFs processed per packet between two samples; 1 if the agent does not report it."""
+    processed, entered = (
+        (last.counters.get(name) or 0) - (first.counters.get(name) or 0) for name in ("processed", "in")
+    )
+    return processed / entered if 0 < processed < entered else 1.0
+
+
 def measured_of(row: Deployment) -> Measured:
     """Return what the last seconds say of a deployment. Two queries."""
     chain = planned_chain(row.plan)
@@ -75,6 +83,8 @@ def measured_of(row: Deployment) -> Measured:
         LatencySample.objects.filter(chain=row.chain_id, epoch=row.epoch).order_by("-at")[:RECENT_KEPT]
     )
     rate_pps = _median([sample.rate_pps for sample in samples])
+    if rate_pps:
+        rate_pps *= _processed_ratio(samples[-1], samples[0])
     operators_us = {hop.operator: median(hop.recent) for hop in hops if len(hop.recent) >= SAMPLES_MIN}
     services_us: dict[tuple[str, str], float] = {}
     for operator in table.operators:

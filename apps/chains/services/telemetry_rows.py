@@ -39,7 +39,19 @@ SERVER_OPTIONAL: Final = {
     "latency_bins": _bins,
 }
 CLASSIFIER_REQUIRED: Final = {**_KEY, "in": _count, "out": _count}
-CLASSIFIER_COUNTS: Final = ("in", "out", "dropped", "timed_out", "in_flight", "held", "lost")
+CLASSIFIER_COUNTS: Final = (
+    "in",
+    "out",
+    "dropped",
+    "timed_out",
+    "in_flight",
+    "held",
+    "lost",
+    "processed",
+    "offloaded",
+    "offloaded_bytes",
+    "offloaded_flows",
+)
 CLASSIFIER_OPTIONAL: Final = {
     **dict.fromkeys(CLASSIFIER_COUNTS, _count),
     "latency_us_p50": _latency,

@@ -92,8 +92,17 @@ function hopLabel(hop) {
   return `${hop.is_return ? "return: " : ""}${hop.operator} ${hopName(hop)}`;
 }
 
+/** Explains why NFs count fewer packets than the whole chain. */
+function showOffload(counters) {
+  const total = (name) => (counters?.[name] ?? 0) + (counters?.replies?.[name] ?? 0);
+  const kernel = total("offloaded") ? `Flows in the kernel: ${count(total("offloaded_flows"))}. Packets forwarded there: ${count(total("offloaded"))}. ` : "";
+  setText(find("#hops-offload"), `${kernel}NFs count the frames that they process; with offloads, one frame stands for many packets.`);
+  find("#hops-offload").hidden = !(total("processed") > 0 && total("processed") < total("in"));
+}
+
 /** Counters per hop since the epoch began, latencies of the last second. */
 export function showHops(body, model, nowS) {
+  showOffload(model.newest?.counters);
   const classifier = classifierHop(model);
   const back = model.hops.filter((hop) => hop.is_return);
   const rows = [classifier, ...model.hopsThere, repliesHop(classifier, model), ...back].filter((hop) => hop !== null);
