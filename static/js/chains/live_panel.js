@@ -95,8 +95,8 @@ function hopLabel(hop) {
 /** Explains why NFs count fewer packets than the whole chain. */
 function showOffload(counters) {
   const total = (name) => (counters?.[name] ?? 0) + (counters?.replies?.[name] ?? 0);
-  const kernel = total("offloaded") ? `Flows in the kernel: ${count(total("offloaded_flows"))}. Packets forwarded there: ${count(total("offloaded"))}. ` : "";
-  setText(find("#hops-offload"), `${kernel}NFs count the frames that they process; with offloads, one frame stands for many packets.`);
+  const kernel = total("offloaded") ? `Flow offload, both directions. Flows in the kernel: ${count(total("offloaded_flows"))}. Packets forwarded there: ${count(total("offloaded"))}. ` : "";
+  setText(find("#hops-offload"), `${kernel}NFs count the frames that they process; one frame can stand for many packets.`);
   find("#hops-offload").hidden = !(total("processed") > 0 && total("processed") < total("in"));
 }
 
