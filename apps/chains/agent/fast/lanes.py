@@ -111,7 +111,8 @@ def enter(desk: int, lane: int, frame: int, size: int) -> None:
     store64(slot + AT_US, time_of(frame, load64(desk + NOW_US)))
     store64(slot + PROGRAM, lane)
     store64(slot + STAGE, 0)
-    is_timed = flags & TRACED or load64(lane + ARRIVED) % TIMED_EVERY == 1
+    # With flow offload, a few stand-ins may be all that the NFs get.
+    is_timed = flags & (TRACED | STAND_IN) or load64(lane + ARRIVED) % TIMED_EVERY == 1
     store64(slot + FLAGS, flags | TIMED if is_timed else flags)
     store64(slot + ENTERED_NS, load64(desk + NOW_NS))
     store64(slot + STARTED_NS, load64(desk + NOW_NS))

@@ -146,10 +146,12 @@ def test_flows_equal_the_sequential_chain_into_and_out_of_the_kernel(tmp_path):
                 ):
                     wire.send_frame(odd)
                     wire.check()
-            leave()
-            wait_until(lambda: box.samples()["offloaded_flows"] == [0, 0], "all flows have left the kernel")
-            for flow in FLOWS:
-                exchange(wire, rng, flow)
+                leave()
+                wait_until(
+                    lambda: box.samples()["offloaded_flows"] == [0, 0], "all flows have left the kernel"
+                )
+                for flow in FLOWS:
+                    exchange(wire, rng, flow)
         assert min(box.samples()["offloaded"]) > 500
 
 
