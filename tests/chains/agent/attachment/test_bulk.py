@@ -121,7 +121,9 @@ def test_offloaded_frames_equal_the_sequential_chain(tmp_path, nfs, root, fabric
             lambda: (now := box.samples())["at_s"][0] > known["at_s"][0] + 1.5 and now, "counters"
         )
         assert sum(counts["dropped"]) == (14 if IPS in nfs else 10)
-        assert sum(counts["in"]) == sum(counts["out"]) + sum(counts["dropped"]) + sum(counts["in_flight"])
+        # The hosts' own multicast reports time out if they enter before the server has started.
+        fates = ("out", "dropped", "in_flight", "timed_out")
+        assert sum(counts["in"]) == sum(sum(counts[fate]) for fate in fates)
         assert sum(counts["in"]) >= packets_per_frame * sum(counts["processed"])
         assert len(box.events("chains.nf_alert")) == (IDS in nfs or IPS in nfs)
 
