@@ -2,13 +2,15 @@
 
 import ipaddress
 from collections import OrderedDict
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from apps.chains.engine.nfs.flow_match import ports_of
 from apps.chains.engine.nfs.settings import PROTOCOLS
 
-SIGNATURE_LENGTH_MAX: Final = 64
+SEVERITIES: Final = ("low", "medium", "high")
+SIGNATURE_LENGTH_MAX: Final = 160
 SIGNATURES_TRACKED: Final = 1024
 # The limits are per NF instance, so a flood in one chain hides nothing in another. With all 64 instances of a server
 # at the limit, it still stays below the 50 events per second that the portal accepts from a device.
@@ -18,32 +20,51 @@ _PROTOCOL_NAMES: Final = {number: name for name, number in PROTOCOLS.items()}
 
 
 class Alert(NamedTuple):
-    """A signature matched a packet. ``key``: see ``Packet.flow_key``; ``has_ports``: whether its ports are known."""
+    """A signature matched a packet.
+
+    Args:
+        key: see ``Packet.flow_key``.
+        has_ports: whether its ports are known.
+        severity: one of ``SEVERITIES``.
+        rule_id: what identifies the rule to its author, such as Suricata's ``sid``.
+    """
 
     signature: str
     key: bytes
     has_ports: bool
+    severity: str = "medium"
+    rule_id: str = ""
+
+
+def flow_fields(key: bytes, has_ports: bool = True) -> dict[str, Any]:
+    """Return a flow key as JSON values; ports are ``None`` where the packet has none."""
+    size = (len(key) - 5) // 2
+    src, dst = (str(ipaddress.ip_address(key[at : at + size])) for at in (0, size))
+    src_port, dst_port = ports_of(key) if has_ports else (None, None)
+    proto = _PROTOCOL_NAMES.get(key[-1], str(key[-1]))
+    return {"proto": proto, "src": src, "src_port": src_port, "dst": dst, "dst_port": dst_port}
+
+
+def flow_text(flow: Mapping[str, Any]) -> str:
+    """Return the endpoints of ``flow_fields`` for people."""
+    return f"{_endpoint(flow['src'], flow['src_port'])} → {_endpoint(flow['dst'], flow['dst_port'])}"
 
 
 def alert_fields(alert: Alert) -> dict[str, object]:
-    """Return signature and flow as JSON values; ports are ``None`` where the packet has none.
+    """Return an alert as JSON values.
 
     >>> alert_fields(Alert("marker", bytes((10, 0, 0, 1, 10, 0, 0, 2, 4, 0, 0, 80, 6)), True))["flow"]
     'tcp 10.0.0.1:1024 → 10.0.0.2:80'
     """
-    key = alert.key
-    size = (len(key) - 5) // 2
-    src, dst = (str(ipaddress.ip_address(key[at : at + size])) for at in (0, size))
-    src_port, dst_port = ports_of(key) if alert.has_ports else (None, None)
-    proto = _PROTOCOL_NAMES.get(key[-1], str(key[-1]))
+    flow = flow_fields(alert.key, alert.has_ports)
     return {
         "signature": alert.signature[:SIGNATURE_LENGTH_MAX],
-        "proto": proto,
-        "src": src,
-        "src_port": src_port,
-        "dst": dst,
-        "dst_port": dst_port,
-        "flow": f"{proto} {_endpoint(src, src_port)} → {_endpoint(dst, dst_port)}",
+        "severity": alert.severity,
+        "rule_id": alert.rule_id[:SIGNATURE_LENGTH_MAX],
+        **flow,
+        "flow": f"{flow['proto']} {flow_text(flow)}",
+        "subflows": [flow],
+        "tokens": [],
     }
 
 
@@ -54,7 +75,7 @@ def _endpoint(address: str, port: int | None) -> str:
 
 
 @dataclass(slots=True)
-class _Bucket:
+class TokenBucket:
     """A token bucket, kept as the time at which it is full again."""
 
     burst: int
@@ -62,9 +83,11 @@ class _Bucket:
     full_at_s: float = float("-inf")
 
     def has_token(self, now_s: float) -> bool:
+        """Whether ``take`` is within the limit."""
         return self.full_at_s - now_s <= (self.burst - 1) * self.every_s
 
     def take(self, now_s: float) -> None:
+        """Use one token."""
         self.full_at_s = max(self.full_at_s, now_s) + self.every_s
 
 
@@ -75,14 +98,14 @@ class AlertLimiter:
     """
 
     def __init__(self) -> None:
-        self._instance = _Bucket(INSTANCE_BURST, INSTANCE_EVERY_S)
-        self._signatures: OrderedDict[str, _Bucket] = OrderedDict()
+        self._instance = TokenBucket(INSTANCE_BURST, INSTANCE_EVERY_S)
+        self._signatures: OrderedDict[str, TokenBucket] = OrderedDict()
 
     def admit(self, signature: str, now_s: float) -> bool:
         """Return whether to report an alert, and count it if so. ``now_s`` never goes back."""
         if not self._instance.has_token(now_s):
             return False
-        bucket = self._signatures.get(signature) or _Bucket(SIGNATURE_BURST, SIGNATURE_EVERY_S)
+        bucket = self._signatures.get(signature) or TokenBucket(SIGNATURE_BURST, SIGNATURE_EVERY_S)
         if not bucket.has_token(now_s):
             return False
         self._instance.take(now_s)
