@@ -3,8 +3,9 @@
 Service times are starting values for planning, to be replaced by calibration; ``provenance`` speaks of the profile.
 """
 
-from dataclasses import dataclass
-from typing import Final
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
 
 from apps.chains.engine.chain import ServiceTime
 from apps.chains.engine.fields import FIVE_TUPLE, Field
@@ -22,6 +23,7 @@ class NfType:
         service: default service time.
         provenance: where the profile is from.
         implementation: which code runs it; empty: can be planned, but not run.
+        parameters: JSON Schema of ``params``; empty where the implementation validates them itself.
     """
 
     slug: str
@@ -31,6 +33,7 @@ class NfType:
     service: ServiceTime
     provenance: str
     implementation: str = ""
+    parameters: Mapping[str, Any] = field(default_factory=dict)
 
 
 _IPS: Final = frozenset({Field.IP_SRC, Field.IP_DST})
