@@ -181,6 +181,7 @@ MANIFEST = AppManifest(
         "inventory.FormerDevice": Retention(at="deleted_at", days=1825),
         "alarms.Incident": Retention(at="closed_at", days=90, rows=10_000, only={"closed_at__isnull": False}),
         "notices.Notice": Retention(at="created_at", days=90, rows=50_000, only={"retry_at": None}),
+        "interfaces.ActionRun": Retention(at="created_at", days=90, rows=200_000),
         "config.ConfigRun": Retention(at="created_at", days=2, rows=500),
         "notices.Silence": Retention(at="ends_at", days=365),
         "jobs.Job": Retention(

@@ -97,6 +97,7 @@ INSTALLED_APPS = [
     "nfvportal.accounts",
     "nfvportal.audit",
     "nfvportal.events",
+    "nfvportal.interfaces",
     "nfvportal.alarms",
     "nfvportal.live",
     "nfvportal.jobs",

@@ -4,6 +4,7 @@ Nothing in this package imports Django, so agents read the same manifests as the
 """
 
 from nfvportal.plugins.manifest import (
+    Action,
     AgentRole,
     AlarmKind,
     AppManifest,
@@ -14,14 +15,18 @@ from nfvportal.plugins.manifest import (
     JobKind,
     NavItem,
     Periodic,
+    Query,
     Retention,
     Setting,
     Topic,
     UserRole,
 )
 from nfvportal.plugins.overview import Cell, Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
+from nfvportal.plugins.schema import FLOW, Field
 
 __all__ = [
+    "FLOW",
+    "Action",
     "AgentRole",
     "AlarmKind",
     "AppManifest",
@@ -31,11 +36,13 @@ __all__ = [
     "CsvTable",
     "Demo",
     "EventType",
+    "Field",
     "JobKind",
     "MapLink",
     "Metric",
     "NavItem",
     "Periodic",
+    "Query",
     "Retention",
     "SearchHit",
     "Setting",

@@ -5,10 +5,12 @@ A manifest refers to code by dotted name, ``package.module:attribute``, so readi
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from enum import StrEnum
 from math import inf
 from typing import Any, Literal
+
+from nfvportal.plugins.schema import Fields
 
 AlarmSeverity = Literal["warning", "critical"]
 EventSeverity = Literal["info", "warning", "alarm"]
@@ -87,18 +89,62 @@ class AlarmKind:
 
 @dataclass(frozen=True, slots=True)
 class EventType:
-    """How the event log shows one type of event.
+    """One type of event: its data, and how the event log shows it.
 
     Args:
         message: may contain ``{subject}``, ``{device}`` and the keys of the event's data.
         severity: of the event when an agent reports it.
         timeline: its colour on the overview's timeline; empty: not shown there.
+        data: the fields of its data that subscribers and automation rules can rely on.
     """
 
     title: str
     message: str
     severity: EventSeverity = "info"
     timeline: Literal["", "info", "unknown", "warning", "down"] = ""
+    data: Fields = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Query:
+    """A request for current state, available to other apps, over REST and in the SDK.
+
+    Args:
+        function: ``(caller, **input) -> output``. It only reads.
+        minimum: the lowest role that may call it.
+        by_site: whether site-restricted users may call it. The function must then filter by ``caller.user``.
+    """
+
+    function: str
+    title: str
+    description: str = ""
+    _: KW_ONLY
+    input: Fields = field(default_factory=dict)
+    output: Fields = field(default_factory=dict)
+    minimum: UserRole = UserRole.VIEWER
+    by_site: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """A change, available to other apps, automation rules, REST and the SDK. See ``Query`` for the shared arguments.
+
+    Args:
+        function: ``(caller, **input) -> ActionResult``. It runs in a transaction and must not wait for devices.
+        undo: ``(caller, **ActionResult.undo) -> None``.
+        causes: the events that may follow later, with the result's subject. Loop protection relies on this.
+    """
+
+    function: str
+    title: str
+    description: str = ""
+    _: KW_ONLY
+    input: Fields = field(default_factory=dict)
+    output: Fields = field(default_factory=dict)
+    minimum: UserRole = UserRole.OPERATOR
+    by_site: bool = False
+    undo: str = ""
+    causes: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,6 +313,11 @@ class AppManifest:
     events: Mapping[str, EventType] = field(default_factory=dict)
     alarms: Mapping[str, AlarmKind] = field(default_factory=dict)
     metrics: Sequence[str] = ()
+
+    # Interfaces for other apps, scripts and automation; a rule is written as in a configuration file
+    queries: Mapping[str, Query] = field(default_factory=dict)
+    actions: Mapping[str, Action] = field(default_factory=dict)
+    rules: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
 
     # Background work
     reactions: Mapping[str, Sequence[str]] = field(default_factory=dict)

@@ -16,7 +16,7 @@ RESERVED_NAMES: Final = frozenset(
         "account", "accounts", "admin", "alarms", "api", "audit", "auth", "bench", "config", "devices", "events",
         "health", "inventory", "jobs", "join", "lab", "live", "livez", "login", "logout", "manual", "metrics", "mfa",
         "nfvportal", "notices", "overview", "readyz", "schema", "search", "sessions", "sites", "static", "supervise",
-        "testbed", "tokens", "ws",
+        "testbed", "tokens", "ws", "automation", "interfaces",
     }
 )  # fmt: skip
 
@@ -44,6 +44,9 @@ class Registry:
         self.roles = self._merged("role", lambda app: app.roles)
         self.kernels = self._joined(lambda app: app.kernels)
         self.events = self._merged("event", lambda app: app.events)
+        self.queries = self._merged("query", lambda app: app.queries)
+        self.actions = self._merged("action", lambda app: app.actions)
+        self.rules = self._merged("automation rule", lambda app: app.rules)
         self.alarms = self._merged("alarm", lambda app: app.alarms)
         self.metrics = self._joined(lambda app: app.metrics)
         self.schedule = self._joined(lambda app: app.schedule)
@@ -88,7 +91,7 @@ def _validate(app: AppManifest) -> None:
     if app.name in RESERVED_NAMES:
         raise AppError(f"An app cannot be named {app.name!r}: the portal uses that name.")
     # By the prefix, the core recognises stored rows that belong to a disabled app.
-    for name in (*app.alarms, *app.events, *app.jobs, *app.config_sections):
+    for name in (*app.alarms, *app.events, *app.queries, *app.actions, *app.jobs, *app.config_sections):
         if not name.startswith(f"{app.name}."):
             raise AppError(f"App {app.name!r} declares {name!r}; the name must start with '{app.name}.'.")
     for field in (

@@ -1,0 +1,9 @@
+"""The Django app."""
+
+from django.apps import AppConfig
+
+
+class InterfacesConfig(AppConfig):
+    """Queries and actions."""
+
+    name = "nfvportal.interfaces"
