@@ -3,12 +3,14 @@
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 COMMAND_TIMEOUT_S: Final = 10.0
-# Searched after PATH, which lacks them for ordinary users on Debian.
-SYSTEM_DIRECTORIES: Final = ("/usr/sbin", "/sbin")
+# Searched after PATH, which lacks the first two for ordinary users on Debian. The last is the virtual environment.
+SYSTEM_DIRECTORIES: Final = ("/usr/sbin", "/sbin", str(Path(sys.executable).parent))
 
 
 class CommandError(OSError):

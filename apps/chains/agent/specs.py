@@ -83,6 +83,9 @@ class NfSpec:
         writes: what it may write; ``None`` when that is not checked.
         return_path: path of replies that it sees as well; 0 for none.
         route: which of the paths' routes leads to it.
+        live: parameters that its program reloads without a restart.
+        is_plugin: whether its type was installed on the device, and so may have been removed since.
+        may_drop: whether its plan allows it to drop packets; enforced for Python packages.
     """
 
     instance: str
@@ -93,6 +96,9 @@ class NfSpec:
     writes: frozenset[Field] | None = None
     return_path: int = 0
     route: int = 0
+    live: frozenset[str] = frozenset()
+    is_plugin: bool = False
+    may_drop: bool = True
 
     @property
     def places(self) -> list[tuple[int, int, int, int]]:
@@ -103,7 +109,8 @@ class NfSpec:
     @property
     def key(self) -> str:
         """Who shares this process: the same instance with the same settings, in whatever epoch."""
-        return f"{self.path} {self.instance} {self.type} {json.dumps(self.params, sort_keys=True)}"
+        fixed = {name: value for name, value in self.params.items() if name not in self.live}
+        return f"{self.path} {self.instance} {self.type} {json.dumps(fixed, sort_keys=True)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,6 +284,8 @@ def _nf(at: str, value: object) -> NfSpec:
         else frozenset(Field(choice_of(f"{at}.writes", name, Field)) for name in writes),
         return_path=whole_of(f"{at}.return_path", row.get("return_path", 0), 0, PATH_MAX),
         route=whole_of(f"{at}.route", row.get("route", 0), 0, ROUTES_MAX - 1),
+        is_plugin=flag_of(f"{at}.is_plugin", row.get("is_plugin", False)),
+        may_drop=flag_of(f"{at}.may_drop", row.get("may_drop", True)),
     )
 
 
