@@ -1,9 +1,10 @@
 """Signature detection, passive (IDS) and active (IPS): literal patterns in payloads, also across two packets of a flow.
 
-Parameters: ``signatures``: list of ``{name, pattern | pattern_hex, proto, dst_port}``; ``flows_max`` (16384). Per flow
-and direction the end of the previous payload is kept, as long as the longest pattern less one byte, so a pattern that
-is split between packets in order is found. The IPS drops the packet that completes a pattern and all later ones of
-the flow in that direction. Each signature that a packet completes raises one alert. ``matchers`` does the search.
+Parameters: ``signatures``: list of ``{name, pattern | pattern_hex, proto, dst_port, severity}``; ``flows_max``.
+Per flow and direction the end of the previous payload is kept, as long as the longest pattern less one byte, so a
+pattern that is split between packets in order is found. The IPS drops the packet that completes a pattern and all
+later ones of the flow in that direction. Each signature that a packet completes raises one alert.
+``matchers`` does the search.
 
 Deviation: no reassembly by sequence numbers; a retransmission between the halves hides a split pattern.
 """
@@ -12,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
+from apps.chains.engine.nfs.alerts import SEVERITIES
 from apps.chains.engine.nfs.flow_match import ports_of
 from apps.chains.engine.nfs.matchers import Matcher, matcher_for
 from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable
@@ -31,17 +33,24 @@ class Signature:
     pattern: bytes
     proto: int | None
     dst_port: PortSet
+    severity: str = "medium"
 
 
 def read_signatures(params: Settings) -> tuple[Signature, ...]:
     """Return the signatures of the parameters; names are unique."""
-    known = ("name", "pattern", "pattern_hex", "proto", "dst_port")
+    known = ("name", "pattern", "pattern_hex", "proto", "dst_port", "severity")
     found: dict[str, Signature] = {}
     for item in params.objects("signatures", SIGNATURES_MAX, known):
         name = item.text("name", 64)
         if name in found:
             item.refuse("name", "must be unique")
-        found[name] = Signature(name, _read_pattern(item), item.protocol("proto"), item.ports("dst_port"))
+        found[name] = Signature(
+            name,
+            _read_pattern(item),
+            item.protocol("proto"),
+            item.ports("dst_port"),
+            item.choice("severity", SEVERITIES, "medium"),
+        )
     return tuple(found.values())
 
 
@@ -104,7 +113,7 @@ class SignatureDetector(FlowFunction):
         for index in found:
             self.counters["alerts"] += 1
             self.counters["alert:" + self.signatures[index].name] += 1
-            self.alert(self.signatures[index].name, key, has_ports)
+            self.alert(self.signatures[index].name, key, has_ports, self.signatures[index].severity)
         is_blocked = self.is_blocking and bool(found)
         self.flows.put(key, bytes((is_blocked,)) + text[len(text) - min(self._tail_bytes, len(text)) :])
         self.counters["blocked"] += is_blocked

@@ -110,16 +110,16 @@ class BaseFunction:
         """
         return {}
 
-    def alert(self, signature: str, key: bytes, has_ports: bool) -> None:
+    def alert(self, signature: str, key: bytes, has_ports: bool, severity: str = "medium") -> None:
         """Raise an alert about the packet that is being processed; it becomes the event ``chains.nf_alert``.
 
         Args:
-            signature: name of what matched; cut to 64 characters.
+            signature: name of what matched; cut to 160 characters.
             key: the packet's flow, see ``Packet.flow_key``. A packet without IP has none, and raises no alert.
             has_ports: whether the ports in the key are known.
         """
         if key:
-            self.alerts.append(Alert(signature, key, has_ports))
+            self.alerts.append(Alert(signature, key, has_ports, severity))
 
 
 class FlowFunction(BaseFunction):
