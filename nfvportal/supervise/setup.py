@@ -218,7 +218,9 @@ def packages_unpack(packages: list[str], target: Path) -> None:
         for folder in ("lists/partial", "archives/partial"):
             (state / folder).mkdir(parents=True)
         (state / "sources.list").write_text(apt_sources())
-        (state / "preferences").write_text("Package: libhtp*\nPin: release a=*-backports\nPin-Priority: 500\n")
+        (state / "preferences").write_text(
+            "Package: libhtp*\nPin: release a=*-backports\nPin-Priority: 500\n"
+        )
         options = {
             "Dir::Etc::SourceList": state / "sources.list",
             "Dir::Etc::SourceParts": "-",

@@ -37,6 +37,7 @@ class NfInstance:
         pinned_server: must run there; empty for anywhere.
         is_state_advisory: the operator lets its state differ from the sequential chain's; recorded in the plan.
         local_hop_us: as measured for its type; ``None``: that of ``CostConstants``.
+        excluded_servers: servers on which its type is not installed.
     """
 
     name: str
@@ -47,6 +48,17 @@ class NfInstance:
     pinned_server: str = ""
     is_state_advisory: bool = False
     local_hop_us: float | None = None
+    excluded_servers: frozenset[str] = frozenset()
+
+    def may_run_on(self, server: str) -> bool:
+        """Whether its pin and the server's installed types allow it there."""
+        return self.pinned_server in ("", server) and server not in self.excluded_servers
+
+
+def not_installed_message(name: str, type: str, pinned_server: str) -> str:
+    """Return why an NF has no server."""
+    where = f"{pinned_server}, to which it is pinned" if pinned_server else "any available server"
+    return f"{name} needs the NF type {type}, which is not installed on {where}. See the page NF types."
 
 
 @dataclass(frozen=True, slots=True)

@@ -96,12 +96,12 @@ class Relaxation:
         for row, (number, demand) in enumerate(zip(numbers, demands, strict=True)):
             for column, segment in enumerate(demand.segments):
                 for nf in segment:
-                    kind, pin = demand.nfs[nf].kind, demand.nfs[nf].pinned_server
+                    placed, kind = demand.nfs[nf], demand.nfs[nf].kind
                     load = demand.rate_pps * kind.service_us * 1e-6
                     is_whole = kind.is_single and uses[kind.key] == 1
                     cores[row, column] += kind.cores * (1.0 if is_whole else load / self.limits[number])
-                    if pin:
-                        cores[row, column, [name != pin for name in names]] = math.inf
+                    if placed.pinned_server or placed.excluded_servers:
+                        cores[row, column, [not placed.may_run_on(name) for name in names]] = math.inf
         return Ask(numbers, cores, np.array([demand.bps for demand in demands]))
 
     def cheapest(self, prices: Prices, per_visit: float) -> dict[int, tuple[float, tuple[int, ...]]]:

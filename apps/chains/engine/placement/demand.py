@@ -99,14 +99,19 @@ def demand_of(
     """
     if not 0 < cores <= 1:
         raise InvalidInputError("instance_cores", "must be above 0 and at most 1")
-    nfs = tuple(PlacedNf(nf.name, kind_of(chain, nf, cores), nf.pinned_server) for nf in chain.nfs)
+    nfs = tuple(
+        PlacedNf(nf.name, kind_of(chain, nf, cores), nf.pinned_server, nf.excluded_servers)
+        for nf in chain.nfs
+    )
     root = structure if structure is not None else structure_of(chain, constants)
     largest = max((server.cores for server in servers), default=math.inf)
     for part in root.parts if isinstance(root, Series) else (root,):
         indexes = [leaf.index for leaf in leaves(part)]
         pins = {nfs[index].pinned_server for index in indexes} - {""}
         owned = sum({nfs[index].kind.key: nfs[index].kind.cores for index in indexes}.values())
-        if len(indexes) > 1 and (len(pins) > 1 or owned > largest):
+        excluded = frozenset[str]().union(*(nfs[index].excluded_servers for index in indexes))
+        lacks_types = excluded and excluded.issuperset(pins or (server.name for server in servers))
+        if len(indexes) > 1 and (len(pins) > 1 or lacks_types or owned > largest):
             root = row_of(len(nfs))
             break
     return Demand(

@@ -82,9 +82,8 @@ class _Model:
             self.kinds[nf.kind.key] = nf.kind
             self.users.setdefault(nf.kind.key, []).append((number, index))
         for segment, nfs in enumerate(demand.segments):
-            pins = {demand.nfs[nf].pinned_server for nf in nfs} - {""}
             for server in servers:
-                may = pins <= {self.task.servers[server].name}
+                may = all(demand.nfs[nf].may_run_on(self.task.servers[server].name) for nf in nfs)
                 self.share[number, segment, server] = solver.addIntegral(ub=whole if may else 0)
                 self.entered[number, segment, server] = solver.addVariable(lb=0, ub=whole)
                 came = self.share[number, segment - 1, server] if segment else 0

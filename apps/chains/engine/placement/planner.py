@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final
 
+from apps.chains.engine.chain import not_installed_message
 from apps.chains.engine.hybrid import Infeasible
 from apps.chains.engine.placement.answer import Before, answer_of, ways_before
 from apps.chains.engine.placement.balance import Balance
@@ -215,7 +216,7 @@ def _orders(task: PlacementTask, prepared: _Prepared) -> list[list[int]]:
     }
 
     def is_bound(number: int) -> bool:
-        return any(nf.pinned_server for nf in task.demands[number].nfs)
+        return any(nf.pinned_server or nf.excluded_servers for nf in task.demands[number].nfs)
 
     by_worth = sorted(
         prepared.askers, key=lambda n: (-task.demands[n].weight / max(cores[n], 1e-12), not is_bound(n), n)
@@ -261,6 +262,8 @@ def _hopeless(task: PlacementTask, demand: Demand, limit: float) -> tuple[str, s
     for nf in demand.nfs:
         if nf.pinned_server and nf.pinned_server not in names:
             return "pin", f"{nf.name} is pinned to {nf.pinned_server}, which is not available."
+        if not any(map(nf.may_run_on, names)):
+            return "capacity", not_installed_message(nf.name, nf.kind.type, nf.pinned_server)
         found = _too_much(task, demand, nf.name, nf.kind, limit)
         if found is not None:
             return found

@@ -103,7 +103,7 @@ class Room:
         for segment in segments:
             for nf in self.segments[demand][segment]:
                 placed = entry.nfs[nf]
-                if placed.pinned_server and placed.pinned_server != name:
+                if not placed.may_run_on(name):
                     return math.inf
                 fresh.setdefault(placed.kind.key, []).append(nf)
         for key, nfs in fresh.items():
@@ -134,7 +134,7 @@ class Room:
         entry = self.task.demands[demand]
         for nf, server in self._spots(demand, way):
             kind = entry.nfs[nf].kind
-            if entry.nfs[nf].pinned_server not in ("", self.task.servers[server].name):
+            if not entry.nfs[nf].may_run_on(self.task.servers[server].name):
                 return False
             if kind.is_single and self.homes.get(kind.key, (server, 0))[0] != server:
                 return False

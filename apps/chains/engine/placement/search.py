@@ -216,7 +216,7 @@ class Search:
         """Whether a chain cannot be whole on a server, whoever else is there."""
         name = self.task.servers[server].name
         return any(
-            nf.pinned_server not in ("", name)
+            not nf.may_run_on(name)
             or (nf.kind.is_single and self.room.homes.get(nf.kind.key, (server, 0))[0] != server)
             for nf in self.task.demands[number].nfs
         )

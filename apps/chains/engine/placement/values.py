@@ -53,11 +53,16 @@ class Kind:
 
 @dataclass(frozen=True, slots=True)
 class PlacedNf:
-    """One network function of a demand; ``pinned_server`` is empty for anywhere."""
+    """One network function of a demand; see ``NfInstance`` for the limits on its server."""
 
     name: str
     kind: Kind
     pinned_server: str = ""
+    excluded_servers: frozenset[str] = frozenset()
+
+    def may_run_on(self, server: str) -> bool:
+        """Whether its pin and the server's installed types allow it there."""
+        return self.pinned_server in ("", server) and server not in self.excluded_servers
 
 
 @dataclass(frozen=True, slots=True)

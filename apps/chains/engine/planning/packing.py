@@ -19,10 +19,12 @@ class Item:
     Args:
         cores: needed, 0 or more.
         pin: the only server that may take it; empty for any.
+        excluded: servers that cannot take it; ``kinds`` must distinguish them from the others.
     """
 
     cores: float
     pin: str = ""
+    excluded: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +72,7 @@ class _Search:
         """Return the servers that may take an item: those in use first; of unused equal ones only the first."""
         need = self.items[item]
         used = set(placed.values())
-        never = {
+        never = need.excluded | {
             placed[b if a == item else a]
             for a, b in self.apart
             if item in (a, b) and (b if a == item else a) in placed

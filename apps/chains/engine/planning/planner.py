@@ -17,7 +17,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from apps.chains.engine.chain import NFS_MAX, Chain, CostConstants, Server
+from apps.chains.engine.chain import NFS_MAX, Chain, CostConstants, Server, not_installed_message
 from apps.chains.engine.hybrid import Infeasible, Node, Plan, Prediction
 from apps.chains.engine.planning.blocks import obligations
 from apps.chains.engine.planning.cost import PlanningCost, cost_us, planning_cost
@@ -122,6 +122,8 @@ def _prepare(
         if nf.pinned_server and nf.pinned_server not in names:
             witness = f"{nf.name} is pinned to {nf.pinned_server}, which is not available."
             return Infeasible("capacity", witness, _unpinned(chain, servers, constants, usage))
+        if names and not any(map(nf.may_run_on, names)):
+            return Infeasible("capacity", not_installed_message(nf.name, nf.type, nf.pinned_server))
     room = room_of(chain, servers, usage)
     root = sequential_root(room)
     if root is not None:
@@ -164,6 +166,9 @@ def _no_room(
         f"{chain.name} needs {total:.2f} cores at {chain.rate_pps:,.0f} packets/s, the most for {needs[0][1]}"
         f" ({needs[0][0]:.2f}); {sum(left.values()):.2f} are free ({shown}{', ...' if len(left) > 8 else ''})."
     )
+    for nf in chain.nfs:
+        if lacking := sorted(nf.excluded_servers & left.keys()):
+            witness += f" {nf.type} is not installed on {', '.join(lacking[:8])}."
     roomy = [replace(server, cores=math.inf) for server in servers]
     best = None
     if any(math.isfinite(server.cores) for server in servers):

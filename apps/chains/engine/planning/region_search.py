@@ -143,7 +143,7 @@ def _over_assignments(
 def _assignments(room: Room) -> Iterator[tuple[str, ...]]:
     """Yield every assignment that the cores allow; of servers that are alike the first unused one stands for all."""
     chain, names = room.chain, list(room.free_cores)
-    kinds = {name: (room.free_cores[name], room.link_bps[name]) for name in names}
+    kinds = {name: (room.free_cores[name], kind) for name, kind in room.kinds().items()}
     pins = {nf.pinned_server for nf in chain.nfs}
 
     def extend(taken: tuple[str, ...], free: dict[str, float]) -> Iterator[tuple[str, ...]]:
@@ -155,7 +155,7 @@ def _assignments(room: Room) -> Iterator[tuple[str, ...]]:
         for name in names:
             is_new = name not in taken and name not in pins
             left = free[name] - cores_of(chain, nf)
-            if left < -1e-9 or nf.pinned_server not in ("", name) or (is_new and kinds[name] in tried):
+            if left < -1e-9 or not nf.may_run_on(name) or (is_new and kinds[name] in tried):
                 continue
             if is_new:
                 tried.add(kinds[name])

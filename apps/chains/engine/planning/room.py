@@ -35,12 +35,18 @@ class Room:
     link_bps: dict[str, float]
 
     def item(self, mask: int) -> Item | None:
-        """Return what a region needs of a server; ``None`` where it is pinned to several."""
+        """Return what a region needs of a server; ``None`` where pins or missing types leave it none."""
         nfs = [nf for index, nf in enumerate(self.chain.nfs) if mask >> index & 1]
         pins = {nf.pinned_server for nf in nfs} - {""}
-        if len(pins) > 1:
+        excluded = frozenset[str]().union(*(nf.excluded_servers for nf in nfs))
+        if len(pins) > 1 or (len(nfs) > 1 and excluded and excluded.issuperset(pins or self.free_cores)):
             return None
-        return Item(sum(cores_of(self.chain, nf) for nf in nfs), pins.pop() if pins else "")
+        return Item(sum(cores_of(self.chain, nf) for nf in nfs), pins.pop() if pins else "", excluded)
+
+    def kinds(self) -> dict[str, object]:
+        """Return what distinguishes servers besides their free cores: link rate and missing types."""
+        limited = [nf.excluded_servers for nf in self.chain.nfs if nf.excluded_servers]
+        return {name: (bps, *(name in one for one in limited)) for name, bps in self.link_bps.items()}
 
     def fits(self) -> NDArray[np.bool_]:
         """Return, per subset of the chain, whether one server can take it. Complexity: O(2^n) in arrays."""
@@ -51,7 +57,7 @@ class Room:
             low, high = slice(0, 1 << index), slice(1 << index, 2 << index)
             cores[high] = cores[low] + cores_of(self.chain, nf)
             for server, is_foreign in foreign.items():
-                is_foreign[high] = is_foreign[low] | (nf.pinned_server not in ("", server))
+                is_foreign[high] = is_foreign[low] | (not nf.may_run_on(server))
         found = np.zeros(size, dtype=bool)
         for server, is_foreign in foreign.items():
             found |= ~is_foreign & (cores <= self.free_cores[server] + 1e-9)
@@ -71,7 +77,7 @@ class Room:
             self.free_cores,
             apart,
             (lambda servers: self.has_links(root_of(servers))) if root_of else (lambda servers: True),
-            self.link_bps,
+            self.kinds(),
         )
 
     def has_links(self, root: Node) -> bool:
