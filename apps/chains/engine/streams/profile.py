@@ -1,0 +1,30 @@
+"""What the option *MPTCP-aware* means for an NF's action profile."""
+
+from dataclasses import replace
+from typing import Final
+
+from apps.chains.engine.fields import FIVE_TUPLE, Field
+from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
+from nfvportal.lib.errors import InvalidInputError
+
+_READS: Final = FIVE_TUPLE | {Field.IP_ID, Field.TCP_SEQ, Field.TCP_ACK, Field.TCP_FLAGS, Field.PAYLOAD}
+_MODIFYING: Final = frozenset({Flag.TERMINATES, Flag.GENERATES, Flag.L2_REWRITE, Flag.TTL_DEC})
+
+
+def with_reassembly(field: str, profile: ActionProfile) -> ActionProfile:
+    """Return the profile of an NF together with the reassembler before it.
+
+    Raises:
+        InvalidInputError: the NF cannot work on a reassembled stream.
+    """
+    if profile.writes or profile.changes_structure or profile.flags & _MODIFYING:
+        raise InvalidInputError(field, "must be off for an NF that modifies packets")
+    if Field.RATE in profile.drop_reads:
+        raise InvalidInputError(field, "must be off for a rate limiter: one drop would block the whole connection")
+    return replace(
+        profile,
+        reads=profile.reads | _READS,
+        drop_reads=profile.drop_reads and profile.drop_reads | _READS,
+        flags=profile.flags | {Flag.BOTH_WAYS},
+        state=StateScope.SHARED,
+    )
