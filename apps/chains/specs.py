@@ -24,6 +24,7 @@ from apps.chains.engine.plane.return_path import Running, replies_to, return_num
 from apps.chains.engine.plane.steering import groups_of, switch_groups
 from apps.chains.engine.planning.routes import split_by
 from apps.chains.engine.profiles import ActionProfile
+from apps.chains.engine.streams.profile import reassembly_to_json
 from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
 from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan
 from nfvportal.desired import Spec, Words
@@ -38,6 +39,7 @@ SWITCH_ROLE: Final = "chains.switch"
 FABRIC: Final = "fabric"
 # The first agent with routed mode, fail-open and link-state propagation.
 ATTACHMENTS_SINCE: Final = (0, 5)
+REASSEMBLY_SINCE: Final = (0, 7)
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -210,7 +212,11 @@ def server_spec(device: Device) -> dict[str, Any]:
             if operator.kind == OperatorKind.NF and operator.server == name:
                 assert operator.nf_index is not None
                 nf = _nf_spec(row, operator.nf_index, operator.route)
-                key = (nf["instance"], nf["type"], json.dumps(nf["params"], sort_keys=True))
+                key = (
+                    nf["instance"],
+                    nf["type"],
+                    json.dumps([nf["params"], nf.get("reassembly")], sort_keys=True),
+                )
                 indexes = {
                     **(processes[key]["indexes"] if key in processes else {}),
                     str(row.deployment.epoch): operator.nf_index,
@@ -295,6 +301,7 @@ def _directions(row: Deployment, types: Mapping[str, str]) -> Iterator[Installed
     chain, path = planned_chain(row.plan), row.chain.path or 0
     nfs = tuple(
         {"type": types.get(nf.type, ""), "params": dict(nf.params), "writes": writes_checked(nf.profile)}
+        | reassembly_to_json(nf)
         for nf in chain.nfs
     )
     names = tuple(nf.name for nf in chain.nfs)
@@ -312,7 +319,10 @@ def _split(plan: Plan, chain: EngineChain) -> dict[str, Any]:
     is_remembered = any(nf.profile.remembers for nf in chain.nfs)
     if not plan.content.get("split") and not (is_remembered and split["by"]):
         return {}
-    return {"split": {"buckets": split["buckets"], "by": split["by"], "is_remembered": is_remembered}}
+    siblings = {"keeps_siblings": True} if any(nf.is_mptcp_aware for nf in chain.nfs) else {}
+    return {
+        "split": {"buckets": split["buckets"], "by": split["by"], "is_remembered": is_remembered, **siblings}
+    }
 
 
 def _fabric(rows: Sequence[Installed]) -> Fabric:
@@ -353,6 +363,8 @@ def writes_checked(profile: ActionProfile) -> list[str]:
 
 def _path_spec(row: Installed, fabric: Fabric, device: Device) -> dict[str, Any]:
     """Return one epoch of one path for a device, with the addresses of everybody who takes part."""
+    if any("reassembly" in nf for nf in row.nfs) and _is_agent_older(device, REASSEMBLY_SINCE):
+        raise InvalidInputError("", f"update the agent of {device.name} to use an MPTCP-aware NF")
     names = _names(row, device)
     table = operator_table_to_json(row.table)
     macs = {names[name]: fabric.mac_of(name, pk) for name, pk in row.deployment.device_ids.items()}

@@ -19,6 +19,7 @@ from apps.chains.agent.specs import PlaneSpec, Trace
 from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES
+from apps.chains.engine.streams.siblings import SiblingRoutes
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
@@ -44,6 +45,7 @@ class ClassifierLoop:
         self._flows: dict[int, PathFlow] = {}
         # Of both directions of a chain: connections and their routes.
         self._known: dict[int, SharedFlowTable[int]] = {}
+        self._siblings: dict[int, SiblingRoutes] = {}
         self._rules = self._next_rules = (Rules(()), Rules(()))
         self._sides: list[PacketSocket | None] = [None, None]
         self._trace: Trace | None = None
@@ -92,7 +94,8 @@ class ClassifierLoop:
         for path in spec.active.keys() | self._flows.keys():
             if path not in self._flows:
                 known = self._known.setdefault(direction_of(path)[0], number_table(KNOWN_MAX))
-                self._flows[path] = PathFlow(EGRESS if path in returning else INGRESS, known)
+                siblings = self._siblings.setdefault(direction_of(path)[0], SiblingRoutes())
+                self._flows[path] = PathFlow(EGRESS if path in returning else INGRESS, known, siblings)
             flow = self._flows[path]
             flow.wanted = spec.active.get(path, 0)
             self._switch(path, flow)

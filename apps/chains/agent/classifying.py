@@ -15,6 +15,9 @@ from zlib import crc32
 from apps.chains.engine.nfs.flow_match import FlowMatch
 from apps.chains.engine.nfs.network_function import FlowFunction, reverse_key
 from apps.chains.engine.packets.packet import WITH_PORTS, parse
+from apps.chains.engine.packets.protocols import TCP
+from apps.chains.engine.streams.segments import Segment
+from apps.chains.engine.streams.siblings import SiblingRoutes
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
 
 if TYPE_CHECKING:
@@ -72,13 +75,19 @@ class PathFlow:
     Args:
         side: where its packets come in: ``EGRESS`` for replies.
         known: connection -> its route; shared with the way back, and with the loop.
+        siblings: shared with the way back.
 
     Attributes:
         epoch: epoch that new packets take; 0 for none.
         wanted: epoch that follows once nothing is in flight; equal to ``epoch`` when nothing is to change.
     """
 
-    def __init__(self, side: int = INGRESS, known: SharedFlowTable[int] | None = None) -> None:
+    def __init__(
+        self,
+        side: int = INGRESS,
+        known: SharedFlowTable[int] | None = None,
+        siblings: SiblingRoutes | None = None,
+    ) -> None:
         self.side = side
         self.epoch = 0
         self.wanted = 0
@@ -91,6 +100,7 @@ class PathFlow:
         self.latencies_us: list[float] = []
         self.bins = [0] * BINS
         self.known = number_table(KNOWN_MAX) if known is None else known
+        self._siblings = siblings or SiblingRoutes()
         self._ports = FlowFunction()
 
     @property
@@ -106,7 +116,8 @@ class PathFlow:
         """Return the route of a packet: that of its connection's bucket, or the one that functions know it on."""
         if split is None:
             return 0
-        key, _ = self._ports.flow_of(parse(frame))
+        packet = parse(frame)
+        key, _ = self._ports.flow_of(packet)
         key = reverse_key(key) if self.side == EGRESS else key
         connection = bytes(map(and_, key, split.mask((len(key) - 5) // 2)))
         route = split.buckets[crc32(connection) % len(split.buckets)]
@@ -114,7 +125,17 @@ class PathFlow:
             return route
         known = self.known.touch(connection)
         if known is not None and known < split.route_count:
-            return known
+            route = known
+        if split.keeps_siblings and packet.proto == TCP and packet.l4:
+            segment = Segment(packet)
+            self._siblings.learn(segment, route)
+            # Without the source port, as behind NAT, a known entry also stands for other connections and must stay.
+            if (
+                segment.is_syn
+                and segment.join_token is not None
+                and (known is None or "src_port" in split.by)
+            ):
+                route = self._siblings.route_of(segment.join_token) % split.route_count
         self.known.put(connection, route)
         return route
 

@@ -39,12 +39,14 @@ class SplitSpec:
         route_count: routes there are; buckets: route of each bucket.
         by: what of a connection tells its bucket: words of ``MATCH_FIELDS`` that no function on the way changes.
         is_remembered: whether known connections stay on their route when their bucket moves.
+        keeps_siblings: whether a Multipath TCP subflow takes the route of its connection.
     """
 
     route_count: int
     buckets: tuple[int, ...]
     by: tuple[str, ...]
     is_remembered: bool
+    keeps_siblings: bool = False
 
     def mask(self, address_bytes: int) -> bytes:
         """Return what of a flow's key counts."""
@@ -81,6 +83,7 @@ class NfSpec:
     Args:
         indexes: epoch -> its index in that epoch's table.
         writes: what it may write; ``None`` when that is not checked.
+        reassembly: empty, or whether the reassembler before it is ``passive`` or ``inline``.
         return_path: path of replies that it sees as well; 0 for none.
         route: which of the paths' routes leads to it.
         live: parameters that its program reloads without a restart.
@@ -96,6 +99,7 @@ class NfSpec:
     writes: frozenset[Field] | None = None
     return_path: int = 0
     route: int = 0
+    reassembly: str = ""
     live: frozenset[str] = frozenset()
     is_plugin: bool = False
     may_drop: bool = True
@@ -110,7 +114,7 @@ class NfSpec:
     def key(self) -> str:
         """Who shares this process: the same instance with the same settings, in whatever epoch."""
         fixed = {name: value for name, value in self.params.items() if name not in self.live}
-        return f"{self.path} {self.instance} {self.type} {json.dumps(fixed, sort_keys=True)}"
+        return f"{self.path} {self.instance} {self.type}{self.reassembly} {json.dumps(fixed, sort_keys=True)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,6 +266,7 @@ def _split(at: str, value: object, route_count: int) -> SplitSpec | None:
             for word in list_of(f"{at}.by", row.get("by"), 1, len(SPLIT_BY))
         ),
         flag_of(f"{at}.is_remembered", row.get("is_remembered", True)),
+        flag_of(f"{at}.keeps_siblings", row.get("keeps_siblings", False)) and route_count > 1,
     )
 
 
@@ -282,6 +287,7 @@ def _nf(at: str, value: object) -> NfSpec:
         writes=None
         if writes is None
         else frozenset(Field(choice_of(f"{at}.writes", name, Field)) for name in writes),
+        reassembly=choice_of(f"{at}.reassembly", row.get("reassembly", ""), ("", "passive", "inline")),
         return_path=whole_of(f"{at}.return_path", row.get("return_path", 0), 0, PATH_MAX),
         route=whole_of(f"{at}.route", row.get("route", 0), 0, ROUTES_MAX - 1),
         is_plugin=flag_of(f"{at}.is_plugin", row.get("is_plugin", False)),

@@ -91,6 +91,7 @@ class NfSerializer(serializers.Serializer[Any]):
     service = ServiceSerializer(required=False)
     pinned_server = serializers.CharField(required=False)
     is_state_advisory = serializers.BooleanField(required=False)
+    is_mptcp_aware = serializers.BooleanField(required=False)
 
 
 class MatchSerializer(serializers.Serializer[Any]):

@@ -36,6 +36,7 @@ class NfInstance:
         params: settings of its implementation (JSON values).
         pinned_server: must run there; empty for anywhere.
         is_state_advisory: the operator lets its state differ from the sequential chain's; recorded in the plan.
+        is_mptcp_aware: whether it sees reassembled streams; ``profile`` then covers the reassembler too.
         local_hop_us: as measured for its type; ``None``: that of ``CostConstants``.
         excluded_servers: servers on which its type is not installed.
     """
@@ -48,6 +49,7 @@ class NfInstance:
     pinned_server: str = ""
     is_state_advisory: bool = False
     local_hop_us: float | None = None
+    is_mptcp_aware: bool = False
     excluded_servers: frozenset[str] = frozenset()
 
     def may_run_on(self, server: str) -> bool:

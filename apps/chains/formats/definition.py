@@ -17,6 +17,7 @@ from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.engine.profiles import ActionProfile
+from apps.chains.engine.streams.profile import with_reassembly
 from apps.chains.formats.user_values import (
     bit_rate_of,
     boolean_of,
@@ -58,6 +59,7 @@ class NfJson(TypedDict):
     service: NotRequired[ServiceJson]
     pinned_server: str
     is_state_advisory: bool
+    is_mptcp_aware: NotRequired[bool]
 
 
 class MatchJson(TypedDict, total=False):
@@ -160,7 +162,7 @@ def service_parse(field: str, data: object) -> ServiceJson:
 
 def _nf(field: str, data: object) -> NfJson:
     fields = fields_of(field, data, required=("name", "type"), optional=(
-        "params", "service", "pinned_server", "is_state_advisory"))  # fmt: skip
+        "params", "service", "pinned_server", "is_state_advisory", "is_mptcp_aware"))  # fmt: skip
     server = fields.get("pinned_server", "")
     nf: NfJson = {
         "name": slug(f"{field}.name", fields["name"]),
@@ -169,6 +171,8 @@ def _nf(field: str, data: object) -> NfJson:
         "pinned_server": device_name(f"{field}.pinned_server", server) if server != "" else "",
         "is_state_advisory": boolean_of(f"{field}.is_state_advisory", fields.get("is_state_advisory", False)),
     }
+    if boolean_of(f"{field}.is_mptcp_aware", fields.get("is_mptcp_aware", False)):
+        nf["is_mptcp_aware"] = True
     if nf["type"] in MAKERS or nf["type"] in FOREIGN:
         nf["params"] = params_normalised(f"{field}.params", nf["params"])
     else:  # the catalogue decides what runs this type, and that implementation reports invalid values
@@ -301,15 +305,19 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
             choices = ", ".join(sorted(types)) or "none yet"
             raise InvalidInputError(f"nfs[{index}].type", f"must be a known NF type: {choices}")
         service = ServiceTime(**nf["service"]) if "service" in nf else known.service
+        is_mptcp_aware, option = nf.get("is_mptcp_aware", False), f"nfs[{index}].is_mptcp_aware"
+        if is_mptcp_aware and definition["is_one_way"]:
+            raise InvalidInputError(option, "must be off in a one-way chain: reassembly needs the replies")
         nfs.append(
             NfInstance(
                 name=nf["name"],
                 type=nf["type"],
-                profile=known.profile,
+                profile=with_reassembly(option, known.profile) if is_mptcp_aware else known.profile,
                 service=service,
                 params=nf["params"],
                 pinned_server=nf["pinned_server"],
                 is_state_advisory=nf["is_state_advisory"],
+                is_mptcp_aware=is_mptcp_aware,
             )
         )
     slo = definition["slo_p99_ms"]

@@ -114,6 +114,7 @@ def chain_to_json(chain: Chain) -> JsonObject:
             "pinned_server": nf.pinned_server,
             "is_state_advisory": nf.is_state_advisory,
             "local_hop_us": nf.local_hop_us,
+            **({"is_mptcp_aware": True} if nf.is_mptcp_aware else {}),
         }
         for nf in chain.nfs
     ]

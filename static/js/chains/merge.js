@@ -25,6 +25,7 @@ const NF_FIELDS = [
   ["service", "service time"],
   ["pinned_server", "pinned server"],
   ["is_state_advisory", "state is advisory"],
+  ["is_mptcp_aware", "MPTCP-aware"],
 ];
 
 /** A row of the merge view; choice is "mine", "theirs" or null where a person must choose. */

@@ -7,7 +7,7 @@ export const REPLANS = { off: "do nothing", propose: "propose a new plan", apply
 const HISTORY_LIMIT = 200;
 
 const DEFAULTS = { rate_pps: 10000, packet_bytes: 724, slo_p99_ms: null, replan: "propose", priority: 0, is_one_way: false, keeps_awake: false, instances: 1 };
-const NF_KEYS = ["name", "type", "params", "service", "pinned_server", "is_state_advisory"];
+const NF_KEYS = ["name", "type", "params", "service", "pinned_server", "is_state_advisory", "is_mptcp_aware"];
 
 const copyOf = (value) => (value === undefined ? null : JSON.parse(JSON.stringify(value)));
 const isPositive = (value) => typeof value === "number" && Number.isFinite(value) && value > 0;
@@ -31,6 +31,7 @@ function nfOf(row) {
     service: row.service ? copyOf(row.service) : null,
     pinned_server: row.pinned_server ?? "",
     is_state_advisory: Boolean(row.is_state_advisory),
+    is_mptcp_aware: Boolean(row.is_mptcp_aware),
   };
 }
 

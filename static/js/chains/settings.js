@@ -65,6 +65,7 @@ function nfFields(index, types, servers) {
     { field: `${at}.name`, label: "Name in this chain", parse: asText, get: (draft) => nfOf(draft).name, set: set("name") },
     { field: `${at}.type`, label: "Type", choices: Object.fromEntries([...types.values()].map((type) => [type.slug, type.title])), get: (draft) => nfOf(draft).type, set: set("type") },
     { field: `${at}.pinned_server`, label: "Server", choices: placesOf(servers), get: (draft) => nfOf(draft).pinned_server, set: set("pinned_server") },
+    { field: `${at}.is_mptcp_aware`, label: "MPTCP-aware", isSwitch: true, get: (draft) => nfOf(draft).is_mptcp_aware, set: set("is_mptcp_aware"), help: "The NF sees all subflows of a connection as one TCP stream. A drop blocks the whole connection." },
     { field: `${at}.service`, label: "Override service time", isSwitch: true, get: (draft) => Boolean(nfOf(draft).service), set: (draft, isOwn) => changeNf(draft, index, { service: isOwn ? { ...catalogue(draft) } : null }) },
     { field: `${at}.service.mean_us`, label: "Service time, mean", unit: "µs", parse: asNumber(0, "must be above 0"), get: (draft) => serviceOf(draft).mean_us, set: setService("mean_us"), inputMode: "decimal" },
     { field: `${at}.service.scv`, label: "Variability (SCV)", parse: asNumber(-1e-9, "must be 0 or more"), get: (draft) => serviceOf(draft).scv, set: setService("scv"), inputMode: "decimal", help: "0: constant, 1: exponential." },

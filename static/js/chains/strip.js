@@ -17,6 +17,7 @@ function factsOf(nf, type) {
   const service = nf.service ?? type?.service;
   const facts = [service ? `${duration(service.mean_us)}${nf.service ? " (override)" : ""}` : "unknown type"];
   if (nf.pinned_server) facts.push(`on ${nf.pinned_server}`);
+  if (nf.is_mptcp_aware) facts.push("MPTCP-aware");
   if (nf.is_state_advisory) facts.push("state advisory");
   return facts.join(" · ");
 }

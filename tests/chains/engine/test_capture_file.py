@@ -36,9 +36,9 @@ HEAD = struct.pack("<IHHiIII", 0xA1B2C3D4, 2, 4, 0, 0, 65535, 1)
 @pytest.mark.parametrize(
     ("data", "limit"),
     [
-        (b"", "classic pcap"),
-        (b"\x0a\x0d\x0d\x0a" + bytes(20), "not pcapng; convert it with"),
-        (struct.pack("<IHHiIII", 0xA1B2C3D4, 2, 4, 0, 0, 65535, 101), "Ethernet"),
+        (b"", "pcap or pcapng"),
+        (b"\x0a\x0d\x0d\x0a" + bytes(20), "damaged at packet 1"),
+        (struct.pack("<IHHiIII", 0xA1B2C3D4, 2, 4, 0, 0, 65535, 105) + bytes(16), "not link type 105"),
         (HEAD + b"123", "packet 1 is cut off"),
         (HEAD + struct.pack("<IIII", 0, 0, 5, 5) + b"1234", "packet 1 is cut off"),
         (HEAD + struct.pack("<IIII", 0, 0, FRAME_BYTES_MAX + 1, 5), "packet 1 has"),

@@ -165,7 +165,8 @@ class ClassifierPlane:
         head, buckets = struct.pack("=q", len(addresses)).ljust(ROUTES, b"\0"), b""
         if split is not None:
             known, buckets = flow.known.address if split.is_remembered else 0, bytes(split.buckets)
-            head = struct.pack("=4q", len(addresses), len(buckets), known, BACK if flow.side == EGRESS else 0)
+            key_at = BACK if flow.side == EGRESS else 0
+            head = struct.pack("=5q", len(addresses), len(buckets), known, key_at, split.keeps_siblings)
             head += padded(split.mask(4)) + padded(split.mask(16))
         return head + struct.pack(f"={len(addresses)}q", *addresses) + buckets
 

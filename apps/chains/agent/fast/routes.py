@@ -30,8 +30,9 @@ from apps.chains.engine.plane.shim import (
     PACKET_ID_AT,
     TIME_AT,
 )
+from apps.chains.engine.streams.segments import MP_JOIN, MPTCP_KIND
 from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, key_crc
-from nfvportal.plane.headers import ASKED, VERSION
+from nfvportal.plane.headers import ASKED, L4, VERSION, header_bytes
 from nfvportal.plane.jit.kernels import inlined
 from nfvportal.plane.memory import add64, load8, load64, store64, store_net16, store_net32
 from nfvportal.plane.rule_table import rule_value
@@ -57,21 +58,35 @@ _MODES: Final = {
     LongFrames.HEADERS: AS_HEADERS,
 }
 _COUNTERS: Final = ("in", "out", "dropped", "late", "lost")
-# A fork: its routes (0: frames pass by), buckets, known connections, which key counts, its masks for IPv4 and IPv6;
-# then the routes' records, and the route of each bucket.
-ROUTE_COUNT, BUCKET_COUNT, KNOWN, KEY_AT, MASKS = range(0, 40, 8)
+# A fork: its routes (0: frames pass by), buckets, known connections, which key counts, whether Python steers
+# Multipath TCP handshakes, its masks for IPv4 and IPv6; then the routes' records, and the route of each bucket.
+ROUTE_COUNT, BUCKET_COUNT, KNOWN, KEY_AT, KEEPS_SIBLINGS, MASKS = range(0, 48, 8)
 ROUTES: Final = MASKS + 2 * KEY_BYTES
+FOR_PYTHON: Final = -1
 
 
 @inlined
-def route_of(rules: int, seen: int) -> int:
-    """Return the record of the route that a plain packet takes; 0 if it has no path."""
+def _is_mptcp_handshake(frame: int, seen: int) -> int:
+    """Return whether a plain packet has the option MP_CAPABLE or MP_JOIN."""
+    at, end = frame + load64(seen + L4) + 20, frame + header_bytes(frame, seen)
+    while at + 2 < end and load8(at):
+        if load8(at) == MPTCP_KIND and load8(at + 2) >> 4 <= MP_JOIN:
+            return 1
+        at += 1 if load8(at) == 1 else max(2, load8(at + 1))
+    return 0
+
+
+@inlined
+def route_of(rules: int, frame: int, seen: int) -> int:
+    """Return the record of the route that a plain packet takes; 0 if it has no path, or ``FOR_PYTHON``."""
     fork = rule_value(0, rules, seen)
     if not fork or not load64(fork + ROUTE_COUNT):
         return 0
     count, known, connection = load64(fork + ROUTE_COUNT), load64(fork + KNOWN), seen + ASKED
     if not load64(fork + BUCKET_COUNT):
         return load64(fork + ROUTES)
+    if load64(fork + KEEPS_SIBLINGS) and _is_mptcp_handshake(frame, seen):
+        return FOR_PYTHON
     key, mask = seen + load64(fork + KEY_AT), fork + MASKS + (0 if load64(seen + VERSION) == 4 else KEY_BYTES)
     for at in range(0, KEY_BYTES, 8):
         store64(connection + at, load64(key + at) & load64(mask + at))

@@ -11,6 +11,7 @@ from apps.chains.agent.fast.mailbox import COUNT
 from apps.chains.agent.fast.parking import FRAME, SIZE
 from apps.chains.agent.fast.routes import (
     CAME_OUT,
+    FOR_PYTHON,
     IN,
     IS_OFFLOADING,
     IS_OPEN,
@@ -87,7 +88,7 @@ def classify(
             packets = segments_of(frame, size - header_bytes(frame, seen))
         elif not read_plain(frame, size, seen):
             break
-        record = route_of(rules, seen)
+        record = route_of(rules, frame, seen)
         if not record:
             add64(work + UNTOUCHED, packets)
             if not is_long:
@@ -96,7 +97,7 @@ def classify(
                 _send_whole(work, other, work + LONG, size, seen)
             else:
                 add64(work + FAILED, 1)
-        elif not load64(record + IS_OPEN):
+        elif record == FOR_PYTHON or not load64(record + IS_OPEN):
             break
         else:
             if load64(record + IS_OFFLOADING):

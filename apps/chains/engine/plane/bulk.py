@@ -54,6 +54,8 @@ def bulk_to_json(
 ) -> dict[str, object]:
     """Return the fields of a path's spec; ``nfs`` are those of the whole chain."""
     met = [nfs[operator.nf_index] for operator in table.operators if operator.nf_index is not None]
+    if any(nf.get("reassembly") for nf in met):
+        return {"long_frames": LongFrames.SEGMENTS.value, "is_offloadable": False}
     return {
         "long_frames": long_frames_for(met).value,
         "is_offloadable": offloads_flows and all(map(is_offloadable, met)),

@@ -1,1 +1,1 @@
-"""Stream reassembly: all subflows of a Multipath TCP connection as one plain TCP connection. Start at ``reassembler``."""
+"""Stream reassembly: all subflows of a Multipath TCP connection as one plain TCP connection."""

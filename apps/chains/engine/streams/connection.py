@@ -135,7 +135,9 @@ class Connection:
                 self.tokens[token] = owner.side
             elif key and key != stream.key:
                 return False
-        return not segment.first_bytes or sender.map(sender.early_bytes, segment.first_bytes, sender.early_bytes)
+        return not segment.first_bytes or sender.map(
+            sender.early_bytes, segment.first_bytes, sender.early_bytes
+        )
 
     def _take_reset(self, segment: Segment, sender: Sender, peer: Sender) -> None:
         """End the connection if the receiver would. A plain RST ends only its subflow, unless that is plain TCP."""
@@ -165,7 +167,11 @@ class Connection:
                 acked = stream.offset_of(segment.data_ack)
         elif self._is_plain(peer):
             acked = peer.acked + peer.shift
-            if not segment.is_mptcp and acked > peer.early_bytes and not self.streams[sender.side].is_confirmed:
+            if (
+                not segment.is_mptcp
+                and acked > peer.early_bytes
+                and not self.streams[sender.side].is_confirmed
+            ):
                 self._fall_back()
         if acked > stream.acked:
             stream.acked = acked

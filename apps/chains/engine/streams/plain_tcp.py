@@ -82,7 +82,9 @@ class PlainTcp:
             ip = _IPV4.pack(0x4500, 20 + size, _DONT_FRAGMENT, _TTL, TCP, checksum_of(total))
         else:
             ip = _IPV6.pack(6 << 28, size, TCP, _TTL)
-        self.frames.append(b"".join((link, ip, addresses, _TCP.pack(ports, seq, ack, control, 0xFFFF, checksum), body)))
+        self.frames.append(
+            b"".join((link, ip, addresses, _TCP.pack(ports, seq, ack, control, 0xFFFF, checksum), body))
+        )
 
 
 def _swapped(pair: bytes) -> bytes:

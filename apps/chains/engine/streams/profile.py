@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
+from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import FIVE_TUPLE, Field
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
 from nfvportal.lib.errors import InvalidInputError
@@ -20,7 +21,9 @@ def with_reassembly(field: str, profile: ActionProfile) -> ActionProfile:
     if profile.writes or profile.changes_structure or profile.flags & _MODIFYING:
         raise InvalidInputError(field, "must be off for an NF that modifies packets")
     if Field.RATE in profile.drop_reads:
-        raise InvalidInputError(field, "must be off for a rate limiter: one drop would block the whole connection")
+        raise InvalidInputError(
+            field, "must be off for a rate limiter: one drop would block the whole connection"
+        )
     return replace(
         profile,
         reads=profile.reads | _READS,
@@ -28,3 +31,8 @@ def with_reassembly(field: str, profile: ActionProfile) -> ActionProfile:
         flags=profile.flags | {Flag.BOTH_WAYS},
         state=StateScope.SHARED,
     )
+
+
+def reassembly_to_json(nf: NfInstance) -> dict[str, str]:
+    """Return the field of an NF's spec that turns reassembly on."""
+    return {"reassembly": "inline" if nf.profile.drops else "passive"} if nf.is_mptcp_aware else {}

@@ -74,11 +74,13 @@ class Reassembler:
         is_inline: whether packets that cannot be reassembled are dropped; otherwise they are only counted.
 
     Attributes:
-        counters: ``docs/chains/reassembly.md`` lists them.
+        counters: see ``counters``.
         size_bytes: memory in use for data.
     """
 
-    def __init__(self, *, is_inline: bool, limits: Limits = Limits(), blocked: BlockedFlows | None = None) -> None:
+    def __init__(
+        self, *, is_inline: bool, limits: Limits = Limits(), blocked: BlockedFlows | None = None
+    ) -> None:
         self.counters: Counter[str] = Counter()
         self.size_bytes = 0
         self._is_inline, self._limits = is_inline, limits
@@ -216,7 +218,10 @@ class Reassembler:
     def _evict(self) -> None:
         """Make room for one more connection and subflow."""
         limits = self._limits
-        while len(self._active) + len(self._inactive) >= limits.connections or len(self._flows) >= 2 * limits.subflows:
+        while (
+            len(self._active) + len(self._inactive) >= limits.connections
+            or len(self._flows) >= 2 * limits.subflows
+        ):
             # Stale connections must not fill the table so that every handshake evicts the previous one.
             is_active = bool(self._active) and len(self._inactive) <= limits.connections // 8
             self.counters["evicted_connections"] += is_active
@@ -264,7 +269,9 @@ class Reassembler:
 
     def _has_room(self, connection: Connection) -> bool:
         limits = self._limits
-        return self.size_bytes < limits.total_bytes and self._sizes.get(connection, 0) < limits.connection_bytes
+        return (
+            self.size_bytes < limits.total_bytes and self._sizes.get(connection, 0) < limits.connection_bytes
+        )
 
     def _give_up_gaps(self, connection: Connection) -> None:
         """Free all data of a connection. Inline, what waits was forwarded uninspected, so its gap must stay open."""
