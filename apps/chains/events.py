@@ -163,6 +163,9 @@ class AlertData(TypedDict):
     dst_port: int | None
     is_blocked: bool
     suppressed_count: int
+    severity: str
+    rule_id: str
+    subflows: list[dict[str, Any]]
 
 
 # Counters of one operator: ``operator, is_return`` (whether replies meet it), ``epoch, device, at_s, kind, nf, in, out,

@@ -1,18 +1,29 @@
 """Everything that the app chains adds to the portal and to agents."""
 
 from nfvportal.plugins import (
+    FLOW,
     AgentRole,
     AlarmKind,
     AppManifest,
     Benchmark,
     Demo,
     EventType,
+    Field,
     JobKind,
     NavItem,
     Periodic,
     Retention,
     Topic,
 )
+
+_CONNECTION = {
+    "chain": Field("string", "Name of the chain."),
+    "nf": Field("string", "Name of the NF in the chain."),
+    "subflows": Field(
+        "object", "The flow, or all subflows if the NF is MPTCP-aware.", fields=FLOW, is_list=True
+    ),
+    "tokens": Field("integer", "MPTCP tokens of the connection, if the NF is MPTCP-aware.", is_list=True),
+}
 
 MANIFEST = AppManifest(
     name="chains",
@@ -126,6 +137,27 @@ MANIFEST = AppManifest(
             "NF alert",
             "{instance} on {device}: signature {signature} matched {flow}; the packet was {action}.",
             severity="warning",
+            data={
+                **_CONNECTION,
+                "signature": Field("string", "Name of the rule that matched."),
+                "rule_id": Field("string", "ID of the rule, such as Suricata's sid; may be empty."),
+                "severity": Field("string", "Severity of the rule.", choices=("low", "medium", "high")),
+                "proto": Field("string", "Name of the IP protocol, such as tcp, or its number."),
+                "src": FLOW["src"],
+                "dst": FLOW["dst"],
+                "src_port": Field("integer", "Source port.", is_optional=True),
+                "dst_port": Field("integer", "Destination port.", is_optional=True),
+                "is_blocked": Field("boolean", "Whether the NF dropped the packet."),
+            },
+        ),
+        "chains.connection_blocked": EventType(
+            "Connection blocked",
+            "{instance} on {device} blocked all subflows of the connection {flow}.",
+            severity="warning",
+            data=_CONNECTION,
+        ),
+        "chains.block_not_spread": EventType(
+            "Block is not network-wide", "A connection is blocked in chain {subject} only: {reason}."
         ),
         "chains.nf_alerts_suppressed": EventType(
             "NF alerts suppressed",
@@ -203,6 +235,17 @@ MANIFEST = AppManifest(
             description="The classifier of a live chain is offline, cannot apply its configuration, or lost its role. "
             "Traffic may be blocked or pass unfiltered.",
         ),
+        "chains.signature_matched": AlarmKind(
+            "Signature matched",
+            "warning",
+            0,
+            0,
+            "/chains/{chain}/#alerts",
+            flaps=0,
+            silence_s=900,
+            description="An NF raised an alert of high severity, or an alert about an MPTCP connection. There is one "
+            "alarm per chain and rule. It names the latest connection, and closes 15 minutes after it.",
+        ),
         "chains.overshadowed": AlarmKind(
             "Chain shadowed by another chain",
             "warning",
@@ -218,7 +261,8 @@ MANIFEST = AppManifest(
         "chains.undeclared_write": ["chains.record_undeclared_write"],
         "chains.classifier.state": ["chains.follow_fabric"],
         "chains.server.state": ["chains.follow_fabric"],
-        "chains.nf_alert": ["chains.announce_nf_alert"],
+        "chains.nf_alert": ["chains.announce_nf_alert", "chains.raise_alert_alarm"],
+        "chains.connection_blocked": ["chains.spread_block"],
         "chains.nf_alerts_suppressed": ["chains.announce_nf_alert"],
         "alarms.opened": ["chains.announce_alarm"],
         "alarms.closed": ["chains.announce_alarm"],
@@ -246,6 +290,7 @@ MANIFEST = AppManifest(
         "chains.rollout": JobKind(
             "apps.chains.services.rollouts:rollout_run", "Roll out chain", about="chain"
         ),
+        "chains.split_demo": JobKind("apps.chains.services.split_demo:demo_run", "Send a split signature"),
         "chains.trace": JobKind("apps.chains.services.traces:trace_run", "Trace packet", about="chain"),
     },
     retention={

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from celery import shared_task
+from celery import Task, shared_task
 
 from apps.chains.models import Chain
 from apps.chains.services import (
@@ -12,6 +12,7 @@ from apps.chains.services import (
     attachments,
     deployment_requests,
     deployments,
+    detections,
     drift,
     losses,
     telemetry,
@@ -30,6 +31,19 @@ def record_undeclared_write(event_id: int) -> None:
 def announce_nf_alert(event_id: int) -> None:
     """A network function raised an alert, or its device suppressed some."""
     announcements.announce_nf_alert(Event.objects.get(pk=event_id))
+
+
+@shared_task(name="chains.raise_alert_alarm", bind=True)
+def raise_alert_alarm(self: "Task[Any, None]", event_id: int) -> None:
+    """An NF raised an alert. Its alarm waits up to two seconds for the WAN links of the subflows."""
+    if not detections.alert_alarm(Event.objects.get(pk=event_id), may_wait=self.request.retries < 2):
+        raise self.retry(countdown=1)
+
+
+@shared_task(name="chains.spread_block")
+def spread_block(event_id: int) -> None:
+    """An NF blocked a connection on its device."""
+    detections.block_spread(Event.objects.get(pk=event_id))
 
 
 @shared_task(name="chains.reconcile")

@@ -11,6 +11,7 @@ urlpatterns = [
     path("placement/", views.placement, name="chain-placement"),
     # Two segments, so that these hide no chain's page.
     path("fabric/devices/", views.devices, name="chain-devices"),
+    path("demo/split-signature/", views.split_signature, name="chain-split-demo"),
     path("servers/add/", views.server_add, name="chain-server-add"),
     path("classifiers/add/", views.classifier_add, name="chain-classifier-add"),
     path("classifiers/<int:device_id>/", views.classifier_edit, name="chain-classifier-edit"),

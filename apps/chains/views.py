@@ -9,14 +9,19 @@ from django.shortcuts import get_object_or_404, redirect, render
 from apps.chains.forms import AttachmentForm, RolloutForm, ServerForm
 from apps.chains.selectors import chain_get, chain_list, chain_rows, plan_data, plan_list, steering_list
 from apps.chains.selectors.devices import ROLE_TITLES, chain_devices, devices_with_role
+from apps.chains.services import split_demo
 from apps.chains.services.attachments import roles_remove
 from apps.chains.services.baselines import baseline_pair
+from apps.chains.services.detections import SIGNATURE_MATCHED
 from apps.chains.services.rollouts import rollout_begin
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.accounts.access import Role, role_required
+from nfvportal.alarms.selectors import alarm_list
 from nfvportal.inventory.guided_form import guided_page
+from nfvportal.jobs.models import Job
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.testbed.demo import is_demo
 
 DEVICE_COLUMNS = (
     Column("Device", "name", lambda row: row.device.name),
@@ -39,7 +44,24 @@ COPY_COLUMNS = (
 @role_required(Role.VIEWER)
 def index(request: HttpRequest) -> HttpResponse:
     """List chains, state first."""
-    return render(request, "chains/index.html", _setup())
+    return render(request, "chains/index.html", {**_setup(), "is_demo": is_demo()})
+
+
+@role_required(Role.OPERATOR)
+def split_signature(request: HttpRequest) -> HttpResponse:
+    """Start the demo's split-signature case, or show its latest result."""
+    if not is_demo():
+        return redirect("chains")
+    if request.method == "POST":
+        assert isinstance(request.user, User)
+        split_demo.demo_start(request.user)
+        return redirect("chain-split-demo")
+    shown = {
+        "parts": split_demo.PARTS,
+        "job": Job.objects.filter(kind=split_demo.JOB).order_by("created_at").last(),
+        "matches": alarm_list(kind=SIGNATURE_MATCHED).filter(subject=split_demo.AWARE),
+    }
+    return render(request, "chains/split_demo.html", shown)
 
 
 @role_required(Role.VIEWER)

@@ -24,6 +24,11 @@ class NfAlertSerializer(serializers.Serializer[Event]):
     dst_port = serializers.IntegerField(allow_null=True)
     is_blocked = serializers.BooleanField(help_text="whether this NF dropped the packet")
     suppressed_count = serializers.IntegerField(help_text="if not 0, the row has no signature and no flow")
+    severity = serializers.CharField(help_text="low, medium or high")
+    rule_id = serializers.CharField(help_text="such as Suricata's sid; may be empty")
+    subflows = serializers.ListField(
+        child=serializers.DictField(), help_text="proto, src, src_port, dst and dst_port of each subflow"
+    )
 
     def to_representation(self, instance: Event) -> dict[str, Any]:
         """Return the same data as the live stream."""

@@ -4,9 +4,12 @@ from typing import Any, Final
 
 from django.db.models import QuerySet
 
+from apps.chains.engine.streams.reassembler import Limits
 from apps.chains.events import AlertData
 from apps.chains.models import Chain
 from nfvportal.events.models import Event
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins.schema import FLOW, checked_fields
 
 ALERT: Final = "chains.nf_alert"
 SUPPRESSED: Final = "chains.nf_alerts_suppressed"
@@ -40,4 +43,14 @@ def alert_data(event: Event) -> AlertData:
         "dst_port": field("dst_port", int, None),
         "is_blocked": field("is_blocked", bool, False),
         "suppressed_count": field("count", int, 0) if event.type == SUPPRESSED else 0,
+        "severity": field("severity", str, ""),
+        "rule_id": field("rule_id", str, ""),
+        "subflows": _subflows(field("subflows", list, [])),
     }
+
+
+def _subflows(rows: list[object]) -> list[dict[str, Any]]:
+    try:
+        return [checked_fields(FLOW, row) for row in rows[: Limits().subflows_per_connection]]
+    except InvalidInputError:
+        return []

@@ -18,10 +18,12 @@ const cell = (...children) => make("td", null, ...children);
 
 function alertRow(alert) {
   const count = alert.suppressed_count;
+  const flows = alert.subflows.length > 1 ? alert.subflows : [alert];
   const details = count
-    ? [make("td", { colspan: 5, class: "soft" }, `${count.toLocaleString("en")} more ${count === 1 ? "alert" : "alerts"} suppressed by the rate limit`)]
-    : [make("th", { scope: "row" }, alert.signature), cell(alert.is_blocked ? stateChip("failed", "blocked") : stateChip("warning", "not blocked")),
-      cell(alert.proto), cell(endpoint(alert.src, alert.src_port)), cell(endpoint(alert.dst, alert.dst_port))];
+    ? [make("td", { colspan: 6, class: "soft" }, `${count.toLocaleString("en")} more ${count === 1 ? "alert" : "alerts"} suppressed by the rate limit`)]
+    : [make("th", { scope: "row" }, alert.signature, alert.rule_id ? make("span", { class: "soft" }, ` (${alert.rule_id})`) : null), cell(alert.severity),
+      cell(alert.is_blocked ? stateChip("failed", "blocked") : stateChip("warning", "not blocked")),
+      cell(alert.proto), cell(flows.map((flow) => make("div", null, endpoint(flow.src, flow.src_port)))), cell(flows.map((flow) => make("div", null, endpoint(flow.dst, flow.dst_port))))];
   return make("tr", { "data-alert": alert.id }, cell(make("time", { datetime: iso(alert.at_s) }, moment(alert.at_s))), details, cell(alert.nf), cell(alert.device));
 }
 
@@ -36,7 +38,7 @@ export class AlertsPanel {
     try {
       this.add(await alertsOf(this.name, SHOWN_MAX));
       find("#alerts-failure").replaceChildren();
-      setText(find("#alerts-empty"), "No alerts. NFs of type ids, ips, dpi and ngrep report their matches here.");
+      setText(find("#alerts-empty"), "No alerts. NFs such as ids and Suricata report their matches here.");
     } catch (error) {
       find("#alerts-failure").replaceChildren(make("p", { class: "notice", "data-level": "error" }, stateChip("error", "not loaded"), make("span", null, failureWords(error))));
       if (error.status !== 404) this.retry = setTimeout(() => this.load(), RETRY_MS);

@@ -45,6 +45,11 @@ def flow_fields(key: bytes, has_ports: bool = True) -> dict[str, Any]:
     return {"proto": proto, "src": src, "src_port": src_port, "dst": dst, "dst_port": dst_port}
 
 
+def subflow_fields(key: bytes) -> dict[str, Any]:
+    """Return a flow key as queries and actions take it, with the protocol as a number."""
+    return {**flow_fields(key), "proto": key[-1]}
+
+
 def flow_text(flow: Mapping[str, Any]) -> str:
     """Return the endpoints of ``flow_fields`` for people."""
     return f"{_endpoint(flow['src'], flow['src_port'])} → {_endpoint(flow['dst'], flow['dst_port'])}"
@@ -63,7 +68,7 @@ def alert_fields(alert: Alert) -> dict[str, object]:
         "rule_id": alert.rule_id[:SIGNATURE_LENGTH_MAX],
         **flow,
         "flow": f"{flow['proto']} {flow_text(flow)}",
-        "subflows": [flow],
+        "subflows": [subflow_fields(alert.key)],
         "tokens": [],
     }
 

@@ -20,5 +20,6 @@ COUNTERS: Final = {
     "duplicate_bytes": "Duplicate bytes removed",
     "blocked_connections": "Connections blocked",
     "blocked_packets": "Packets of blocked connections",
+    "unreported_blocks": "Blocks that stayed on the device because of the rate limit",
     **PROBLEMS,
 }

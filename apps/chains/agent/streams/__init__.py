@@ -1,0 +1,1 @@
+"""Runs stream reassembly in the process of an MPTCP-aware NF."""
