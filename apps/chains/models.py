@@ -1,5 +1,8 @@
 """Tables of ``chains``."""
 
+import json
+from typing import Any
+
 from django.conf import settings
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
@@ -17,7 +20,8 @@ class NfType(models.Model):
     """A type of network function: what it does to packets, and how long it takes.
 
     ``profile`` and ``service`` are the JSON of ``apps/chains/formats/plan_json.py``; ``implementation`` is what
-    data plane and emulator run, empty for types that can be planned only.
+    data plane and emulator run, empty for types that can be planned only. ``declaration`` is what that
+    implementation declares, see ``engine/nfs/declaration.py``; empty for those without a parameter schema.
     """
 
     slug = models.SlugField(max_length=SLUG_LENGTH, unique=True)
@@ -27,6 +31,7 @@ class NfType(models.Model):
     service = models.JSONField()
     provenance = models.CharField(max_length=300, blank=True, default="")
     implementation = models.CharField(max_length=SLUG_LENGTH, blank=True, default="")
+    declaration = models.TextField(blank=True, default="", db_default="", editable=False)
     is_builtin = models.BooleanField(default=False, editable=False)
     version = models.PositiveIntegerField(default=1, editable=False)
     updated_at = models.DateTimeField(auto_now=True)
@@ -37,6 +42,23 @@ class NfType(models.Model):
 
     def __str__(self) -> str:
         return self.slug
+
+    @property
+    def declared(self) -> dict[str, Any]:
+        """The parsed declaration."""
+        return dict(json.loads(self.declaration or "{}"))
+
+
+class ServerReport(models.Model):
+    """A chain server's installed NF types (null until its agent reports them), and the results of its NFs' views."""
+
+    device = models.OneToOneField(Device, on_delete=models.CASCADE, related_name="chain_report")
+    types = models.JSONField(null=True)
+    views = models.JSONField(default=dict)
+    views_at_s = models.FloatField(default=0.0)
+
+    def __str__(self) -> str:
+        return self.device.name
 
 
 class AttachmentMode(models.TextChoices):
@@ -324,3 +346,13 @@ class LatencySample(models.Model):
 
     def __str__(self) -> str:
         return f"{self.chain} at {self.at:%H:%M:%S}"
+
+
+class ChangeHold(models.Model):
+    """While a hold has not expired, no chain is deployed, rolled back, scaled or undeployed."""
+
+    reason = models.CharField(max_length=200)
+    expires_at = models.DateTimeField()
+
+    def __str__(self) -> str:
+        return self.reason
