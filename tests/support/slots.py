@@ -20,9 +20,9 @@ from apps.chains.agent.fast.slots import (
     QUESTION,
     slot_at,
 )
+from apps.chains.agent.foreign_programs import is_foreign
 from apps.chains.agent.foreign_worker import ForeignHost
 from apps.chains.agent.specs import NfSpec
-from apps.chains.engine.nfs.foreign import FOREIGN
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
@@ -69,7 +69,7 @@ class SlotBench:
         emit = lambda event, data: self.events.append((event, data))  # noqa: E731
         self.host: _Taking
         function = None
-        if spec.type in FOREIGN:
+        if is_foreign(spec.type):
             self.host = _Foreign(spec, Desk(), emit)
         else:
             kind = _Own if has_process else _InProcess

@@ -10,11 +10,14 @@ and answers nobody. What a Linux bridge never forwards does not pass: frames fro
 A *marker* passes from ``in`` to ``out`` by a rule of our own at the very ingress, before the bridge and whatever rules
 it has, but in order with the packets: all of this happens in one queue of one processor, which is why the proxy keeps
 to one. Only frames with the proxy's own random key pass there; nothing that a chain carries can know it.
+
+An inline program replaces the bridge and that rule: it forwards packets and markers from ``in`` to ``out``.
 """
 
 import contextlib
 import os
 import secrets
+import select
 import struct
 import time
 from typing import Final
@@ -45,20 +48,26 @@ _SYSCTLS: Final = {
     "net/bridge/bridge-nf-call-ip6tables": "0",
     "net/bridge/bridge-nf-call-arptables": "0",
 }
-# A port that is up begins to forward a moment later; newer kernels let it begin at once when it is shown.
+# The bridge discards it for its zero source address.
+_HEARTBEAT: Final = (bytes(12) + MARKER_TYPE).ljust(60, b"\0")
 _LINKS: Final = f"""\
 link add entry mtu {FRAME_MAX} type veth peer name in mtu {FRAME_MAX}
 link add exit mtu {FRAME_MAX} type veth peer name out mtu {FRAME_MAX}
-link add bridge type bridge stp_state 0 forward_delay 0 ageing_time 0 mcast_snooping 0 group_fwd_mask 65528
-link set in master bridge
-link set out master bridge
-link set in type bridge_slave learning off flood on mcast_flood on
-link set out type bridge_slave learning off flood on mcast_flood on
 link set lo up
 link set entry up
 link set in up
 link set exit up
 link set out up
+link show dev entry
+link show dev exit
+"""
+# A port that is up begins to forward a moment later; newer kernels let it begin at once when it is shown.
+_BRIDGE: Final = """\
+link add bridge type bridge stp_state 0 forward_delay 0 ageing_time 0 mcast_snooping 0 group_fwd_mask 65528
+link set in master bridge
+link set out master bridge
+link set in type bridge_slave learning off flood on mcast_flood on
+link set out type bridge_slave learning off flood on mcast_flood on
 link set bridge up
 link show dev in
 link show dev out
@@ -68,16 +77,21 @@ link show dev out
 class Space:
     """A new namespace, into which this process moves for good.
 
+    Attributes:
+        is_inline: whether a program joins the ports instead of a bridge.
+        cpus: those that the calling thread could use before it was pinned.
+
     Raises:
         OSError: the kernel forbids it, or lacks something it takes.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_inline: bool = False) -> None:
+        self.is_inline, self.cpus = is_inline, os.sched_getaffinity(0)
         unshare(CLONE_NEWNET)
         # Packets stay in order where one processor handles them one after the other.
-        os.sched_setaffinity(0, {secrets.choice(sorted(os.sched_getaffinity(0)))})
+        os.sched_setaffinity(0, {secrets.choice(sorted(self.cpus))})
         write_sysctls(_SYSCTLS)
-        run_command(["ip", "-batch", "-"], _LINKS)
+        run_command(["ip", "-batch", "-"], _LINKS if is_inline else _LINKS + _BRIDGE)
         for port in PORTS:
             offloads_off(port)
         self.entry = PacketSocket("entry", 0)
@@ -102,6 +116,11 @@ class Space:
         """Frames that the entry did not take."""
         return self.entry.dropped + self.burst.refused
 
+    @property
+    def drops_known_by(self) -> str:
+        """How the proxy detects that a packet was dropped."""
+        return "markers" if self.has_markers else "time-out"
+
     def overflow_count(self) -> int:
         """Return how many frames came out since the last call and were lost because we were too slow."""
         return self.exit.overflow_count()
@@ -113,6 +132,10 @@ class Space:
     def put_marker(self, number: int) -> None:
         """Put a marker in."""
         self.entry.send(self._marker.read(0, NUMBER_AT) + _NUMBER.pack(number))
+
+    def put_heartbeat(self) -> None:
+        """Show a frame to a passive program only. Some report nothing until their next packet arrives."""
+        self.entry.send(_HEARTBEAT)
 
     def taken(self) -> list[bytes | int]:
         """Return what came out, in order, at most a burst: packets, and numbers of markers."""
@@ -126,14 +149,19 @@ class Space:
 
     def markers_probe(self) -> bool:
         """Let markers pass, if the kernel has what it takes; return whether one did. To be called with rules loaded."""
+        if not self.is_inline:
+            self._add_marker_bypass()
+        self.put_marker(0)
+        deadline_s = time.monotonic() + PROBE_WITHIN_S
+        while not self.has_markers and time.monotonic() < deadline_s:
+            select.select([self], [], [], PROBE_WITHIN_S)
+            self.has_markers = 0 in self.taken()
+        return self.has_markers
+
+    def _add_marker_bypass(self) -> None:
         rule = f'ether type 0x88b5 @ll,112,{_KEY_BYTES * 8} 0x{self._key.hex()} fwd to "out"'
         hook = 'type filter hook ingress device "in" priority -500'
         text = f"table netdev marker {{\n chain ingress {{\n {hook};\n {rule}\n }}\n}}\n"
         # Where this is refused, they pass the bridge like packets, and rules may drop them.
         with contextlib.suppress(OSError):
             run_command(["nft", "-f", "-"], text)
-        self.put_marker(0)
-        deadline_s = time.monotonic() + PROBE_WITHIN_S
-        while not self.has_markers and time.monotonic() < deadline_s:
-            self.has_markers = 0 in self.taken()
-        return self.has_markers

@@ -7,42 +7,50 @@ answered: verdicts depend on the packet alone. Loops (``fast/crossing.py``) do t
 as they went in.
 """
 
+import contextlib
 import json
 import logging
 import os
 import select
+import signal
 import socket
 import struct
 import threading
 import time
 from collections import Counter
-from functools import partial
+from collections.abc import Sequence
 from typing import Final
 
 from apps.chains.agent.fast.crossing import put_in, take_out
 from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
-from apps.chains.agent.fast.host import SLOT, FunctionHost, say
+from apps.chains.agent.fast.host import SLOT, FunctionHost, Instance, say
+from apps.chains.agent.fast.lanes import Lane
 from apps.chains.agent.fast.slots import (
     ASLEEP,
     DONE,
     FATE,
+    FLAGS,
     FRAME,
     KEPT,
+    NIL,
+    QUESTION,
     SIZE,
+    TAIL,
     TIMES,
     answer,
     fall_asleep,
     slot_at,
 )
-from apps.chains.agent.foreign_programs import PROGRAMS, Figures, Ngrep, Program
+from apps.chains.agent.foreign_programs import PROGRAMS, Figures, Program
 from apps.chains.agent.foreign_space import FRAME_MIN, PORTS, Space
+from apps.chains.agent.programs.installed import device_manifests
+from apps.chains.agent.programs.supervisor import Supervisor, Workspace
 from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.merging import undeclared_writes
 from nfvportal.plane.fifo_identity import (
-    ENTERED,
     FIRST,
     INSIDE_MAX,
     NEXT,
@@ -76,25 +84,89 @@ class ForeignHost(FunctionHost):
     def __init__(self, spec: NfSpec, desk: Desk, emit: Emit) -> None:
         super().__init__(spec.key, desk, emit, is_alone=True)
         self._spec = spec
+        manifest = device_manifests().get(spec.type)
+        self._workspace = Workspace(manifest) if manifest else None
+        self._is_inline = manifest is not None and manifest.is_inline
+        self._done_at_failure: int | None = None
 
     @property
     def is_ready(self) -> bool:
-        """Whether the program runs: it told something since its process started."""
-        return bool(self.pid and self.instances[0].figures)
+        """Whether the program takes packets."""
+        return bool(self.pid) and "drops_known_by" in self.instances[0].figures
+
+    def hold(self, instances: Sequence[Instance], lanes: Sequence[Lane]) -> None:
+        """Work with these lanes. The program reloads if the instance's live parameters have changed."""
+        self._spec = instances[0].spec
+        if self._workspace:
+            self._workspace.want(self._spec)
+        super().hold(instances, lanes)
+
+    def reap(self) -> None:
+        """End the process, the program and the program's children."""
+        if self.pid and self._workspace:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.pid, signal.SIGKILL)
+        super().reap()
+
+    def died(self, reason: str) -> None:
+        """Restart, and report the program's own error if it caused this."""
+        error = None if self.is_ready else self.instances[0].figures.get("program_error")
+        self.reap()
+        if self._is_inline and self._done_at_failure == self.word(DONE):
+            self._drop_oldest()
+        self._done_at_failure = self.word(DONE)
+        super().died(str(error or reason))
+        if error:
+            self.instances[0].figures = {"program_error": error}
+
+    def _drop_oldest(self) -> None:
+        """Drop the packets on which the program failed twice, or one of them could stop the chain for good."""
+        first = self.word(DONE)
+        end = min(self.word(TAIL), first + INSIDE_MAX)
+        for slot in (slot_at(0, number) for number in range(first, end)):
+            if not self.word(slot + FLAGS) & (NIL | QUESTION):
+                self.memory.write(slot + FATE, _WORD.pack(0))
+                self.instances[0].counters["error"] += 1
+        self.memory.write(DONE, _WORD.pack(end))
+
+    def close(self) -> None:
+        """End the program and delete its files."""
+        super().close()
+        if self._workspace:
+            self._workspace.remove()
 
     def run(self, end: socket.socket) -> None:
-        """Serve until the socket closes."""
-        space = Space()
-        make, _ = PROGRAMS[self._spec.type]
-        program = make(self._spec.params)
-        if isinstance(program, Ngrep):
-            program.on_alert = partial(self.instances[0].send_alert, end)
-        program.start()
-        space.markers_probe()
-        proxy = Proxy(self, end, space, self._spec.writes or frozenset())
-        known = {"drops_known_by": "markers" if space.has_markers else "time-out"}
-        threading.Thread(target=_tell_figures, args=(end, program, proxy, known), daemon=True).start()
-        proxy.serve()
+        """Start the program in a new namespace, and serve until the socket closes."""
+        space = Space(is_inline=self._is_inline)
+        if self._workspace:
+            self._start_supervised(end, space, self._workspace)
+        else:
+            program = PROGRAMS[self._spec.type][0](self._spec.params)
+            program.start()
+            space.markers_probe()
+            known = {"drops_known_by": space.drops_known_by}
+            threading.Thread(target=_tell_figures, args=(end, program, self, known), daemon=True).start()
+        self.serve(end, space)
+
+    def serve(self, end: socket.socket, space: Space) -> None:
+        """Pass the packets in the slots through the program until the socket closes. Subclasses may replace this."""
+        Proxy(self, end, space, self._spec.writes or frozenset()).serve()
+
+    def _start_supervised(self, end: socket.socket, space: Space, workspace: Workspace) -> None:
+        os.setpgid(0, 0)
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # the new group may still log to a terminal
+        if not self._is_inline:
+            space.markers_probe()
+        supervisor = Supervisor(
+            workspace,
+            space,
+            lambda alert, is_blocked: self.instances[0].send_alert(end, alert, is_blocked),
+            lambda figures: say(end, b"F", json.dumps(figures)),
+        )
+        supervisor.start()
+        # Traffic does not wait for a passive program to restart.
+        if self._is_inline or self._done_at_failure is None:
+            supervisor.ready.wait()
 
 
 class Proxy:
@@ -185,7 +257,9 @@ class Proxy:
                 self._look(frame_copy(ring, number))
                 number += 1
             give_back(ring)
-        expire(inside, time.monotonic_ns() // 1000 - TIMEOUT_US)
+        # An inline program that is merely slow loses nothing; the forwarder restarts one that hangs.
+        if not self._space.is_inline:
+            expire(inside, time.monotonic_ns() // 1000 - TIMEOUT_US)
         done = self.inside.word(FIRST)
         if done != self._told_done:
             self._told_done = done
@@ -220,6 +294,8 @@ class Proxy:
         if now_s < self._tell_at_s:
             return
         self._tell_at_s = now_s + TELL_EVERY_S
+        if self._space.is_inline and self.inside.depth:
+            self._space.put_marker(self.inside.word(NEXT))  # in case the program lost the last one
         now = Counter(self.inside.counters())
         now.update(refused=self._space.refused, crossing=lost_between(PORTS))
         now["overflow"] = self._told["overflow"] + self._space.overflow_count()
@@ -255,11 +331,11 @@ def padded(data: bytes) -> bytes:
     return data.ljust(min(packet.l3 + packet.ip_bytes, FRAME_MAX + 1), b"\0")
 
 
-def _tell_figures(end: socket.socket, program: Program, proxy: Proxy, known: Figures) -> None:
+def _tell_figures(end: socket.socket, program: Program, host: FunctionHost, known: Figures) -> None:
     """Ask the program what it saw, as long as packets go in and a little longer, and tell the forwarder."""
     told, seen, quiet_rounds = "", -1, 0
     while True:
-        entered = proxy.inside.word(ENTERED)
+        entered = host.word(DONE)
         quiet_rounds, seen = quiet_rounds + 1 if seen == entered else 0, entered
         if quiet_rounds > QUIET_ROUNDS:
             time.sleep(FIGURES_EVERY_S)
@@ -269,10 +345,6 @@ def _tell_figures(end: socket.socket, program: Program, proxy: Proxy, known: Fig
             if figures != told:
                 say(end, b"F", figures)
                 told = figures
-        except ChildProcessError as error:
-            # Without the program this is no such function any more: end, be counted and started again.
-            logger.warning("%s", error)
-            os._exit(1)
         except OSError:
             logger.warning("cannot read the counters of the third-party program", exc_info=True)
         time.sleep(FIGURES_EVERY_S)

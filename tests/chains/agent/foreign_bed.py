@@ -2,12 +2,15 @@
 
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import wraps
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from apps.chains.agent.foreign_programs import PROGRAMS, Nftables
+from apps.chains.agent.programs.live import merge_live
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.fields import Field
 from nfvportal.agent.commands import run_command
@@ -40,17 +43,17 @@ TWIN: dict[str, object] = {
 }
 
 
-def with_tool(name: str) -> Callable[[Callable[[], None]], Callable[[], None]]:
+def with_tool(name: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Run a test's body in a namespace, if the machine has a program."""
 
-    def decorated(body: Callable[[], None]) -> Callable[[], None]:
+    def decorated(body: Callable[..., None]) -> Callable[..., None]:
         inside = in_namespace(body)
 
         @wraps(body)
-        def run() -> None:
+        def run(**fixtures: object) -> None:
             if reason := missing_tool(name):
                 pytest.skip(reason)
-            inside()
+            inside(**fixtures)
 
         return run
 
@@ -69,7 +72,7 @@ class Bed(SlotBench):
     """One foreign function. ``done`` holds packets and nils in the order they came back."""
 
     def __init__(self, type_: str, params: Mapping[str, Any], writes: frozenset[Field] | None = None) -> None:
-        super().__init__(NfSpec(f"chain/{type_}", type_, params, 1, {1: 0}, writes))
+        super().__init__(*merge_live([NfSpec(f"chain/{type_}", type_, params, 1, {1: 0}, writes)]))
 
     def put(self, frames: Sequence[bytes], *, is_header_only: bool = False) -> None:
         """Hand packets in."""
@@ -93,6 +96,27 @@ class Bed(SlotBench):
             wait_until(told, f"{wanted}")
         except AssertionError as error:
             raise AssertionError(f"{error}, but {self.nf.counters} {self.nf.figures}") from error
+
+    def until(self, condition: Callable[[], object], what: str) -> None:
+        """Work until a condition holds."""
+        wait_until(lambda: self.work() or condition(), what)
+
+    def alerts(self, count: int) -> list[dict[str, Any]]:
+        """Return the alerts once there are at least so many."""
+        self.until(lambda: len(self.told("nf_alert")) >= count, f"{count} alerts")
+        return self.told("nf_alert")
+
+    def change(self, **params: object) -> None:
+        """Change live parameters, as the forwarder does."""
+        self.nf.spec = replace(self.nf.spec, params={**self.nf.spec.params, **params})
+        self.host.hold([self.nf], [])
+
+    def program_pid(self) -> int:
+        """Return the process ID of the program, once it is ready."""
+        self.until(lambda: self.host.is_ready, "the program is ready")
+        return int(
+            "".join(path.read_text() for path in Path(f"/proc/{self.host.pid}").glob("task/*/children"))
+        )
 
     def close(self) -> None:
         """End it."""

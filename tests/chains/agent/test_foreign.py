@@ -342,17 +342,12 @@ def test_ngrep_finds_what_we_find() -> None:
 def test_without_its_program_a_proxy_ends_and_is_started_again() -> None:
     bed = Bed("ngrep", {"pattern": "attack"})
     bed.wait_for(found=0)
-    (child,) = children_of(bed.host.pid)
+    child = bed.program_pid()
     os.kill(child, signal.SIGKILL)
     bed.passed(FRAMES[:10])
     bed.wait_for(restarts=1)
     assert bed.passed(FRAMES[:10]) == FRAMES[:10]
     bed.close()
-
-
-def children_of(pid: int) -> list[int]:
-    """Return the children of a process."""
-    return [int(word) for word in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
 @with_tool("nft")
@@ -361,7 +356,7 @@ def test_programs_end_with_their_proxy() -> None:
         pytest.skip("ngrep is not installed")
     bed = Bed("ngrep", {"pattern": "attack"})
     bed.wait_for(found=0)
-    (child,) = children_of(bed.host.pid)
+    child = bed.program_pid()
     bed.close()
     wait_until(lambda: not Path(f"/proc/{child}/exe").exists(), "ngrep ended too")
 

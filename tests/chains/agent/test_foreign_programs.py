@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from apps.chains.agent.foreign_programs import PROGRAMS, foreign_nfs_check
+from apps.chains.agent.foreign_programs import foreign_nfs_check, is_foreign
 from apps.chains.agent.forwarder import check_nf
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.nfs.foreign import FOREIGN
@@ -15,7 +15,7 @@ from tests.nfvportal.agent.in_namespace import in_namespace
 
 
 def test_every_foreign_type_has_a_program() -> None:
-    assert PROGRAMS.keys() == FOREIGN.keys()
+    assert all(map(is_foreign, FOREIGN))
 
 
 BAD_RULES = {

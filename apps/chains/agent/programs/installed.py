@@ -1,0 +1,78 @@
+"""The manifests on this device: the shipped ones, and those that its administrator put into the programs folder."""
+
+import os
+import stat
+from functools import lru_cache
+from pathlib import Path
+from typing import Final
+
+from apps.chains.engine.catalogue import CATALOGUE
+from apps.chains.engine.programs.library import MANIFEST_BYTES_MAX, read_manifest, shipped_manifests
+from apps.chains.engine.programs.manifest import Manifest
+from nfvportal.agent.commands import ProgramMissingError, find_program
+from nfvportal.inputs.text import read_bytes
+from nfvportal.lib.errors import InvalidInputError
+
+DEFAULT_FOLDER: Final = "/etc/nfvportal/programs"
+_read_once: Final = lru_cache(maxsize=256)(read_manifest)
+
+
+def programs_folder() -> Path:
+    """Return the folder of installed manifests and their data files."""
+    return Path(os.environ.get("NFV_PROGRAMS_FOLDER") or DEFAULT_FOLDER).absolute()
+
+
+def read_manifest_file(path: Path) -> Manifest:
+    """Return the manifest in a file; the same object while the content stays the same.
+
+    Raises:
+        InvalidInputError: the file is unreadable or invalid.
+    """
+    return _read_once(read_bytes(path, MANIFEST_BYTES_MAX), path.name)
+
+
+def device_manifests() -> dict[str, Manifest]:
+    """Return all valid manifests by type, whether or not their programs are installed."""
+    return _scan()[0]
+
+
+def manifest_errors() -> dict[str, str]:
+    """Return why files in the programs folder are ignored, by file name."""
+    return _scan()[1]
+
+
+def missing_program(manifest: Manifest) -> str | None:
+    """Return a program that the manifest requires and this device lacks."""
+    for program in manifest.requires:
+        try:
+            find_program(program)
+        except ProgramMissingError:
+            return program
+    return None
+
+
+def is_installed(manifest: Manifest) -> bool:
+    """Whether this device has the programs that a manifest requires."""
+    return missing_program(manifest) is None
+
+
+def _scan() -> tuple[dict[str, Manifest], dict[str, str]]:
+    manifests, errors = dict(shipped_manifests()), {}
+    try:
+        paths = sorted(programs_folder().glob("[!.]*"))
+    except OSError as error:
+        return manifests, {programs_folder().name: str(error)}
+    for path in paths:
+        if path.suffix.lower() not in (".yaml", ".yml"):
+            continue
+        try:
+            if (path.stat().st_mode | path.parent.stat().st_mode) & stat.S_IWOTH:
+                raise InvalidInputError(path.name, "the file and its folder must not be world-writable")
+            manifest = read_manifest_file(path)
+            slug = manifest.nf_type.slug
+            if slug in manifests or slug in CATALOGUE:
+                raise InvalidInputError(path.name, f"the type {slug} already exists; choose another name")
+            manifests[slug] = manifest
+        except (InvalidInputError, OSError) as error:
+            errors[path.name] = str(error)
+    return manifests, errors

@@ -1,0 +1,102 @@
+"""Prepares a program's working directory, and starts or validates the program in it."""
+
+import os
+import subprocess
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from apps.chains.agent.programs.installed import missing_program, programs_folder
+from apps.chains.engine.packets.capture_file import write_pcap
+from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
+from apps.chains.engine.programs.templates import render_file
+from nfvportal.agent.commands import SYSTEM_DIRECTORIES, find_program
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plane.linux import die_with_parent
+
+
+def write_atomically(path: Path, text: str) -> None:
+    """Replace a file so that a reader sees the old or the new content."""
+    draft = path.with_name(f".{path.name}.new")
+    draft.write_text(text, encoding="utf-8")
+    draft.replace(path)
+
+
+def write_files(manifest: Manifest, params: Mapping[str, Any], directory: Path) -> None:
+    """Write the manifest's files and links. ``params`` have passed ``Manifest.checked``."""
+    for name, template in manifest.files.items():
+        write_atomically(directory / name, render_file(template, _values(params)))
+    for name, candidates in manifest.links.items():
+        paths = (programs_folder() / candidate for candidate in candidates)
+        (directory / name).unlink(missing_ok=True)
+        (directory / name).symlink_to(next((path for path in paths if os.access(path, os.R_OK)), os.devnull))
+
+
+def launch(
+    manifest: Manifest, command: Sequence[Argument], params: Mapping[str, Any], directory: Path
+) -> subprocess.Popen[bytes]:
+    """Start a command without a shell or the agent's environment. It ends with the calling thread.
+
+    Raises:
+        OSError: the program is missing or cannot be executed.
+    """
+    program, *arguments = render_command(command, _values(params))
+    folders = [str(Path(find_program(name)).parent) for name in manifest.requires]
+    path = os.pathsep.join([*folders, os.environ.get("PATH", os.defpath), *SYSTEM_DIRECTORIES])
+    return subprocess.Popen(
+        [find_program(program), *arguments],
+        cwd=directory,
+        env={"PATH": path, "HOME": str(directory), "LC_ALL": "C.UTF-8"},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        preexec_fn=die_with_parent,
+    )
+
+
+def require_programs(manifest: Manifest) -> None:
+    """Raise ``InvalidInputError``, with the package to install, if a program is missing."""
+    if program := missing_program(manifest):
+        raise InvalidInputError(
+            "type", f"needs {program} on this server: install {manifest.requires[program]}"
+        )
+
+
+def validate(manifest: Manifest, params: Mapping[str, Any]) -> None:
+    """Run the manifest's ``check`` in a temporary directory. ``params`` have passed ``Manifest.checked``.
+
+    Raises:
+        InvalidInputError: the program rejects the configuration; the limit is its own message.
+    """
+    if (check := manifest.check) is None:
+        return
+    field = f"params.{check.parameter}" if check.parameter else "params"
+    try:
+        code, output = _run(manifest, check.command, params)
+    except subprocess.TimeoutExpired as error:
+        limit = f"timed out after {manifest.timeout_s:g} s while {manifest.program} validated it"
+        raise InvalidInputError(field, limit) from error
+    except OSError as error:
+        raise InvalidInputError("type", f"cannot run the check of {manifest.source}: {error}") from error
+    if code and not (check.success and check.success.search(output)):
+        message = manifest.error_message(output.splitlines()) or f"exit code {code}"
+        raise InvalidInputError(field, f"{message} ({manifest.program})")
+
+
+def _run(manifest: Manifest, command: Sequence[Argument], params: Mapping[str, Any]) -> tuple[int, str]:
+    with tempfile.TemporaryDirectory(prefix="nfv-check-") as name:
+        directory = Path(name)
+        write_files(manifest, params, directory)
+        with (directory / EMPTY_CAPTURE).open("wb") as file:
+            write_pcap(file, ())
+        with launch(manifest, command, params, directory) as process:
+            try:
+                output, _ = process.communicate(timeout=manifest.timeout_s)
+            finally:
+                process.kill()
+    return process.returncode, output.decode(errors="replace")
+
+
+def _values(params: Mapping[str, Any]) -> dict[str, Any]:
+    return {"params": params, "programs_folder": str(programs_folder())}

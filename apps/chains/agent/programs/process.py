@@ -1,0 +1,118 @@
+"""One running program: its start, its output, and reloading it."""
+
+import os
+import select
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from apps.chains.agent.programs.launch import launch, write_files
+from apps.chains.engine.nfs.alerts import Alert
+from apps.chains.engine.programs.manifest import EVENTS_FILE, Manifest
+from apps.chains.engine.programs.output import OutputParser
+from nfvportal.plane.packet_socket import is_listened_to
+
+LINE_BYTES_MAX: Final = 1 << 18
+_LINES_KEPT: Final = 20
+_POLL_S: Final = 0.01
+
+
+class ProgramProcess:
+    """Starts a program in the calling thread's network namespace. The program ends with that thread.
+
+    Args:
+        params: have passed ``Manifest.checked``.
+        on_alert: receives each alert, and whether its packet was blocked, in a separate thread.
+
+    Raises:
+        OSError: the program cannot be executed.
+    """
+
+    def __init__(
+        self,
+        manifest: Manifest,
+        params: Mapping[str, Any],
+        directory: Path,
+        on_alert: Callable[[Alert, bool], None],
+    ) -> None:
+        self._manifest, self._directory, self._on_alert = manifest, directory, on_alert
+        self._parser = OutputParser(manifest.output, params)
+        self._log: deque[str] = deque(maxlen=_LINES_KEPT)
+        self._awaited = manifest.ready  # the reader resets it when a line matches
+        self._has_closed_output = threading.Event()
+        write_files(manifest, params, directory)
+        (directory / EVENTS_FILE).unlink(missing_ok=True)
+        os.mkfifo(directory / EVENTS_FILE)
+        # Also open for writing, so that it does not end when the program reopens its log.
+        events = os.open(directory / EVENTS_FILE, os.O_RDWR)
+        self._process = launch(manifest, manifest.command, params, directory)
+        assert self._process.stdout is not None
+        threading.Thread(target=self._read, args=(self._process.stdout.fileno(), events), daemon=True).start()
+
+    @property
+    def counters(self) -> dict[str, int]:
+        """The counters from its output so far."""
+        return self._parser.counters.copy()
+
+    def is_ready(self) -> bool:
+        """Whether it has printed its ``ready`` line or, without one, captures packets."""
+        return self._awaited is None if self._manifest.ready else is_listened_to("in")
+
+    def require_alive(self) -> None:
+        """Raise ``ChildProcessError``, with the program's last error, if it has exited."""
+        if (code := self._process.poll()) is None:
+            return
+        if code < 0:
+            raise ChildProcessError(f"{self._manifest.program} was killed by signal {-code}")
+        self._has_closed_output.wait(1.0)
+        raise self._failure(f"exited with code {code}")
+
+    def wait_until(self, condition: Callable[[], bool], goal: str) -> None:
+        """Wait for the program; ``goal`` completes "did not".
+
+        Raises:
+            ChildProcessError: it exited, or exceeded the manifest's timeout.
+        """
+        deadline_s = time.monotonic() + self._manifest.timeout_s
+        while not condition():
+            self.require_alive()
+            if time.monotonic() > deadline_s:
+                raise self._failure(f"did not {goal} within {self._manifest.timeout_s:g} s")
+            time.sleep(_POLL_S)
+
+    def reload(self, params: Mapping[str, Any]) -> None:
+        """Rewrite its files, signal it, and wait until it confirms. Raises as ``wait_until`` does."""
+        assert self._manifest.reload is not None
+        write_files(self._manifest, params, self._directory)
+        self._parser.params, self._awaited = params, self._manifest.reload.done
+        self._process.send_signal(self._manifest.reload.signal)
+        self.wait_until(lambda: self._awaited is None, "reload")
+
+    def _failure(self, what: str) -> ChildProcessError:
+        message = self._manifest.error_message(list(self._log))
+        return ChildProcessError(f"{self._manifest.program} {what}" + (f": {message}" if message else ""))
+
+    def _read(self, output: int, events: int) -> None:
+        pending = {output: b"", events: b""}
+        while True:
+            for descriptor in select.select(list(pending), [], [])[0]:
+                data = os.read(descriptor, 1 << 16)
+                *lines, rest = (pending[descriptor] + (data or b"\n")).split(b"\n")
+                pending[descriptor] = rest[:LINE_BYTES_MAX]
+                for line in lines:
+                    self._take(line.decode(errors="replace"), is_log=descriptor == output)
+                if not data:
+                    del pending[descriptor]
+                    self._has_closed_output.set()
+
+    def _take(self, line: str, *, is_log: bool) -> None:
+        if self._awaited is not None and self._awaited.search(line):
+            self._awaited = None
+        if found := self._parser.parse(line):
+            alert, is_blocked = found
+            self._on_alert(alert, is_blocked and self._manifest.is_inline)
+        elif is_log:
+            self._log.append(line)

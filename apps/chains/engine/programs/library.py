@@ -1,0 +1,56 @@
+"""Reads manifests, including those that ship with the product."""
+
+from collections.abc import Mapping
+from functools import cache
+from importlib.resources import files
+from typing import Any, Final
+
+from apps.chains.engine.programs.manifest import Manifest
+from apps.chains.engine.programs.parsing import manifest_of
+from nfvportal.inputs.documents import Document, flag_or_text, read_document
+from nfvportal.lib.checks import choice_of, object_of
+
+MANIFEST_BYTES_MAX: Final = 1 << 20
+SHIPPED: Final = ("suricata_ids", "suricata_ips", "ndpi", "ngrep")
+# A manifest that extends another adds to these fields, and replaces all others.
+_MERGED: Final = ("files", "links", "profile")
+
+
+def read_manifest(content: bytes | str, source: str) -> Manifest:
+    """Return the manifest in a YAML file's content.
+
+    Raises:
+        InvalidInputError: names the file, the line, the field and its limit.
+    """
+    document = _document(content, source)
+    with document.locating_errors():
+        return manifest_of(_extended(document.value), source)
+
+
+@cache
+def shipped_manifests() -> Mapping[str, Manifest]:
+    """Return the shipped manifests by type."""
+    return {slug: manifest_of(_shipped(slug), f"{slug}.yaml") for slug in SHIPPED}
+
+
+def _document(content: bytes | str, source: str) -> Document:
+    converters = {"version": str, "command": str, "then": str, "drops": flag_or_text}
+    return read_document(content, source, max_bytes=MANIFEST_BYTES_MAX, converters=converters)
+
+
+@cache
+def _shipped(slug: str) -> Mapping[str, Any]:
+    resource = files("apps.chains.engine.programs") / "shipped" / f"{slug}.yaml"
+    return _extended(_document(resource.read_bytes(), resource.name).value)
+
+
+def _extended(value: object) -> Mapping[str, Any]:
+    row = object_of("", value)
+    if "extends" not in row:
+        return row
+    base = _shipped(choice_of("extends", row["extends"], SHIPPED))
+    return {
+        **base,
+        **row,
+        **{key: {**base.get(key, {}), **object_of(key, row.get(key, {}))} for key in _MERGED},
+    }

@@ -1,0 +1,123 @@
+"""What a manifest says about a program, and how parameters become its arguments."""
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from apps.chains.engine.catalogue import NfType
+from apps.chains.engine.programs.output import OutputRule
+from apps.chains.engine.programs.templates import as_text, placeholders, render_text
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.sdk.nf_parameters import checked_params
+
+# The agent creates these in a program's working directory.
+EVENTS_FILE, EMPTY_CAPTURE = "events", "empty.pcap"
+MESSAGE_LENGTH_MAX: Final = 400
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
+
+
+class Argument(NamedTuple):
+    """One word of a command. With a ``condition``, it is left out unless that parameter is true or not empty."""
+
+    template: str
+    condition: str = ""
+
+
+class Forbidden(NamedTuple):
+    """Text that a parameter must not contain."""
+
+    parameter: str
+    regex: re.Pattern[str]
+    reason: str
+
+
+class Check(NamedTuple):
+    """A command that validates the configuration. Output that matches ``success`` overrides its exit code."""
+
+    command: Sequence[Argument]
+    parameter: str
+    success: re.Pattern[str] | None
+
+
+class Reload(NamedTuple):
+    """How the running program takes new ``parameters``, or changes of the files that match ``watch``."""
+
+    parameters: frozenset[str]
+    signal: int
+    done: re.Pattern[str] | None
+    watch: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Manifest:
+    """A validated manifest; ``source`` is its file's name. docs/chains/programs.md describes the fields."""
+
+    source: str
+    version: str
+    nf_type: NfType
+    is_inline: bool
+    requires: Mapping[str, str]
+    forbidden: Sequence[Forbidden]
+    files: Mapping[str, str]
+    links: Mapping[str, Sequence[str]]
+    command: Sequence[Argument]
+    check: Check | None
+    ready: re.Pattern[str] | None
+    errors: re.Pattern[str] | None
+    timeout_s: float
+    reload: Reload | None
+    output: Sequence[OutputRule]
+
+    @property
+    def program(self) -> str:
+        """The program's name in messages."""
+        return next(iter(self.requires))
+
+    @property
+    def live(self) -> frozenset[str]:
+        """The parameters that change without a restart."""
+        return self.reload.parameters if self.reload else frozenset()
+
+    def checked(self, params: Mapping[str, object]) -> dict[str, Any]:
+        """Return the parameters with their defaults, validated as far as that needs no program.
+
+        Raises:
+            InvalidInputError: names ``params.<field>`` and its limit.
+        """
+        values = checked_params(self.nf_type.parameters, params)
+        for name, value in values.items():
+            if _CONTROL.search(as_text(value)):
+                raise InvalidInputError(f"params.{name}", "must not contain control characters")
+        for name, regex, reason in self.forbidden:
+            if found := regex.search(as_text(values.get(name))):
+                line = found.string.count("\n", 0, found.end() - 1) + 1
+                raise InvalidInputError(
+                    f"params.{name}", f"line {line}: {render_text(reason, found.groupdict())}"
+                )
+        render_command(self.command, {"params": values})
+        return values
+
+    def error_message(self, lines: Sequence[str]) -> str:
+        """Return why the program failed: the first lines of its output that match ``errors``, or else the last line."""
+        matches = filter(None, map(self.errors.search, lines)) if self.errors else ()
+        messages = [" ".join(filter(None, found.groups())) or found.string for found in matches][:2]
+        messages = messages or [line for line in lines if line.strip()][-1:]
+        return "; ".join(message.strip().rstrip(".") for message in messages)[:MESSAGE_LENGTH_MAX]
+
+
+def render_command(command: Sequence[Argument], values: Mapping[str, Any]) -> list[str]:
+    """Return the words of a command. A value stays inside its word.
+
+    Raises:
+        InvalidInputError: a parameter would become an option.
+    """
+    words: list[str] = []
+    for template, condition in command:
+        if condition and not values["params"].get(condition):
+            continue
+        word = render_text(template, values)
+        if word.startswith("-") and not template.startswith("-") and "--" not in words:
+            raise InvalidInputError(placeholders(template)[0], "must not start with a hyphen")
+        words.append(word)
+    return words

@@ -1,0 +1,143 @@
+"""Turns the lines that a program prints into alerts and counters, by the ``output`` rules of its manifest."""
+
+import json
+import re
+import struct
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_address
+from typing import Any, Final
+
+from apps.chains.engine.nfs.alerts import SEVERITIES, SIGNATURE_LENGTH_MAX, Alert
+from apps.chains.engine.nfs.settings import PROTOCOLS
+from apps.chains.engine.packets.protocols import ICMP, ICMPV6
+from apps.chains.engine.programs.templates import lookup, regex_of, render_text, template_of
+from nfvportal.lib.checks import fields_of, object_of
+from nfvportal.lib.errors import InvalidInputError
+
+COUNTERS_MAX: Final = 512
+NAME_LENGTH_MAX: Final = 64
+# The server reports these next to a program's counters.
+RESERVED_COUNTERS: Final = frozenset({
+    "pid", "queue", "drop", "error", "restarts", "reloads", "alerts", "alerts_suppressed", "entered", "matched",
+    "inferred_drops", "timed_out", "overtaken", "unmatched", "refused", "crossing", "overflow", "drops_known_by",
+    "params_digest", "program_error",
+})  # fmt: skip
+_REQUIRED: Final = ("signature", "proto", "src", "dst")
+_OPTIONAL: Final = ("src_port", "dst_port", "severity", "rule_id", "is_blocked")
+_UNKNOWN_PROTOCOL: Final = 255
+_COUNTER_NAME: Final = re.compile(r"[!-~][ -~]*")
+_COUNT: Final = re.compile(r"[0-9]{1,19}")
+
+
+@dataclass(frozen=True, slots=True)
+class OutputRule:
+    """Which lines to match, by ``regex`` or else by the values in ``json``, and templates for what they yield."""
+
+    regex: re.Pattern[str] | None
+    json: Mapping[str, Any]
+    alert: Mapping[str, str]
+    translate: Mapping[str, Mapping[str, str]]
+    add: Mapping[str, str]
+    set: Mapping[str, str]
+
+    def fields(self, line: str, record: dict[str, Any] | None) -> dict[str, Any] | None:
+        """Return the fields of a line if it matches. ``record`` is the line as a JSON object, if it is one."""
+        if self.regex is not None:
+            found = self.regex.search(line)
+            return found.groupdict() if found else None
+        return record if all(lookup(record, name) == value for name, value in self.json.items()) else None
+
+
+def output_rule_of(field: str, value: object, parameters: Collection[str]) -> OutputRule:
+    """Return one item of a manifest's ``output``; ``parameters`` are the placeholders of its parameters.
+
+    Raises:
+        InvalidInputError: names the field and its limit.
+    """
+    row = fields_of(field, value, optional=("regex", "json", "alert", "translate", "add", "set"))
+    if ("regex" in row) == ("json" in row):
+        raise InvalidInputError(field, "must have either regex or json")
+    regex = regex_of(f"{field}.regex", row["regex"]) if "regex" in row else None
+    known = {*regex.groupindex, *parameters} if regex else None
+
+    def templates(at: str, given: object) -> dict[str, str]:
+        return {
+            template_of(f"{field}.{at}", name, known): template_of(f"{field}.{at}.{name}", text, known)
+            for name, text in object_of(f"{field}.{at}", given).items()
+        }
+
+    if "alert" in row:
+        fields_of(f"{field}.alert", row["alert"], required=_REQUIRED, optional=_OPTIONAL)
+    alert, added, assigned = (templates(key, row.get(key, {})) for key in ("alert", "add", "set"))
+    if reserved := RESERVED_COUNTERS & {*added, *assigned}:
+        raise InvalidInputError(field, f"must not use the reserved counter name {min(reserved)}")
+    tables = fields_of(f"{field}.translate", row.get("translate", {}), optional=alert)
+    translate = {name: templates(f"translate.{name}", table) for name, table in tables.items()}
+    return OutputRule(
+        regex, object_of(f"{field}.json", row.get("json", {})), alert, translate, added, assigned
+    )
+
+
+class OutputParser:
+    """Applies the first matching rule to each line, and keeps the resulting ``counters``."""
+
+    def __init__(self, rules: Sequence[OutputRule], params: Mapping[str, Any]) -> None:
+        self._rules, self.params = rules, params
+        self.counters = {name: 0 for rule in rules for name in rule.add if "{{" not in name}
+
+    def parse(self, line: str) -> tuple[Alert, bool] | None:
+        """Count a line. Return its alert, if it has one, and whether the program blocked the packet."""
+        record = _json_object(line)
+        for rule in self._rules:
+            if (fields := rule.fields(line, record)) is None:
+                continue
+            values = {**fields, "params": self.params}
+            try:
+                alert = _alert(rule, values) if rule.alert else None
+            except (ValueError, struct.error):
+                continue  # not an address or a port; a later rule may read the line differently
+            self._count(rule.add, values, is_added=True)
+            self._count(rule.set, values, is_added=False)
+            return alert
+        return None
+
+    def _count(self, templates: Mapping[str, str], values: Mapping[str, Any], *, is_added: bool) -> None:
+        for name_template, template in templates.items():
+            name, count = render_text(name_template, values)[:NAME_LENGTH_MAX], render_text(template, values)
+            is_valid = (
+                _COUNTER_NAME.fullmatch(name) and name not in RESERVED_COUNTERS and _COUNT.fullmatch(count)
+            )
+            if is_valid and (name in self.counters or len(self.counters) < COUNTERS_MAX):
+                self.counters[name] = int(count) + (self.counters.get(name, 0) if is_added else 0)
+
+
+def _json_object(line: str) -> dict[str, Any] | None:
+    try:
+        return dict(json.loads(line)) if line.startswith("{") else None
+    except (ValueError, RecursionError):
+        return None
+
+
+def _alert(rule: OutputRule, values: Mapping[str, Any]) -> tuple[Alert, bool]:
+    texts = dict.fromkeys(_OPTIONAL, "")
+    for name, template in rule.alert.items():
+        text, table = render_text(template, values), rule.translate.get(name, {})
+        texts[name] = table.get(text, table.get("*", text))
+    src, dst = (ip_address(texts[name].strip("[]")) for name in ("src", "dst"))
+    if src.version != dst.version:
+        raise ValueError("addresses of different IP versions")
+    name = texts["proto"].lower()
+    proto = int(name) if name.isdecimal() else PROTOCOLS.get(name, _UNKNOWN_PROTOCOL)
+    if proto == ICMP and src.version == 6:
+        proto = ICMPV6
+    has_ports = bool(texts["src_port"] and texts["dst_port"]) and proto not in (ICMP, ICMPV6)
+    ports = (int(texts["src_port"]), int(texts["dst_port"])) if has_ports else (0, 0)
+    alert = Alert(
+        (texts["signature"] or f"rule {texts['rule_id']}")[:SIGNATURE_LENGTH_MAX],
+        src.packed + dst.packed + struct.pack("!HHB", *ports, proto),
+        has_ports,
+        texts["severity"] if texts["severity"] in SEVERITIES else "medium",
+        texts["rule_id"][:NAME_LENGTH_MAX],
+    )
+    return alert, texts["is_blocked"] == "true"

@@ -1,0 +1,185 @@
+type: suricata_ids
+title: Suricata IDS
+description: Inspects a copy of the traffic with your Suricata rules and reports alerts; never drops. Requires Suricata 7 on the server.
+attachment: passive
+profile:
+  reads: [ip_src, ip_dst, ip_proto, ip_ttl, ip_tos, ip_id, flow_label, src_port, dst_port,
+          tcp_seq, tcp_ack, tcp_flags, tcp_window, length, payload]
+  flags: [both_ways]
+  state: flow
+service_us: 10
+
+parameters:
+  properties:
+    rules:
+      type: string
+      format: multiline
+      title: Rules
+      description: Suricata rules, one per line. Changes apply without a restart.
+      maxLength: 100000
+      default: ""
+      examples:
+        - 'drop tcp any any -> any any (msg:"Password file"; content:"/etc/passwd"; priority:1; sid:1000001;)'
+    rule_files:
+      type: array
+      title: Rule files
+      description: Names of rule files in /etc/nfvportal/programs/suricata on the server.
+      items: {type: string, pattern: '^[A-Za-z0-9][A-Za-z0-9_.-]*\.rules$', maxLength: 100}
+      maxItems: 100
+      default: []
+    home_net:
+      type: array
+      title: Home networks
+      description: The prefixes of $HOME_NET. $EXTERNAL_NET is every other address.
+      items: {type: string, format: ip-network}
+      minItems: 1
+      maxItems: 100
+      default: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
+
+forbidden:
+  - parameter: rules
+    regex: '(?i)[;(][\s\\]*(?P<keyword>lua\w*|dataset|datarep|file[._]?(store|md5|sha1|sha256)|tls[._]store)[\s\\]*[:;]'
+    reason: the keyword {{ keyword }} is not allowed, because it runs code or uses files on the server
+  # Suricata joins continued lines, which could hide a keyword from the expression above.
+  - parameter: rules
+    regex: '[\w.]\\[ \t\r\\]*$'
+    reason: put a space before the backslash that continues a line
+  - parameter: rules
+    regex: '(?i)[;(][\s\\]*replace[\s\\]*:'
+    reason: the keyword replace is not allowed, because this NF must not modify packets
+  - parameter: rules
+    regex: '(?i)unknown_ethertype'
+    reason: unknown_ethertype would match the agent's own marker frames
+  - parameter: rules
+    regex: '(?i)^[ \t]+(alert|drop|pass|reject\w*)[ \t]+\w'
+    reason: remove the indentation, because Suricata ignores indented rules
+
+command: [suricata, -c, suricata.yaml, -s, portal.rules, -l, ., --af-packet]
+check:
+  command: [suricata, -c, suricata.yaml, -s, portal.rules, -l, ., -T]
+  parameter: rules
+ready: '^Notice: .*Engine started'
+errors: '^Error: (?:error parsing signature ".*" from file (?:.*/)?(.*)|(.*))|^Warning: (No rule files match.*)'
+timeout_s: 180
+reload:
+  parameters: [rules, rule_files, home_net]
+  watch: [suricata/*]
+  signal: SIGUSR2
+  done: '^Notice: rule reload complete'
+
+output:
+  - json: {event_type: alert}
+    alert:
+      signature: "{{ alert.signature }}"
+      rule_id: "{{ alert.signature_id }}"
+      severity: "{{ alert.severity }}"
+      is_blocked: "{{ alert.action }}"
+      proto: "{{ proto }}"
+      src: "{{ src_ip }}"
+      src_port: "{{ src_port }}"
+      dst: "{{ dest_ip }}"
+      dst_port: "{{ dest_port }}"
+    translate:
+      severity: {"1": high, "2": medium, "*": low}
+      is_blocked: {blocked: true}
+      proto: {IPv6-ICMP: icmpv6}
+  - json: {event_type: stats}
+    set:
+      rules_loaded: "{{ stats.detect.engines.0.rules_loaded }}"
+      rules_failed: "{{ stats.detect.engines.0.rules_failed }}"
+      flows: "{{ stats.flow.total }}"
+      capture_drops: "{{ stats.capture.kernel_drops }}"
+      stream_gaps: "{{ stats.tcp.reassembly_gap }}"
+      memcap_drops: "{{ stats.tcp.segment_memcap_drop }}"
+
+links:
+  classification.config:
+    - suricata/classification.config
+    - /etc/suricata/classification.config
+    - /usr/share/suricata/classification.config
+  reference.config: [suricata/reference.config, /etc/suricata/reference.config, /usr/share/suricata/reference.config]
+  threshold.config: [suricata/threshold.config]
+
+files:
+  portal.rules: |
+    {{ params.rules | raw }}
+  capture.yaml: |
+    %YAML 1.1
+    ---
+    af-packet:
+      - {interface: in, cluster-id: 1, ring-size: 8192, threads: 1, defrag: no, tpacket-v3: no, checksum-checks: no}
+  suricata.yaml: |
+    %YAML 1.1
+    ---
+    include: capture.yaml
+    runmode: workers
+    default-packet-size: 2080
+    default-rule-path: "{{ programs_folder | raw }}/suricata"
+    rule-files: {{ params.rule_files }}
+    classification-file: classification.config
+    reference-config-file: reference.config
+    threshold-file: threshold.config
+    vars:
+      address-groups:
+        HOME_NET: "[{{ params.home_net | raw }}]"
+        EXTERNAL_NET: "!$HOME_NET"
+        AIM_SERVERS: $EXTERNAL_NET
+        DC_SERVERS: $HOME_NET
+        DNP3_CLIENT: $HOME_NET
+        DNP3_SERVER: $HOME_NET
+        DNS_SERVERS: $HOME_NET
+        ENIP_CLIENT: $HOME_NET
+        ENIP_SERVER: $HOME_NET
+        HTTP_SERVERS: $HOME_NET
+        MODBUS_CLIENT: $HOME_NET
+        MODBUS_SERVER: $HOME_NET
+        SMTP_SERVERS: $HOME_NET
+        SQL_SERVERS: $HOME_NET
+        TELNET_SERVERS: $HOME_NET
+      port-groups:
+        DNP3_PORTS: 20000
+        FILE_DATA_PORTS: "[$HTTP_PORTS,110,143]"
+        FTP_PORTS: 21
+        GENEVE_PORTS: 6081
+        HTTP_PORTS: 80
+        MODBUS_PORTS: 502
+        ORACLE_PORTS: 1521
+        SHELLCODE_PORTS: "!80"
+        SSH_PORTS: 22
+        TEREDO_PORTS: 3544
+        VXLAN_PORTS: 4789
+    # Only rules drop packets: flows that began before Suricata did, or that it cannot parse, pass.
+    exception-policy: ignore
+    stream:
+      inline: yes
+      midstream: yes
+      async-oneside: yes
+      drop-invalid: no
+      checksum-validation: no
+      memcap: 64mb
+      reassembly: {depth: 0, memcap: 256mb}
+    flow: {memcap: 128mb}
+    vlan: {use-for-tracking: no}
+    app-layer:
+      protocols:
+        http:
+          enabled: yes
+          libhtp:
+            default-config: {personality: IDS, request-body-limit: 100kb, response-body-limit: 100kb}
+    security: {lua: {allow-rules: no}}
+    datasets: {rules: {allow-write: no, allow-absolute-filenames: no}}
+    unix-command: {enabled: no}
+    coredump: {max-dump: 0}
+    logging:
+      default-log-level: notice
+      outputs:
+        - console: {enabled: yes, format: "%d: %M"}
+    stats: {enabled: yes, interval: 2, decoder-events: no}
+    outputs:
+      - eve-log:
+          enabled: yes
+          filetype: regular
+          filename: events
+          types:
+            - alert: {metadata: no, tagged-packets: no}
+            - stats: {totals: yes, threads: no}

@@ -1,0 +1,157 @@
+"""The real Suricata behind the proxy."""
+
+import os
+import signal
+from pathlib import Path
+
+import pytest
+
+from apps.chains.agent.foreign_programs import foreign_nfs_check
+from apps.chains.agent.foreign_space import Space
+from apps.chains.agent.foreign_verdicts import VerdictError, Verdicts
+from apps.chains.agent.programs.live import is_running
+from apps.chains.agent.programs.process import ProgramProcess
+from apps.chains.agent.specs import NfSpec
+from apps.chains.engine.programs.library import shipped_manifests
+from nfvportal.agent.commands import run_command
+from nfvportal.lib.errors import InvalidInputError
+from tests.chains.agent.foreign_bed import Bed, with_tool
+from tests.chains.agent.programs.traffic import Connection, datagram
+from tests.chains.agent.test_foreign import FRAMES
+
+pytestmark = pytest.mark.slow
+
+
+def rule(word: str, sid: int = 1, options: str = "", proto: str = "ip") -> str:
+    return f'drop {proto} any any -> any any (msg:"found {word}"; content:"{word}"; {options} sid:{sid};)\n'
+
+
+@with_tool("suricata")
+def test_the_ips_drops_matches_in_both_directions_and_nothing_else() -> None:
+    rules = rule("REQUEST", 7, "flow:established,to_server; priority:1;", "tcp") + rule("REPLY", 8, "", "tcp")
+    bed = Bed("suricata_ips", {"rules": rules + rule("/hidden", 9, "http_uri; priority:2;", "http")})
+    clean = [*FRAMES[:2000], datagram(bytes(2048 - 42))]
+    assert bed.passed(clean) == clean
+    first, second, third = Connection(1), Connection(2), Connection(3)
+    start = [
+        *first.handshake(),
+        *second.handshake(),
+        *third.handshake(),
+        first.send(b"a REQ"),
+        second.send(b"hi\n"),
+    ]
+    assert bed.passed(start) == start
+    request = third.send(b"GET /%68idden HTTP/1.1\r\nHost: example.com\r\n\r\n")
+    assert bed.passed([first.send(b"UEST"), second.send(b"REPLY", True), request]) == [None] * 3
+    assert [(one["rule_id"], one["severity"], one["flow"], one["is_blocked"]) for one in bed.alerts(3)] == [
+        ("7", "high", "tcp 10.0.0.1:1 → 192.0.2.1:80", True),
+        ("8", "low", "tcp 192.0.2.1:80 → 10.0.0.1:2", True),
+        ("9", "medium", "tcp 10.0.0.1:3 → 192.0.2.1:80", True),
+    ]
+    bed.wait_for(rules_loaded=3, capture_drops=0, inferred_drops=3)
+    bed.close()
+
+
+@with_tool("suricata")
+def test_after_a_crash_it_inspects_connections_that_are_already_open() -> None:
+    bed = Bed("suricata_ips", {"rules": rule("MARKER", 1, "flow:established;", "tcp")})
+    connection = Connection(1)
+    bed.passed(connection.handshake())
+    os.kill(bed.program_pid(), signal.SIGKILL)
+    clean = [connection.send(b"hello"), connection.send(b"hi", True), connection.send(b"MAR")]
+    assert bed.passed([*clean, connection.send(b"KER")]) == [*clean, None]
+    assert [one["reason"] for one in bed.told("nf_restarted")] == ["suricata was killed by signal 9"]
+    bed.close()
+
+
+@with_tool("suricata")
+def test_the_ids_alerts_once_and_never_drops(folder: Path) -> None:
+    (folder / "suricata/classification.config").write_text("config classification: grave,Grave,1\n")
+    rules = rule("MARKER", 1, "classtype:grave;", "tcp") + rule("LAST", 2)
+    bed = Bed("suricata_ids", {"rules": rules})
+    connection = Connection(1)
+    frames = [
+        *connection.handshake(),
+        *map(connection.send, (b"MAR", b"KER", b" more")),
+        connection.send(b"", True),
+    ]
+    frames.append(datagram(b"LAST", src="fd00::1", dst="fd00::2"))
+    assert bed.passed(frames) == frames
+    assert [(one["signature"], one["severity"], one["src"], one["is_blocked"]) for one in bed.alerts(2)] == [
+        ("found MARKER", "high", "10.0.0.1", False),
+        ("found LAST", "low", "fd00::1", False),
+    ]
+    bed.close()
+
+
+@with_tool("suricata")
+def test_rules_and_rule_files_reload_without_restart_or_loss(folder: Path) -> None:
+    path = folder / "suricata/site.rules"
+    path.write_text(rule("FILE", 2).replace("ip any", "ip $HOME_NET"))
+    bed = Bed("suricata_ips", {"rules": rule("OLD")})
+    pid, ports = bed.program_pid(), iter(range(1, 100))
+
+    def dropped() -> list[str]:
+        frames = {
+            word: datagram(word.encode(), next(ports), "198.51.100.1") for word in ("OLD", "NEW", "FILE")
+        }
+        return [word for word, frame in frames.items() if bed.passed([frame]) == [None]]
+
+    def has_reloaded() -> bool:
+        assert bed.passed(FRAMES[:100]) == FRAMES[:100]
+        return is_running(bed.nf.spec, bed.nf.figures)
+
+    assert dropped() == ["OLD"]
+    bed.change(rules=rule("NEW"), rule_files=["site.rules"], home_net=["198.51.100.0/24"])
+    bed.until(has_reloaded, "the new rules apply")
+    assert dropped() == ["NEW", "FILE"]
+    path.write_text(rule("OLD", 2, "nonsense;"))
+    bed.wait_for(program_error="unknown rule keyword 'nonsense'; site.rules at line 1 (suricata)")
+    assert dropped() == ["NEW", "FILE"]
+    path.write_text(rule("OLD", 2))
+    bed.wait_for(reloads=2, program_error=None)
+    assert dropped() == ["OLD", "NEW"]
+    assert bed.program_pid() == pid
+    bed.close()
+
+
+@with_tool("suricata")
+def test_bad_rules_are_rejected_with_suricatas_message() -> None:
+    foreign_nfs_check([NfSpec("c/ips", "suricata_ips", {}, 1, {})])
+    for params, message in (
+        (
+            {"rules": rule("a") + rule("b", 2, "contnt:1;")},
+            "unknown rule keyword 'contnt'; portal.rules at line 2",
+        ),
+        ({"rule_files": ["absent.rules"]}, "No rule files match .*/suricata/absent.rules"),
+    ):
+        with pytest.raises(InvalidInputError, match=rf"nfs\[0\].params.rules: {message}.*, in c/ips"):
+            foreign_nfs_check([NfSpec("c/ips", "suricata_ips", params, 1, {})])
+
+
+@with_tool("suricata")
+def test_verdicts_distinguish_drops_from_failures(tmp_path: Path) -> None:
+    manifest, space = shipped_manifests()["suricata_ips"], Space(is_inline=True)
+    rules = rule("BAD", 1, "flowbits:set,bad;") + rule("good", 3, "flowbits:isset,bad;")
+    rules += 'drop ip !10.0.0.1 any -> any any (msg:"others"; sid:2;)'
+    program = ProgramProcess(manifest, manifest.checked({"rules": rules}), tmp_path, lambda *_: None)
+    program.wait_until(space.markers_probe, "start")
+    judge = Verdicts(space, timeout_s=120)
+    frames = [datagram(b"good" if port % 3 else b"BAD", 1000 + port) for port in range(256)]
+    assert judge.verdicts(frames) == [b"good" in frame for frame in frames]
+    # The flow bit makes equal frames get different verdicts.
+    good = datagram(b"good")
+    assert judge.verdicts([good, good, datagram(b"BAD"), good]) == [True, True, False, False]
+    with pytest.raises(VerdictError, match="size"):
+        judge.verdicts([bytes(3000)])
+    program._process.send_signal(signal.SIGSTOP)
+    os.waitpid(program._process.pid, os.WUNTRACED)
+    judge._timeout_s = 0.01
+    with pytest.raises(VerdictError, match="timeout"):
+        judge.verdicts(frames)
+    judge._timeout_s = 120
+    program._process.send_signal(signal.SIGCONT)
+    assert judge.verdicts(frames[:3]) == [False, True, True]
+    run_command(["ip", "link", "set", "exit", "mtu", "500"])
+    with pytest.raises(VerdictError, match="overflow"):
+        judge.verdicts([datagram(bytes(1000), 5)])
