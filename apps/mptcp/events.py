@@ -10,6 +10,7 @@ state.
 | ``connection_changed`` | ``{"connection": ConnectionRow}``; a row in state ``gone`` leaves the list |
 | ``capture_changed`` | ``{"capture": CaptureData}`` |
 | ``capture_removed`` | ``{"id": int}`` |
+| ``block_rule_changed`` | ``{"id": int}``, for a rule without an observed connection |
 | ``alarm_changed`` | ``{"alarm": AlarmData}``, opened, acknowledged or closed; deprecated |
 
 Telemetry (coalesced): ``connection:<id>`` -> ``ConnectionRow``, ``domain:<site>`` -> ``DomainData``. The list holds the
@@ -87,7 +88,8 @@ class VerdictData(TypedDict):
     """A verdict on a connection; open while ``ended_at_s`` is ``None``. ``devices`` says how far each gateway is."""
 
     id: int
-    connection: int
+    connection: int | None
+    subflows: list[dict[str, Any]]
     reason: str
     is_forced: bool
     is_open: bool

@@ -1,5 +1,6 @@
 """Everything that the app mptcp adds to the portal and to agents."""
 
+from apps.mptcp.declarations import ACTIONS, EVENTS, QUERIES
 from nfvportal.plugins import (
     AgentRole,
     AlarmKind,
@@ -73,19 +74,18 @@ MANIFEST = AppManifest(
             requires="Demo only.",
         ),
     },
-    agent_modules=["apps.mptcp.agent", "apps.mptcp.engine", "apps.mptcp.formats"],
+    agent_modules=["apps.mptcp.agent", "apps.mptcp.declarations", "apps.mptcp.engine", "apps.mptcp.formats"],
     kernels=["apps.mptcp.engine.warming"],
     events={
-        "mptcp.verdict_create": EventType("Connection blocked", "{by} blocked {subject}: {reason}."),
-        "mptcp.verdict_undo": EventType(
-            "Connection unblocked", "The block rule on {subject} ended: {reason}."
-        ),
+        **EVENTS,
         "mptcp.enforcer_failed": EventType(
             "Block rules not enforced", "{device} cannot block connections: {error}."
         ),
         "mptcp.sensor_failed": EventType("Sensor failed", "{device} cannot sample {interface}: {reason}."),
         "mptcp.sensor_recovered": EventType("Sensor recovered", "{device} resumed sampling {interface}."),
     },
+    queries=QUERIES,
+    actions=ACTIONS,
     alarms={
         # Nothing reports the end of an attack: it is over when it has not been seen for a while.
         "mptcp.join_flood": AlarmKind(
@@ -140,7 +140,7 @@ MANIFEST = AppManifest(
     schedule=[
         Periodic("mptcp.sweep", 2, "engine", "resume interrupted association; advance time in idle domains"),
         Periodic("mptcp.deliver", 5, "notices", "retry webhooks that failed"),
-        Periodic("mptcp.expire", 5, "control", "end block rules that have expired"),
+        Periodic("mptcp.expire", 5, "control", "end expired block rules; add new subflows to the others"),
         Periodic(
             "mptcp.retention",
             3600,
@@ -152,7 +152,12 @@ MANIFEST = AppManifest(
         "mptcp.accuracy": JobKind("apps.mptcp.services.accuracy_job:run", "Measure sampling accuracy"),
         "mptcp.capture": JobKind("apps.mptcp.services.capture_job:run", "Analyse a capture"),
     },
-    retention={"mptcp.ChangeLog": Retention(at="created_at", days=7, rows=1_000_000)},
+    retention={
+        "mptcp.ChangeLog": Retention(at="created_at", days=7, rows=1_000_000),
+        "mptcp.Verdict": Retention(
+            at="ended_at", days=30, rows=100_000, only={"connection": None, "ended_at__isnull": False}
+        ),
+    },
     config_sections={
         "mptcp.sensors": "apps.mptcp.config:Sensors",
         "mptcp.collectors": "apps.mptcp.config:Collectors",
@@ -163,9 +168,7 @@ MANIFEST = AppManifest(
         "mptcp.Verdict": "a block rule applies to one connection and expires",
     },
     bounded_tables={
-        **dict.fromkeys(
-            ["mptcp.Capture", "mptcp.Subscription", "mptcp.Verdict"], "users create and delete the rows"
-        ),
+        **dict.fromkeys(["mptcp.Capture", "mptcp.Subscription"], "users create and delete the rows"),
         **dict.fromkeys(
             ["mptcp.AssociationDomain", "mptcp.Observer", "mptcp.Sensor", "mptcp.Collector"],
             "one row per object, deleted with it",

@@ -1,6 +1,7 @@
 """Between rows and the engine's values: the one file that knows both."""
 
 from collections.abc import Iterable, Mapping
+from socket import IPPROTO_TCP
 from typing import Any, Final
 
 from apps.mptcp.engine.answers.point_log import Point
@@ -13,6 +14,20 @@ from apps.mptcp.models import Connection, ConnectionState, Evidence, Subflow
 from nfvportal.lib.errors import InvalidInputError
 
 WORDS_LENGTH: Final = 500
+
+Ends = tuple[str, int, str, int]
+"""Source address and port, destination address and port."""
+
+
+def subflow_ends(row: Subflow) -> Ends:
+    """Return a subflow's ends, the client first if it is known."""
+    a, b = (row.a, row.a_port), (row.b, row.b_port)
+    return (*b, *a) if row.is_a_client is False else (*a, *b)
+
+
+def flow_data(ends: Ends) -> dict[str, Any]:
+    """Return a TCP flow as events, queries and actions describe it."""
+    return {"proto": IPPROTO_TCP, **dict(zip(("src", "src_port", "dst", "dst_port"), ends, strict=True))}
 
 
 def flow_key(src: str, src_port: int, dst: str, dst_port: int) -> FlowKey:

@@ -282,9 +282,16 @@ class Verdict(models.Model):
     """Stop a connection: all its subflows of now and of later. It ends by time or by hand.
 
     ``gateways`` were told of it at first, by the names that they had then.
+
+    A network-wide rule has its own ``flows`` (source, port, destination, port) and ``tokens``, and a ``connection``
+    only if a sensor observed it.
     """
 
-    connection = models.ForeignKey(Connection, on_delete=models.CASCADE, related_name="verdicts")
+    connection = models.ForeignKey(
+        Connection, null=True, blank=True, on_delete=models.CASCADE, related_name="verdicts"
+    )
+    flows = models.JSONField(default=list, db_default=[], blank=True)
+    tokens = ArrayField(models.BigIntegerField(), default=list, db_default=[], blank=True)
     reason = models.CharField(max_length=500)
     is_forced = models.BooleanField(default=False)
     gateways = ArrayField(models.CharField(max_length=64), default=list)
@@ -307,7 +314,18 @@ class Verdict(models.Model):
         ]
 
     def __str__(self) -> str:
-        return f"block rule {self.pk} on {self.connection}"
+        return f"block rule {self.pk} on {self.subject}"
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The source and destination of a network-wide rule's first subflow."""
+        ends = [end for flow in self.flows[:1] for end in (flow[:2], flow[2:])]
+        return [f"[{address}]:{port}" if ":" in address else f"{address}:{port}" for address, port in ends]
+
+    @property
+    def subject(self) -> str:
+        """The name of the blocked connection in events and the audit log."""
+        return " → ".join(self.endpoints) or f"connection {self.connection_id}"
 
 
 def _subscription_name() -> str:

@@ -30,7 +30,7 @@ from apps.mptcp.events import (
 )
 from apps.mptcp.formats.coverage import coverage_ratio, duplicate_ratio
 from apps.mptcp.formats.messages import with_message
-from apps.mptcp.mapping import tokens_text
+from apps.mptcp.mapping import flow_data, tokens_text
 from apps.mptcp.models import (
     AssociationDomain,
     Capture,
@@ -241,6 +241,7 @@ def verdict_data(row: Verdict) -> VerdictData:
     return {
         "id": row.pk,
         "connection": row.connection_id,
+        "subflows": [flow_data(flow) for flow in row.flows],
         "reason": row.reason,
         "is_forced": row.is_forced,
         "is_open": row.ended_at is None,

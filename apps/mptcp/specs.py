@@ -73,24 +73,28 @@ def collector_words(device: Device, spec: Spec | None) -> Words:
 
 
 def enforcer_spec(device: Device) -> dict[str, Any] | None:
-    """Return the spec of ``mptcp.enforcer``: the verdicts on connections of its site and of captures.
+    """Return the spec of ``mptcp.enforcer``: the block rules of its site and of captures, and network-wide ones.
 
     Complexity: two queries.
     """
-    at_site = Q(connection__domain__site=device.site_id) | Q(connection__domain=None)
+    at_site = Q(connection__domain__site=device.site_id) | Q(connection__domain=None) | ~Q(flows=[])
     rows = Verdict.objects.filter(at_site, ended_at=None).select_related("connection").order_by("id")
     verdicts = list(rows[:VERDICTS_MAX])
     if not verdicts:
         return None
-    flows: dict[int, list[list[Any]]] = {row.connection_id: [] for row in verdicts}
+    flows: dict[int, list[list[Any]]] = {
+        row.connection_id: [] for row in verdicts if row.connection_id and not row.flows
+    }
     for flow in _newest_subflows(list(flows)):
         flows[flow.connection_id].append([flow.a, flow.a_port, flow.b, flow.b_port])
     return {
         "verdicts": [
             {
                 "id": row.pk,
-                "flows": sorted(flows[row.connection_id]),
-                "tokens": row.connection.tokens[:TOKENS_MAX],
+                "flows": sorted(row.flows or flows[row.connection_id or 0]),
+                "tokens": row.connection.tokens[:TOKENS_MAX]
+                if row.connection and not row.flows
+                else row.tokens,
                 "expires_at_s": row.expires_at.timestamp(),
             }
             for row in verdicts

@@ -11,6 +11,7 @@ from apps.mptcp.services import (
     captures,
     connections,
     live_association,
+    network_blocks,
     samples,
     verdicts,
     webhooks,
@@ -48,8 +49,9 @@ def deliver() -> None:
 
 @shared_task(name="mptcp.expire")
 def expire() -> None:
-    """End verdicts whose time is over."""
+    """End expired block rules, and reconcile the others with what sensors know."""
     verdicts.verdicts_expire()
+    network_blocks.network_blocks_extend()
 
 
 @shared_task(name="mptcp.retention")

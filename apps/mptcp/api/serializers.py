@@ -123,7 +123,10 @@ class VerdictSerializer(serializers.Serializer[Any]):
     """A block rule on a connection."""
 
     id = serializers.IntegerField()
-    connection = serializers.IntegerField()
+    connection = serializers.IntegerField(allow_null=True, help_text="Null if no sensor observed it.")
+    subflows = serializers.ListField(
+        child=serializers.DictField(), help_text="The flows of a network-wide rule; otherwise empty."
+    )
     reason = serializers.CharField()
     is_forced = serializers.BooleanField()
     is_open = serializers.BooleanField()

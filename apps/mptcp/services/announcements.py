@@ -5,7 +5,7 @@ from typing import Final
 
 from django.db import transaction
 
-from apps.mptcp.models import AssociationDomain, Capture, Connection
+from apps.mptcp.models import AssociationDomain, Capture, Verdict
 from apps.mptcp.selectors import (
     capture_data,
     capture_list,
@@ -83,9 +83,12 @@ def announce_capture_removed(capture_id: int) -> None:
     transaction.on_commit(lambda: publish(LIST_TOPIC, "capture_removed", {"id": capture_id}), robust=True)
 
 
-def announce_verdict(connection: Connection) -> None:
-    """Tell that a verdict began or ended."""
-    announce_connections([connection.pk])
+def announce_verdict(row: Verdict) -> None:
+    """Publish that a block rule began, changed or ended."""
+    if row.connection_id is not None:
+        announce_connections([row.connection_id])
+    else:
+        transaction.on_commit(lambda: publish(LIST_TOPIC, "block_rule_changed", {"id": row.pk}), robust=True)
 
 
 def announce_alarm(alarm_id: int) -> None:

@@ -8,6 +8,7 @@ from django.db import transaction
 from apps.mptcp.engine.answers.values import Change, ChangeKind
 from apps.mptcp.models import AssociationDomain, ChangeLog, Connection, Subflow
 from apps.mptcp.services.alarms import attack_report
+from apps.mptcp.services.join_events import joins_publish
 from apps.mptcp.services.leases import changes_lock
 from nfvportal.celery import app
 
@@ -39,6 +40,9 @@ def changes_store(
     for change in changes:
         if change.kind == ChangeKind.ALARM:
             attack_report(domain=domain, connection=rows.get(change.connection), change=change)
+    joins = (ChangeKind.SUBFLOW_JOINED, ChangeKind.CONNECTIONS_MERGED)
+    grown = {change.connection for change in changes if change.kind in joins}
+    joins_publish(domain=domain, connections=[row for number, row in stored.items() if number in grown])
     changes_lock()
     ChangeLog.objects.bulk_create([*found, *logged])
     transaction.on_commit(deliver_later, robust=True)

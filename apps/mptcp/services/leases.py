@@ -31,3 +31,9 @@ def changes_lock() -> None:
     """Wait for our turn to number changes; held until the transaction ends, so that numbers appear in order."""
     with connection.cursor() as cursor:
         cursor.execute("SELECT pg_advisory_xact_lock(%s, 0)", [LOCK_CLASS])
+
+
+def block_rules_lock() -> None:
+    """Serialise the creation of block rules until the transaction ends."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_advisory_xact_lock(%s, -1)", [LOCK_CLASS])

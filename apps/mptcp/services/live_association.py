@@ -26,6 +26,7 @@ from apps.mptcp.services.announcements import announce_connections, announce_cou
 from apps.mptcp.services.changes import changes_store
 from apps.mptcp.services.connections import connections_end, connections_gone, connections_store
 from apps.mptcp.services.leases import domain_lease
+from apps.mptcp.services.network_blocks import network_blocks_extend
 from apps.mptcp.services.record_log import (
     START,
     Entry,
@@ -171,6 +172,7 @@ def _store(domain: AssociationDomain, held: _Held, outcome: Outcome, record_coun
         gone = connections_gone(domain=domain, merged=outcome.gone.items())
         ended = connections_end(domain=domain, numbers=forgotten)
         verdicts_follow(changed=[stored[value.id].pk for value in changed], gone=gone)
+        network_blocks_extend(changed=[stored[value.id].pk for value in changed])
         changes_store(domain=domain, changes=outcome.changes, stored=stored)
         fields: dict[str, object] = {
             "position": held.position,

@@ -11,11 +11,12 @@ from django.utils import timezone
 
 from apps.mptcp.models import Connection, ConnectionState, Verdict
 from apps.mptcp.services.announcements import announce_verdict
+from apps.mptcp.services.leases import block_rules_lock
 from apps.mptcp.specs import ENFORCER_ROLE, VERDICTS_MAX
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
 from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device
+from nfvportal.inventory.models import Device, Site
 from nfvportal.jobs.each import for_each
 from nfvportal.lib.errors import InvalidInputError
 
@@ -42,31 +43,46 @@ def verdict_create(
     if not EXPIRES_MIN_S <= expires_in_s <= EXPIRES_MAX_S:
         raise InvalidInputError("expires_in_s", f"must be from {EXPIRES_MIN_S} to {EXPIRES_MAX_S} seconds")
     with transaction.atomic():
+        block_rules_lock()
         locked = (
             Connection.objects.select_for_update(of=("self",))
             .select_related("domain__site")
             .get(pk=connection.pk)
         )
         _refuse(locked, is_forced)
-        gateways = list(enforcers_of(locked))
-        if not gateways:
-            where = locked.domain.site.name if locked.domain else "any site"
-            raise VerdictRefusedError(
-                f"no device at {where} has the role {ENFORCER_ROLE}; "
-                'use "Add a sensor" on the gateway, with "Enforce block rules"'
-            )
-        row = Verdict.objects.create(
+        row = Verdict(
             connection=locked,
             reason=reason.strip(),
             is_forced=is_forced and not locked.is_blockable,
-            gateways=[device.name for device in gateways],
             created_by=user.get_username(),
             expires_at=timezone.now() + timedelta(seconds=expires_in_s),
         )
-        _note(row, "mptcp.verdict_create", user.get_username(), "warning")
-        devices_mark(device.pk for device in gateways)
-        announce_verdict(locked)
+        verdict_start(row)
     return row
+
+
+def verdict_start(row: Verdict) -> None:
+    """Save a new block rule and send it to its enforcers. The caller holds ``block_rules_lock``.
+
+    Raises:
+        VerdictRefusedError: too many rules are in force, or no device can enforce this one.
+    """
+    if Verdict.objects.filter(ended_at=None).count() >= VERDICTS_MAX:
+        raise VerdictRefusedError(
+            f"at most {VERDICTS_MAX} block rules can be active; unblock a connection first"
+        )
+    gateways = list(enforcers_of(row))
+    if not gateways:
+        where = site.name if (site := _site_of(row)) else "any site"
+        raise VerdictRefusedError(
+            f"no device at {where} has the role {ENFORCER_ROLE}; "
+            'use "Add a sensor" on the gateway, with "Enforce block rules"'
+        )
+    row.gateways = [device.name for device in gateways]
+    row.save(force_insert=True)
+    _note(row, "mptcp.verdict_create", row.created_by, "warning")
+    devices_mark(device.pk for device in gateways)
+    announce_verdict(row)
 
 
 def _refuse(connection: Connection, is_forced: bool) -> None:
@@ -80,10 +96,6 @@ def _refuse(connection: Connection, is_forced: bool) -> None:
         raise VerdictRefusedError(
             "the evidence is weak: a subflow has neither a token nor a DSN match in both directions, so the rule "
             "could block unrelated traffic. Set force to block anyway"
-        )
-    if Verdict.objects.filter(ended_at=None).count() >= VERDICTS_MAX:
-        raise VerdictRefusedError(
-            f"at most {VERDICTS_MAX} block rules can be active; unblock a connection first"
         )
 
 
@@ -100,8 +112,8 @@ def verdict_undo(*, row: Verdict, actor: str, reason: str) -> Verdict:
         locked.ended_at, locked.ended_by, locked.end_reason = timezone.now(), actor, reason[:500]
         locked.save(update_fields=["ended_at", "ended_by", "end_reason"])
         _note(locked, "mptcp.verdict_undo", actor, "info")
-        enforcers_mark(locked.connection)
-        announce_verdict(locked.connection)
+        enforcers_mark(locked)
+        announce_verdict(locked)
     return locked
 
 
@@ -116,33 +128,41 @@ def verdicts_expire() -> int:
 def verdicts_follow(*, changed: Iterable[int], gone: Iterable[int]) -> None:
     """Carry open verdicts on to subflows that joined, and to the connection that a blocked one turned out to be."""
     for row in _open(gone).select_related("connection__merged_into__domain"):
-        kept = row.connection.merged_into
+        kept = row.connection.merged_into if row.connection else None
         if kept is None:
             continue
-        if kept.verdicts.filter(ended_at=None).exists():
+        is_blocked = kept.verdicts.filter(ended_at=None).exists()
+        if is_blocked and not row.flows:
             verdict_undo(row=row, actor="", reason=f"merged into connection {kept.pk}, which is also blocked")
             continue
         with transaction.atomic():
-            Verdict.objects.filter(pk=row.pk).update(connection=kept)
-            enforcers_mark(kept)
-            announce_verdict(kept)
-    for row in _open(changed).select_related("connection__domain"):
-        enforcers_mark(row.connection)
+            row.connection = None if is_blocked else kept
+            row.save(update_fields=["connection"])
+            enforcers_mark(row)
+            announce_verdict(row)
+    for row in _open(changed).filter(flows=[]).select_related("connection__domain"):
+        enforcers_mark(row)
 
 
 def _open(connections: Iterable[int]) -> "QuerySet[Verdict]":
     return Verdict.objects.filter(ended_at=None, connection__in=list(connections))
 
 
-def enforcers_of(connection: Connection) -> QuerySet[Device]:
-    """Return the gateways that can stop a connection: those of its site; of a capture, all there are."""
+def _site_of(row: Verdict) -> Site | None:
+    """Return the site to which a rule is limited. Network-wide rules and rules on captures have none."""
+    domain = row.connection.domain if row.connection and not row.flows else None
+    return domain.site if domain else None
+
+
+def enforcers_of(row: Verdict) -> QuerySet[Device]:
+    """Return the devices that enforce a rule."""
     devices = Device.objects.filter(roles__contains=[ENFORCER_ROLE])
-    return devices.filter(site=connection.domain.site) if connection.domain else devices
+    return devices.filter(site=site) if (site := _site_of(row)) else devices
 
 
-def enforcers_mark(connection: Connection) -> None:
-    """Let the gateways that can stop a connection be computed anew."""
-    devices_mark(enforcers_of(connection).values_list("pk", flat=True))
+def enforcers_mark(row: Verdict) -> None:
+    """Recompute the desired state of the devices that enforce a rule."""
+    devices_mark(enforcers_of(row).values_list("pk", flat=True))
 
 
 def _note(row: Verdict, action: str, actor: str, severity: Any) -> None:
@@ -151,7 +171,7 @@ def _note(row: Verdict, action: str, actor: str, severity: Any) -> None:
     audit_record(
         actor=actor or None,
         action=action,
-        subject=f"connection {row.connection_id}",
+        subject=row.subject,
         before=None,
         after=after,
     )
@@ -159,6 +179,6 @@ def _note(row: Verdict, action: str, actor: str, severity: Any) -> None:
         type=action,
         at_s=timezone.now().timestamp(),
         severity=severity,
-        subject=f"connection {row.connection_id}",
+        subject=row.subject,
         data={**after, "block_rule": row.pk, "gateways": row.gateways, "by": actor},
     )

@@ -70,11 +70,17 @@ def block_rules(request: HttpRequest) -> HttpResponse:
         Column("Reason", "reason", "reason"),
         Column("Created", "created", "created_at"),
         Column("Until"),
+        Column("Scope"),
     ]
     state = Case(When(ended_at=None, then=Value("active")), default=Value("ended"))
-    rows = Verdict.objects.select_related("connection").annotate(state=state).order_by("state", "-id")
+    rows = (
+        Verdict.objects.select_related("connection__domain__site")
+        .defer("connection__domain__snapshot")
+        .annotate(state=state)
+        .order_by("state", "-id")
+    )
     choices = [Choice("State", "state", "state", {"active": "active", "ended": "ended"})]
-    find_in = ["connection__client", "connection__server", "reason", "created_by"]
+    find_in = ["connection__client", "connection__server", "flows", "reason", "created_by"]
     listing = listing_of(request, rows, columns, find_in=find_in, choices=choices)
     return render(request, "mptcp/block_rules.html", {"listing": listing})
 
