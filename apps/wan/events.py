@@ -5,7 +5,7 @@ newer snapshot, ends in the same state. An event holds any of the keys of ``WanC
 ``telemetry`` maps a link's name to its newest ``LinkGoodput``, or ``LinkMeasurement``.
 """
 
-from typing import Any, Literal, TypedDict, get_args
+from typing import Any, Literal, NotRequired, TypedDict, get_args
 
 from apps.wan.engine.pair_verdict import PairStateName
 
@@ -55,6 +55,14 @@ class MeteringData(TypedDict):
     detection_s: float
 
 
+class DrainData(TypedDict):
+    """Since when, by whom and why a link is drained."""
+
+    since_s: float
+    by: str
+    reason: str
+
+
 class LinkData(TypedDict, total=False):
     """A link; events carry only the fields that changed, and always ``name``."""
 
@@ -68,6 +76,7 @@ class LinkData(TypedDict, total=False):
     mtu_bytes: int | None
     tunnel: TunnelData | None
     metering: MeteringData | None
+    drain: DrainData | None
     fault: str
     at_s: float | None
     goodput_bps: float | None
@@ -98,14 +107,16 @@ class MapData(TypedDict):
 
 
 class SubflowData(TypedDict):
-    """A live Multipath TCP subflow and the link it rides on."""
+    """A live Multipath TCP subflow and its link. A gateway reports no token or RTT, and is valid until ``until_s``."""
 
-    token: int
+    token: int | None
     local: str
     remote: str
     index: int | None
     link: str
-    rtt_ms: float
+    rtt_ms: float | None
+    is_separated: NotRequired[bool]
+    until_s: NotRequired[float]
 
 
 class FailoverData(TypedDict):
@@ -175,6 +186,7 @@ class PairLink(TypedDict):
 
     name: str
     state: LinkStateName
+    is_drained: bool
     since_s: float | None
     capacity_bps: int
     at_s: float | None
@@ -251,6 +263,7 @@ class PairParts(TypedDict):
     pair: PairData
     links: list[LinkData]
     virtual_subnets: list[SubnetData]
+    has_disjoint_paths: bool
     proxy: ProxyData
     classes: list[ClassData]
 
@@ -273,6 +286,7 @@ class PairChange(TypedDict, total=False):
     removed: str
     links: list[LinkData]
     virtual_subnets: list[SubnetData]
+    has_disjoint_paths: bool
     proxy: ProxyData
     classes: list[ClassData]
     link: LinkData

@@ -1,5 +1,6 @@
 """Everything that the app wan adds to the portal and to agents."""
 
+from apps.wan.declarations import ACTIONS, EVENTS, QUERIES, RULES
 from nfvportal.plugins import (
     AgentRole,
     AlarmKind,
@@ -7,7 +8,6 @@ from nfvportal.plugins import (
     Benchmark,
     CsvTable,
     Demo,
-    EventType,
     JobKind,
     NavItem,
     Periodic,
@@ -58,7 +58,7 @@ MANIFEST = AppManifest(
             description="SD-WAN gateway: builds tunnels, probes links, routes virtual subnets and fails over.",
             requires="`wireguard-tools` for Internet links, and `wireguard-go` if the kernel has no WireGuard. "
             "Optional: `keepalived` and `openssl` for a standby, `dnsmasq-base` for DHCP, kernel MPTCP and "
-            "`nft_tproxy` for the TCP proxy.",
+            "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
         "wan.host": AgentRole(
             "apps.wan.agent.host:Host",
@@ -78,24 +78,11 @@ MANIFEST = AppManifest(
             requires="Demo only.",
         ),
     },
-    agent_modules=["apps.wan.agent", "apps.wan.engine", "apps.wan.formats"],
-    events={
-        "wan.link_failed": EventType(
-            "Link failed",
-            "{link} failed: {device} detected it in {detection_ms} ms and rerouted in {action_ms} ms.",
-            severity="alarm",
-            timeline="warning",
-        ),
-        "wan.link_restored": EventType(
-            "Link restored", "{link} was restored after {down_s} s, reported by {device}."
-        ),
-        "wan.all_silent": EventType(
-            "Peer unreachable", "{device} receives no probes on any link of {pair}.", severity="alarm"
-        ),
-        "wan.hearing_again": EventType("Peer reachable", "{device} receives probes for {pair} again."),
-        "wan.gateway_took_over": EventType("Gateway takeover", "{subject} took over from {former}."),
-        "wan.map_changed": EventType("Subnet map changed", "The subnet map of {subject} changed: {reason}."),
-    },
+    agent_modules=["apps.wan.agent", "apps.wan.declarations", "apps.wan.engine", "apps.wan.formats"],
+    events=EVENTS,
+    queries=QUERIES,
+    actions=ACTIONS,
+    rules=RULES,
     alarms={
         "wan.site_cut_off": AlarmKind(
             "Site unreachable",
@@ -190,6 +177,7 @@ MANIFEST = AppManifest(
         ),
     ],
     retention={
+        "wan.SubflowLink": Retention(at="at", days=1, per="pair", rows_per=20_000, order="at"),
         "wan.MapEpoch": Retention(per="pair", rows_per=1_000),
         # As long as the hourly link data: a monthly report without its failures would call every link available.
         "wan.Drill": Retention(at="starts_at", days=397),

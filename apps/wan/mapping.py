@@ -1,9 +1,9 @@
 """Between rows and the engine's values: the one file that knows both."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from apps.wan.engine.addresses import version_of
-from apps.wan.engine.map_planner import LinkWeight, Usable, plan_home, plan_pair
+from apps.wan.engine.map_planner import LinkWeight, Usable, plan_home, plan_map, plan_pair
 from apps.wan.engine.probe_pace import idle_interval_s
 from apps.wan.models import LinkState, SitePair, VirtualSubnet, WanLink
 from nfvportal.inventory.models import Device, Link
@@ -38,6 +38,27 @@ def home_of(subnets: Iterable[VirtualSubnet], links: Iterable[WanLink]) -> dict[
     return {row.index: row.home.link.name if row.home else planned[row.index] for row in rows}
 
 
+def drained_of(links: Iterable[WanLink]) -> frozenset[str]:
+    """Return the names of the drained links."""
+    return frozenset(row.link.name for row in links if row.drain)
+
+
+def is_in_service(link: WanLink) -> bool:
+    """Whether a link can take more traffic: it is up, possibly with stalls, and not drained."""
+    return not link.drain and worst_state_name(row.state for row in link.states.all()) in ("up", "pausing")
+
+
+def undrained_home_of(subnets: Iterable[VirtualSubnet], links: Collection[WanLink]) -> dict[int, str]:
+    """Return the home map with substitutes for drained links. Agents that know no drains follow it too."""
+    home, drained = home_of(subnets, links), drained_of(links)
+    if not drained:
+        return home
+    others = [row.link for row in links if not row.drain]
+    substitutes = {link.name for link in [link for link in others if link.monthly_gb is None] or others}
+    moved = [index for index, name in home.items() if name in drained]
+    return {**home, **plan_map(moved, weights_of(links), substitutes, home, home).mapping}
+
+
 def planned_map(pair: SitePair) -> dict[str, str]:
     """Return the map that a pair should have by what its gateways say; empty without links.
 
@@ -47,10 +68,13 @@ def planned_map(pair: SitePair) -> dict[str, str]:
     links, subnets = list(pair.links.all()), list(pair.subnets.all())
     if not links:
         return {}
-    home, riding = home_of(subnets, links), mapping_from_json(pair.riding or {})
+    home, riding = undrained_home_of(subnets, links), mapping_from_json(pair.riding or {})
     worst = {row.link.name: worst_state(row.states.all()) for row in links}
     words = {name: state.state if state else "unknown" for name, state in worst.items()}
     pausing = frozenset(name for name, word in words.items() if word == "pausing")
+    in_service = {row.link.name: words[row.link.name] for row in links if not row.drain}
+    if {"up", "unknown", "pausing"}.intersection(in_service.values()):
+        words = in_service
     usable = Usable(_links_usable(words, is_default=False), _links_usable(words, is_default=True), pausing)
     prefixes = {row.index: row.prefix for row in subnets}
     defaults = [row.index for row in subnets if row.is_default]

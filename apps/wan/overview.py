@@ -30,6 +30,7 @@ BADGES: Final[dict[str, tuple[State, str]]] = {
     "hold_down": ("degraded", "hold-down"),
     "unknown": ("unknown", "unknown"),
     "pausing": ("degraded", "stalling"),
+    "drained": ("degraded", "drained"),
     "up": ("up", "up"),
 }
 
@@ -50,7 +51,7 @@ class LinkSummary(NamedTuple):
 def _summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
     """Summarise links in one query, without building model instances."""
     rows = links.values(
-        *("link__name", "link__provider", "link__capacity_bps", "pair__name"),
+        *("link__name", "link__provider", "link__capacity_bps", "pair__name", "drain"),
         *("pair__gateway_a__site", "pair__gateway_b__site"),
         *("latest__at", "latest__rx_bps", "latest__tx_bps", "latest__rtt_ms"),
     ).annotate(reported=ArrayAgg("states__state"))
@@ -68,7 +69,7 @@ def _summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
                 pair=row["pair__name"],
                 site_ids=(row["pair__gateway_a__site"], row["pair__gateway_b__site"]),
                 provider=row["link__provider"],
-                state=state,
+                state="drained" if row["drain"] and is_working else state,
                 capacity_bps=capacity_bps,
                 # Interface counters include what the provider's queue drops.
                 throughput_bps=None if bps is None else min(bps, capacity_bps),
@@ -83,7 +84,7 @@ def tile() -> Tile:
     links = _summaries(WanLink.objects.all())
     if not links:
         return Tile("idle", "no site pairs")
-    working = [link for link in links if link.state in WORKING]
+    working = [link for link in links if link.state in (*WORKING, "drained")]
     pairs, connected = {link.pair for link in links}, {link.pair for link in working}
     rates = [link.throughput_bps for link in links if link.throughput_bps is not None]
     now = timezone.now()

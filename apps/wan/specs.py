@@ -22,7 +22,7 @@ from django.template.defaultfilters import pluralize
 from apps.wan.engine.addresses import bypassed_ports, is_port, of_version
 from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
 from apps.wan.formats.host_settings import SettingsFile, host_settings
-from apps.wan.mapping import home_of, idle_s_of, mapping_to_json
+from apps.wan.mapping import drained_of, idle_s_of, mapping_to_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from nfvportal.accounts.sealing import unseal
 from nfvportal.desired import Spec, Words
@@ -221,7 +221,7 @@ def _pair_work(pair: SitePair, device: Device, counts: Mapping[int, int]) -> dic
     if not links or not subnets:
         raise InvalidInputError(f"site pair {pair.name}", "needs at least one link and one virtual subnet")
     side = "a" if device.pk == pair.gateway_a_id else "b"
-    home, names = mapping_to_json(home_of(subnets, links)), {row.link.name for row in links}
+    home, names = mapping_to_json(undrained_home_of(subnets, links)), {row.link.name for row in links}
     chosen, has_ipv6 = pair.riding or {}, bool(of_version(6, (row.prefix for row in subnets)))
     probed = max(counts[pair.gateway_a_id], counts[pair.gateway_b_id])
     return {
@@ -244,6 +244,8 @@ def _pair_work(pair: SitePair, device: Device, counts: Mapping[int, int]) -> dic
         "hold_down": {"clean_count": CLEAN_COUNT, "base_s": pair.hold_base_s, "max_s": pair.hold_max_s},
         "reroute": True,
         **_classes_spec(pair),
+        **({"drained": sorted(drained)} if (drained := drained_of(links)) else {}),
+        **({"disjoint_paths": True} if pair.has_disjoint_paths else {}),
         **({"name_servers": pair.name_servers} if pair.name_servers and side == "a" else {}),
     }
 

@@ -10,7 +10,17 @@ from django.utils import timezone
 
 from apps.wan.models import LinkState, SitePair, WanLink
 from apps.wan.selectors import gateway_id_of, wan_link_list
-from apps.wan.services import alarms, classes, drills, failovers, maps, standbys, telemetry, tunnels
+from apps.wan.services import (
+    alarms,
+    classes,
+    drills,
+    failovers,
+    maps,
+    standbys,
+    subflow_links,
+    telemetry,
+    tunnels,
+)
 from apps.wan.services.announcements import announce_agent, announce_fault
 from apps.wan.services.samples import (
     hours_roll_up,
@@ -28,11 +38,12 @@ PAIRS_PER_RUN = 200
 MEASURE_RETRY_S = 1.5
 MEASURE_RETRIES = 20
 # A column that only these batches of a gateway have: what its TCP proxy carries, its classes of traffic, what arrived
-# around a failover.
+# around a failover, the links of subflows.
 TOLD_BY_COLUMN: dict[str, Callable[..., object]] = {
     "connection_count": telemetry.proxy_samples_ingest,
     "dropped_count": telemetry.class_samples_ingest,
     "cut_at_s": telemetry.arrivals_ingest,
+    "wan_link": subflow_links.subflow_links_ingest,
 }
 
 

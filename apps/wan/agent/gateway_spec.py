@@ -171,6 +171,8 @@ class PairSpec:
         classes: kinds of traffic that wait in queues of their own, most urgent first; empty: nothing is sorted.
         name_servers: what hosts of side ``a`` are told along with their addresses; empty: they get none from us.
         has_twin_peer: whether the other site has two gateways.
+        drained: links that carry traffic only while no other link can.
+        has_disjoint_paths: whether the subflows of an MPTCP connection are spread over the links.
     """
 
     number: int
@@ -193,6 +195,8 @@ class PairSpec:
     name_servers: tuple[str, ...] = ()
     drill: Drill | None = None
     has_twin_peer: bool = False
+    drained: frozenset[str] = frozenset()
+    has_disjoint_paths: bool = False
 
     @property
     def weights(self) -> tuple[LinkWeight, ...]:
@@ -324,6 +328,11 @@ def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str
         name_servers=_name_servers(spec.get("name_servers", [])),
         drill=_drill(object_of("drill", spec["drill"]), names) if "drill" in spec else None,
         has_twin_peer=flag_of("twin_peer", spec.get("twin_peer", False)),
+        drained=frozenset(
+            choice_of(f"drained[{at}]", item, sorted(names))
+            for at, item in enumerate(list_of("drained", spec.get("drained", []), 0, MAX_LINKS))
+        ),
+        has_disjoint_paths=flag_of("disjoint_paths", spec.get("disjoint_paths", False)),
     )
 
 

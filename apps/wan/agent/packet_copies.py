@@ -73,7 +73,7 @@ def second_links(pair: PairSpec, state: Mapping[str, Any]) -> dict[GatewayLink, 
     is_always = any(each.copies == "always" for each in pair.classes)
     # The best other one: one without doubts, then one that is not down, then the fastest.
     ranked = sorted(
-        pair.links,
+        (link for link in pair.links if link.name not in pair.drained),
         key=lambda link: (
             link.name not in good,
             told.get(link.name, {}).get("state") in ("down", "hold_down"),
@@ -83,7 +83,7 @@ def second_links(pair: PairSpec, state: Mapping[str, Any]) -> dict[GatewayLink, 
     return {
         link: next(other for other in ranked if other != link)
         for link in pair.links
-        if len(pair.links) > 1 and (is_always or link.name not in good)
+        if any(other != link for other in ranked) and (is_always or link.name not in good)
     }
 
 

@@ -344,7 +344,8 @@ class SitePair:
         multipath = detector.usable(is_multipath=True, bulk=self._bulk)
         if self._staying:  # what has left a link does not return only to stay there
             multipath |= self._staying & pausing & self._riding.multipath
-        return Usable(multipath, detector.usable(is_multipath=False), pausing, detector.silent)
+        usable = Usable(multipath, detector.usable(is_multipath=False), pausing, detector.silent)
+        return usable.without(self.spec.drained)
 
     def _replan(self) -> tuple[Move, ...]:
         """Move the subnets that must move, each by what its traffic can bear."""

@@ -39,6 +39,14 @@ class MeteringSerializer(serializers.Serializer[Any]):
     detection_s = serializers.FloatField()
 
 
+class DrainSerializer(serializers.Serializer[Any]):
+    """Since when, by whom and why a link is drained."""
+
+    since_s = serializers.FloatField()
+    by = serializers.CharField()
+    reason = serializers.CharField()
+
+
 class WanLinkSerializer(serializers.Serializer[WanLink]):
     """A WAN link: rates in bit/s, times in epoch seconds, ratios 0..1."""
 
@@ -55,6 +63,7 @@ class WanLinkSerializer(serializers.Serializer[WanLink]):
     )
     tunnel = TunnelSerializer(allow_null=True)
     metering = MeteringSerializer(allow_null=True)
+    drain = DrainSerializer(allow_null=True)
     fault = serializers.CharField()
     at_s = serializers.FloatField(allow_null=True)
     goodput_bps = serializers.FloatField(allow_null=True)

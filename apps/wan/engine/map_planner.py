@@ -11,7 +11,7 @@ Deviation: the paper's own placement rule was not at hand; rendezvous is our cho
 import hashlib
 import math
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from apps.wan.engine.addresses import version_of
 
@@ -57,6 +57,16 @@ class Usable:
     single_path: frozenset[str]
     pausing: frozenset[str] = frozenset()
     silent: frozenset[str] = frozenset()
+
+    def without(self, drained: frozenset[str]) -> "Usable":
+        """Return the same without drained links, except for traffic that has no other link."""
+        if not drained:
+            return self
+        return replace(
+            self,
+            multipath=self.multipath - drained or self.multipath,
+            single_path=self.single_path - drained or self.single_path,
+        )
 
 
 def plan_pair(

@@ -24,6 +24,7 @@ class ToldLink:
     state: str
     since_s: float | None
     told: Mapping[str, tuple[str, str]]
+    is_drained: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,13 +56,15 @@ def pair_verdict(
     if silence := _silence(gateways, port, links):
         return Verdict("unknown", f"Failover is suspended: {silence}", _latest(links))
     up = [link.name for link in links if link.state in ("up", "pausing")]
-    bad = [link for link in links if link.name not in up]
+    bad = [link for link in links if link.name not in up or link.is_drained]
     if all(link.state == "down" for link in links):
         return Verdict("down", f"All links between {gateways[0]} and {gateways[1]} are down.", _latest(links))
     if bad:
         carrying = [name for name in up if name in riding] or up
         rest = f"traffic uses {_listed(carrying)}" if carrying else "no link carries traffic"
-        since_s = min((link.since_s for link in bad if link.since_s is not None), default=None)
+        since_s = min(
+            (link.since_s for link in bad if link.since_s is not None and link.name not in up), default=None
+        )
         return Verdict("degraded", f"{_troubles(bad)}, {rest}.", since_s)
     if len(links) == 1:
         return Verdict("up", f"{up[0]} is up; there is no second link to fail over to.", _latest(links))
@@ -97,11 +100,12 @@ def _silence(gateways: tuple[str, str], port: int, links: Sequence[ToldLink]) ->
 
 
 def _troubles(links: Sequence[ToldLink]) -> str:
-    words = {"down": "down", "hold_down": "in hold-down", "lossy": "losing packets"}
+    words = {"down": "down", "hold_down": "in hold-down", "lossy": "losing packets", "drained": "drained"}
     groups = {
         state: [link.name for link in links if link.state == state]
         for state in ("down", "hold_down", "lossy", "unknown")
     }
+    groups["drained"] = [link.name for link in links if link.is_drained]
     return ", ".join(
         f"{_listed(names)} {'is' if len(names) == 1 else 'are'} {words.get(state, 'not reported yet')}"
         for state, names in groups.items()

@@ -1,9 +1,7 @@
 """Tables of ``wan``. Samples live in partitioned tables of their own, see ``apps/wan/services/samples.py``."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
-from ipaddress import ip_address, ip_network
-from itertools import filterfalse
 from typing import Any
 
 from django.contrib.postgres.indexes import GistIndex, OpClass
@@ -12,109 +10,35 @@ from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 from django.db.models.functions import Cast, Now
 
-from apps.wan.agent.gateway_spec import MAX_NAME_SERVERS
-from apps.wan.engine.addresses import bypassed_ports, is_port
-from apps.wan.engine.class_limits import parse_limit
-from apps.wan.engine.traffic_classes import CLASSES, SWITCHES, parse_match
+from apps.wan.engine.traffic_classes import SWITCHES
+from apps.wan.models.validators import (
+    validate_avoids,
+    validate_bypass,
+    validate_classes,
+    validate_limits,
+    validate_matches,
+    validate_name_servers,
+    validate_prefix,
+    validate_prefixes,
+)
 from nfvportal.inventory.models import Device, Link, Site
-from nfvportal.lib.errors import InvalidInputError
 
-MAX_REMOTE_PREFIXES = 256
-MAX_BYPASSED = 256
-MAX_MATCHES = 64
 PREFIX_AS_INET = Cast("prefix", models.GenericIPAddressField())
 
 
-def validate_prefix(value: object) -> None:
-    """Accept a prefix without host bits."""
-    try:
-        network = ip_network(value, strict=False) if isinstance(value, str) and "/" in value else None
-    except ValueError:
-        network = None
-    if network is None or "%" in str(value):
-        raise ValidationError(f"{value!r} must be an IPv4 prefix like 10.1.1.0/24, or an IPv6 prefix")
-    if str(network) != value:
-        raise ValidationError(f"{value!r} has host bits set; the prefix is {network}")
-
-
-def validate_prefixes(value: object) -> None:
-    """Accept a list of different prefixes."""
-    if not isinstance(value, list) or len(value) > MAX_REMOTE_PREFIXES:
-        raise ValidationError(
-            f'must be a list of at most {MAX_REMOTE_PREFIXES} prefixes like ["10.20.0.0/24"]'
+def prefix_overlaps(prefixes: Iterable[str]) -> models.Q:
+    """Return a filter for the virtual subnets that overlap any of some prefixes or addresses."""
+    overlaps = (
+        models.Func(
+            PREFIX_AS_INET,
+            models.Value(prefix),
+            template="(%(expressions)s::inet)",
+            arg_joiner=" && ",
+            output_field=models.BooleanField(),
         )
-    for prefix in value:
-        validate_prefix(prefix)
-    if len(set(value)) < len(value):
-        raise ValidationError("must not list a prefix twice")
-
-
-def validate_bypass(value: object) -> None:
-    """Accept a list of TCP ports, port ranges and IPv4 prefixes."""
-    if not isinstance(value, list) or len(value) > MAX_BYPASSED:
-        raise ValidationError(
-            f'must be a list of at most {MAX_BYPASSED} ports and prefixes like ["22", "10.20.0.7/32"]'
-        )
-    try:
-        bypassed_ports(value)
-    except InvalidInputError as error:
-        raise ValidationError(error.limit) from error
-    for item in filterfalse(is_port, value):
-        if ":" in str(item):
-            raise ValidationError(f"{item!r} is IPv6, which always bypasses the proxy")
-        validate_prefix(item)
-
-
-def validate_classes(value: object) -> None:
-    """Accept a list of classes of traffic that can be switched on."""
-    known = [name for name in SWITCHES if isinstance(value, list) and value.count(name) == 1]
-    if not isinstance(value, list) or len(known) < len(value):
-        raise ValidationError(f"must be a list of values from: {', '.join(SWITCHES)}")
-
-
-def validate_matches(value: object) -> None:
-    """Accept a list of what belongs to a class of traffic besides what it is known by anyway."""
-    words = 'like ["voice=udp:5004-5010", "backup=10.20.0.7/32"]'
-    if not isinstance(value, list) or len(value) > MAX_MATCHES:
-        raise ValidationError(f"must be a list of at most {MAX_MATCHES} items {words}")
-    for item in value:
-        name, _, match = str(item).partition("=")
-        if name not in SWITCHES:
-            raise ValidationError(f"{item!r} must begin with one of {', '.join(SWITCHES)}, {words}")
-        try:
-            parse_match("", match)
-        except InvalidInputError as error:
-            raise ValidationError(f"{match!r} {error.limit}") from error
-
-
-def validate_avoids(value: object) -> None:
-    """Accept a list of classes of traffic with a link that each avoids; the service knows the links."""
-    names = [each.name for each in CLASSES]
-    if not isinstance(value, list) or any(str(item).partition("=")[0] not in names for item in value):
-        raise ValidationError(f'must be a list like ["backup=lte"], with classes from: {", ".join(names)}')
-
-
-def validate_limits(value: object) -> None:
-    """Accept a list of what classes of traffic ask of links."""
-    if not isinstance(value, list) or len(value) > MAX_MATCHES:
-        raise ValidationError(f'must be a list of at most {MAX_MATCHES} items like ["voice=150ms"]')
-    for item in value:
-        try:
-            parse_limit("", item)
-        except InvalidInputError as error:
-            raise ValidationError(f"{item!r} {error.limit}") from error
-
-
-def validate_name_servers(value: object) -> None:
-    """Accept a list of addresses."""
-    words = f'must be a list of at most {MAX_NAME_SERVERS} addresses like ["10.20.0.53"]'
-    if not isinstance(value, list) or len(value) > MAX_NAME_SERVERS or "%" in str(value):
-        raise ValidationError(words)
-    for item in value:
-        try:
-            ip_address(str(item))
-        except ValueError as error:
-            raise ValidationError(words) from error
+        for prefix in prefixes
+    )
+    return models.Q(*overlaps, _connector=models.Q.OR)
 
 
 class SitePair(models.Model):
@@ -179,6 +103,12 @@ class SitePair(models.Model):
         blank=True,
         validators=[validate_bypass],
         help_text='Server ports and prefixes that are not proxied, e.g. ["22", "10.20.0.7/32"].',
+    )
+    has_disjoint_paths = models.BooleanField(
+        "disjoint paths",
+        default=False,
+        db_default=False,
+        help_text="Route the subflows of an MPTCP connection over different links, even if they share an address.",
     )
 
     traffic_classes = models.JSONField(
@@ -292,6 +222,8 @@ class WanLink(models.Model):
         help_text="An inventory link between the two gateways.",
         error_messages={"unique": "This link already belongs to a site pair; a link can only be in one."},
     )
+    # ``events.DrainData`` while the link is drained.
+    drain = models.JSONField(null=True, blank=True, editable=False)
 
     class Meta:
         verbose_name = "WAN link"
@@ -556,6 +488,30 @@ class HostSubflows(models.Model):
 
     def __str__(self) -> str:
         return f"{self.device}: {len(self.flows)} subflows"
+
+
+class SubflowLink(models.Model):
+    """The link by which a branch gateway last forwarded an MPTCP subflow. ``local`` is the end at the branch."""
+
+    pair = models.ForeignKey(SitePair, on_delete=models.CASCADE, related_name="+", db_index=False)
+    local = models.CharField(max_length=45)
+    local_port = models.PositiveIntegerField()
+    remote = models.CharField(max_length=45)
+    remote_port = models.PositiveIntegerField()
+    wan_link = models.ForeignKey(WanLink, on_delete=models.CASCADE, related_name="+")
+    is_separated = models.BooleanField(default=False)
+    at = models.DateTimeField()
+
+    class Meta:
+        constraints = [
+            models.UniqueConstraint(
+                fields=["pair", "local", "local_port", "remote", "remote_port"], name="subflow_link_once"
+            )
+        ]
+        indexes = [models.Index(fields=["pair", "-at"], name="subflow_link_newest")]
+
+    def __str__(self) -> str:
+        return f"{self.local}:{self.local_port} to {self.remote}:{self.remote_port}"
 
 
 class FailoverEvent(models.Model):

@@ -45,6 +45,7 @@ from apps.wan.models import (
     MapEpoch,
     ProxyUse,
     SitePair,
+    SubflowLink,
     VirtualSubnet,
     WanLink,
 )
@@ -61,6 +62,8 @@ FRESH = timedelta(seconds=15)
 CLASSES_FRESH = timedelta(seconds=15)  # they are told every five
 # How flows begin that no host counted.
 ARRIVALS = "arrivals:"
+SUBFLOW_FRESH = timedelta(seconds=25)  # an active subflow is reported every 10 s
+SUBFLOWS_SHOWN = 200
 PROXY_FRESH = timedelta(seconds=30)  # it tells at least every ten
 
 
@@ -79,6 +82,7 @@ def link_data(row: WanLink, faults: dict[str, str]) -> LinkData:
             "capacity_bps": row.link.capacity_bps,
             "delay_ms": row.link.delay_ms,
             "metering": _metering_data(row.link),
+            "drain": row.drain,
             "fault": faults.get(row.link.name, ""),
             "at_s": latest.at.timestamp() if latest else None,
             "goodput_bps": busier_bps(latest.rx_bps, latest.tx_bps) if latest else None,
@@ -250,6 +254,7 @@ def subflow_list(pair: SitePair, mapping: Mapping[str, str]) -> list[SubflowData
     """Return the live subflows of a pair's branch, with the link that the map gives each.
 
     Hosts number their subflows by what they were told; which virtual subnet one is in, its address says.
+    With disjoint paths the address does not determine the link, so the gateway's reports take precedence.
     """
     subnets = {ip_network(row.prefix): row.index for row in pair.subnets.all()}
     flows: list[SubflowData] = []
@@ -260,7 +265,28 @@ def subflow_list(pair: SitePair, mapping: Mapping[str, str]) -> list[SubflowData
             if index is not None:
                 told = {**flow, "index": index, "link": mapping.get(str(index), "")}
                 flows.append(cast("SubflowData", told))  # rows of a JSON column have no type
-    return flows
+    if not pair.has_disjoint_paths:
+        return flows
+    return list({(flow["local"], flow["remote"]): flow for flow in (*flows, *_forwarded(pair))}.values())
+
+
+def _forwarded(pair: SitePair) -> list[SubflowData]:
+    """Return the subflows that the branch gateway forwarded recently."""
+    recent = SubflowLink.objects.filter(pair=pair, at__gt=timezone.now() - SUBFLOW_FRESH)
+    newest = recent.select_related("wan_link__link").order_by("-at")[:SUBFLOWS_SHOWN]
+    return [
+        {
+            "token": None,
+            "local": f"{row.local}:{row.local_port}",
+            "remote": f"{row.remote}:{row.remote_port}",
+            "index": None,
+            "link": row.wan_link.link.name,
+            "rtt_ms": None,
+            "is_separated": row.is_separated,
+            "until_s": (row.at + SUBFLOW_FRESH).timestamp(),
+        }
+        for row in sorted(newest, key=lambda row: row.pk)
+    ]
 
 
 def active_faults() -> dict[str, str]:
@@ -282,12 +308,12 @@ def agent_data(device: Device) -> AgentData:
     }
 
 
-def pairs_of(user: AbstractBaseUser | AnonymousUser) -> QuerySet[SitePair]:
+def pairs_of(user: AbstractBaseUser | AnonymousUser | None) -> QuerySet[SitePair]:
     """Return the site pairs that a user may see: those with a gateway in their sites."""
     return within_sites(SitePair.objects.all(), user, "gateway_a__site", "gateway_b__site")
 
 
-def links_of_user(user: AbstractBaseUser | AnonymousUser) -> QuerySet[WanLink]:
+def links_of_user(user: AbstractBaseUser | AnonymousUser | None) -> QuerySet[WanLink]:
     """Return the links of the site pairs that a user may see."""
     return within_sites(WanLink.objects.all(), user, "pair__gateway_a__site", "pair__gateway_b__site")
 
@@ -334,7 +360,7 @@ def _told_link(row: WanLink, gateways: Mapping[int, str]) -> ToldLink:
         for each in row.states.all()
         if each.device_id in gateways
     }
-    return ToldLink(state["name"], state["state"], state["since_s"], told)
+    return ToldLink(state["name"], state["state"], state["since_s"], told, bool(row.drain))
 
 
 def _end_data(gateway: Device) -> PairEnd:
@@ -346,6 +372,7 @@ def _pair_link(row: WanLink) -> PairLink:
     return {
         "name": state["name"],
         "state": state["state"],
+        "is_drained": bool(row.drain),
         "since_s": state["since_s"],
         "capacity_bps": row.link.capacity_bps,
         "at_s": latest.at.timestamp() if latest else None,
@@ -396,6 +423,7 @@ def pair_parts(pair: SitePair) -> PairParts:
             }
             for row in subnets
         ],
+        "has_disjoint_paths": pair.has_disjoint_paths,
         "proxy": proxy_data(pair),
         "classes": class_list(pair),
     }

@@ -34,6 +34,7 @@ class LinkMark(NamedTuple):
     state: str
     label: str
     rate: str
+    is_drained: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +101,7 @@ class PairLine:
                 link["state"],
                 LINK_LABELS.get(link["state"], link["state"]),
                 "" if (bps := self._carried_bps(link)) is None else rate_text(bps),
+                link["is_drained"],
             )
             for link in self.pair["links"]
         ]

@@ -14,7 +14,7 @@ from django.utils import timezone
 from prometheus_client.core import GaugeMetricFamily, Metric
 
 from apps.wan.engine.pair_verdict import WORKING, ToldLink, pair_verdict
-from apps.wan.events import AgentData, LinkStateName, PairData, PairEnd, WanSnapshot
+from apps.wan.events import AgentData, DrainData, LinkStateName, PairData, PairEnd, WanSnapshot
 from apps.wan.mapping import state_rank
 from apps.wan.models import LinkState, MapEpoch, SitePair, Standby, WanLink
 from apps.wan.selectors import FRESH, busier_bps, pair_snapshot, pairs_of
@@ -46,6 +46,7 @@ class _Link(NamedTuple):
     name: str
     provider: str
     capacity_bps: int
+    drain: DrainData | None
     at: datetime | None
     rx_bps: float | None
     tx_bps: float | None
@@ -66,7 +67,7 @@ def _links_by_pair(pairs: QuerySet[SitePair]) -> Mapping[int, list[_Link]]:
         reports[row[0]].append(_Report._make(row[1:]))
     found: dict[int, list[_Link]] = defaultdict(list)
     for pk, pair_id, *values in links.values_list(
-        *("pk", "pair", "link__name", "link__provider", "link__capacity_bps"),
+        *("pk", "pair", "link__name", "link__provider", "link__capacity_bps", "drain"),
         *("latest__at", "latest__rx_bps", "latest__tx_bps", "latest__loss_ratio", "latest__rtt_ms"),
     ):
         worst = max(reports[pk], key=lambda report: (state_rank(report.state), report.since), default=None)
@@ -118,6 +119,7 @@ def _pair_data(
                 for pk, state, direction, _ in link.reports
                 if pk in ends
             },
+            bool(link.drain),
         )
         for link in links
     ]
@@ -134,6 +136,7 @@ def _pair_data(
             {
                 "name": link.name,
                 "state": cast(LinkStateName, link.state),
+                "is_drained": bool(link.drain),
                 "since_s": link.since_s,
                 "capacity_bps": link.capacity_bps,
                 "at_s": link.at.timestamp() if link.at else None,

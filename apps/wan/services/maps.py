@@ -19,7 +19,7 @@ from nfvportal.lib.errors import InvalidInputError
 GATEWAYS = "gateways"
 
 
-def map_replan(*, pair_id: int, reason: str) -> MapEpoch | None:
+def map_replan(*, pair_id: int, reason: str, actor: str = GATEWAYS) -> MapEpoch | None:
     """Compute the pair's map from what its gateways say, and start a new epoch when it changed.
 
     Returns the new epoch, ``None`` when the newest one still holds or the pair is gone. Safe to run twice and at the
@@ -29,7 +29,7 @@ def map_replan(*, pair_id: int, reason: str) -> MapEpoch | None:
         pair = _locked(pair_id)
         if pair is None or (mapping := planned_map(pair)) == pair.riding:
             return None
-        return _epoch_start(pair, mapping, reason=reason, actor=GATEWAYS)
+        return _epoch_start(pair, mapping, reason=reason, actor=actor)
 
 
 def map_follow(*, pair: SitePair, reason: str) -> None:

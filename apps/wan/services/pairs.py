@@ -10,11 +10,11 @@ from typing import Any, NamedTuple
 
 from django.core.exceptions import ValidationError
 from django.db import IntegrityError, connection, transaction
-from django.db.models import BooleanField, Func, Model, Q, Value
+from django.db.models import Model, Q
 
 from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, MAX_PAIRS
 from apps.wan.engine.addresses import of_version
-from apps.wan.models import PREFIX_AS_INET, SitePair, VirtualSubnet, WanLink
+from apps.wan.models import SitePair, VirtualSubnet, WanLink, prefix_overlaps
 from apps.wan.services.announcements import announce_pair, announce_removed
 from apps.wan.services.former_links import links_join, links_remember
 from apps.wan.services.maps import map_follow
@@ -41,7 +41,7 @@ EDITABLE = (
     *("name", "gateway_a", "gateway_b", "remote_prefixes"),
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
     *("has_tcp_proxy", "tcp_bypass", "traffic_classes", "class_matches", "class_avoids", "call_copies"),
-    *("class_limits", "name_servers"),
+    *("class_limits", "name_servers", "has_disjoint_paths"),
 )
 
 
@@ -261,19 +261,7 @@ def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Lin
 
 def _networks_in_use(pair: SitePair, prefixes: Sequence[str]) -> list[tuple[Network, str]]:
     """Return the networks at a pair's headquarters gateway that overlap some prefixes, each with its owner."""
-    overlaps = (
-        Func(
-            PREFIX_AS_INET,
-            Value(prefix),
-            template="(%(expressions)s::inet)",
-            arg_joiner=" && ",
-            output_field=BooleanField(),
-        )
-        for prefix in prefixes
-    )
-    found = dict(
-        VirtualSubnet.objects.order_by().filter(Q(*overlaps, _connector=Q.OR)).values_list("pk", "pair")
-    )
+    found = dict(VirtualSubnet.objects.order_by().filter(prefix_overlaps(prefixes)).values_list("pk", "pair"))
     known: list[tuple[Network, str]] = []
     # Joined only now, so that the lookup above uses its index whatever the planner's statistics are.
     if others := [pk for pk, pair_id in found.items() if pair_id != pair.pk]:

@@ -44,6 +44,19 @@ HOST: Final = Batch(
     },
     {"index": count(0, 255), "rtt_ms": number(0, MAX_MS)},
 )
+SUBFLOWS: Final = Batch(
+    "subflows",
+    {
+        "at_s": number(0, math.inf),
+        "wan_link": text(NAME),
+        "local": text(_ADDRESS),
+        "local_port": count(0, 65535),
+        "remote": text(_ADDRESS),
+        "remote_port": count(0, 65535),
+        "is_separated": lambda value: isinstance(value, bool),
+    },
+    {},
+)
 PROXY: Final = Batch(
     "proxy",
     {"at_s": number(0, math.inf), "pair": text(NAME)},

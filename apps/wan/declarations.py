@@ -1,0 +1,187 @@
+"""The events, queries, actions and automation rule that ``wan`` offers; ``interfaces.py`` implements them."""
+
+from dataclasses import replace
+from typing import Final
+
+from nfvportal.plugins import FLOW, Action, EventType, Field, Query, UserRole
+
+_LINK: Final = Field("string", "Name of the WAN link.", suggestions="apps.wan.interfaces:link_names")
+_PAIR: Final = Field("string", "Name of the site pair.", suggestions="apps.wan.interfaces:pair_names")
+_SITE: Final = Field("string", "Name of the branch site.")
+_OPTIONAL_LINK, _OPTIONAL_PAIR, _OPTIONAL_SITE = (
+    replace(field, is_optional=True) for field in (_LINK, _PAIR, _SITE)
+)
+_DIRECTION: Final = Field("string", "rx, tx or both, as seen by the reporting gateway.")
+_BY: Final = Field("string", "User, app or automation rule.")
+_DRAIN_OUTPUT: Final = {
+    "link": _LINK,
+    "pair": _PAIR,
+    "is_changed": Field("boolean", "False if the link was already in that state."),
+}
+
+# The earliest agents serve one site pair and do not name it.
+EVENTS: Final = {
+    "wan.link_failed": EventType(
+        "Link failed",
+        "{link} failed: {device} detected it in {detection_ms} ms and rerouted in {action_ms} ms.",
+        severity="alarm",
+        timeline="warning",
+        data={
+            "link": _LINK,
+            "pair": _OPTIONAL_PAIR,
+            "direction": _DIRECTION,
+            "detection_ms": Field("number", "From the last probe received to the decision."),
+            "action_ms": Field("number", "From the decision until traffic was rerouted."),
+            "flap_count": Field("integer", "Failures of the link in the last 5 minutes, including this one."),
+        },
+    ),
+    "wan.link_restored": EventType(
+        "Link restored",
+        "{link} was restored after {down_s} s, reported by {device}.",
+        data={"link": _LINK, "pair": _OPTIONAL_PAIR, "down_s": Field("number", "Duration of the failure.")},
+    ),
+    "wan.link_drained": EventType(
+        "Link drained",
+        "{by} drained {link}: {reason}.",
+        data={"link": _LINK, "pair": _PAIR, "by": _BY, "reason": Field("string", "Why it was drained.")},
+    ),
+    "wan.link_undrained": EventType(
+        "Link returned to service",
+        "{by} returned {link} to service.",
+        data={"link": _LINK, "pair": _PAIR, "by": _BY},
+    ),
+    "wan.all_silent": EventType(
+        "Peer unreachable",
+        "{device} receives no probes on any link of {pair}.",
+        severity="alarm",
+        data={"pair": _OPTIONAL_PAIR, "direction": _DIRECTION},
+    ),
+    "wan.hearing_again": EventType(
+        "Peer reachable", "{device} receives probes for {pair} again.", data={"pair": _OPTIONAL_PAIR}
+    ),
+    "wan.gateway_took_over": EventType(
+        "Gateway takeover",
+        "{subject} took over from {former}.",
+        data={"former": Field("string", "The gateway that was active before.")},
+    ),
+    "wan.map_changed": EventType(
+        "Subnet map changed",
+        "The subnet map of {subject} changed: {reason}.",
+        data={
+            "mapping": Field("object", "Link of each virtual subnet, by index."),
+            "reason": Field("string", "Why the map changed."),
+        },
+    ),
+}
+
+_LINK_STATE: Final = {
+    "link": _LINK,
+    "pair": _PAIR,
+    "site": _SITE,
+    "state": Field(
+        "string",
+        "The worse of the two gateways' last reports.",
+        choices=["unknown", "up", "pausing", "lossy", "down", "hold_down"],
+    ),
+    "is_stale": Field(
+        "boolean", "Whether the last measurement is older than 15 s. Measurements are then null."
+    ),
+    "is_drained": Field("boolean", "Whether the link is drained."),
+    "is_metered": Field("boolean", "Whether the link has a monthly allowance."),
+    "capacity_bps": Field("integer", "Configured bandwidth."),
+    "free_rx_bps": Field("number", "Unused bandwidth to the branch; 0 if down or drained.", is_optional=True),
+    "free_tx_bps": Field("number", "Unused bandwidth from the branch, likewise.", is_optional=True),
+    "rtt_ms": Field("number", "Round-trip time of probes.", is_optional=True),
+    "jitter_ms": Field("number", "Jitter of probes.", is_optional=True),
+    "loss_ratio": Field("number", "Probe loss, 0 to 1.", is_optional=True),
+}
+_FLOW_LINK: Final = {
+    **FLOW,
+    "site": _OPTIONAL_SITE,
+    "pair": _OPTIONAL_PAIR,
+    "link": _OPTIONAL_LINK,
+    "source": Field(
+        "string",
+        "Whether the branch gateway observed the flow on the link, or the routing allows no other link.",
+        choices=["observed", "routing", "unknown"],
+    ),
+}
+
+QUERIES: Final = {
+    "wan.link_state": Query(
+        "apps.wan.interfaces:link_state",
+        "Link state",
+        "Returns the state, quality and free bandwidth of the links that match all given filters.",
+        input={"link": _OPTIONAL_LINK, "pair": _OPTIONAL_PAIR, "site": _OPTIONAL_SITE},
+        output={"links": Field("object", "The matching links.", fields=_LINK_STATE, is_list=True)},
+        by_site=True,
+    ),
+    "wan.flow_links": Query(
+        "apps.wan.interfaces:flow_links",
+        "WAN links of flows",
+        "Returns the link by which each flow leaves its branch, or null if that is uncertain.",
+        input={
+            "flows": Field("object", "Flows, in either direction.", fields=FLOW, is_list=True, max_items=256)
+        },
+        output={"flows": Field("object", "The flows, in the same order.", fields=_FLOW_LINK, is_list=True)},
+        by_site=True,
+    ),
+}
+
+ACTIONS: Final = {
+    "wan.drain_link": Action(
+        "apps.wan.interfaces:drain_link",
+        "Drain a link",
+        "Moves all traffic off a link, which remains a last resort. Needs another working link.",
+        input={
+            "link": _LINK,
+            "reason": Field("string", "Shown with the link.", default="Maintenance", max_length=200),
+        },
+        output=_DRAIN_OUTPUT,
+        undo="apps.wan.interfaces:drain_undo",
+        causes=["wan.link_drained", "wan.link_undrained"],
+        by_site=True,
+    ),
+    "wan.undrain_link": Action(
+        "apps.wan.interfaces:undrain_link",
+        "Return a link to service",
+        "Ends the drain of a link.",
+        input={"link": _LINK},
+        output=_DRAIN_OUTPUT,
+        undo="apps.wan.interfaces:undrain_undo",
+        causes=["wan.link_drained", "wan.link_undrained"],
+        by_site=True,
+    ),
+    "wan.move_class": Action(
+        "apps.wan.interfaces:move_class",
+        "Move a traffic class",
+        "Routes a QoS class over one link, by making the site pair's other links last resorts for it.",
+        input={
+            "traffic_class": Field(
+                "string", "An enabled QoS class.", choices=["voice", "interactive", "other", "bulk", "backup"]
+            ),
+            "link": _LINK,
+        },
+        output={
+            "pair": _PAIR,
+            "last_resort_links": Field("string", "The links that the class now avoids.", is_list=True),
+        },
+        undo="apps.wan.interfaces:move_class_undo",
+        minimum=UserRole.ADMIN,  # it edits the site pair
+    ),
+}
+
+RULES: Final = {
+    "drain-flapping-link": {
+        "description": "Drain a link for 30 minutes when it fails for the third time within 5 minutes.",
+        "event": "wan.link_failed",
+        # Both gateways report each failure, so counting events would count it twice.
+        "conditions": [{"field": "flap_count", "operator": "at_least", "value": 3}],
+        "group_by": ["link"],
+        "action": "wan.drain_link",
+        "arguments": {"link": "{link}", "reason": "Failed {flap_count} times within 5 minutes"},
+        "cooldown_s": 300,
+        "max_runs_per_hour": 20,
+        "undo_after_s": 1800,
+    }
+}
