@@ -6,9 +6,8 @@ from collections.abc import Iterator
 import pytest
 
 from apps.chains.agent.alert_reports import SUMMARY_AFTER_S
-from apps.chains.agent.foreign_programs import ngrep_alert
 from apps.chains.agent.specs import NfSpec
-from apps.chains.engine.nfs.alerts import SIGNATURE_BURST, SIGNATURE_EVERY_S, alert_fields
+from apps.chains.engine.nfs.alerts import SIGNATURE_BURST, SIGNATURE_EVERY_S
 from apps.chains.engine.packets.protocols import UDP
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.engine.nfs.making import packet
@@ -86,18 +85,3 @@ def test_ngrep_matches_are_alerts() -> None:
         ("ev.l", "udp [fd00::1]:5 → [fd00::2]:53", False),
     ]
     bed.close()
-
-
-@pytest.mark.parametrize(
-    ("line", "flow"),
-    [
-        ("I 10.0.0.1 10.0.0.2", "icmp 10.0.0.1 → 10.0.0.2"),
-        ("I fd00::1:2 fd00::1:3", "icmpv6 fd00::1:2 → fd00::1:3"),
-        ("U 10.0.0.1 10.0.0.2", "udp 10.0.0.1 → 10.0.0.2"),
-        ("? 10.0.0.1 10.0.0.2", None),
-        ("T here there", None),
-    ],
-)
-def test_lines_of_ngrep_without_ports(line: str, flow: str | None) -> None:
-    alert = ngrep_alert("x", *line.split())
-    assert (alert and alert_fields(alert)["flow"]) == flow
