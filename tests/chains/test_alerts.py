@@ -48,7 +48,10 @@ def test_a_chain_lists_its_own_alerts_newest_first() -> None:
     assert [(row["suppressed_count"], row["signature"]) for row in page["results"]] == [(7, "")]
     rest = client.get(page["next"]).json()
     where = {"id": first.pk, "at_s": first.at.timestamp(), "chain": "edge", "nf": "ips", "device": "box"}
-    assert (rest["results"], rest["next"]) == ([{**where, **MATCH, "suppressed_count": 0}], None)
+    assert (rest["results"], rest["next"]) == (
+        [{**where, **MATCH, "suppressed_count": 0, "severity": "", "rule_id": "", "subflows": []}],
+        None,
+    )
     assert client.get(URL, {"colour": "red"}).status_code == 400
     assert client.get(URL.replace("edge", "missing")).status_code == 404
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -39,6 +40,24 @@ def test_demo_starts_with_a_hybrid_chain_and_without_an_alarm(portal: WholePorta
     """
     assert wait_until(lambda: portal.ask(merging), "packets pass a merge", every_s=0.5) == [("inspection",)]
     assert alarms_opened(portal.ask) == []
+
+
+def test_one_button_shows_the_split_signature(portal: WholePortal) -> None:
+    trip = RoundTrip(portal.url, portal.password)
+    trip.login()
+    trip.browser.request("POST", "/chains/demo/split-signature/", b"", "application/x-www-form-urlencoded")
+    job = "SELECT error, result FROM jobs_job WHERE kind = 'chains.split_demo' AND finished_at IS NOT NULL"
+    ((error, result),) = wait_until(lambda: portal.ask(job), "the job ends", every_s=0.5)
+    assert not error
+    assert [run["received"] for run in result["runs"]] == ["NFVPORTAL-TEST-MARKER-0001", "NFVPORTAL-TES"]
+    alarms = "SELECT words FROM alarms_alarm WHERE kind = 'chains.signature_matched'"
+    ((message,),) = wait_until(lambda: portal.ask(alarms), "the alarm opens", every_s=0.5)
+    assert re.search(r"Test marker.*: blocked.*10.1.1.30.* over fiber; 10.1.2.30.* over dsl", message)
+    wait_until(
+        lambda: "10.1.2.30" in portal.lab().exec("gw-a", ["nft", "list", "ruleset"])["stdout"],
+        "the branch's enforcer blocks the connection",
+        every_s=0.5,
+    )
 
 
 NEW_TOKEN = """

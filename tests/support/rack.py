@@ -18,6 +18,7 @@ from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import Operator, OperatorKind, operator_table_to_json
 from apps.chains.engine.plane.return_path import return_number, return_table
+from apps.chains.engine.streams.profile import reassembly_to_json
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
 from tests.support.journal import journal_of
@@ -168,6 +169,7 @@ class Rack:
                         "route": route,
                         "return_path": return_number(run.path) if run.back else 0,
                         "indexes": {},
+                        **reassembly_to_json(nf),
                     },
                 )
                 row["indexes"][str(run.epoch)] = index

@@ -55,7 +55,11 @@ def block_spread(event: Event) -> None:
     except (NotProvidedError, StateConflictError, InvalidInputError) as error:
         data = {"reason": str(error).rstrip(".")}
         event_publish(
-            type="chains.block_not_spread", at_s=event.at.timestamp(), subject=event.subject, data=data
+            type="chains.block_not_spread",
+            severity="info",
+            at_s=event.at.timestamp(),
+            subject=event.subject,
+            data=data,
         )
 
 

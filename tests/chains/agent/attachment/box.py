@@ -15,12 +15,14 @@ from pathlib import Path
 from typing import Any
 
 from apps.chains.agent.local_fabric import VETH_MTU
+from apps.chains.agent.specs import SPLIT_BY
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.plane.addresses import addresses_to_json
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import operator_table_from_json
+from apps.chains.engine.streams.profile import reassembly_to_json
 from nfvportal.agent.commands import run_command
 from nfvportal.plane.linux import die_with_parent, inside_network, new_network, write_sysctls
 from tests.chains.agent.test_plane_in_lab import in_sequence
@@ -200,10 +202,12 @@ def specs_of(
     chain: Chain, device: str, *, offloads_flows: bool = True, epoch: int = 1, root: Node | None = None
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the specs of server and classifier for a chain on one device, whose fabric is ``fabric0``-``fabric1``."""
+    split = {"buckets": list(range(chain.instances)), "by": list(SPLIT_BY), "keeps_siblings": True}
     runs = [
         Run(
             chain,
-            root or in_sequence(chain, device),
+            [root or in_sequence(chain, device)] * chain.instances,
+            split=split if chain.instances > 1 else None,
             epoch=epoch,
             has_replies=True,
             peers={**MACS, device: MACS[SERVERS[0]]},
@@ -212,7 +216,7 @@ def specs_of(
     rack = Rack(None, Path())  # type: ignore[arg-type]
     interfaces = {key: NO_CHAIN[key] for key in ("fabric", "ingress", "egress")}
     classifier = rack.classifier_spec(runs) | interfaces
-    nfs = [{"type": nf.type, "params": nf.params} for nf in chain.nfs]
+    nfs = [{"type": nf.type, "params": nf.params, **reassembly_to_json(nf)} for nf in chain.nfs]
     for path in classifier["paths"]:
         path |= bulk_to_json(operator_table_from_json(path), nfs, offloads_flows=offloads_flows)
     return rack.server_spec(device, runs) | {"fabric": "fabric1"}, classifier

@@ -1,0 +1,120 @@
+"""MPTCP-aware NFs on a real agent without a portal: recorded captures, and the kernel's own connections."""
+
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+import pytest
+
+from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
+from apps.chains.engine.packets.packet import parse
+from nfvportal.agent.commands import run_command
+from nfvportal.lab.traffic.split_message import multipath_socket
+from nfvportal.plane.linux import inside_network, write_sysctls
+from tests.chains.agent.attachment.box import SERVER, running_box
+from tests.chains.agent.streams.bed import ENGINES, chain_with, hosts_of
+from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.support.examples import examples
+from tests.support.subflows import MARKER, SUBFLOW_COUNTS, capture
+from tests.support.transfer import exchange
+from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+TCP_FASTOPEN_CONNECT = 30
+
+
+def replay(box, frames):
+    """Send each frame from its side, and return the numbers of those that were dropped."""
+    ends, dropped = [], []
+    for host in (box.client, box.server):
+        with inside_network(host):
+            ends.append(socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0))
+        ends[-1].bind(("eth0", 0x0800))
+        ends[-1].settimeout(PATIENCE_S)
+    for number, frame in enumerate(frames, 1):
+        side = parse(frame).flow_key()[3] == 1
+        follower = build_frame(FrameParts(bytes((10, 9, 9, 1)), bytes((10, 9, 9, 2)), 17, b"%30d" % number))
+        ends[side].send(frame)
+        ends[side].send(follower)
+        if frame not in list(iter(lambda end=ends[1 - side]: end.recv(2048), follower)):
+            dropped.append(number)
+    for end in ends:
+        end.close()
+    return dropped
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.parametrize("mode", ["ids", "ips"])
+@in_namespace
+def test_each_capture_gives_one_alert(tmp_path, engine, mode):
+    completing_frames = dict(zip(SUBFLOW_COUNTS, (14, 8, 10, 12), strict=True))
+    with running_box(tmp_path, is_router=False) as box:
+        for count, (name, subflow_count) in enumerate(SUBFLOW_COUNTS.items(), 1):
+            if count <= 2:  # the first two have the same ports, so the second gets a new instance
+                box.deploy(chain_with(engine + mode, name=f"nf{count}"))
+            frames = capture(name)
+            dropped = replay(box, frames)
+            if mode == "ids":
+                assert dropped == []
+            elif subflow_count == 1:
+                assert dropped[0] == completing_frames[name]
+            else:
+                assert dropped == list(range(completing_frames[name], len(frames) + 1))
+            alert = wait_until(lambda count=count: box.events("chains.nf_alert")[count - 1 :], name)[0]
+            assert (len(alert["subflows"]), alert["is_blocked"]) == (subflow_count, mode == "ips")
+        assert [one["dst_port"] for one in box.events("chains.nf_alert")] == [7001, 7001, 7000, 7021]
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+@in_namespace
+def test_a_split_marker_is_blocked_only_with_the_option(tmp_path, engine):
+    with running_box(tmp_path, is_router=True) as box:
+        box.deploy(chain_with(engine + "ips", is_mptcp_aware=False))
+        with hosts_of(box) as hosts:
+            hosts.send_split(MARKER).wait_complete()
+            assert box.events("chains.nf_alert") == []
+
+            box.deploy(chain_with(engine + "ips"))
+            hosts.check_blocking(examples(50))
+        with hosts_of(box, is_ipv6=True) as hosts:
+            hosts.check_blocking(3)
+        blocks = box.events("chains.connection_blocked")
+        assert [(len(one["subflows"]), len(one["tokens"])) for one in blocks] == [(2, 2)] * (examples(50) + 3)
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+@in_namespace
+def test_clean_connections_of_every_kind_arrive_intact(tmp_path, engine):
+    with running_box(tmp_path, is_router=True) as box, ThreadPoolExecutor() as pool, hosts_of(box):
+        box.deploy(chain_with(engine + "ips"))
+        for kind in ("multipath", "fallback", "fast open", "checksums", "loss"):
+            for host in (box.client, box.server):
+                with inside_network(host):
+                    checksums = str(int(kind == "checksums"))
+                    write_sysctls({"net/ipv4/tcp_fastopen": "1543", "net/mptcp/checksum_enabled": checksums})
+            if kind == "loss":
+                rule = "type filter hook forward priority 0; numgen inc mod 97 == 96 drop;"
+                run_command(["nft", "-f", "-"], f"table ip loss {{ chain forward {{ {rule} }}; }}")
+            with inside_network(box.server):
+                listener = socket.socket() if kind == "fallback" else multipath_socket(SERVER)
+            with inside_network(box.client):
+                client = multipath_socket(SERVER)
+            with listener, client:
+                listener.bind((SERVER, 0))
+                listener.listen()
+                client.setsockopt(socket.IPPROTO_TCP, TCP_FASTOPEN_CONNECT, kind == "fast open")
+                client.connect(listener.getsockname())
+                client.sendall(b"early")
+                with listener.accept()[0] as server:
+                    assert server.recv(5) == b"early"
+                    ends = list(pool.map(exchange, (client, server), (3_000_000,) * 2))
+            assert [(end["received"], end["is_right"]) for end in ends] == [(3_000_000, True)] * 2, kind
+        assert box.events("chains.connection_blocked") == []
+
+
+@in_namespace
+def test_sibling_subflows_reach_the_same_instance(tmp_path):
+    with running_box(tmp_path, is_router=True) as box, hosts_of(box) as hosts:
+        box.deploy(replace(chain_with("ips"), instances=3))
+        hosts.check_blocking(16)
+        assert len({one["instance"] for one in box.events("chains.connection_blocked")}) > 1

@@ -1,0 +1,52 @@
+"""The option MPTCP-aware in a chain's definition, and what the portal does with an NF's findings."""
+
+import pytest
+
+from apps.chains.services.detections import SIGNATURE_MATCHED, alert_alarm, block_spread
+from nfvportal.alarms.models import Alarm
+from nfvportal.events.models import Event
+from tests.chains.test_alerts import FLOW, MATCH, report
+from tests.support.chains import chain_make
+from tests.support.people import token_client
+
+pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("catalogue")]
+SUBFLOWS = [{**FLOW, "proto": 6}, {**FLOW, "proto": 6, "src": "10.0.1.1"}]
+
+
+@pytest.mark.parametrize(
+    ("type_", "is_one_way", "error"),
+    [
+        ("ids", False, ""),
+        ("ids", True, "one-way"),
+        ("header_enrichment", False, "modifies"),
+        ("rate_limiter", False, "rate limiter"),
+    ],
+)
+def test_the_option_is_rejected_where_it_cannot_work(type_, is_one_way, error):
+    body = {
+        "name": "edge",
+        "is_one_way": is_one_way,
+        "nfs": [{"name": "a", "type": type_, "is_mptcp_aware": True}],
+    }
+    response = token_client("operator", can_write=True).post("/api/v1/chains/chains/", body, format="json")
+    assert response.status_code == (400 if error else 201)
+    assert "is_mptcp_aware" in response.text
+    assert error in response.text
+
+
+def test_alerts_of_one_rule_share_an_alarm_that_names_the_latest_subflows():
+    chain_make("edge")
+    alert_alarm(report(**MATCH, severity="medium", subflows=SUBFLOWS[:1]), may_wait=True)
+    assert not Alarm.objects.exists()
+    alert_alarm(report(**MATCH, rule_id="7", severity="high", subflows=SUBFLOWS[:1]), may_wait=True)
+    alert_alarm(report(**MATCH, rule_id="7", tokens=[1], subflows=SUBFLOWS), may_wait=True)
+    alarm = Alarm.objects.get(kind=SIGNATURE_MATCHED)
+    assert alarm.is_open
+    assert alarm.words == (
+        "Rule 7 “marker” matched in ips: blocked. Subflows: 10.0.0.1:1000 → 1.1.1.1:80; 10.0.1.1:1000 → 1.1.1.1:80."
+    )
+
+
+def test_a_block_without_an_enforcer_is_reported_as_local():
+    block_spread(report("chains.connection_blocked", subflows=SUBFLOWS, tokens=[1]))
+    assert "enforcer" in Event.objects.get(type="chains.block_not_spread").data["reason"]

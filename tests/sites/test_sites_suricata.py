@@ -1,0 +1,48 @@
+"""An MPTCP-aware Suricata on an enrolled machine, with the portal and cut off from it."""
+
+import os
+import random
+
+from tests.sites.network import PREFIX, run, shop_wire
+from tests.sites.test_sites_chains import BOX, enrol, on, submit, wait_ready
+from tests.support.examples import IS_LONG_RUN
+from tests.support.split_marker import PARAMS, Hosts, needs_suricata
+from tests.support.waiting import wait_until
+
+NAME, COUNT = "shop30", 50 if IS_LONG_RUN else 4
+
+
+@needs_suricata
+def test_split_markers_are_blocked_with_and_without_the_portal(operator):
+    shop_wire(NAME, 30)
+    on(f"{NAME}-client", "ip address add 10.1.0.11/24 dev eth0")
+    enrol(operator, **BOX | {"site": NAME, "name": NAME})
+    device = wait_ready(operator, NAME)
+    nf = {
+        "name": "suricata",
+        "type": "suricata_ips",
+        "params": PARAMS["suricata_ips"],
+        "is_mptcp_aware": True,
+    }
+    operator.post("/api/v1/chains/chains/", {"name": "ips", "attachment": NAME, "rate_pps": 500, "nfs": [nf]})
+    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/ips/plan')['plan']}/apply")
+
+    networks = [os.open(f"/run/netns/{PREFIX}{NAME}-{host}", os.O_RDONLY) for host in ("client", "web")]
+    with Hosts(*networks, ("10.1.0.10", "10.1.0.11"), "10.1.0.20", random.Random(1)) as hosts:
+        for network in networks:
+            hosts.callback(os.close, network)
+        hosts.check_blocking(COUNT)
+        run("ip", "link", "set", f"nfv{NAME}", "down")
+        hosts.check_blocking(COUNT)
+        run("ip", "link", "set", f"nfv{NAME}", "up")
+
+    blocks = "SELECT count(*) FROM events_event WHERE type = 'chains.connection_blocked'"
+    wait_until(
+        lambda: operator.portal.ask(blocks) == [(2 * COUNT,)], "the portal has every block", every_s=0.3
+    )
+    alarms = "SELECT words FROM alarms_alarm WHERE kind = 'chains.signature_matched'"
+    ((message,),) = wait_until(lambda: operator.portal.ask(alarms), "the alarm opens", every_s=0.3)
+    assert all(part in message for part in ("9000001", "10.1.0.10:", "10.1.0.11:"))
+    wait_ready(operator, NAME)
+    operator.run_job("chains/chains/ips/remove")
+    submit(operator, f"/chains/classifiers/{device}/remove/")
