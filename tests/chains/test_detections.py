@@ -28,7 +28,9 @@ def test_the_option_is_rejected_where_it_cannot_work(type_, is_one_way, error):
         "is_one_way": is_one_way,
         "nfs": [{"name": "a", "type": type_, "is_mptcp_aware": True}],
     }
-    response = token_client("operator", can_write=True).post("/api/v1/chains/chains/", body, format="json")
+    response = token_client("operator", can_write=True).post(
+        "/api/v1/chains/chains/", body, content_type="application/json"
+    )
     assert response.status_code == (400 if error else 201)
     assert "is_mptcp_aware" in response.text
     assert error in response.text

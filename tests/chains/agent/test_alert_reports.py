@@ -40,6 +40,10 @@ def test_a_match_is_reported_once(bench: SlotBench, is_blocked: bool) -> None:
         {
             "subject": "edge", "chain": "edge", "nf": "inspect", "instance": "edge/inspect", "signature": "marker",
             "proto": "tcp", "src": "10.0.0.1", "src_port": 1000, "dst": "1.1.1.1", "dst_port": 80,
+            "severity": "medium",
+            "rule_id": "",
+            "subflows": [{"proto": 6, "src": "10.0.0.1", "src_port": 1000, "dst": "1.1.1.1", "dst_port": 80}],
+            "tokens": [],
             "flow": "tcp 10.0.0.1:1000 → 1.1.1.1:80",
             "is_blocked": is_blocked, "action": "blocked" if is_blocked else "not blocked",
         }

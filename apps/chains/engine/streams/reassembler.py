@@ -15,10 +15,11 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.streams.connection import Connection, Fault
 from apps.chains.engine.streams.plain_tcp import CLIENT
-from apps.chains.engine.streams.segments import ACK, SYN, Segment
+from apps.chains.engine.streams.segments import SYN, Segment
 from apps.chains.engine.streams.senders import Sender
 
 BLOCKED_FLOWS_MAX: Final = 65_536
+_NOT_BLOCKED, _FROM_INITIATOR, _FROM_RESPONDER = range(3)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +35,7 @@ class Limits:
 
 
 class BlockedFlows(Protocol):
-    """A bounded table: flow key -> 1 if it is blocked. It outlives connections, and may outlive the process."""
+    """A bounded table: flow key -> nonzero if blocked. It outlives connections, and may outlive the process."""
 
     def get(self, key: bytes, /) -> int | None:
         """Return a flow's entry."""
@@ -103,11 +104,14 @@ class Reassembler:
         segment, key = Segment(packet), packet.flow_key()
         if packet.datagram >= 0 and (segment.is_mptcp or key in self._flows):
             return self._refuse(frame, Fault.FRAGMENT)
+        if self._is_inline and self._is_still_blocked(segment, key):
+            self.counters["blocked_packets"] += 1
+            return Outcome((), may_pass=False)
         if segment.flags & SYN and not self._take_syn(segment, key, at_us):
             return Outcome((), may_pass=not (self._is_inline and segment.payload))
         flow = self._flows.get(key)
         if flow is None:
-            return self._take_unknown(frame, segment, key)
+            return self._take_unknown(frame, segment)
         may_pass = self._take_known(segment, flow, at_us)
         frames, self._frames = self._frames, []
         return Outcome(frames, flow.connection, may_pass)
@@ -122,7 +126,7 @@ class Reassembler:
         self.counters["blocked_connections"] += not connection.is_blocked
         connection.is_blocked = True
         for key in connection.subflows:
-            self._mark_blocked(key, 1)
+            self._mark_blocked(key)
         for stream in connection.streams:
             stream.buffer.clear()
         self._collect(connection)
@@ -139,12 +143,19 @@ class Reassembler:
         self.counters[fault.value] += 1
         return Outcome((), may_pass=False) if self._is_inline else Outcome((frame,))
 
-    def _take_unknown(self, frame: bytes, segment: Segment, key: bytes) -> Outcome:
-        if self._is_inline and self._blocked.get(key) and not segment.is_syn:
-            if segment.flags & (SYN | ACK) != SYN | ACK:
-                self.counters["blocked_packets"] += 1
-                return Outcome((), may_pass=False)
-            self._mark_blocked(key, 0)
+    def _is_still_blocked(self, segment: Segment, key: bytes) -> bool:
+        """Whether a flow of a forgotten connection is blocked. That ends when its responder accepts a new SYN."""
+        flow = self._flows.get(key)
+        if segment.is_syn or (flow and flow.connection.is_answered):
+            return False
+        entry = self._blocked.get(key)
+        if entry == _FROM_RESPONDER and segment.flags & SYN:
+            self._blocked.put(key, _NOT_BLOCKED)
+            self._blocked.put(reverse_key(key), _NOT_BLOCKED)
+            return False
+        return bool(entry)
+
+    def _take_unknown(self, frame: bytes, segment: Segment) -> Outcome:
         if segment.is_join and segment.flags & SYN:
             return self._refuse(frame, Fault.UNKNOWN_JOIN)
         if segment.is_mptcp:
@@ -206,7 +217,7 @@ class Reassembler:
         if len(connection.subflows) >= self._limits.subflows_per_connection:
             oldest = min(connection.subflows[1:], key=lambda one: self._flows[one].seen_at_us)
             self._remove_subflow(connection, oldest)
-            self._mark_blocked(oldest, 1)
+            self._mark_blocked(oldest)
         is_initial = not connection.subflows
         sender, peer = Sender(side, syn.seq, is_initial), Sender(1 - side, None, is_initial)
         self._flows[reverse_key(key)] = _Flow(connection, peer, sender)
@@ -233,8 +244,8 @@ class Reassembler:
             self._flows.pop(key, None)
             self._flows.pop(reverse_key(key), None)
         # Inline, the connection can only continue on its first subflow, which the NF can follow as plain TCP.
-        for key in () if connection.is_ended else connection.subflows[1:]:
-            self._mark_blocked(key, 1)
+        for key in () if connection.is_ended and not connection.is_reset else connection.subflows[1:]:
+            self._mark_blocked(key)
         for token in connection.tokens:
             if self._tokens.get(token) is connection:
                 del self._tokens[token]
@@ -247,10 +258,10 @@ class Reassembler:
         for one in keys:
             del self._flows[one]
 
-    def _mark_blocked(self, key: bytes, entry: int) -> None:
+    def _mark_blocked(self, key: bytes) -> None:
         if self._is_inline:
-            self._blocked.put(key, entry)
-            self._blocked.put(reverse_key(key), entry)
+            self._blocked.put(key, _FROM_INITIATOR)
+            self._blocked.put(reverse_key(key), _FROM_RESPONDER)
 
     def _make_room(self, connection: Connection, at_us: int) -> bool:
         """Free memory if it is short; return whether the connection may buffer more."""

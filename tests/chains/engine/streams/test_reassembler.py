@@ -165,6 +165,16 @@ def test_only_a_fast_close_with_the_right_key_resets_the_connection():
     assert not tap.passes(second.data(0, 1, b"b"))
 
 
+def test_a_client_cannot_free_its_subflows_with_packets_that_the_server_ignores():
+    tap = Tap()
+    first, second = tap.connect()
+    tap.passes(first.frame(0, RST, option(b"\x70\0" + first.peers.keys[1])), first.frame(0, SYN))
+    for ignored in (second.frame(0, SYN | ACK), second.open()[0]):
+        tap.passes(ignored)
+        assert not tap.passes(second.data(0, 0, b"x"))
+    assert tap.passes(*second.open()[1:])
+
+
 def test_bytes_that_took_another_path_are_skipped_and_counted():
     tap = Tap()
     first, _ = tap.connect()
