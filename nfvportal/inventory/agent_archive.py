@@ -17,7 +17,7 @@ from nfvportal.plugins.discovery import BUNDLED, AppError, device_names, entry_p
 
 _CORE: Final = (
     "nfvportal.agent", "nfvportal.inputs", "nfvportal.lab", "nfvportal.layout", "nfvportal.lib", "nfvportal.plane",
-    "nfvportal.plugins", "websockets", "yaml",
+    "nfvportal.plugins", "nfvportal.sdk", "websockets", "yaml",
 )  # fmt: skip
 _SKIPPED: Final = {".pyc", ".so"}  # Python cannot load extension modules from a zip file
 _LONG_AGO: Final = (2020, 1, 1, 0, 0, 0)  # equal sources make equal archives

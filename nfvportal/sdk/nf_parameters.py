@@ -58,6 +58,13 @@ def checked_params(schema: Schema, params: object) -> dict[str, Any]:
     return _object("params", schema, params)
 
 
+def example_params(schema: Schema) -> dict[str, Any]:
+    """Return the first example of each parameter that has one."""
+    return {
+        name: one["examples"][0] for name, one in schema.get("properties", {}).items() if one.get("examples")
+    }
+
+
 def checked_schema(field: str, schema: object) -> dict[str, Any]:
     """Return the schema of an NF's parameters; ``{}`` declares none.
 

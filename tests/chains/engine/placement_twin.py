@@ -37,11 +37,7 @@ def _options(task: PlacementTask, number: int, limit: float) -> list[Choice]:
         return [()]
     names = [server.name for server in task.servers]
     places = [
-        [
-            n
-            for n, name in enumerate(names)
-            if all(demand.nfs[nf].pinned_server in ("", name) for nf in segment)
-        ]
+        [n for n, name in enumerate(names) if all(demand.nfs[nf].may_run_on(name) for nf in segment)]
         for segment in demand.segments
     ]
     ways = list(itertools.product(*places))
@@ -152,7 +148,7 @@ def assert_valid_placement(task: PlacementTask, placement: Placement) -> None:
             for owner in owners:
                 instance = placement.instances[owner]
                 assert instance.kind == nf.kind
-                assert nf.pinned_server in ("", instance.server)
+                assert nf.may_run_on(instance.server)
                 busy[owner] += demand.rate_pps * nf.kind.service_us * 1e-6 / task.buckets
             limit = busy_limit(demand, task.constants)
             assert all(placement.instances[owner].busy <= limit + 1e-6 for owner in owners)

@@ -255,7 +255,7 @@ def best_cost_us(chain: Chain, costs: PlanningCost, servers: Sequence[Server]) -
         used = {server.name: 0.0 for server in servers}
         for name, cores in zip(names, need, strict=True):
             used[name] += cores
-        pins_kept = all(nf.pinned_server in ("", name) for nf, name in zip(chain.nfs, names, strict=True))
+        pins_kept = all(nf.may_run_on(name) for nf, name in zip(chain.nfs, names, strict=True))
         if pins_kept and all(used[server.name] <= server.cores + 1e-9 for server in servers):
             found.append(Twin(costs, names, memo).total_us())
     return min(found, default=None)

@@ -245,3 +245,24 @@ def test_wrong_graphs_are_found() -> None:
     blind = Parallel((Nf(1, "a"), Nf(2, "a")), (Copy.HEADER, Copy.FULL), "a")
     assert any("payload" in problem for problem in is_valid_root(chain, Series((Nf(0, "a"), blind))))
     assert is_valid_root(chain, Nf(0, "a"))
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_servers_without_a_type_are_avoided_and_no_plan_is_missed(seed: int) -> None:
+    rng = random.Random(seed)
+    chain, constants = random_chain(rng, 4), random_constants(rng)
+    servers = random_servers(rng, 1.5 * sum(cores_of(chain, nf) for nf in chain.nfs), 3)
+    names = [server.name for server in servers]
+    nfs = tuple(
+        replace(nf, excluded_servers=frozenset(rng.sample(names, rng.randrange(3)))) for nf in chain.nfs
+    )
+    chain = replace(chain, nfs=nfs)
+    plan = hybridize(chain, servers, constants)
+    # The reference would treat servers of equal size as interchangeable.
+    distinct = [replace(one, cores=one.cores + 1e-12 * number) for number, one in enumerate(servers)]
+    assert isinstance(plan, Plan) == (
+        best_cost_us(chain, planning_cost(chain, constants), distinct) is not None
+    )
+    if isinstance(plan, Plan):
+        placed = [*leaves(plan.root), *leaves(plan.sequential_root)]
+        assert all(leaf.server not in nfs[leaf.index].excluded_servers for leaf in placed)

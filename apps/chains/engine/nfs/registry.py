@@ -1,4 +1,4 @@
-"""Which class runs which type of network function."""
+"""Which class runs which type of network function: a built-in one, or one from the entry points ``nfvportal.nfs``."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -15,9 +15,14 @@ from apps.chains.engine.nfs.rate_limiter import RateLimiter
 from apps.chains.engine.nfs.url_filter import UrlFilter
 from apps.chains.engine.nfs.vpn import Vpn
 from apps.chains.engine.nfs.waiter import Waiter
+from apps.chains.engine.packages.function import PackagedFunction
+from apps.chains.engine.packages.loading import package_entry_points
 from nfvportal.lib.errors import InvalidInputError
 
-MAKERS: Final[dict[str, Callable[[Mapping[str, object]], NetworkFunction]]] = {
+Maker = Callable[[Mapping[str, object]], NetworkFunction]
+
+# The built-in types. A package cannot replace them.
+MAKERS: Final[dict[str, Maker]] = {
     "firewall": Firewall,
     "monitor": Monitor,
     "load_balancer": LoadBalancer,
@@ -33,13 +38,22 @@ MAKERS: Final[dict[str, Callable[[Mapping[str, object]], NetworkFunction]]] = {
 }
 
 
+def type_names() -> list[str]:
+    """Return the types that are built in or installed as Python packages."""
+    return sorted({*MAKERS, *package_entry_points()})
+
+
+def maker_of(type: str) -> Maker:
+    """Return what creates NFs of a type. A package is looked up and imported only when its NF starts."""
+    return MAKERS.get(type) or partial(PackagedFunction, type)
+
+
 def make_nf(type: str, params: Mapping[str, object]) -> NetworkFunction:
     """Return a new network function.
 
     Raises:
-        InvalidInputError: ``type`` has no implementation of ours, or ``params.<field>`` breaks its limit.
+        InvalidInputError: ``type`` is not installed, or ``params.<field>`` breaks its limit.
     """
-    maker = MAKERS.get(type)
-    if maker is None:
-        raise InvalidInputError("type", "must be one of: " + ", ".join(sorted(MAKERS)))
-    return maker(params)
+    if type not in MAKERS and type not in type_names():
+        raise InvalidInputError("type", "must be one of: " + ", ".join(type_names()))
+    return maker_of(type)(params)
