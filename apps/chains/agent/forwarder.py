@@ -24,10 +24,17 @@ from typing import Any, Final
 from apps.chains.agent.classifier_loop import IDLE_TICK_S, ClassifierLoop
 from apps.chains.agent.fast.host import FunctionHost
 from apps.chains.agent.fast.server import ServerPlane
+from apps.chains.agent.foreign_programs import foreign_params_check, is_foreign
 from apps.chains.agent.plane_reports import server_columns
 from apps.chains.agent.runs import Device
-from apps.chains.agent.specs import FABRIC_MTU, NfSpec, PlaneSpec, parse_classifier_spec, parse_server_spec
-from apps.chains.engine.nfs.foreign import FOREIGN, foreign_check
+from apps.chains.agent.specs import (
+    FABRIC_MTU,
+    NfSpec,
+    PlaneSpec,
+    differs_only_in_views,
+    parse_classifier_spec,
+    parse_server_spec,
+)
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.plane.shim import ETHER_TYPE, Malformed, shim_decode
 from nfvportal.agent.realtime import use_precedence
@@ -178,6 +185,11 @@ class Forwarder:
             self._tell({"applied": message["number"], "error": error})
 
     def _apply(self, raw: dict[str, Any]) -> None:
+        if self._server is not None:
+            self._server.use_views(raw.get("views", {}))
+            if differs_only_in_views(raw, self._applied):
+                self._applied = raw
+                return
         spec = parse_server_spec(raw) if self._classifier is None else parse_classifier_spec(raw)
         for nf in spec.nfs:
             check_nf(nf)
@@ -276,8 +288,7 @@ class Forwarder:
                 one.spec.instance: {
                     "pid": one.host.pid,
                     "queue": one.host.depth,
-                    **one.counters,
-                    **one.figures,
+                    **one.status(),
                 }
                 for one in self._server.instances.values()
             }
@@ -298,9 +309,9 @@ def check_nf(spec: NfSpec) -> None:
     Raises:
         InvalidInputError: its type is unknown or a parameter breaks its limit.
     """
-    if spec.type in FOREIGN:
-        foreign_check(spec.type, spec.params)
-    else:
+    if is_foreign(spec.type):
+        foreign_params_check(spec.type, spec.params)
+    elif not spec.is_plugin:  # a missing plugin fails alone, in its own process
         make_nf(spec.type, spec.params)
 
 

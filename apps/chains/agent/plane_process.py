@@ -62,6 +62,11 @@ class PlaneRole:
         await self._use_local_fabric(local_fabric_of(spec))
         if self._keeper is None:
             self._keeper = asyncio.create_task(self._keep(), name=f"chains {self._kind}")
+        await self._send(spec)
+        self._report_state()
+
+    async def _send(self, spec: Mapping[str, Any]) -> None:
+        """Give the forwarder a spec, which a restarted one will get again."""
         async with asyncio.timeout(START_WITHIN_S):
             await self._is_up.wait()
         async with asyncio.timeout(APPLY_WITHIN_S):
@@ -69,7 +74,6 @@ class PlaneRole:
         if error is not None:
             raise InvalidInputError(error[0], error[1])
         self._spec = spec
-        self._report_state()
 
     def _report_state(self) -> None:
         """Send the state; the portal gives a changed MAC address to the other devices."""

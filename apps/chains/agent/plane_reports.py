@@ -2,14 +2,17 @@
 
 import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice
+from typing import Any, Final
 
 from apps.chains.agent.fast.host import Instance
 from apps.chains.agent.runs import Device, PathRun
 from apps.chains.engine.plane.operators import Operator, OperatorKind
 
 BINS: Final = 32
+NF_COUNTERS_MAX: Final = 64
+_NO_COUNTERS: Final = frozenset({"in", "out", "drop", "timed_out", "queue_full", "unmatched"})
 
 
 def percentile(ordered: Sequence[float], ratio: float) -> float | None:
@@ -54,6 +57,7 @@ def _row(run: PathRun, operator: Operator, nf: Instance | None) -> dict[str, obj
     latencies, run.latencies_us[operator.id] = sorted(run.latencies_us[operator.id]), []
     services, run.services_us[operator.id] = sorted(run.services_us[operator.id]), []
     waits, run.waits_us[operator.id] = run.waits_us[operator.id], []
+    status = nf.status() if nf is not None and not run.spec.is_return else {}
     return {
         "path": run.spec.path,
         "epoch": run.spec.epoch,
@@ -74,4 +78,17 @@ def _row(run: PathRun, operator: Operator, nf: Instance | None) -> dict[str, obj
         "service_us_p50": percentile(services, 0.5),
         "latency_bins": bins_of(latencies if merge is None else waits),
         "queue": nf.host.depth if nf is not None else merge.depth if merge is not None else 0,
+        "nf_counters": _nf_counters(status) or None,
+        "nf_error": str(status.get("program_error") or status.get("start_error") or "")[:500] or None,
+        "views": status.get("views"),
+    }
+
+
+def _nf_counters(status: Mapping[str, Any]) -> dict[str, int]:
+    """Return the counts in an NF's status that have no column of their own."""
+    counts = {name: value for name, value in status.items() if name not in _NO_COUNTERS and value}
+    return {
+        name[:64]: min(value, 2**53)
+        for name, value in islice((status.get("own_counters", {}) | counts).items(), NF_COUNTERS_MAX)
+        if type(value) is int and value >= 0 and not name.endswith("_pid")
     }

@@ -2,18 +2,26 @@
 
 import asyncio
 import json
+import logging
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict
 from typing import Any, Final
 
-from apps.chains.agent.foreign_programs import PROGRAMS, foreign_nfs_check
+from apps.chains.agent.foreign_programs import foreign_nfs_check, is_foreign, start_timeout_s
+from apps.chains.agent.installed_types import TypeScanner
 from apps.chains.agent.plane_process import PlaneRole
-from apps.chains.agent.specs import parse_server_spec
+from apps.chains.agent.programs.live import is_running, merge_live
+from apps.chains.agent.specs import NfSpec, differs_only_in_views, parse_server_spec
+from apps.chains.engine.nfs.registry import MAKERS
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.sources import child_environment
 
+logger = logging.getLogger(__name__)
+SCAN_EVERY_S: Final = 5.0
 PROXIES_WITHIN_S: Final = 10.0
+PACKAGES_WITHIN_S: Final = 20.0
 PROXIES_EVERY_S: Final = 0.05
 # A machine that has just started is busy, so the second trial comes soon. Each pause is four times the one before.
 TRIAL_PAUSE_S, TRIAL_PAUSE_MAX_S = 120.0, 86_400.0
@@ -25,6 +33,10 @@ class Server(PlaneRole):
     def __init__(self, context: RoleContext) -> None:
         super().__init__("server", context.device, context)
         self._trials: asyncio.Task[None] | None = None
+        self._reports: asyncio.Task[None] | None = None
+        # The last spec if it succeeded, and the keys of the packages' NFs in the last one that did.
+        self._running: Mapping[str, Any] | None = None
+        self._accepted: set[str] | None = None
 
     async def apply(self, spec: Mapping[str, Any]) -> None:
         """Hold exactly these epochs and network functions; what stays is not disturbed.
@@ -32,17 +44,28 @@ class Server(PlaneRole):
         Raises:
             InvalidInputError: a field breaks its limit, the interface cannot be used, or a foreign program refuses.
         """
+        if self._reports is None:
+            self._reports = asyncio.create_task(self._keep_reporting(), name="chains NF types")
+        running, self._running = self._running, None
+        if differs_only_in_views(spec, running):
+            await self._send(spec)
+        else:
+            await self._apply_all(spec)
+        self._running = spec
+
+    async def _apply_all(self, spec: Mapping[str, Any]) -> None:
         parsed = parse_server_spec(spec)
         # Asking a foreign program takes time, in which the forwarder must not stand still.
         await asyncio.to_thread(foreign_nfs_check, parsed.nfs)
         await super().apply(spec)
         if self._trials is None and spec.get("has_trials"):
             self._trials = asyncio.create_task(self._keep_trying(), name="chains trials")
-        await self._proxies_wait({nf.instance for nf in parsed.nfs if nf.type in PROGRAMS})
+        await self._wait_until_started(merge_live(parsed.nfs))
 
     async def close(self) -> None:
         """End all processes."""
         await end_task(self._trials)
+        await end_task(self._reports)
         await super().close()
 
     async def _keep_trying(self) -> None:
@@ -56,23 +79,53 @@ class Server(PlaneRole):
             await asyncio.sleep(pause_s)
             pause_s = min(4 * pause_s, TRIAL_PAUSE_MAX_S)
 
-    async def _proxies_wait(self, instances: set[str]) -> None:
-        """Wait until foreign programs run: packets that come earlier would wait for longer than merges do.
+    async def _keep_reporting(self) -> None:
+        """Report the installed NF types whenever they change."""
+        scanner, reported = TypeScanner(), None
+        while True:
+            try:
+                found = await asyncio.to_thread(scanner.scan)
+            except Exception:  # for example, metadata that pip is still writing
+                logger.exception("could not list the installed NF types")
+            else:
+                if found != reported:
+                    self._context.emit("chains.nf_types.state", {"types": [asdict(one) for one in found]})
+                reported = found
+            await asyncio.sleep(SCAN_EVERY_S)
+
+    async def _wait_until_started(self, nfs: Sequence[NfSpec]) -> None:
+        """Wait until programs and packages run: packets that come earlier would wait for longer than merges do.
+
+        Only a package that is being added counts. One that broke later has its alarm, and must not block the
+        deployments of other chains.
 
         Raises:
             InvalidInputError: one does not start here.
         """
+        programs = [nf for nf in nfs if is_foreign(nf.type)]
+        packages = [nf for nf in nfs if nf.type not in MAKERS and nf not in programs]
+        added = [nf for nf in packages if self._accepted is not None and nf.key not in self._accepted]
+        within_s = max(PROXIES_WITHIN_S, start_timeout_s(nfs), PACKAGES_WITHIN_S if added else 0)
         try:
-            async with asyncio.timeout(PROXIES_WITHIN_S):
+            async with asyncio.timeout(within_s):
                 # The forwarder's states arrive in another task, once a second.
-                while missing := [name for name in sorted(instances) if not self._is_ready(name)]:  # noqa: ASYNC110
+                while missing := self._not_started(programs, added):  # noqa: ASYNC110
                     await asyncio.sleep(PROXIES_EVERY_S)
         except TimeoutError as error:
-            limit = f"{missing[0]} did not start within {PROXIES_WITHIN_S:.0f} s; see the agent's log"
+            cause = self._status(missing[0]).get("program_error") or "see the agent's log"
+            limit = f"{missing[0].instance} did not start within {within_s:.0f} s; {cause}"
             raise InvalidInputError("nfs", limit) from error
+        self._accepted = {nf.key for nf in packages}
 
-    def _is_ready(self, instance: str) -> bool:
-        return "drops_known_by" in self.state.get("nfs", {}).get(instance, {})
+    def _not_started(self, programs: Sequence[NfSpec], packages: Sequence[NfSpec]) -> list[NfSpec]:
+        for nf in packages:
+            if error := self._status(nf).get("start_error"):
+                raise InvalidInputError("nfs", f"{nf.instance} did not start: {error}")
+        waiting = [nf for nf in packages if not self._status(nf).get("is_started")]
+        return waiting + [nf for nf in programs if not is_running(nf, self._status(nf))]
+
+    def _status(self, nf: NfSpec) -> dict[str, Any]:
+        return dict(self.state.get("nfs", {}).get(nf.instance, {}))
 
 
 async def _trial_run() -> bytes:

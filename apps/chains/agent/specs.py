@@ -180,6 +180,11 @@ def parse_server_spec(spec: Mapping[str, Any]) -> PlaneSpec:
     )
 
 
+def differs_only_in_views(spec: Mapping[str, Any], before: Mapping[str, Any] | None) -> bool:
+    """Whether a server's spec brings new results for the views of its NFs, and nothing else."""
+    return before is not None and spec != before and {**spec, "views": None} == {**before, "views": None}
+
+
 def parse_classifier_spec(spec: Mapping[str, Any]) -> PlaneSpec:
     """Return the spec of ``chains.classifier``.
 

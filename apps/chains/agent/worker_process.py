@@ -37,3 +37,10 @@ def fork_worker(run: Callable[[socket.socket], None]) -> tuple[int, socket.socke
         logger.exception("a network function's process failed")
     finally:
         os._exit(0)
+
+
+def exit_reason(code: int) -> str:
+    """Return how a process ended; a negative code is a signal."""
+    return (
+        f"exited with status {code}" if code >= 0 else f"ended on signal {-code} ({signal.strsignal(-code)})"
+    )

@@ -19,7 +19,7 @@ from apps.chains.engine.nfs.load_balancer import LoadBalancer, backend_score
 from apps.chains.engine.nfs.monitor import Monitor
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.engine.nfs.network_function import FlowFunction
-from apps.chains.engine.nfs.registry import make_nf
+from apps.chains.engine.nfs.registry import maker_of
 from apps.chains.engine.packets.protocols import ICMP, TCP, UDP
 from apps.chains.engine.plane.shim import BYTES_AT, PACKETS_AT
 from nfvportal.plane.flow_table import (
@@ -272,7 +272,7 @@ class HostedFunction:
     def __init__(
         self, type: str, params: Mapping[str, object], journal: int, writes: frozenset[Field] | None = None
     ) -> None:
-        self.nf = make_nf(type, params)
+        self.nf = maker_of(type)(params)
         self.writes, self.told = writes, set[Field]()
         self._count = 0
         self._memory = SharedMemory(INSTANCE_BYTES)

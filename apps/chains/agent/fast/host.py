@@ -15,7 +15,7 @@ import struct
 import time
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 
 from apps.chains.agent.alert_reports import AlertReports
 from apps.chains.agent.fast.arrivals import depart
@@ -67,7 +67,7 @@ _RING_EVERY: Final = 32
 
 
 def say(end: socket.socket, kind: bytes, told: str, address: int = 0) -> None:
-    """Send a message to the forwarder: A an alert, C counters to add, F figures, U an undeclared write."""
+    """Message the forwarder: A an alert, B a block, C counters to add, F figures, U an undeclared write."""
     end.send(kind + _WORD.pack(address) + told.encode())
 
 
@@ -94,6 +94,10 @@ class Instance:
     def program(self) -> int:
         """Address of the program that leads a packet through this function alone."""
         return self._program.address
+
+    def status(self) -> dict[str, Any]:
+        """Return its counters and what its process reports."""
+        return {**self.counters, **self.figures, **self.host.status()}
 
     def send_alert(self, end: socket.socket, alert: Alert, is_blocked: bool = False) -> None:
         """Pass an alert from the function's process to the forwarder, unless the rate limit suppresses it."""
@@ -129,11 +133,14 @@ class FunctionHost:
     Attributes:
         pid: 0 while there is none; ``end``: our end of its socket.
         restart_at_s: when the next one starts, if that has to wait because they die quickly.
+        exit_code: of the last process; negative for a signal.
     """
+
+    still_s = STILL_S
 
     def __init__(self, name: str, desk: Desk, emit: Emit, *, is_alone: bool = False) -> None:
         self.name, self.is_alone = name, is_alone
-        self.pid = 0
+        self.pid = self.exit_code = 0
         self.end: socket.socket
         self.restart_at_s: float | None = None
         self._starts_s: deque[float] = deque(maxlen=RESTARTS_MAX)
@@ -181,7 +188,7 @@ class FunctionHost:
             self.end.close()
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, signal.SIGKILL)
-            os.waitpid(self.pid, 0)
+            self.exit_code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
             self.pid = 0
         undo(self.address + JOURNAL, self.word(DONE))
 
@@ -228,6 +235,8 @@ class FunctionHost:
             return
         if kind == b"A":
             instance.alerts.report(told)
+        elif kind == b"B":
+            instance.alerts.report_block(told)
         elif kind == b"C":
             instance.counters.update(json.loads(told))
         elif kind == b"F":
@@ -264,6 +273,14 @@ class FunctionHost:
         else:
             self.open()
 
+    def hung(self) -> None:
+        """Replace a process that has made no progress for ``still_s``."""
+        self.died("it was unresponsive")
+
+    def status(self) -> dict[str, object]:
+        """Return what this kind of host adds to the status of its NFs."""
+        return {}
+
     @property
     def is_ready(self) -> bool:
         """Whether its process has begun to work."""
@@ -276,8 +293,8 @@ class FunctionHost:
         done = self.word(DONE)
         if done != self._seen_done or done == self.word(TAIL) or not self.is_ready:
             self._seen_done, self._moved_s = done, now_s
-        elif now_s - self._moved_s > STILL_S:
-            self.died("it was unresponsive")
+        elif now_s - self._moved_s > self.still_s:
+            self.hung()
         if self.restart_at_s is not None and now_s >= self.restart_at_s:
             self.open()
 
@@ -295,13 +312,17 @@ class FunctionHost:
             one.address: one.function for one in self._held if isinstance(one, Instance) and one.function
         }
         for function in functions.values():
-            function.come_back()
-            if isinstance(function.nf, BaseFunction) and (figures := function.nf.prepare()):
-                say(end, b"F", json.dumps(figures), function.instance)
-            if function.nf.wait_us:
-                self.memory.write(RING_MASK, bytes(8))
+            self._prepare(function, end)
         while slot := serve(self.address, end.fileno()):
             self._ask_twins(functions, slot - self.address, end)
+
+    def _prepare(self, function: HostedFunction, end: socket.socket) -> None:
+        """Make a function ready for packets, in each new process."""
+        function.come_back()
+        if isinstance(function.nf, BaseFunction) and (figures := function.nf.prepare()):
+            say(end, b"F", json.dumps(figures), function.instance)
+        if function.nf.wait_us:
+            self.memory.write(RING_MASK, bytes(8))
 
     def _ask_twins(self, functions: Mapping[int, HostedFunction], at: int, end: socket.socket) -> None:
         """Do what is left of a packet's program by the functions' twins."""

@@ -8,7 +8,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from apps.chains.agent.fast.arrivals import LANE, MERGE, MIRROR, FrameTable, arrive, carry, expire, settle
 from apps.chains.agent.fast.exits import (
@@ -27,10 +27,15 @@ from apps.chains.agent.fast.host import FunctionHost, Instance
 from apps.chains.agent.fast.lanes import Block, Lane
 from apps.chains.agent.fast.merges import CONFLICT, Merge
 from apps.chains.agent.fast.slots import JOURNAL, PROGRAM_MAX
+from apps.chains.agent.foreign_programs import is_foreign
 from apps.chains.agent.foreign_worker import ForeignHost
+from apps.chains.agent.packages.host import PackageHost
+from apps.chains.agent.programs.live import merge_live
 from apps.chains.agent.runs import Device, Emit, PathRun, trace_hop
 from apps.chains.agent.specs import NFS_MAX, NfSpec
-from apps.chains.engine.nfs.foreign import FOREIGN
+from apps.chains.agent.streams.program_host import ProgramStreamHost
+from apps.chains.agent.streams.python_host import PackageStreamHost, StreamHost
+from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.plane.merging import Conflict
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind
 from nfvportal.plane.frame_ring import frame_copy, give_back, left_off, receive
@@ -88,12 +93,14 @@ class ServerPlane:
         self._device, self._fabric, self._emit, self._waiter = device, fabric, emit, waiter
         self._records: dict[tuple[int, int, int], Record] = {}
         self._places: dict[tuple[int, int, int, int], Instance] = {}
+        self._views: Mapping[str, Any] = {}
         self.desk.put(TABLE, self._table.address)
 
     def apply(self, nfs: Sequence[NfSpec]) -> None:
         """Run these functions and no others, and lead frames through them by the device's tables."""
         self.desk.put(OWN_MAC, int.from_bytes(self._device.own_mac, "little"))
         self.desk.put(DESCRIPTOR, self._fabric().out)
+        nfs = merge_live(nfs)
         known, self.instances = self.instances, {}
         for nf in nfs:
             instance = self.instances[nf.key] = known.get(nf.key) or self._start(nf)
@@ -116,22 +123,41 @@ class ServerPlane:
             {key: record.address + _KINDS[type(record)] for key, record in self._records.items()}
         )
 
+    def use_views(self, views: Mapping[str, Any]) -> None:
+        """Give NFs the results of their views, by instance; also those that start later."""
+        self._views = views
+        for instance in self.instances.values():
+            self._show_views(instance.host, instance.spec)
+
+    def _show_views(self, host: FunctionHost, nf: NfSpec) -> None:
+        if isinstance(host, PackageHost):
+            host.board.write(self._views.get(nf.instance, {}))
+
     def use_readers(self, readers: Mapping[bytes, int]) -> None:
         """Note the longest frame that each neighbour announced."""
         self.desk.burst.bundle_for(readers)
 
     def _start(self, nf: NfSpec) -> Instance:
         """Return a new network function: in the process of its path, or in one of its own."""
-        if nf.type in FOREIGN:
-            self.hosts[nf.key] = foreign = ForeignHost(nf, self.desk, self._emit)
+        if is_foreign(nf.type):
+            kind = ProgramStreamHost if nf.reassembly else ForeignHost
+            self.hosts[nf.key] = foreign = kind(nf, self.desk, self._emit)
             return Instance(foreign, nf, None)
-        is_shared = nf.type in COMPILED and (nf.writes is None or COMPILED[nf.type] <= nf.writes)
+        is_compiled = nf.type in COMPILED and (nf.writes is None or COMPILED[nf.type] <= nf.writes)
+        is_shared = is_compiled and not nf.reassembly
         name = f"path {nf.path} {nf.route}" if is_shared else nf.key
-        host = self.hosts.get(name)
-        if host is None:
-            host = self.hosts[name] = FunctionHost(name, self.desk, self._emit, is_alone=not is_shared)
+        host = self.hosts[name] = self.hosts.get(name) or self._python_host(name, nf, is_shared)
+        self._show_views(host, nf)
         writes = None if is_shared else nf.writes
         return Instance(host, nf, HostedFunction(nf.type, nf.params, host.address + JOURNAL, writes))
+
+    def _python_host(self, name: str, nf: NfSpec, is_shared: bool) -> FunctionHost:
+        is_built_in = nf.type in MAKERS
+        if nf.reassembly:
+            return (StreamHost if is_built_in else PackageStreamHost)(nf, self.desk, self._emit)
+        return (FunctionHost if is_built_in else PackageHost)(
+            name, self.desk, self._emit, is_alone=not is_shared
+        )
 
     def _instance(self, run: PathRun, operator: Operator) -> Instance | None:
         if operator.kind is not OperatorKind.NF or operator.server != self._device.name:

@@ -1,0 +1,1 @@
+"""Runs network functions from Python packages. Their code is imported only in processes of their own."""
