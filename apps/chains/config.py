@@ -25,6 +25,7 @@ from apps.chains.services.nf_types import (
     nf_type_edited,
     nf_type_parse,
     nf_type_update,
+    servers_declaring,
 )
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.accounts.sealing import SECRET
@@ -68,8 +69,8 @@ class NfTypes(Section):
         return nf_type_update(slug=row.slug, fields=fields, actor=self.actor)
 
     def is_prunable(self, row: NfType) -> bool:
-        """Built-in types are never deleted."""
-        return not row.is_builtin
+        """Built-in types, and those installed on servers, are never deleted."""
+        return not row.is_builtin and not servers_declaring(row)
 
     def delete(self, row: NfType) -> None:
         """Delete a type that no chain uses."""

@@ -50,6 +50,8 @@ class NfTypeData(TypedDict):
     service: dict[str, Any]
     provenance: str
     implementation: str
+    parameters: dict[str, Any] | None
+    queries: list[str]
     is_builtin: bool
     can_run: bool
     warning: str

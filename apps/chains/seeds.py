@@ -7,7 +7,8 @@ from typing import Any
 from django.db.models import QuerySet
 from django.utils import timezone
 
-from apps.chains.engine.catalogue import CATALOGUE
+from apps.chains.engine.nfs.declaration import declaration_of
+from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.formats.definition import definition_parse
 from apps.chains.formats.plan_json import profile_to_json, service_to_json
 from apps.chains.models import Chain, NfType
@@ -157,6 +158,9 @@ def catalogue_seed() -> None:
         row, is_new = NfType.objects.get_or_create(slug=slug, defaults={**fields, "is_builtin": True})
         if not is_new and row.is_builtin and row.version == 1:
             NfType.objects.filter(pk=row.pk).update(**fields)
+    for slug, shipped in shipped_types().items():
+        if shipped.parameters:
+            NfType.objects.filter(implementation=slug).update(declaration=declaration_of(shipped))
 
 
 def builtin_types() -> dict[str, dict[str, Any]]:
@@ -170,5 +174,5 @@ def builtin_types() -> dict[str, dict[str, Any]]:
             "provenance": built_in.provenance,
             "implementation": built_in.implementation,
         }
-        for slug, built_in in CATALOGUE.items()
+        for slug, built_in in shipped_types().items()
     }

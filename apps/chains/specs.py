@@ -15,7 +15,9 @@ from django.template.defaultfilters import pluralize
 
 from apps.chains.engine.analysis.pairs import decrements_ttl
 from apps.chains.engine.chain import Chain as EngineChain
+from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
+from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.plane.addresses import addresses_to_json
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
@@ -26,7 +28,7 @@ from apps.chains.engine.planning.routes import split_by
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.streams.profile import reassembly_to_json
 from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
-from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan
+from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.selectors import links_of
@@ -226,8 +228,20 @@ def server_spec(device: Device) -> dict[str, Any]:
         **_fabric_spec(device, SERVER_ROLE),
         "paths": [_path_spec(row, fabric, device) for row in rows],
         "nfs": [processes[key] for key in sorted(processes)],
+        **_views_spec(device, {nf["instance"] for nf in processes.values() if nf.get("is_plugin")}),
         "has_trials": not is_demo() or device.name == DEMO_TRIAL_SERVER,
     }
+
+
+def _views_spec(device: Device, instances: set[str]) -> dict[str, Any]:
+    """Return the results of these instances' views, see ``services/nf_views.py``."""
+    stored = (
+        ServerReport.objects.filter(device=device).values_list("views", flat=True).first()
+        if instances
+        else None
+    )
+    views = {instance: rows for instance, rows in (stored or {}).items() if instance in instances}
+    return {"views": views} if views else {}
 
 
 def server_words(device: Device, spec: Spec | None) -> Words:
@@ -299,11 +313,7 @@ def _installed(rows: Any) -> list[Installed]:
 def _directions(row: Deployment, types: Mapping[str, str]) -> Iterator[Installed]:
     """Yield a deployment's way there, and its way back if it has one."""
     chain, path = planned_chain(row.plan), row.chain.path or 0
-    nfs = tuple(
-        {"type": types.get(nf.type, ""), "params": dict(nf.params), "writes": writes_checked(nf.profile)}
-        | reassembly_to_json(nf)
-        for nf in chain.nfs
-    )
+    nfs = tuple(_nf_settings(nf, types.get(nf.type, "")) | reassembly_to_json(nf) for nf in chain.nfs)
     names = tuple(nf.name for nf in chain.nfs)
     there = Installed(row.chain, row, path, planned_table(row.plan), names, nfs, _split(row.plan, chain))
     yield there
@@ -311,6 +321,17 @@ def _directions(row: Deployment, types: Mapping[str, str]) -> Iterator[Installed
         running = [Running(types.get(nf.type, ""), nf.params, nf.profile) for nf in chain.nfs]
         replies = tuple(replies_to(rule_of(row.chain, row.plan).match, running))
         yield replace(there, path=return_number(path), table=table, replies=replies)
+
+
+def _nf_settings(nf: NfInstance, implementation: str) -> dict[str, Any]:
+    settings: dict[str, Any] = {
+        "type": implementation,
+        "params": dict(nf.params),
+        "writes": writes_checked(nf.profile),
+    }
+    if implementation and implementation not in shipped_types():
+        settings |= {"is_plugin": True, "may_drop": nf.profile.drops}
+    return settings
 
 
 def _split(plan: Plan, chain: EngineChain) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from apps.chains.services import (
     detections,
     drift,
     losses,
+    nf_reports,
     telemetry,
 )
 from nfvportal.events.models import Event
@@ -44,6 +45,19 @@ def raise_alert_alarm(self: "Task[Any, None]", event_id: int) -> None:
 def spread_block(event_id: int) -> None:
     """An NF blocked a connection on its device."""
     detections.block_spread(Event.objects.get(pk=event_id))
+
+
+@shared_task(name="chains.record_installed_types")
+def record_installed_types(event_id: int) -> None:
+    """A server reported its NF types."""
+    for event in Event.objects.filter(pk=event_id):
+        nf_reports.installed_types_record(event=event)
+
+
+@shared_task(name="chains.record_nf_fault")
+def record_nf_fault(event_id: int) -> None:
+    """A package's NF crashed, hung or broke its action profile."""
+    nf_reports.nf_fault_record(event=Event.objects.get(pk=event_id))
 
 
 @shared_task(name="chains.reconcile")

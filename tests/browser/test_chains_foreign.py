@@ -46,7 +46,7 @@ def test_a_rule_set_is_text_with_errors_beside_it(board: Page, watched: WatchedP
 def test_the_field_follows_the_type(board: Page) -> None:
     board.locator('.palette-item[data-type="ngrep"]').get_by_role("button").click()
     cards(board).first.locator(".nf-main").click()
-    expect(board.get_by_label("Parameters (JSON)")).to_be_visible()
+    expect(board.locator('[data-field="nfs[0].params.pattern"] input')).to_be_visible()
     expect(board.get_by_label("Rule set (nft)")).to_be_hidden()
     board.get_by_label("Type", exact=True).select_option("nftables")
     expect(board.get_by_label("Rule set (nft)")).to_be_visible()

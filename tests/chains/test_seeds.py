@@ -3,6 +3,7 @@
 import pytest
 
 from apps.chains.engine.catalogue import CATALOGUE
+from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.models import Chain, ChainRevision, NfType, Plan
 from apps.chains.seeds import CHAINS, catalogue_seed, seed_demo
 from apps.chains.services.deployments import plan_check
@@ -16,7 +17,7 @@ pytestmark = pytest.mark.django_db
 def test_seeding_twice_changes_nothing() -> None:
     for _ in range(2):
         seed_demo()
-    assert set(NfType.objects.values_list("slug", flat=True)) == set(CATALOGUE)
+    assert set(NfType.objects.values_list("slug", flat=True)) == set(shipped_types())
     assert Chain.objects.count() == ChainRevision.objects.count() == len(CHAINS)
     assert not Plan.objects.exists()
 

@@ -1,11 +1,14 @@
 """``nf-types.md``: the catalogue of network functions, and the parameters of those that run."""
 
+import json
 from collections.abc import Iterator
 from typing import Final
 
-from apps.chains.engine.catalogue import CATALOGUE, HAZARDS, NfType
-from apps.chains.engine.nfs.foreign import FOREIGN
-from apps.chains.engine.nfs.parameters import PARAMETERS
+from apps.chains.engine.catalogue import HAZARDS, NfType
+from apps.chains.engine.nfs.parameters import PARAMETERS, REQUIRED, Parameter
+from apps.chains.engine.nfs.registry import MAKERS
+from apps.chains.engine.nfs.shipped import shipped_types
+from nfvportal.sdk.nf_parameters import Schema
 from tools.reference.markdown import codes, table
 
 INTRO: Final = """\
@@ -19,9 +22,10 @@ each item in the list `rules`."""
 
 def page() -> Iterator[str]:
     """Yield the page's blocks."""
-    running = [entry for entry in CATALOGUE.values() if entry.implementation]
-    models = [entry for entry in CATALOGUE.values() if not entry.implementation]
-    yield from ("# NF types", INTRO.format(total=len(CATALOGUE), running=len(running), models=len(models)))
+    types = shipped_types()
+    running = [entry for entry in types.values() if entry.implementation]
+    models = [entry for entry in types.values() if not entry.implementation]
+    yield from ("# NF types", INTRO.format(total=len(types), running=len(running), models=len(models)))
     yield "## Types that run"
     yield table(
         ("Type", "Name", "Implementation", "Function"),
@@ -39,12 +43,34 @@ def page() -> Iterator[str]:
             yield f"**This type is {hazard.label}:** {hazard.reason}."
         yield table(
             ("Parameter", "Values", "Default", "Meaning"),
-            [(f"`{name}`", *texts) for name, *texts in PARAMETERS[entry.implementation]],
+            [(f"`{name}`", *texts) for name, *texts in _parameters(entry)],
         )
 
 
 def _origin(entry: NfType) -> str:
-    return "third-party" if entry.implementation in FOREIGN else "built-in"
+    return "built-in" if entry.implementation in MAKERS else "third-party"
+
+
+def _parameters(entry: NfType) -> Iterator[Parameter]:
+    if entry.implementation in PARAMETERS:
+        yield from PARAMETERS[entry.implementation]
+        return
+    for name, schema in entry.parameters.get("properties", {}).items():
+        default = REQUIRED if name in entry.parameters.get("required", ()) else "none"
+        default = f"`{json.dumps(schema['default'])}`" if "default" in schema else default
+        yield Parameter(name, _values(schema), default, schema.get("description") or schema["title"])
+
+
+def _values(schema: Schema) -> str:
+    if "enum" in schema:
+        return codes(schema["enum"])
+    if "items" in schema:
+        return f"list; each: {_values(schema['items'])}"
+    if "maxLength" in schema:
+        return f"up to {schema['maxLength']} characters"
+    if "minimum" in schema and "maximum" in schema:
+        return f"{schema['minimum']} to {schema['maximum']}"
+    return str(schema.get("format", schema["type"]))
 
 
 def _profile(entry: NfType) -> str:

@@ -60,6 +60,12 @@ class NfTypeSerializer(serializers.Serializer[NfType]):
     service = ServiceSerializer(required=False)
     provenance = serializers.CharField(required=False)
     implementation = serializers.CharField(required=False)
+    parameters = serializers.DictField(
+        read_only=True, allow_null=True, help_text="JSON Schema of `params`, if the implementation has one."
+    )
+    queries = serializers.ListField(
+        child=serializers.CharField(), read_only=True, help_text="Queries whose results its servers receive."
+    )
     is_builtin = serializers.BooleanField(read_only=True)
     can_run = serializers.BooleanField(read_only=True)
     warning = serializers.CharField(read_only=True, help_text="Why not to rely on this type; usually empty.")

@@ -3,7 +3,7 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from apps.chains.api import attachment_views, deprecated, placement_views, plan_views, views
+from apps.chains.api import attachment_views, deprecated, installed_views, placement_views, plan_views, views
 
 router = SimpleRouter()
 router.register("nf-types", views.NfTypeViewSet, basename="nf-type")
@@ -15,6 +15,7 @@ router.register("deployments", plan_views.DeploymentViewSet, basename="chain-dep
 router.register("alarms", deprecated.AlarmViewSet, basename="chain-alarm")
 urlpatterns = [
     *router.urls,
+    path("installed-types/", installed_views.InstalledTypesView.as_view(), name="chains-installed-types"),
     path("steering/", plan_views.SteeringView.as_view(), name="chains-steering"),
     path("charts/<slug:slug>/", plan_views.ChartView.as_view(), name="chains-chart"),
 ]

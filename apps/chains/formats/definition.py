@@ -17,6 +17,7 @@ from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.engine.profiles import ActionProfile
+from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.engine.streams.profile import with_reassembly
 from apps.chains.formats.user_values import (
     bit_rate_of,
@@ -28,6 +29,7 @@ from apps.chains.formats.user_values import (
 from nfvportal.inputs.values import parse_choice
 from nfvportal.lib.checks import fields_of, list_of, number_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.sdk.nf_parameters import Schema, checked_params
 
 # Enough for an IDS with 1,000 signatures.
 PARAMS_MAX_BYTES: Final = 131_072
@@ -332,8 +334,13 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
     )
 
 
-def settings_check(field: str, implementation: str, params: Mapping[str, Any]) -> None:
+def settings_check(
+    field: str, implementation: str, params: Mapping[str, Any], schema: Schema | None = None
+) -> None:
     """Refuse settings that an implementation refuses; foreign programs themselves are asked on the server they run on.
+
+    Args:
+        schema: of an implementation that does not ship with the product.
 
     Raises:
         InvalidInputError: naming the field below ``field`` and the limit.
@@ -341,7 +348,11 @@ def settings_check(field: str, implementation: str, params: Mapping[str, Any]) -
     try:
         if implementation in MAKERS:
             make_nf(implementation, params)
+        elif implementation in shipped_manifests():
+            shipped_manifests()[implementation].checked(params)
         elif implementation in FOREIGN:
             foreign_check(implementation, params)
+        elif schema is not None:
+            checked_params(schema, params)
     except InvalidInputError as error:
         raise InvalidInputError(f"{field}.{error.field}", error.limit) from error

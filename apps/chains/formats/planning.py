@@ -11,11 +11,11 @@ from ipaddress import IPv4Address
 from typing import Any, Final
 
 from apps.chains.engine.analysis.pairs import analyse
-from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, CostConstants, Server
 from apps.chains.engine.hybrid import Infeasible, Node, Plan
 from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
+from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.planning.routes import plan_routes
 from apps.chains.engine.proof.differential import Difference, TimedFrame, run_sequential, verify_plan
@@ -85,7 +85,9 @@ class VerifyReport:
 
 def known_types(own: Mapping[str, KnownType]) -> dict[str, KnownType]:
     """Return the types that come with the product, with those of a file in front."""
-    types = {slug: KnownType(row.profile, row.service, row.implementation) for slug, row in CATALOGUE.items()}
+    types = {
+        slug: KnownType(row.profile, row.service, row.implementation) for slug, row in shipped_types().items()
+    }
     return {**types, **own}
 
 

@@ -70,6 +70,8 @@ def nf_type_data(row: NfType) -> NfTypeData:
         "service": row.service,
         "provenance": row.provenance,
         "implementation": row.implementation,
+        "parameters": row.declared.get("parameters"),
+        "queries": row.declared.get("queries", []),
         "is_builtin": row.is_builtin,
         "can_run": bool(row.implementation),
         "warning": HAZARDS[row.implementation].label if row.implementation in HAZARDS else "",

@@ -10,6 +10,7 @@ from apps.chains.engine.profiles import UNDECLARED
 from apps.chains.formats.definition import service_parse, type_slug
 from apps.chains.formats.plan_json import profile_parse, profile_to_json
 from apps.chains.models import Chain, NfType
+from apps.chains.selectors.nf_reports import installed_types
 from apps.chains.services.chains import Actor, name_of
 from nfvportal.audit.services import audit_record
 from nfvportal.lib.checks import fields_of, text_of
@@ -53,7 +54,11 @@ def nf_type_create(*, fields: Mapping[str, Any], actor: Actor) -> NfType:
     with transaction.atomic():
         try:
             with transaction.atomic():
-                row = NfType.objects.create(**fields, updated_by=name_of(actor))
+                row = NfType.objects.create(
+                    **fields,
+                    declaration=_declaration(fields.get("implementation", "")),
+                    updated_by=name_of(actor),
+                )
         except IntegrityError as error:
             raise InvalidInputError(
                 "slug", f"must be unique; type {fields['slug']} already exists"
@@ -88,9 +93,10 @@ def nf_type_update(
             setattr(row, name, value)
         if nf_type_edited(row) == before:
             return row
+        row.declaration = _declaration(row.implementation)
         row.version += 1
         row.updated_by = name_of(actor)
-        row.save(update_fields=[*fields, "version", "updated_by", "updated_at"])
+        row.save(update_fields=[*fields, "declaration", "version", "updated_by", "updated_at"])
         audit_record(
             actor=actor,
             action="chains.nf_type_update",
@@ -106,7 +112,7 @@ def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> No
 
     Raises:
         Http404: there is no such type.
-        InvalidInputError: it is built in, or a chain uses it.
+        InvalidInputError: it is built in or installed on a server, or a chain uses it.
     """
     with transaction.atomic():
         row = _locked(slug)
@@ -114,6 +120,10 @@ def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> No
             check(row)
         if row.is_builtin:
             raise InvalidInputError("", f"{slug} is built in; it can be edited but not deleted")
+        if servers := servers_declaring(row):
+            raise InvalidInputError(
+                "", f"{slug} is installed on {', '.join(servers[:5])}; uninstall it first"
+            )
         users = Chain.objects.filter(definition__nfs__contains=[{"type": slug}]).values_list(
             "name", flat=True
         )
@@ -122,6 +132,20 @@ def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> No
         before = nf_type_edited(row)
         row.delete()
         audit_record(actor=actor, action="chains.nf_type_delete", subject=slug, before=before, after=None)
+
+
+def servers_declaring(row: NfType) -> list[str]:
+    """Return the servers whose packages or manifests put this type into the catalogue."""
+    servers = installed_types() if row.declaration and row.implementation == row.slug else []
+    return [server["name"] for server in servers if any(one["name"] == row.slug for one in server["types"])]
+
+
+def _declaration(implementation: str) -> str:
+    """Return the declaration that all types with an implementation share."""
+    return (
+        NfType.objects.filter(implementation=implementation).values_list("declaration", flat=True).first()
+        or ""
+    )
 
 
 def _implementation(value: object) -> str:

@@ -18,6 +18,7 @@ from apps.chains.formats.definition import slug
 from apps.chains.formats.placement_json import before_from_json, placement_to_json
 from apps.chains.mapping import definition_of, engine_chain
 from apps.chains.models import Chain, ChainPlacement, Deployment, NfType
+from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_servers
 from apps.chains.services.announcements import announce_placement
 from apps.chains.services.calibration import constants_now, services_now, tried_now
 from apps.chains.services.chains import Actor, name_of
@@ -176,7 +177,7 @@ def _servers(names: Iterable[str]) -> tuple[Server, ...]:
 
 def _engine_chains(rows: Sequence[Chain]) -> list[EngineChain]:
     """Return chains as the engine takes them; deployed ones with measured service times. Queries per deployed chain."""
-    types, tried = list(NfType.objects.all()), tried_now()
+    types, tried, lacking = list(NfType.objects.all()), tried_now(), servers_lacking()
     active = set(Deployment.objects.filter(is_active=True).values_list("chain_id", flat=True))
     found = []
     for row in rows:
@@ -184,7 +185,7 @@ def _engine_chains(rows: Sequence[Chain]) -> list[EngineChain]:
         chain = tried.chain(engine_chain(definition, types))
         if row.pk in active:
             chain = services_now(chain, [nf["name"] for nf in definition["nfs"] if "service" in nf])
-        found.append(chain)
+        found.append(with_excluded_servers(chain, lacking))
     return found
 
 

@@ -30,6 +30,7 @@ from apps.chains.mapping import definition_of, engine_chain, planned_chain, plan
 from apps.chains.models import Chain, Deployment, Plan
 from apps.chains.selectors import implementations_by_type
 from apps.chains.selectors.attachments import classifier_for, servers_reached
+from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_servers
 from apps.chains.services.analysis import types_of
 from apps.chains.services.announcements import announce_plan
 from apps.chains.services.calibration import constants_now, known_now, services_now, tried_now
@@ -217,6 +218,7 @@ def _answer(
             "pairs": pairs_to_json(chain, matrix),
         }
         return content, False
+    chain = with_excluded_servers(chain, servers_lacking())
     answer = plan_routes(
         chain, servers, constants_now(chain.name), usage=usage_of_others(chain.name), known=known_now(chain)
     )

@@ -20,6 +20,7 @@ from apps.chains.services.alarms import silence_check, slo_check
 from apps.chains.services.announcements import LIST_TOPIC, topic_of
 from apps.chains.services.calibration import RECENT_KEPT
 from apps.chains.services.losses import loss_check
+from apps.chains.services.nf_views import views_refresh
 from apps.chains.services.telemetry_rows import (
     CLASSIFIER,
     CLASSIFIER_COUNTS,
@@ -70,7 +71,18 @@ def server_samples_ingest(*, device_id: int, columns: Columns) -> int:
             silence_check(chain, device_id, hops, known)
             for topic in followed([topic_of(chain.name)]):
                 publish_latest(topic, "hops", {"rows": hop_list(chain, epoch)})
+    if wanted := _wanted_views(there):
+        views_refresh(device_id=device_id, wanted=wanted)
     return stored
+
+
+def _wanted_views(rows: Rows) -> dict[str, list[str]]:
+    """Return the views of each NF instance. During a deployment, its old and its new process both have some."""
+    wanted: dict[str, list[str]] = {}
+    for row in rows:
+        if row["views"] and row["nf"]:
+            wanted[row["nf"]] = sorted({*wanted.get(row["nf"], ()), *row["views"]})
+    return wanted
 
 
 def _hop(
@@ -92,6 +104,7 @@ def _hop(
             "latency_us_p50": row["latency_us_p50"],
             "latency_us_p99": row["latency_us_p99"],
             "latency_bins": row["latency_bins"] or [],
+            **{name: row[name] for name in ("nf_counters", "nf_error") if row[name]},
         },
         recent=[*(known.recent if known else []), *medians][-RECENT_KEPT:],
     )

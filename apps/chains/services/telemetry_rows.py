@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from prometheus_client import Counter
 
+from nfvportal.sdk.nf import VIEW_KEY_MAX
 from nfvportal.southbound.sample_rows import Batch, Columns, count, number, text, valid_rows
 
 PATH_MAX: Final = 2**24 - 1
@@ -23,6 +24,22 @@ def _bins(value: object) -> bool:
     return isinstance(value, list) and len(value) == BINS and all(map(_count, value))
 
 
+def _nf_counters(value: object) -> bool:
+    return (
+        isinstance(value, dict)
+        and len(value) <= 64
+        and all(len(name) <= 64 and _count(value[name]) for name in value)
+    )
+
+
+def _views(value: object) -> bool:
+    return (
+        isinstance(value, list)
+        and len(value) <= 256
+        and all(isinstance(key, str) and len(key) <= VIEW_KEY_MAX for key in value)
+    )
+
+
 _count, _latency = count(0, COUNT_MAX), number(0, LATENCY_MAX_US)
 _text = text(_NAME)
 _KEY: Final = {"at_s": number(0, math.inf), "path": count(1, PATH_MAX), "epoch": count(0, 2**31 - 1)}
@@ -32,6 +49,9 @@ SERVER_REQUIRED: Final = {**_KEY, "operator": count(1, 255), "kind": _text}
 SERVER_COUNTS: Final = ("in", "out", "drop", "copy", "merge", "timeout", "lost", "late", "conflict", "queue")
 SERVER_OPTIONAL: Final = {
     "nf": _text,
+    "nf_counters": _nf_counters,
+    "nf_error": text(re.compile(r".{0,500}", re.DOTALL)),
+    "views": _views,
     **dict.fromkeys(SERVER_COUNTS, _count),
     "service_us_p50": _latency,
     "latency_us_p50": _latency,

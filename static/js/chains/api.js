@@ -21,6 +21,7 @@ async function everything(path) {
 }
 
 export const nfTypes = () => everything(`${BASE}/nf-types/?page_size=200`);
+export const installedTypes = async () => (await call("GET", `${BASE}/installed-types/`)).servers;
 export const nfTypeCreate = (body) => call("POST", `${BASE}/nf-types/`, body);
 export const nfTypeChange = (slug, version, body) => call("PATCH", `${BASE}/nf-types/${part(slug)}/`, body, ifMatch(version));
 export const nfTypeDelete = (slug, version) => call("DELETE", `${BASE}/nf-types/${part(slug)}/`, undefined, ifMatch(version));

@@ -4,7 +4,8 @@ import { find, findAll, make, setText, stateChip } from "../dom.js";
 import { Filter } from "../filter.js";
 import { openLive } from "../live_status.js";
 import { ProblemError, failureWords } from "../rest.js";
-import { nfTypeChange, nfTypeCreate, nfTypeDelete, nfTypes } from "./api.js";
+import { installedTypes, nfTypeChange, nfTypeCreate, nfTypeDelete, nfTypes } from "./api.js";
+import { showLoadErrors, sourcesOf, statusOf } from "./installed_types.js";
 import { numberOf } from "./model.js";
 import { FIELDS, FLAGS, MEASURED, STATES, duration, fieldWords } from "./words.js";
 
@@ -12,6 +13,7 @@ const canOperate = find("#catalogue").dataset.canOperate === "true";
 const filter = new Filter(show);
 const SORTERS = { type: (type) => type.title, service: (type) => type.service.mean_us };
 let types = [];
+let servers = [];
 let edited = null;
 
 function fail(what, error, holder = find("#failure")) {
@@ -38,11 +40,12 @@ function actions(type) {
 
 function rowOf(type) {
   const { profile, service } = type;
+  const sources = sourcesOf(type, servers);
   const small = (...children) => make("td", { class: "small" }, ...children);
   return make("tr", { "data-type": type.slug },
-    make("th", { scope: "row" }, make("div", null, type.title), make("code", { class: "small soft" }, type.slug), type.is_builtin ? "" : make("div", null, make("span", { class: "tag" }, "custom"))),
-    make("td", null, type.can_run ? stateChip("ok", "runs") : stateChip("idle", "model only")),
-    small(type.warning ? make("div", { class: "field-warning" }, `▲ ${type.warning}`) : "", type.description || "–", type.provenance ? make("div", { class: "soft" }, `Source: ${type.provenance}`) : ""),
+    make("th", { scope: "row" }, make("div", null, type.title), make("code", { class: "small soft" }, type.slug), type.is_builtin ? "" : make("div", null, ...(sources.length ? sources : ["custom"]).map((text) => make("span", { class: "tag" }, text)))),
+    make("td", null, ...statusOf(type, servers)),
+    small(type.warning ? make("div", { class: "field-warning" }, `▲ ${type.warning}`) : "", type.description || "–", type.queries.length ? make("div", null, `Queries: ${type.queries.join(", ")}`) : "", type.provenance ? make("div", { class: "soft" }, `Source: ${type.provenance}`) : ""),
     small(fieldWords(profile.reads)), small(fieldWords(profile.writes)), small(dropsOf(profile)), small(propertiesOf(profile)),
     make("td", { class: "figure" }, duration(service.mean_us), make("div", { class: "small soft" }, `SCV ${service.scv}${service.is_waiting ? ", waits" : ""}`)),
     make("td", null, actions(type)));
@@ -62,7 +65,9 @@ function showGroup(body, title, members) {
 
 async function load() {
   try {
-    types = (await nfTypes()).sort((a, b) => b.can_run - a.can_run);
+    [types, servers] = await Promise.all([nfTypes(), installedTypes()]);
+    types.sort((a, b) => b.can_run - a.can_run);
+    showLoadErrors(servers);
     show();
     setText(find("#types-empty"), "No NF types.");
     find("#types-empty").hidden = types.length > 0;

@@ -186,7 +186,8 @@ export class Editor {
   }
 
   show() {
-    const wordsOf = (field) => (field === "name" && !this.draft.name ? "" : this.problems().find((problem) => problem.field === field)?.words ?? "");
+    const isWithin = (problem, field) => [".", "["].some((sign) => problem.field.startsWith(field + sign));
+    const wordsOf = (field, hasParts) => (field === "name" && !this.draft.name ? "" : this.problems().find((problem) => problem.field === field || (hasParts && isWithin(problem, field)))?.words ?? "");
     const badFields = this.problems().map((problem) => problem.field);
     this.strip.show({ draft: this.draft, types: this.types, selected: this.selected, badFields });
     find("#nf-settings").hidden = this.selected < 0;

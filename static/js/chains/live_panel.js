@@ -100,6 +100,15 @@ function showOffload(counters) {
   find("#hops-offload").hidden = !(total("processed") > 0 && total("processed") < total("in"));
 }
 
+function showNfCounters(hops) {
+  const rows = hops.flatMap((hop) => Object.keys(hop.nf_counters ?? {}).sort().map((name) => make("tr", null,
+    make("th", { scope: "row" }, hopLabel(hop)), make("td", null, hop.device), make("td", null, make("code", null, name)), make("td", { class: "figure" }, count(hop.nf_counters[name])))));
+  const errors = hops.filter((hop) => hop.nf_error).map((hop) => make("p", { class: "notice", "data-level": "error" }, stateChip("error", "failed"), make("span", null, `${hopLabel(hop)} on ${hop.device}: ${hop.nf_error}`)));
+  find("#nf-errors").replaceChildren(...errors);
+  find("#nf-counters").hidden = !rows.length && !errors.length;
+  find("#nf-counters tbody").replaceChildren(...rows);
+}
+
 /** Counters per hop since the epoch began, latencies of the last second. */
 export function showHops(body, model, nowS) {
   showOffload(model.newest?.counters);
@@ -113,6 +122,7 @@ export function showHops(body, model, nowS) {
   find("#hops-stale").hidden = !isOld;
   if (body.hopsKey === key) return;
   body.hopsKey = key;
+  showNfCounters(model.hopsThere);
   find("#hops-empty").hidden = rows.length > 0;
   body.replaceChildren(...rows.map((hop) => make("tr", { "data-operator": hop.operator, "data-return": hop.is_return ? "" : null },
     make("th", { scope: "row" }, hopLabel(hop)), make("td", null, hop.kind ?? "–"), make("td", null, hop.device ?? "–"),

@@ -1,11 +1,13 @@
 // What network functions can be told, with an example each; the portal checks what is really typed.
 
+import { requiredOf } from "./schema_fields.js";
+
 const MATCH = "src, dst, proto, src_port, dst_port";
 
 export const SETTINGS = {
   firewall: { words: `rules (action allow or deny, ${MATCH}): the first match applies. default: deny or allow.`, example: { default: "allow", rules: [{ action: "deny", proto: "tcp", dst_port: 23 }] } },
   monitor: { words: "flows_max: size of the flow table.", example: { flows_max: 65536 } },
-  ids: { words: "signatures: name, and pattern or pattern_hex; proto and dst_port are optional.", example: { signatures: [{ name: "shell", pattern: "/bin/sh" }] } },
+  ids: { words: "signatures: name, and pattern or pattern_hex; proto, dst_port and severity are optional.", example: { signatures: [{ name: "shell", pattern: "/bin/sh" }] } },
   ips: { words: "signatures: name, and pattern or pattern_hex; matching flows are dropped.", example: { signatures: [{ name: "shell", pattern: "/bin/sh" }] } },
   dpi: { words: "signatures: name, and pattern or pattern_hex.", example: { signatures: [{ name: "video", pattern: "ftypmp42" }] } },
   load_balancer: { words: "vip: virtual address; backends: address and weight; port and proto are optional.", example: { vip: "192.168.0.1", backends: [{ address: "192.168.100.11", weight: 1 }, { address: "192.168.100.12", weight: 1 }] } },
@@ -28,5 +30,5 @@ export function warningOf(nf, type) {
   const isEmpty = !Object.keys(nf.params).length;
   if (runs === "firewall" && nf.params.default !== "allow" && !nf.params.rules?.length) return "drops all traffic: no allow rule";
   if (runs && isEmpty && ["load_balancer", "nat", "vpn", "rate_limiter", "nftables", "ngrep"].includes(runs)) return "needs parameters";
-  return "";
+  return requiredOf(type?.parameters).some((name) => !(name in nf.params)) ? "needs parameters" : "";
 }

@@ -4,6 +4,7 @@ import { find, make, setText } from "../dom.js";
 import { parseJson } from "../text_input.js";
 import { PROTOCOLS, REPLANS, changeChain, changeMatch, changeNf, isSame, numberOf, portsOf } from "./model.js";
 import { SETTINGS, TEXTS, warningOf } from "./params.js";
+import { schemaFields } from "./schema_fields.js";
 
 const asNumber = (low, words) => (text) => {
   const value = numberOf(text);
@@ -54,7 +55,7 @@ const CHAIN_FIELDS = [
 
 const optionsOf = (choices) => Object.entries(choices).map(([value, words]) => make("option", { value }, words));
 
-function nfFields(index, types, servers) {
+function nfFields(index, types, servers, parameters) {
   const nfOf = (draft) => draft.nfs[index];
   const catalogue = (draft) => types.get(nfOf(draft).type)?.service ?? { mean_us: 100, scv: 1, is_waiting: false };
   const serviceOf = (draft) => nfOf(draft).service ?? catalogue(draft);
@@ -71,7 +72,8 @@ function nfFields(index, types, servers) {
     { field: `${at}.service.scv`, label: "Variability (SCV)", parse: asNumber(-1e-9, "must be 0 or more"), get: (draft) => serviceOf(draft).scv, set: setService("scv"), inputMode: "decimal", help: "0: constant, 1: exponential." },
     { field: `${at}.service.is_waiting`, label: "Waits without using CPU", isSwitch: true, get: (draft) => serviceOf(draft).is_waiting, set: setService("is_waiting") },
     { field: `${at}.is_state_advisory`, label: "Advisory state", isSwitch: true, get: (draft) => nfOf(draft).is_state_advisory, set: set("is_state_advisory"), help: "Lets it run in parallel with an NF that drops. Its counters may then include dropped packets." },
-    ...Object.entries(TEXTS).flatMap(([runs, names]) => Object.entries(names).map(([name, label]) => ({
+    ...schemaFields(index, parameters),
+    ...Object.entries(parameters ? {} : TEXTS).flatMap(([runs, names]) => Object.entries(names).map(([name, label]) => ({
       field: `${at}.params.${name}`, label, runs, isLong: true, parse: asIs,
       get: (draft) => nfOf(draft).params[name] ?? "",
       set: (draft, text) => changeNf(draft, index, { params: { ...nfOf(draft).params, [name]: text } }),
@@ -100,8 +102,8 @@ class FormField {
     const { row } = this;
     if (row.choices) return make("select", { id }, ...optionsOf(row.choices));
     if (row.isSwitch) return make("input", { id, type: "checkbox" });
-    if (row.isLong) return make("textarea", { id, rows: 6, spellcheck: "false", class: "number" });
-    return make("input", { id, type: "text", inputmode: row.inputMode, autocomplete: "off", spellcheck: "false" });
+    if (row.isLong) return make("textarea", { id, rows: row.rows ?? 6, placeholder: row.placeholder, spellcheck: "false", class: "number" });
+    return make("input", { id, type: "text", placeholder: row.placeholder, inputmode: row.inputMode, autocomplete: "off", spellcheck: "false" });
   }
 
   read() {
@@ -156,25 +158,34 @@ export class Settings {
 
   show({ draft, types, servers, selected, wordsOf }) {
     const nf = draft.nfs[selected];
-    const key = nf ? JSON.stringify([selected, types.size]) : "";
+    const parameters = types.get(nf?.type)?.parameters;
+    const key = nf ? JSON.stringify([selected, types.size, parameters]) : "";
     if (key !== this.nfKey) {
       Object.assign(this, { nfKey: key, servers });
       for (const row of this.nfRows) this.errors.delete(row.row.field);
-      this.nfRows = nf ? nfFields(selected, types, servers).map((row) => new FormField(row, this.push, this.errors)) : [];
+      this.nfRows = nf ? nfFields(selected, types, servers, parameters).map((row) => new FormField(row, this.push, this.errors)) : [];
+      const focused = this.nfHolder.contains(document.activeElement) ? document.activeElement.id : "";
       this.nfHolder.replaceChildren(...this.nfRows.map((row) => row.element));
+      if (focused) document.getElementById(focused)?.focus();
     } else if (nf && !isSame(servers, this.servers)) {
       // Servers come with the first plan, while somebody may be typing: only their own field changes.
       this.servers = servers;
       this.nfRows.find(({ row }) => row.field.endsWith(".pinned_server")).input.replaceChildren(...optionsOf(placesOf(servers)));
     }
-    for (const row of [...this.chainRows, ...this.nfRows]) row.sync(draft, wordsOf(row.row.field));
+    for (const row of [...this.chainRows, ...this.nfRows]) row.sync(draft, wordsOf(row.row.field, row.row.isParameter));
     if (!nf) return;
     for (const row of this.nfRows) {
       if (/\.service\./.test(row.row.field)) row.element.hidden = !nf.service;
     }
-    this.showTexts(nf, types.get(nf.type)?.implementation);
     const title = find("#nf-title");
     setText(title, `${selected + 1} ${nf.name}`);
+    if (parameters) {
+      // JSON remains for parameters without a field, such as those of the NF's previous type.
+      const json = this.nfRows.at(-1);
+      json.element.hidden = !parameters.additionalProperties && document.activeElement !== json.input && Object.keys(nf.params).every((name) => name in (parameters.properties ?? {}));
+      return;
+    }
+    this.showTexts(nf, types.get(nf.type)?.implementation);
     this.showHint(nf, types.get(nf.type));
   }
 

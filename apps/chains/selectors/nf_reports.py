@@ -1,0 +1,70 @@
+"""Which server can run which NF type, and the parameter schemas of types that are installed on servers."""
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from apps.chains.engine.chain import Chain
+from apps.chains.engine.nfs.shipped import LEGACY_TYPES, shipped_types
+from apps.chains.formats.definition import settings_check
+from apps.chains.models import NfType
+from apps.chains.specs import SERVER_ROLE
+from nfvportal.inventory.models import Device
+
+_LEGACY = [
+    {"name": name, "kind": "built-in", "source": "", "error": "", "declaration": ""}
+    for name in sorted(LEGACY_TYPES)
+]
+
+
+def installed_types(types: Iterable[NfType] | None = None) -> list[dict[str, Any]]:
+    """Return each server with its types; those with an ``error`` cannot run there. Two queries."""
+    rows = NfType.objects.all() if types is None else types
+    profiles = {row.implementation: row.declared.get("profile") for row in rows}
+    servers = Device.objects.filter(roles__contains=[SERVER_ROLE]).order_by("name")
+    return [
+        {
+            "id": pk,
+            "name": name,
+            "is_reported": reported is not None,
+            "types": [_shown(row, profiles) for row in reported or _LEGACY],
+        }
+        for pk, name, reported in servers.values_list("pk", "name", "chain_report__types")
+    ]
+
+
+def _shown(row: Mapping[str, str], profiles: Mapping[str, object]) -> dict[str, str]:
+    shown = {name: row[name] for name in ("name", "kind", "source", "error")}
+    planned = profiles.get(row["name"])
+    if row["declaration"] and planned and json.loads(row["declaration"])["profile"] != planned:
+        shown["error"] = (
+            "its action profile differs from the version installed last; install the same version"
+        )
+    return shown
+
+
+def servers_lacking() -> dict[str, frozenset[str]]:
+    """Return, per type that runs, the servers on which it cannot. Two queries."""
+    types = list(NfType.objects.exclude(implementation=""))
+    usable = {
+        server["name"]: {row["name"] for row in server["types"] if not row["error"]}
+        for server in installed_types(types)
+    }
+    return {
+        row.slug: frozenset(name for name in usable if row.implementation not in usable[name])
+        for row in types
+    }
+
+
+def with_excluded_servers(chain: Chain, lacking: Mapping[str, frozenset[str]]) -> Chain:
+    """Return a chain whose NFs avoid the servers that lack their types."""
+    nfs = (replace(nf, excluded_servers=lacking.get(nf.type, frozenset())) for nf in chain.nfs)
+    return replace(chain, nfs=tuple(nfs))
+
+
+def params_check(field: str, implementation: str, params: Mapping[str, Any]) -> None:
+    """Do what ``settings_check`` does, also for a type that only servers have installed."""
+    is_reported = implementation and implementation not in shipped_types()
+    row = NfType.objects.filter(implementation=implementation).first() if is_reported else None
+    settings_check(field, implementation, params, row.declared.get("parameters") if row else None)

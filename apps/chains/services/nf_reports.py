@@ -1,0 +1,100 @@
+"""What servers report about their NFs: installed types, which extend the catalogue, and faults."""
+
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+from django.db import transaction
+
+from apps.chains.engine.nfs.declaration import DECLARATION_MAX
+from apps.chains.engine.nfs.shipped import shipped_types
+from apps.chains.models import Chain, NfType, ServerReport
+from apps.chains.services.alarms import key_of
+from apps.chains.services.nf_types import FIELDS, nf_type_create, nf_type_parse, nf_type_update
+from apps.chains.specs import SERVER_ROLE
+from nfvportal.alarms.services import alarm_report
+from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device
+from nfvportal.lib.checks import list_of, object_of, text_of
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.sdk.nf_parameters import checked_schema
+
+TYPES_MAX: Final = 256
+NF_FAILED: Final = "chains.nf_failed"
+_LENGTHS: Final = {"name": 100, "kind": 16, "source": 200, "error": 1000, "declaration": DECLARATION_MAX}
+
+
+@transaction.atomic
+def installed_types_record(*, event: Event) -> None:
+    """Store a server's newest list of types. The catalogue follows the declaration that changed last."""
+    device = Device.objects.filter(pk=event.device_id or 0, roles__contains=[SERVER_ROLE]).first()
+    if device is None:
+        return
+    # Servers often report the same new type at once; this lock makes them take turns.
+    list(NfType.objects.select_for_update().values_list("pk"))
+    report, _ = ServerReport.objects.get_or_create(device=device)
+    items = Event.objects.filter(type=event.type, device_id=device.pk).latest("id").data.get("types")
+    if not isinstance(items, list):
+        return
+    before = {row["name"]: row["declaration"] for row in report.types or () if not row["error"]}
+    report.types = [_row(item) for item in items[:TYPES_MAX] if isinstance(item, dict)]
+    report.save(update_fields=["types"])
+    known = set(NfType.objects.exclude(declaration="").values_list("slug", flat=True))
+    for row in report.types:
+        is_news = row["declaration"] != before.get(row["name"]) or row["name"] not in known
+        if row["declaration"] and is_news:
+            _follow(row["name"], row["declaration"])
+
+
+def _row(item: Mapping[str, Any]) -> dict[str, str]:
+    row = {name: str(item.get(name) or "")[:length] for name, length in _LENGTHS.items()}
+    if row["declaration"] and not row["error"]:
+        try:
+            _check(row["name"], row["declaration"])
+        except (ValueError, RecursionError) as error:
+            row["error"] = (
+                f"the portal rejected it: {error}".encode("ascii", "replace").decode().replace("\0", "")
+            )
+    return {**row, "declaration": ""} if row["error"] else row
+
+
+def _check(name: str, declaration: str) -> None:
+    _fields(name, declaration)
+    declared = json.loads(declaration)
+    checked_schema("parameters", declared.get("parameters"))
+    for query in list_of("queries", declared.get("queries"), 0, 32):
+        text_of("queries", query, 100, 1)
+    others = NfType.objects.filter(slug=name, declaration="").exclude(implementation=name)
+    if name in shipped_types() or others.exists():
+        raise InvalidInputError("", f"another NF type is already named {name}")
+
+
+def _fields(name: str, declaration: str) -> dict[str, Any]:
+    declared = object_of("declaration", json.loads(declaration))
+    return nf_type_parse({key: declared.get(key) for key in FIELDS} | {"slug": name, "implementation": name})
+
+
+def _follow(name: str, declaration: str) -> None:
+    """Create the type, or update those of its fields that no user has edited."""
+    fields, row = _fields(name, declaration), NfType.objects.filter(slug=name).first()
+    if row is None:
+        nf_type_create(fields=fields, actor=None)
+    elif row.declaration and row.implementation == name:
+        old = _fields(name, row.declaration)
+        unedited = {key: value for key, value in fields.items() if getattr(row, key) == old[key]}
+        nf_type_update(slug=name, fields=unedited, actor=None)
+    NfType.objects.filter(implementation=name).update(declaration=declaration)
+
+
+def nf_fault_record(*, event: Event) -> None:
+    """Raise the alarm of an NF that failed. It closes when the server stops repeating the report."""
+    data = {name: str(event.data.get(name, ""))[:64] for name in ("chain", "nf", "nf_type", "fault")}
+    if chain := Chain.objects.filter(name=data["chain"], deployments__is_installed=True).first():
+        alarm_report(
+            kind=NF_FAILED,
+            key=f"{key_of(chain)}/{data['nf']}:{data['fault']}",
+            subject=chain.name,
+            words=f"{data['nf']} ({data['nf_type']}) on {event.device_name} {event.data.get('reason')}",
+            data=data,
+            device_id=event.device_id,
+        )

@@ -1,0 +1,37 @@
+// Where each NF type is installed, and which packages and manifests did not load.
+
+import { find, make, stateChip } from "../dom.js";
+
+const SHOWN_MAX = 3;
+const linkOf = (server) => make("a", { href: `/devices/${server.id}/` }, server.name);
+const entriesOf = (servers) => servers.flatMap((server) => server.types.map((entry) => ({ ...entry, server })));
+const usableOf = (type, servers) => entriesOf(servers).filter((entry) => entry.name === type.implementation && !entry.error);
+
+function causeOf(type, server) {
+  if (!server.is_reported) return "its agent is not enrolled, or needs an update";
+  return server.types.find((entry) => entry.name === type.implementation)?.error ?? "not installed";
+}
+
+/** The content of a type's status cell. */
+export function statusOf(type, servers) {
+  if (!type.can_run) return [stateChip("idle", "model only")];
+  const ids = new Set(usableOf(type, servers).map((entry) => entry.server.id));
+  const lacking = servers.filter((server) => !ids.has(server.id));
+  if (!lacking.length) return [stateChip("ok", "runs")];
+  const line = (...children) => make("div", { class: "small soft" }, ...children);
+  return [
+    ids.size ? stateChip("ok", `${ids.size} of ${servers.length} servers`) : stateChip("warning", "not installed"),
+    ...lacking.slice(0, SHOWN_MAX).map((server) => line(linkOf(server), `: ${causeOf(type, server)}`)),
+    lacking.length > SHOWN_MAX ? line(`and ${lacking.length - SHOWN_MAX} more`) : "",
+  ];
+}
+
+/** The packages or manifests that provide a type, with their versions. */
+export const sourcesOf = (type, servers) => [...new Set(usableOf(type, servers).map((entry) => entry.source))].filter(Boolean);
+
+export function showLoadErrors(servers) {
+  const broken = entriesOf(servers).filter((entry) => entry.error && entry.source);
+  find("#load-errors").hidden = !broken.length;
+  find("#load-errors tbody").replaceChildren(...broken.map((entry) => make("tr", null,
+    make("th", { scope: "row" }, entry.name), make("td", null, linkOf(entry.server)), make("td", null, entry.source), make("td", { class: "reason" }, entry.error))));
+}
