@@ -25,6 +25,12 @@ _CONNECTION = {
     "tokens": Field("integer", "MPTCP tokens of the connection, if the NF is MPTCP-aware.", is_list=True),
 }
 
+_NF = {
+    "chain": Field("string", "Name of the chain."),
+    "nf": Field("string", "Name of the NF in the chain."),
+    "nf_type": Field("string", "Its type."),
+}
+
 MANIFEST = AppManifest(
     name="chains",
     title="Chains",
@@ -164,6 +170,29 @@ MANIFEST = AppManifest(
             "{instance} on {device} exceeded its alert rate limit; alerts suppressed: {count}.",
             severity="warning",
         ),
+        "chains.nf_failed": EventType(
+            "Network function failed",
+            "{instance} on {device} {reason}",
+            severity="warning",
+            data={
+                **_NF,
+                "fault": Field(
+                    "string",
+                    "What went wrong. The last four are actions that its profile does not declare.",
+                    choices=["start", "error", "crash", "hang", "write", "read", "drop", "state"],
+                ),
+                "reason": Field("string", "The cause, and its effect on packets."),
+            },
+        ),
+        "chains.nf_event": EventType(
+            "NF event",
+            "{instance} on {device} reported {name}: {details}.",
+            data={
+                **_NF,
+                "name": Field("string", "The name that the NF gave the event."),
+                "details": Field("object", "The values that the NF added."),
+            },
+        ),
         "chains.nf_state": EventType(
             "Network function state reported",
             "{instance} on {device} reported its state after {packets} packets.",
@@ -214,6 +243,17 @@ MANIFEST = AppManifest(
             "/chains/{chain}/",
             description="An NF has held packets for 3 s without returning any. Check the agent's log on its server.",
         ),
+        "chains.nf_failed": AlarmKind(
+            "Network function failed",
+            "critical",
+            0,
+            0,
+            "/chains/{chain}/",
+            flaps=0,
+            silence_s=120,
+            description="An NF from a Python package did not start, crashed, hung or broke its action profile. "
+            "The agent's log has the traceback. The alarm closes two minutes after the last report.",
+        ),
         "chains.packets_lost": AlarmKind(
             "Chain loses its traffic",
             "critical",
@@ -260,6 +300,8 @@ MANIFEST = AppManifest(
     reactions={
         "chains.undeclared_write": ["chains.record_undeclared_write"],
         "chains.classifier.state": ["chains.follow_fabric"],
+        "chains.nf_types.state": ["chains.record_installed_types"],
+        "chains.nf_failed": ["chains.record_nf_fault"],
         "chains.server.state": ["chains.follow_fabric"],
         "chains.nf_alert": ["chains.announce_nf_alert", "chains.raise_alert_alarm"],
         "chains.connection_blocked": ["chains.spread_block"],
@@ -320,14 +362,17 @@ MANIFEST = AppManifest(
             ["chains.NfType", "chains.Chain", "chains.ChainRevision"], "users create and delete the rows"
         ),
         **dict.fromkeys(
-            ["chains.HopLatest", "chains.DeploymentRequest", "chains.AttachmentPoint"],
+            ["chains.HopLatest", "chains.DeploymentRequest", "chains.AttachmentPoint", "chains.ServerReport"],
             "one row per object, deleted with it",
         ),
     },
     seeds=["apps.chains.seeds:catalogue_seed"],
     demo_seeds=["apps.chains.seeds:seed_demo"],
     demo=Demo("apps.chains.seeds:demo_setup", traffic_roles=["chains.traffic"]),
-    commands={"reassemble": "apps.chains.formats.reassemble_command:main"},
+    commands={
+        "nf": "apps.chains.management.nf_command:main",
+        "reassemble": "apps.chains.formats.reassemble_command:main",
+    },
     checks=["apps.chains.checks:steps"],
     benchmarks={
         "chains": Benchmark(
