@@ -20,6 +20,7 @@ from tests.benchmarks.chains_operated import operated_rows
 from tests.benchmarks.chains_placement import placement_rows
 from tests.benchmarks.chains_plane import plane_rows
 from tests.benchmarks.chains_planner import planner_rows
+from tests.benchmarks.chains_programs import program_rows
 from tests.benchmarks.chains_proof import proof_rows
 from tests.benchmarks.chains_speed import mixed_rows, speed_rows
 from tests.benchmarks.chains_split import split_rows
@@ -60,6 +61,7 @@ PARTS = {
     "plane": plane_rows,
     "speed": speed_rows,
     "bulk": bulk_rows,
+    "programs": program_rows,
     "mixed": mixed_rows,
     "calibration": calibration_rows,
     "operated": operated_rows,

@@ -134,12 +134,17 @@ PORTAL_ENVIRONMENT: Final = {
     ),
 }
 
-# Variables that the enrolment script reads.
+# Variables that the enrolment script or the agent reads.
 AGENT_ENVIRONMENT: Final = {
     "NFV_AGENT_FOLDER": Described(
         "Where the enrolment script installs the agent, its token and its state. Set it in the root shell that runs "
         "the script; `sudo` does not pass it on.",
         "`/opt/nfvportal-agent`",
+    ),
+    "NFV_PROGRAMS_FOLDER": Described(
+        "Where the agent finds [program manifests](../chains/programs.md) and Suricata's rule files. Set it in the "
+        "agent's service.",
+        "`/etc/nfvportal/programs`",
     ),
 }
 

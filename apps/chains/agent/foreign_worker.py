@@ -87,6 +87,7 @@ class ForeignHost(FunctionHost):
         manifest = device_manifests().get(spec.type)
         self._workspace = Workspace(manifest) if manifest else None
         self._is_inline = manifest is not None and manifest.is_inline
+        self.normalises = manifest is not None and manifest.normalises
         self._done_at_failure: int | None = None
 
     @property
@@ -176,9 +177,7 @@ class Proxy:
         writes: fields that the function may write.
     """
 
-    def __init__(
-        self, host: FunctionHost, end: socket.socket, space: Space, writes: frozenset[Field]
-    ) -> None:
+    def __init__(self, host: ForeignHost, end: socket.socket, space: Space, writes: frozenset[Field]) -> None:
         self._host, self._end, self._space, self._writes = host, end, space, writes
         self._told_done = host.word(DONE)
         self.inside = FifoIdentity(self._told_done)
@@ -280,7 +279,7 @@ class Proxy:
 
     def _tell_undeclared(self, frame: bytes) -> None:
         """Name what was written without being declared, where what came out is nearly what is next."""
-        if not self.inside.depth or len(self._told_fields) == len(Field):
+        if self._host.normalises or not self.inside.depth or len(self._told_fields) == len(Field):
             return
         sent = self._frame(self.inside.word(FIRST))
         fields = set(undeclared_writes(parse(sent), parse(frame), self._writes))

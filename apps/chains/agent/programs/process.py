@@ -12,7 +12,7 @@ from typing import Any, Final
 from apps.chains.agent.programs.launch import launch, write_files
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Manifest
-from apps.chains.engine.programs.output import OutputParser
+from apps.chains.engine.programs.output import Deduplicator, OutputParser
 from nfvportal.plane.packet_socket import is_listened_to
 
 LINE_BYTES_MAX: Final = 1 << 18
@@ -40,6 +40,7 @@ class ProgramProcess:
     ) -> None:
         self._manifest, self._directory, self._on_alert = manifest, directory, on_alert
         self._parser = OutputParser(manifest.output, params)
+        self._recent = Deduplicator(manifest.deduplicate_s)
         self._log: deque[str] = deque(maxlen=_LINES_KEPT)
         self._awaited = manifest.ready  # the reader resets it when a line matches
         self._has_closed_output = threading.Event()
@@ -113,6 +114,7 @@ class ProgramProcess:
             self._awaited = None
         if found := self._parser.parse(line):
             alert, is_blocked = found
-            self._on_alert(alert, is_blocked and self._manifest.is_inline)
+            if self._recent.admit(found, time.monotonic()):
+                self._on_alert(alert, is_blocked and self._manifest.is_inline)
         elif is_log:
             self._log.append(line)

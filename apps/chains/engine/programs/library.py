@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from apps.chains.engine.programs.manifest import Manifest
 from apps.chains.engine.programs.parsing import manifest_of
-from nfvportal.inputs.documents import Document, flag_or_text, read_document
+from nfvportal.inputs.documents import Converter, Document, flag_or_text, read_document
 from nfvportal.lib.checks import choice_of, object_of
 
 MANIFEST_BYTES_MAX: Final = 1 << 20
@@ -34,7 +34,13 @@ def shipped_manifests() -> Mapping[str, Manifest]:
 
 
 def _document(content: bytes | str, source: str) -> Document:
-    converters = {"version": str, "command": str, "then": str, "drops": flag_or_text}
+    converters: dict[str, Converter] = {
+        "version": str,
+        "command": str,
+        "then": str,
+        "drops": flag_or_text,
+        "normalises": flag_or_text,
+    }
     return read_document(content, source, max_bytes=MANIFEST_BYTES_MAX, converters=converters)
 
 

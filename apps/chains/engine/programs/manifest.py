@@ -57,6 +57,7 @@ class Manifest:
     version: str
     nf_type: NfType
     is_inline: bool
+    normalises: bool
     requires: Mapping[str, str]
     forbidden: Sequence[Forbidden]
     files: Mapping[str, str]
@@ -67,6 +68,7 @@ class Manifest:
     errors: re.Pattern[str] | None
     timeout_s: float
     reload: Reload | None
+    deduplicate_s: float
     output: Sequence[OutputRule]
 
     @property

@@ -3,7 +3,8 @@
 import json
 import re
 import struct
-from collections.abc import Collection, Mapping, Sequence
+from collections import OrderedDict
+from collections.abc import Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
@@ -16,6 +17,7 @@ from nfvportal.lib.checks import fields_of, object_of
 from nfvportal.lib.errors import InvalidInputError
 
 COUNTERS_MAX: Final = 512
+RECENT_ALERTS_MAX: Final = 4096
 NAME_LENGTH_MAX: Final = 64
 # The server reports these next to a program's counters.
 RESERVED_COUNTERS: Final = frozenset({
@@ -110,6 +112,29 @@ class OutputParser:
             )
             if is_valid and (name in self.counters or len(self.counters) < COUNTERS_MAX):
                 self.counters[name] = int(count) + (self.counters.get(name, 0) if is_added else 0)
+
+
+class Deduplicator:
+    """Recognises repeats of an alert within ``window_s`` of its last report. Memory is bounded."""
+
+    def __init__(self, window_s: float) -> None:
+        self._window_s = window_s
+        self._reported_s: OrderedDict[Hashable, float] = OrderedDict()
+
+    def admit(self, alert: Hashable, now_s: float) -> bool:
+        """Return whether to report an alert.
+
+        >>> recent = Deduplicator(5)
+        >>> [recent.admit("alert", now_s) for now_s in (0, 4, 5)]
+        [True, False, True]
+        """
+        if alert in self._reported_s and now_s - self._reported_s[alert] < self._window_s:
+            return False
+        self._reported_s[alert] = now_s
+        self._reported_s.move_to_end(alert)
+        if len(self._reported_s) > RECENT_ALERTS_MAX:
+            self._reported_s.popitem(last=False)
+        return True
 
 
 def _json_object(line: str) -> dict[str, Any] | None:

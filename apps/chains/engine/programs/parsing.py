@@ -27,7 +27,7 @@ from nfvportal.sdk.nf_parameters import checked_schema
 _REQUIRED: Final = ("type", "title", "attachment", "command")
 _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
-    "links", "check", "ready", "errors", "timeout_s", "reload", "output",
+    "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
@@ -52,6 +52,7 @@ def manifest_of(value: object, source: str) -> Manifest:
         version=text_of("version", row.get("version", ""), 32),
         nf_type=nf_type,
         is_inline=is_inline,
+        normalises=flag_of("normalises", row.get("normalises", False)),
         requires={name: text_of(f"requires.{name}", package, 200, 1) for name, package in requires.items()},
         forbidden=[_forbidden(at, item, names) for at, item in _items("forbidden", row.get("forbidden", []))],
         files={
@@ -64,6 +65,7 @@ def manifest_of(value: object, source: str) -> Manifest:
         errors=regex_of("errors", row["errors"]) if "errors" in row else None,
         timeout_s=number_of("timeout_s", row.get("timeout_s", 30), 1, 600),
         reload=_reload(row["reload"], names, command) if "reload" in row else None,
+        deduplicate_s=number_of("deduplicate_s", row.get("deduplicate_s", 0), 0, 3600),
         output=[
             output_rule_of(at, item, [f"params.{name}" for name in names])
             for at, item in _items("output", row.get("output", []))

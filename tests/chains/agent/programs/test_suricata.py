@@ -48,7 +48,11 @@ def test_the_ips_drops_matches_in_both_directions_and_nothing_else() -> None:
         ("8", "low", "tcp 192.0.2.1:80 → 10.0.0.1:2", True),
         ("9", "medium", "tcp 10.0.0.1:3 → 192.0.2.1:80", True),
     ]
-    bed.wait_for(rules_loaded=3, capture_drops=0, inferred_drops=3)
+    fourth = Connection(4)
+    start = [*fourth.handshake(), fourth.send(b"original")]
+    assert bed.passed([*start, start[-1].replace(b"original", b"tampered")]) == [*start, None]
+    bed.wait_for(rules_loaded=3, capture_drops=0, inferred_drops=4, unmatched=1)
+    assert not bed.told("undeclared_write")
     bed.close()
 
 
@@ -67,7 +71,7 @@ def test_after_a_crash_it_inspects_connections_that_are_already_open() -> None:
 @with_tool("suricata")
 def test_the_ids_alerts_once_and_never_drops(folder: Path) -> None:
     (folder / "suricata/classification.config").write_text("config classification: grave,Grave,1\n")
-    rules = rule("MARKER", 1, "classtype:grave;", "tcp") + rule("LAST", 2)
+    rules = rule("MARKER", 1, "classtype:grave;", "tcp").replace("drop", "alert") + rule("LAST", 2)
     bed = Bed("suricata_ids", {"rules": rules})
     connection = Connection(1)
     frames = [

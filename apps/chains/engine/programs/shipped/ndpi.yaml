@@ -19,14 +19,14 @@ parameters:
       maximum: 25  # it discards a flow without a report after 30 idle seconds
       default: 10
 
-command: [stdbuf, -oL, ndpiReader, -i, in, -v, 1, -m, "{{ params.interval_s }}"]
+command: [stdbuf, -oL, ndpiReader, -i, in, -v, 2, -m, "{{ params.interval_s }}"]
 ready: ^Running thread
 errors: '^ERROR: (.*)'
 
 output:
   - regex: '^\t(?P<application>\S+) +packets: \d+ +bytes: (?P<bytes>\d+) +flows: (?P<flows>\d+)'
     add: {"bytes.{{ application }}": "{{ bytes }}", flows: "{{ flows }}"}
-  - regex: '^\t\d+\t(?P<proto>\S+) (?P<src>\S+):(?P<src_port>\d+) <?-> (?P<dst>\S+):(?P<dst_port>\d+) .*\[Risk: \*\* (?P<risk>[^*]+) \*\*'
+  - regex: '^\t\d+\t(?P<proto>\S+) (?P<src>\S+):(?P<src_port>\d+) <?-> (?P<dst>\S+):(?P<dst_port>\d+) .*?\[Risk: \*\* (?P<risk>[^*]+) \*\*'
     alert:
       signature: "{{ risk }}"
       severity: low

@@ -19,7 +19,7 @@ parameters:
       maxLength: 100000
       default: ""
       examples:
-        - 'drop tcp any any -> any any (msg:"Password file"; content:"/etc/passwd"; priority:1; sid:1000001;)'
+        - 'alert tcp any any -> any any (msg:"Password file"; content:"/etc/passwd"; priority:1; sid:1000001;)'
     rule_files:
       type: array
       title: Rule files
@@ -56,7 +56,8 @@ forbidden:
 
 command: [suricata, -c, suricata.yaml, -s, portal.rules, -l, ., --af-packet]
 check:
-  command: [suricata, -c, suricata.yaml, -s, portal.rules, -l, ., -T]
+  # This matcher saves compiling each pattern for Hyperscan.
+  command: [suricata, -c, suricata.yaml, -s, portal.rules, -l, ., -T, --set, spm-algo=bm]
   parameter: rules
 ready: '^Notice: .*Engine started'
 errors: '^Error: (?:error parsing signature ".*" from file (?:.*/)?(.*)|(.*))|^Warning: (No rule files match.*)'
@@ -67,6 +68,8 @@ reload:
   signal: SIGUSR2
   done: '^Notice: rule reload complete'
 
+# Suricata inspects a sliding window of each stream, so the next segments repeat a match.
+deduplicate_s: 5
 output:
   - json: {event_type: alert}
     alert:

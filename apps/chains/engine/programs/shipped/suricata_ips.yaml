@@ -4,6 +4,8 @@ title: Suricata IPS
 description: Passes traffic through Suricata, which drops what your drop rules match. Requires Suricata 7 on the server.
 attachment: inline
 service_us: 15
+# It rewrites a TCP retransmission that differs from the original.
+normalises: true
 
 files:
   # Both directions enter at "in", and one thread keeps them in order. Suricata requires a pair of interfaces.

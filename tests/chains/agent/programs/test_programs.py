@@ -1,0 +1,160 @@
+"""nDPI, the example, and manifests that an administrator installs, including programs that fail."""
+
+import json
+import os
+import shutil
+import signal
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from apps.chains.agent.fast.host import STILL_S
+from apps.chains.agent.foreign_programs import foreign_nfs_check
+from apps.chains.agent.programs import supervisor
+from apps.chains.agent.programs.installed import device_manifests, is_installed, manifest_errors
+from apps.chains.agent.programs.live import merge_live
+from apps.chains.agent.specs import NfSpec
+from nfvportal.lib.errors import InvalidInputError
+from tests.chains.agent.foreign_bed import Bed, with_tool
+from tests.chains.agent.programs.traffic import Connection, datagram
+from tests.support.waiting import wait_until
+
+EXAMPLE = Path(__file__).parents[4] / "examples/programs/port_watch.yaml"
+RELAY = """
+import socket, sys
+ports = [socket.socket(socket.AF_PACKET, socket.SOCK_RAW) for _ in range(2)]
+ports[1].bind(("out", 0))
+ports[0].bind(("in", 3))
+while frame := ports[0].recv(4096):
+    if b"crash" in frame:
+        sys.exit("cannot parse this")
+    ports[1].send(frame[:22] + b"\\1" + frame[23:] if b"rewrite" in frame else frame)
+"""
+GOOD = datagram(b"good")
+
+
+def install(folder: Path, name: str = "custom", **fields: object) -> Path:
+    path = folder / f"{name}.yaml"
+    path.write_text(
+        json.dumps({"type": name, "title": name, "attachment": "passive", "command": ["true"], **fields})
+    )
+    return path
+
+
+@with_tool("ndpiReader")
+def test_ndpi_counts_applications_and_reports_risks_after_traffic_ends() -> None:
+    bed = Bed("ndpi", {"interval_s": 1})
+    ports = iter(range(40_000, 50_000))
+
+    def request() -> None:
+        web = Connection(next(ports))
+        frames = [
+            *web.handshake(),
+            web.send(b"GET / HTTP/1.1\r\nHost: 192.0.2.1\r\nUser-Agent: curl/8.0\r\n\r\n"),
+        ]
+        frames.append(web.send(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", True))
+        assert bed.passed(frames) == frames
+
+    for count in (1, 2):
+        request()
+        alert = bed.alerts(count)[-1]
+        assert "Numeric" in alert["signature"]
+        assert (alert["severity"], alert["dst"], alert["dst_port"]) == ("low", "192.0.2.1", 80)
+    bed.until(lambda: bed.nf.figures.get("bytes.HTTP"), "HTTP is counted")
+    assert not bed.told("nf_restarted")
+    bed.close()
+
+
+@with_tool("tcpdump")
+def test_the_example_reports_connection_attempts(folder: Path) -> None:
+    shutil.copyfile(EXAMPLE, folder / EXAMPLE.name)
+    foreign_nfs_check([NfSpec("c/watch", "port_watch", {"port": 80}, 1, {})])
+    bed = Bed("port_watch", {"port": 80})
+    frames = Connection(5000).handshake()
+    assert bed.passed(frames) == frames
+    bed.wait_for(attempts=1)
+    assert [(one["signature"], one["flow"]) for one in bed.alerts(1)] == [
+        ("Connection to port 80", "tcp 10.0.0.1:5000 → 192.0.2.1:80")
+    ]
+    bed.close()
+
+
+@with_tool("ip")
+def test_an_inline_program_that_rewrites_hangs_or_crashes_is_contained(folder: Path) -> None:
+    install(
+        folder, attachment="inline", files={"relay.py": RELAY}, command=[sys.executable, "-S", "relay.py"]
+    )
+    bed = Bed("custom", {})
+    assert bed.passed([GOOD, datagram(b"rewrite"), GOOD]) == [GOOD, None, GOOD]
+    bed.until(
+        lambda: bed.told("undeclared_write") == [{"nf": "chain/custom", "field": "ip_ttl"}], "it is named"
+    )
+
+    pid = bed.program_pid()
+    os.kill(pid, signal.SIGSTOP)
+    wait_until(lambda: "(stopped)" in Path(f"/proc/{pid}/status").read_text(), "it hangs")
+    bed.put([GOOD])
+    bed.host.check(time.monotonic() + STILL_S + 1)
+    assert bed.finish()[-1] == GOOD
+
+    assert bed.passed([datagram(b"crash")]) == [None]
+    assert bed.passed([GOOD]) == [GOOD]
+    crash = f"{sys.executable} exited with code 1: cannot parse this"
+    assert [one["reason"] for one in bed.told("nf_restarted")] == ["it was unresponsive", crash, crash]
+    bed.close()
+
+
+@with_tool("ip")
+def test_traffic_passes_a_passive_program_that_cannot_start(folder: Path) -> None:
+    supervisor.RETRY_AFTER_S = 0.5
+    install(folder, command=["sh", "-c", "echo no licence; exit 3"])
+    bed = Bed("custom", {})
+    assert bed.passed([GOOD]) == [GOOD]
+    bed.wait_for(program_error="sh exited with code 3: no licence")
+    assert not bed.host.is_ready
+    bed.close()
+
+
+@with_tool("ip")
+def test_closing_leaves_no_child_and_no_file(folder: Path) -> None:
+    os.environ["AGENT_SECRET"] = "1"
+    output = [{"regex": r"^child (?P<pid>\d+)", "set": {"child": "{{ pid }}"}}]
+    install(folder, command=["sh", "-c", "sleep 300 & echo child $!; wait"], ready="^child", output=output)
+    bed = Bed("custom", {})
+    bed.until(lambda: "child" in bed.nf.figures, "it has a child")
+    child = Path(f"/proc/{bed.nf.figures['child']}")
+    directory = (child / "cwd").resolve()
+    assert b"AGENT_SECRET" not in (child / "environ").read_bytes()
+    bed.close()
+    wait_until(lambda: not (child / "exe").exists(), "the child has ended")
+    assert not directory.exists()
+
+
+def test_a_bad_manifest_is_named_and_does_not_hide_the_others(folder: Path) -> None:
+    install(folder, requires={"no-such-program": "its-package"})
+    install(folder, "firewall")
+    install(folder, "shared").chmod(0o666)
+    (folder / "typo.yml").write_text(EXAMPLE.read_text().replace("passive", "pasive"))
+    errors = manifest_errors()
+    assert errors.keys() == {"firewall.yaml", "shared.yaml", "typo.yml"}
+    assert "already exists" in errors["firewall.yaml"]
+    assert "world-writable" in errors["shared.yaml"]
+    assert all(part in errors["typo.yml"] for part in ("line 7", "attachment", "passive, inline"))
+    assert not is_installed(device_manifests()["custom"])
+    with pytest.raises(InvalidInputError, match="needs no-such-program on this server: install its-package"):
+        foreign_nfs_check([NfSpec("c/nf", "custom", {}, 1, {})])
+
+
+def test_only_live_parameters_share_a_process_between_epochs() -> None:
+    rows = [
+        NfSpec(f"c/{type_}", type_, {name: value}, 1, {epoch: 0})
+        for type_, name in (("suricata_ips", "rules"), ("ngrep", "pattern"))
+        for epoch, value in ((2, "new"), (1, "old"))
+    ]
+    assert [(nf.params, sorted(nf.indexes)) for nf in merge_live(rows)] == [
+        ({"pattern": "old"}, [1]),
+        ({"rules": "new"}, [1, 2]),
+        ({"pattern": "new"}, [2]),
+    ]
