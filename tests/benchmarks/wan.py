@@ -33,6 +33,7 @@ from tests.benchmarks.wan_proxy import proxy_rows
 from tests.benchmarks.wan_replay import replay_rows
 from tests.benchmarks.wan_troubles import takeover_rows, trouble_rows
 from tests.benchmarks.wan_tunnels import tunnel_rows
+from tests.wan.agent.one_address import CLIENT_NODE, announce_ports
 
 NAME = "wan"
 WARM_S = 4.0
@@ -71,6 +72,8 @@ class Case:
     tail_s: float = TAIL_S
     is_proxied: bool = False
     is_sorted: bool = False
+    is_disjoint: bool = False
+    cut: str = ""  # instead of the busiest link
     options: Mapping[str, object] = field(default_factory=dict)
 
 
@@ -91,6 +94,11 @@ CASES = (
         options={"local_address": HOST},
     ),
     Case("udp", "voice", "udp", "branch-legacy", True, options={"interval_ms": VOICE_INTERVAL_MS}),
+)
+ONE_ADDRESS_CASES = (
+    Case("shared_link", "bulk", "mptcp", CLIENT_NODE, True),
+    Case("disjoint", "bulk", "mptcp", CLIENT_NODE, True, is_disjoint=True),
+    Case("disjoint_second_link", "bulk", "mptcp", CLIENT_NODE, True, is_disjoint=True, cut="dsl"),
 )
 
 
@@ -137,8 +145,10 @@ def udp_rows(options: BenchOptions) -> list[Row]:
     return [_row("udp_gap", gaps_ms, "ms", UDP_GAP_GOAL_MS, options, detail)]
 
 
-def _trials(bed: WanBed, options: BenchOptions, protocol: str) -> dict[str, list[Trial]]:
-    cases = [case for case in CASES if case.protocol == protocol]
+def _trials(
+    bed: WanBed, options: BenchOptions, protocol: str, among: Sequence[Case] = CASES
+) -> dict[str, list[Trial]]:
+    cases = [case for case in among if case.protocol == protocol]
     trials: dict[str, list[Trial]] = {case.figure: [] for case in cases}
     for number in range(options.repetitions or (1 if options.quick else 10)):
         for case in cases:
@@ -156,12 +166,13 @@ def _trial(bed: WanBed, case: Case) -> Trial:
     bed.reroute(case.is_rerouting)
     bed.proxy(case.is_proxied)
     bed.sort(case.is_sorted)
+    bed.separate(case.is_disjoint)
     wait_for(lambda: not bed.unhealthy(), "all links up")
     bed.wait_home()
     seconds = WARM_S + 1.0 + BROKEN_S + case.tail_s
     with bed.flow(case.kind, case.protocol, case.node, seconds, **case.options) as running:
         time.sleep(WARM_S)
-        link = _busiest(bed, 1.0)
+        link = case.cut or _busiest(bed, 1.0)
         cut_s = float(bed.lab.fault(link, "blackhole")["at_s"])
         time.sleep(BROKEN_S)
         mapping = bed.mapping()
@@ -244,17 +255,62 @@ def _aggregate(bed: WanBed, options: BenchOptions) -> Row:
     rates = [shape.rate_bps or 0 for name in HOME.values() if (shape := topology.link(name).shape)]
     ceiling_bps, ratios, meter = sum(rates) * MPTCP_SHARE, [], StealMeter()
     for _ in range(options.repetitions or (1 if options.quick else 5)):
-        wait_for(lambda: not bed.unhealthy(), "all links up")
-        bed.wait_home()
-        with bed.flow("bulk", "mptcp", "branch-host", AGGREGATE_S + 1, local_address=HOST) as running:
-            pass
-        bins = [item for item in running.arrivals().bins if item[1]]
-        start_s = bins[0][0] + AGGREGATE_SKIP_S
-        end_s = start_s + AGGREGATE_S - AGGREGATE_SKIP_S - 1
-        size = sum(size for at_s, size in bins if start_s <= at_s < end_s)
-        ratios.append(size * 8 / (end_s - start_s) / ceiling_bps)
+        ratios.append(_goodput_bps(bed, "branch-host", local_address=HOST) / ceiling_bps)
     detail = {"ceiling_mbps": round(ceiling_bps / 1e6, 2)} | meter.facts()
     return _row("aggregate_ratio", ratios, "ratio", AGGREGATE_GOAL, options, detail, better="higher")
+
+
+def _goodput_bps(bed: WanBed, node: str, **options: object) -> float:
+    wait_for(lambda: not bed.unhealthy(), "all links up")
+    bed.wait_home()
+    with bed.flow("bulk", "mptcp", node, AGGREGATE_S + 1, **options) as running:
+        pass
+    bins = [item for item in running.arrivals().bins if item[1]]
+    start_s = bins[0][0] + AGGREGATE_SKIP_S
+    end_s = start_s + AGGREGATE_S - AGGREGATE_SKIP_S - 1
+    size = sum(size for at_s, size in bins if start_s <= at_s < end_s)
+    return size * 8 / (end_s - start_s)
+
+
+def disjoint_rows(options: BenchOptions) -> list[Row]:
+    """Return the goodput of three subflows from one address, without and with disjoint paths by turns.
+
+    Without, they share the fastest link. A host with an address in each virtual subnet is the upper reference.
+    """
+    runs = range(options.repetitions or (1 if options.quick else 5))
+    shared: list[float] = []
+    separated: list[float] = []
+    with wan_bed() as bed:
+        reference = [_goodput_bps(bed, "branch-host", local_address=HOST) / 1e6 for _ in runs]
+        announce_ports(bed.lab)
+        for _ in runs:
+            for rates in (shared, separated):
+                bed.separate(rates is separated)
+                rates.append(_goodput_bps(bed, CLIENT_NODE) / 1e6)
+    gains = [after / before for before, after in zip(shared, separated, strict=True)]
+    series = {"shared_link": shared, "disjoint": separated, "three_addresses": reference}
+    return [
+        *(
+            _row(f"{name}_goodput", rates, "Mbit/s", None, options, better="higher")
+            for name, rates in series.items()
+        ),
+        _row("disjoint_gain", gains, "ratio", None, options, better="higher"),
+    ]
+
+
+def disjoint_failover_rows(options: BenchOptions) -> list[Row]:
+    """Return what a link failure costs three subflows from one address, without and with disjoint paths."""
+    with wan_bed() as bed:
+        announce_ports(bed.lab)
+        trials = _trials(bed, options, "mptcp", ONE_ADDRESS_CASES)
+    return [
+        row
+        for name, own in trials.items()
+        for row in (
+            _row(f"{name}_stall", [each.stall_ms for each in own], "ms", None, options),
+            _row(f"{name}_rerouted", [each.acted_ms for each in own if each.acted_ms], "ms", None, options),
+        )
+    ]
 
 
 def quiet_rows(options: BenchOptions) -> list[Row]:
@@ -344,6 +400,8 @@ PARTS = {
     "links": link_type_rows,
     "pipe": pipe_rows,
     "proxy": proxy_rows,
+    "disjoint": disjoint_rows,
+    "disjoint_failover": disjoint_failover_rows,
     "classes": classes_rows,
     "flip": flip_rows,
     "quiet": quiet_rows,

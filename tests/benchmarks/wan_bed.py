@@ -78,6 +78,7 @@ class WanBed:
         self._journals = {name: _Journal(agents / name / "journal.jsonl") for name in GATEWAYS}
         self._is_rerouting, self._is_proxied, self._is_sorted = is_rerouting, False, False
         self._revision, self._default = 1, 0
+        self._is_disjoint = False
 
     def reroute(self, is_wanted: bool) -> None:
         """Let the gateways act on failures, or only watch them."""
@@ -123,11 +124,24 @@ class WanBed:
 
         wait_for(lambda: {has_queues(name) for name in GATEWAYS} == {is_wanted}, "the gateways have followed")
 
+    def separate(self, is_wanted: bool) -> None:
+        """Enable or disable disjoint paths."""
+        if is_wanted == self._is_disjoint:
+            return
+        self._is_disjoint = is_wanted
+        self._start_anew()
+
+        def has_map(name: str) -> bool:
+            return "map detours" in self.lab.exec(name, ["nft", "list", "maps"])["stdout"]
+
+        wait_for(lambda: {has_map(name) for name in GATEWAYS} == {is_wanted}, "the gateways have followed")
+
     def _tell(self) -> None:
         self._revision += 1
         for name in GATEWAYS:
             switches = self._is_rerouting, self._is_proxied, self._is_sorted
             desired = gateway_desired(name, self.topology, self._revision, *switches, self._default)
+            desired["wan.gateway"]["spec"]["disjoint_paths"] = self._is_disjoint
             write_desired(self._agents, name, desired)
             self.lab.agent_reload(name)
 

@@ -5,6 +5,7 @@ without that reserve. So it follows that one's nexthop, and moves as fast as eve
 
 nft marks the packet with the number of the other subnet's table, and a rule for the mark looks there. Side ``a`` has
 such tables (``kernel_routes.py``), side ``b`` gets one with the prefixes that take another way.
+Disjoint paths (``subflow_rules.py``) use the same marks, so such a pair gets a rule and table for each subnet.
 """
 
 import json
@@ -15,7 +16,7 @@ from typing import Any, Final
 
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import PairSpec
-from apps.wan.agent.kernel_routes import IPV6, id_of
+from apps.wan.agent.kernel_routes import IPV6, LEAST_MTU_6, id_of
 from apps.wan.agent.nft_tables import FAMILIES, has_table, matches_of, tables_replace
 from apps.wan.engine.addresses import version_of
 
@@ -45,12 +46,17 @@ class ClassWays:
         """
         ways = [(pair, other_ways(pair, states.get(pair.number, {}).get("map", {}))) for pair in pairs]
         ways = [(pair, found) for pair, found in ways if found]
-        if not ways and not has_table(TABLE):
+        detours = [(pair, _all_detours(pair)) for pair in pairs if pair.has_disjoint_paths]
+        if not ways and not detours and not has_table(TABLE):
             return
         marking = "\n".join(line for version in FAMILIES for line in _marking(ways, version))
+        if detours and not marking:
+            marking = f"table ip {TABLE} {{\n}}"  # shows a later run that there are rules to remove
         # Nobody is led to a table that is not there yet, or no more.
         unused = {
-            version: _tables_fill(ways, version) for version in FAMILIES if version == 4 or IPV6.exists()
+            version: _tables_fill([*ways, *detours], version, states)
+            for version in FAMILIES
+            if version == 4 or IPV6.exists()
         }
         if marking != self._marking or has_table(TABLE) != bool(marking):
             tables_replace(TABLE, marking)
@@ -61,18 +67,36 @@ class ClassWays:
             )
 
 
-def _tables_fill(ways: Ways, version: int) -> set[int]:
+def _all_detours(pair: PairSpec) -> dict[str, dict[int, int]]:
+    """Return, in the shape of ``other_ways``, the route of every subnet for every subnet of its IP version."""
+    versions = {index: version_of(prefix) for index, prefix in pair.subnets.items()}
+    return {
+        str(other): {index: other for index in versions if versions[index] == version}
+        for other, version in versions.items()
+    }
+
+
+def _mtu_bytes(state: Mapping[str, Any], version: int) -> int:
+    """Return the smallest path MTU of a pair's links, as its main routes have it; 0 if none is limited."""
+    least = min((link["mtu_bytes"] for link in state.get("links", ()) if link.get("mtu_bytes")), default=0)
+    return max(least, LEAST_MTU_6) if least and version == 6 else least
+
+
+def _tables_fill(ways: Ways, version: int, states: Mapping[int, Mapping[str, Any]]) -> set[int]:
     """Make the rules and routes that marked packets of a version of IP need; return the tables that none needs."""
     routes: defaultdict[int, set[str]] = defaultdict(set)
     for pair, found in _of_version(ways, version):
+        mtu_bytes = _mtu_bytes(states.get(pair.number, {}), version)
         for index, other in (item for each in found.values() for item in each.items()):
-            routes[id_of(pair.number, other)] |= {pair.subnets[index]} if pair.side == "b" else set()
+            routes[id_of(pair.number, other)] |= (
+                {f"{pair.subnets[index]} mtu {mtu_bytes}"} if pair.side == "b" else set()
+            )
     shown = _run("ip", f"-{version}", "-json", "rule", "show", "priority", str(RULE_PRIORITY))
     held = {int(rule["fwmark"], 16) for rule in json.loads(shown or "[]")}
     lines = [
-        f"route replace {prefix} nhid {table} table {table} proto {PROTOCOL}"
-        for table, prefixes in routes.items()
-        for prefix in prefixes
+        f"route replace {target} nhid {table} table {table} proto {PROTOCOL}"
+        for table, targets in routes.items()
+        for target in targets
     ]
     _batch(
         version, lines + [f"rule add {_rule(table)} protocol {PROTOCOL}" for table in routes.keys() - held]

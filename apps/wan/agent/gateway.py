@@ -37,6 +37,7 @@ from apps.wan.agent.prober import Prober
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Rerouter
 from apps.wan.agent.site_pair import QualityWindow, SitePair, Surface
+from apps.wan.agent.subflows import Subflows
 from apps.wan.agent.tcp_proxy import TcpProxy
 from apps.wan.agent.tunnels import Tunnels, address_watch
 from apps.wan.agent.twin import Twin
@@ -77,6 +78,7 @@ class Gateway:
         self._ways = ClassWays()
         self._copies = PacketCopies()
         self._names = LearnedNames()
+        self._subflows = Subflows(self._rerouter.mapping, context.sample)
         self._drills = Drills()
         self._hosts = HostService(context.state_dir)
         self._twin = Twin(context.state_dir)
@@ -143,6 +145,7 @@ class Gateway:
             await asyncio.to_thread(self._hosts.follow, [])
             await self._proxy.close()
             await self._proxy.follow([])
+            await self._try("subflows", (), self._subflows.follow([]))
             for part in (self._queues, self._ways, self._copies, self._drills):
                 await asyncio.to_thread(part.follow, [], {})
 
@@ -151,6 +154,7 @@ class Gateway:
         async with self._busy:
             await self._stop()
             await self._proxy.close()
+            await self._subflows.close()
             self._queues.close()
             self._rerouter.close()
             self._counters.close()
@@ -278,7 +282,10 @@ class Gateway:
             self._hosts.follow, specs, self._twin_spec.addresses if self._twin_spec else ()
         )
         await self._try("hosts", [spec.number for spec in specs if spec.name_servers], served)
-        await self._follow_classes(self._names.follow(specs), prober)
+        specs = self._names.follow(specs)
+        await self._follow_classes(specs, prober)
+        separating = [spec.number for spec in specs if spec.has_disjoint_paths]
+        await self._try("subflows", separating, self._subflows.follow(specs))
         if gone or self._standing() != before:  # a pair that starts tells when it knows its links
             prober.ask_state()
 
@@ -339,7 +346,7 @@ class Gateway:
 
     async def _follow_classes(self, specs: Sequence[PairSpec], prober: Prober) -> None:
         """Sort traffic for the pairs that ask for it, and tell what each class sends."""
-        numbers = [spec.number for spec in specs if spec.classes]
+        numbers = [spec.number for spec in specs if spec.classes or spec.has_disjoint_paths]
         if not numbers and self._is_sorting is False:
             return
         states = prober.states()

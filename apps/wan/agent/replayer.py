@@ -107,6 +107,14 @@ class Replayer(threading.Thread):
             for move in moves
             if move.from_link == link_name and move.to_link in links
         )
+        if targets and pair.has_disjoint_paths:
+            # Subflows of any other subnet may have been on the link too. The first match counts.
+            targets += tuple(
+                (other, link)
+                for moved, link in targets
+                for other in map(ip_network, pair.subnets.values())
+                if other.version == moved.version
+            )
         if targets and pair.is_replaying:
             order = _Order(
                 links[link_name].interface, pair.side, targets, since_s - QUEUE_S, time.monotonic()

@@ -375,6 +375,9 @@ class SitePair:
         self._staying = hedged - {mapping[index] for way in ways.values() for index in way.values()}
         rates_bps = {link.name: link.rate_from(spec.side) for link in spec.links}
         hedges = plan_hedges(mapping, spec.home, rates_bps, hedged, steady)
+        if spec.has_disjoint_paths:  # a hedged link may carry subflows of any subnet
+            on_hedged = {name: hedge for (_, name), hedge in hedges.items() if name in hedged}
+            hedges = {(index, name): hedge for name, hedge in on_hedged.items() for index in mapping} | hedges
         if hedges != self._hedges:
             self._hedges = hedges
             replayer.hedge(spec, hedges)

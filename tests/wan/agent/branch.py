@@ -74,6 +74,10 @@ class GatewayJournal:
         """Return all events, oldest first."""
         return [line for line in journal_of(self._state_dir) if "event" in line]
 
+    def samples(self) -> list[dict[str, list[Any]]]:
+        """Return the columns of all batches of samples, oldest first."""
+        return [line["samples"] for line in journal_of(self._state_dir) if "samples" in line]
+
     def news(self, kind: str) -> list[dict[str, Any]]:
         """Return the data of the events of a type since the mark."""
         return [event["data"] for event in self.events()[self.mark :] if event["event"] == kind]
