@@ -25,6 +25,7 @@ SUBFLOWS = [{**FLOW, "proto": 6}, {**FLOW, "proto": 6, "src": "10.0.1.1"}]
 def test_the_option_is_rejected_where_it_cannot_work(type_, is_one_way, error):
     body = {
         "name": "edge",
+        "rate_pps": 100,
         "is_one_way": is_one_way,
         "nfs": [{"name": "a", "type": type_, "is_mptcp_aware": True}],
     }
