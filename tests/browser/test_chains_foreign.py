@@ -51,3 +51,22 @@ def test_the_field_follows_the_type(board: Page) -> None:
     board.get_by_label("Type", exact=True).select_option("nftables")
     expect(board.get_by_label("Rule set (nft)")).to_be_visible()
     expect(board.get_by_label("Parameters (JSON)")).to_be_hidden()
+
+
+def test_suricata_has_a_form_from_its_schema(board: Page, watched: WatchedPage) -> None:
+    watched.expected.append("status of 400")
+    rules = 'drop tcp any any -> any any (content:"<b>"; sid:1;)\n# a comment\n'
+    board.locator('.palette-item[data-type="suricata_ips"]').get_by_role("button").click()
+    cards(board).first.locator(".nf-main").click()
+    expect(board.get_by_label("Parameters (JSON)")).to_be_hidden()
+    board.get_by_role("textbox", name="Name", exact=True).fill("inspected")
+    board.get_by_label("Rules", exact=True).fill(rules)
+    board.get_by_label("Home networks").fill("10.0.0.1/8")
+    board.locator("#save").click()
+    expect(board.locator('[data-field="nfs[0].params.home_net"] .field-error')).to_contain_text("host bits")
+    board.get_by_label("Home networks").fill("10.0.0.0/8, fc00::/7")
+    board.locator("#save").click()
+    board.wait_for_url("**/chains/inspected/")
+    stored = call(board, "GET", "chains/inspected/")["nfs"][0]["params"]
+    assert stored == {"rules": rules, "home_net": ["10.0.0.0/8", "fc00::/7"]}
+    chain_delete(board, "inspected")

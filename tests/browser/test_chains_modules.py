@@ -105,7 +105,8 @@ def test_draft_survives_the_way_to_the_api_and_back(page: Page) -> None:
         "packet_bytes": 700, "slo_p99_ms": 2.5, "replan": "off", "priority": 3, "is_one_way": True, "instances": 2,
         "keeps_awake": True, "attachment": "box", "copy_of": "south",
         "nfs": [{"name": "fw", "type": "firewall", "params": {"rules": [{"a": None}]}, "pinned_server": "s1",
-                 "is_state_advisory": True, "service": {"mean_us": 3, "scv": 0, "is_waiting": True}}],
+                 "is_state_advisory": True, "is_mptcp_aware": True,
+                 "service": {"mean_us": 3, "scv": 0, "is_waiting": True}}],
     }  # fmt: skip
     body = run(page, "return model.bodyOf(model.draftOf(arg))", chain)
     assert body == chain

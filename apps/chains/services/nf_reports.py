@@ -66,7 +66,9 @@ def _check(name: str, declaration: str) -> None:
         text_of("queries", query, 100, 1)
     others = NfType.objects.filter(slug=name, declaration="").exclude(implementation=name)
     if name in shipped_types() or others.exists():
-        raise InvalidInputError("", f"another NF type is already named {name}")
+        raise InvalidInputError(
+            "", f"another type is named {name}; remove one of them, then restart the agent"
+        )
 
 
 def _fields(name: str, declaration: str) -> dict[str, Any]:

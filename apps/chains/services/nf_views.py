@@ -65,8 +65,8 @@ def views_refresh(*, device_id: int, wanted: Mapping[str, Collection[str]]) -> N
 
 def _allowed_queries(device_id: int) -> dict[str, frozenset[str]]:
     """Return the queries that each instance deployed on a server has declared."""
-    states = DesiredState.objects.filter(device_id=device_id, role=SERVER_ROLE)
-    nfs = (states.values_list("spec", flat=True).first() or {}).get("nfs", [])
+    state = DesiredState.objects.filter(device_id=device_id, role=SERVER_ROLE).first()
+    nfs = state.spec["nfs"] if state and state.spec else []
     types = NfType.objects.filter(implementation__in=[nf["type"] for nf in nfs])
     queries = {row.implementation: frozenset(row.declared.get("queries", ())) for row in types}
     return {nf["instance"]: queries.get(nf["type"], frozenset()) for nf in nfs}

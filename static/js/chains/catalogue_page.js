@@ -41,9 +41,10 @@ function actions(type) {
 function rowOf(type) {
   const { profile, service } = type;
   const sources = sourcesOf(type, servers);
+  const origin = sources.length ? make("div", { class: "small soft" }, sources.join(", ")) : make("div", null, make("span", { class: "tag" }, "custom"));
   const small = (...children) => make("td", { class: "small" }, ...children);
   return make("tr", { "data-type": type.slug },
-    make("th", { scope: "row" }, make("div", null, type.title), make("code", { class: "small soft" }, type.slug), type.is_builtin ? "" : make("div", null, ...(sources.length ? sources : ["custom"]).map((text) => make("span", { class: "tag" }, text)))),
+    make("th", { scope: "row" }, make("div", null, type.title), make("code", { class: "small soft" }, type.slug), type.is_builtin ? "" : origin),
     make("td", null, ...statusOf(type, servers)),
     small(type.warning ? make("div", { class: "field-warning" }, `▲ ${type.warning}`) : "", type.description || "–", type.queries.length ? make("div", null, `Queries: ${type.queries.join(", ")}`) : "", type.provenance ? make("div", { class: "soft" }, `Source: ${type.provenance}`) : ""),
     small(fieldWords(profile.reads)), small(fieldWords(profile.writes)), small(dropsOf(profile)), small(propertiesOf(profile)),
