@@ -25,6 +25,7 @@ from tests.benchmarks.chains_proof import proof_rows
 from tests.benchmarks.chains_speed import mixed_rows, speed_rows
 from tests.benchmarks.chains_split import split_rows
 from tests.benchmarks.chains_steps import step_rows
+from tests.benchmarks.chains_streams import stream_rows
 from tests.chains.engine.baselines import full_parallel_root, greedy_segments_root, proportional_split
 from tests.chains.engine.emulator import departures, draw_arrivals, draw_services, latencies
 from tests.chains.engine.planner_twin import random_chain
@@ -61,6 +62,7 @@ PARTS = {
     "plane": plane_rows,
     "speed": speed_rows,
     "bulk": bulk_rows,
+    "reassembly": stream_rows,
     "programs": program_rows,
     "mixed": mixed_rows,
     "calibration": calibration_rows,

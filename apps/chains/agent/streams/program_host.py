@@ -5,7 +5,6 @@ import socket
 import struct
 import time
 from collections.abc import Iterator, Sequence
-from itertools import islice
 from typing import Final
 
 from apps.chains.agent.fast.exits import Desk
@@ -29,12 +28,10 @@ from apps.chains.agent.foreign_worker import ForeignHost
 from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
 from apps.chains.agent.streams.stage import StreamStage
-from apps.chains.engine.streams.reassembler import Outcome
+from apps.chains.engine.streams.batches import take_batch
 from nfvportal.plane.packet_socket import FRAME_MAX
 
 BATCH: Final = 128
-# Data from an IPv4 subflow may be shown with an IPv6 header and two VLAN tags.
-_GROWTH_BYTES: Final = 28
 _WORD: Final = struct.Struct("=q")
 
 
@@ -52,30 +49,37 @@ class ProgramStreamHost(ForeignHost):
         while fall_asleep(self.address, done) or end.recv(64):
             self.memory.write(ASLEEP, bytes(8))
             slots = [slot_at(0, number) for number in range(done, min(self.word(TAIL), done + BATCH))]
-            outcomes = [self._reassemble(slot, end) for slot in slots]
-            verdicts = _verdicts(program, [frame for outcome in outcomes for frame in outcome.frames])
-            for slot, outcome in zip(slots, outcomes, strict=True):
-                self._settle(slot, outcome, list(islice(verdicts, len(outcome.frames))))
+            self._inspect(self._packets(slots, end), program)
             done += len(slots)
             answer(self.address, end.fileno(), done)
 
-    def _reassemble(self, slot: int, end: socket.socket) -> Outcome:
-        size, _, at_us, _, _, flags, _ = SLOT.unpack(self.memory.read(slot, SLOT.size))
-        if flags & (NIL | QUESTION):
-            return Outcome(())
-        if not FRAME_MIN < size <= FRAME_MAX - _GROWTH_BYTES:
-            say(end, b"C", json.dumps({"error": 1}))
-            return Outcome((), may_pass=False)
-        return self._stage.reassembler.take(self.memory.read(slot + FRAME, size), at_us)
+    def _packets(self, slots: Sequence[int], end: socket.socket) -> dict[int, bytes]:
+        """Return the frame of each slot that has one, and drop those that the program cannot take."""
+        packets = {}
+        for slot in slots:
+            size, _, _, _, _, flags, _ = SLOT.unpack(self.memory.read(slot, SLOT.size))
+            if flags & (NIL | QUESTION):
+                continue
+            if FRAME_MIN < size <= FRAME_MAX:
+                packets[slot] = self.memory.read(slot + FRAME, size)
+            else:
+                say(end, b"C", json.dumps({"error": 1}))
+                self.memory.write(slot + FATE, bytes(8))
+        return packets
 
-    def _settle(self, slot: int, outcome: Outcome, verdicts: Sequence[bool]) -> None:
-        is_dropped = self._stage.is_inline and not all(verdicts)
-        if is_dropped:
-            self._stage.block(outcome.connection)
-        # An earlier packet of this batch may have blocked the connection.
-        if is_dropped or not outcome.may_pass or (outcome.connection and outcome.connection.is_blocked):
-            self.memory.write(slot + FATE, bytes(8))
-        self.memory.write(slot + TIMES, _WORD.pack(time.monotonic_ns()))
+    def _inspect(self, packets: dict[int, bytes], program: Verdicts) -> None:
+        stage = self._stage
+        outcomes = list(take_batch(stage.reassembler, list(packets.values()), time.monotonic_ns() // 1000))
+        verdicts = list(_verdicts(program, [frame for outcome in outcomes for frame in outcome.frames]))
+        now, at = _WORD.pack(time.monotonic_ns()), 0
+        for slot, (frames, connection, may_pass) in zip(packets, outcomes, strict=True):
+            is_dropped = stage.is_inline and not all(verdicts[at : at + len(frames)])
+            at += len(frames)
+            if is_dropped:
+                stage.block(connection)
+            if is_dropped or not may_pass or (connection and connection.is_blocked):
+                self.memory.write(slot + FATE, bytes(8))
+            self.memory.write(slot + TIMES, now)
 
 
 def _verdicts(program: Verdicts, frames: Sequence[bytes]) -> Iterator[bool]:

@@ -11,7 +11,8 @@ CLIENT, SERVER = 0, 1
 # The real window limits the sender already, so the NF gets one that no data can exceed.
 WINDOW_BYTES: Final = 0xFFFF << 13
 _WINDOW_SCALE_OPTION: Final = bytes((1, 3, 3, 13))
-_PAYLOAD_MAX: Final = 65_000
+# With headers, within the 2,048 bytes that every NF accepts.
+_PAYLOAD_MAX: Final = 1960
 _TTL, _DONT_FRAGMENT = 64, 0x4000
 _TCP: Final = struct.Struct("!4sIIHHHxx")
 _IPV4, _IPV6 = struct.Struct("!HHxxHBBH"), struct.Struct("!IHBB")

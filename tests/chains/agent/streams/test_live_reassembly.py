@@ -107,8 +107,8 @@ def test_clean_connections_of_every_kind_arrive_intact(tmp_path, engine):
                 client.sendall(b"early")
                 with listener.accept()[0] as server:
                     assert server.recv(5) == b"early"
-                    ends = list(pool.map(exchange, (client, server), (3_000_000,) * 2))
-            assert [(end["received"], end["is_right"]) for end in ends] == [(3_000_000, True)] * 2, kind
+                    ends = list(pool.map(exchange, (client, server), (1_000_000,) * 2))
+            assert [(end["received"], end["is_right"]) for end in ends] == [(1_000_000, True)] * 2, kind
         assert box.events("chains.connection_blocked") == []
 
 

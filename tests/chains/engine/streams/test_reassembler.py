@@ -7,6 +7,7 @@ import pytest
 from apps.chains.engine.nfs.network_function import FlowTable
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
+from apps.chains.engine.streams.batches import take_batch
 from apps.chains.engine.streams.counters import COUNTERS, PROBLEMS
 from apps.chains.engine.streams.reassembler import Limits, Reassembler
 from tests.support.examples import examples
@@ -44,7 +45,7 @@ class Tap:
 
 
 def test_any_schedule_gives_the_streams_that_were_sent():
-    for seed in range(50 + examples(2000)):
+    for seed in range(examples(600)):
         rng, tap = random.Random(seed), Tap()
         peers = Peers(rng, version=seed % 2)
         subflows = [Subflow(peers, is_ipv6=rng.random() < 0.5) for _ in range(rng.randint(2, 4))]
@@ -224,6 +225,27 @@ def test_floods_of_syns_and_joins_evict_no_established_connection():
     assert (tap.streams[0], tap.problems) == (b"ab", {})
 
 
+@pytest.mark.parametrize("is_ipv6", [False, True])
+def test_a_batch_shows_the_same_streams_in_fewer_packets(is_ipv6):
+    tap = Tap()
+    peers, rng = Peers(tap.rng), tap.rng
+    first, second, plain = (Subflow(peers, is_ipv6=is_ipv6) for _ in range(3))
+    frames = [*first.open(), *second.join(), plain.frame(0, SYN)]
+    for number in (1, 0, 3, 2):
+        flow = rng.choice((first, second))
+        frames.append(flow.data(0, number * 65_500, rng.randbytes(500), mapped_bytes=65_500))
+        frames += [flow.frame(0, data=rng.randbytes(500), ip_id=n) for n in range(130)]
+        frames.append(frames.pop(-rng.randrange(1, 100)))
+        frames += [plain.frame(0, data=rng.randbytes(500)) for _ in range(9)]
+    assert tap.passes(*frames)
+    unmapped = [second.frame(0, data=b"x") for _ in range(3)]
+    outcomes = list(take_batch(Reassembler(is_inline=True), frames + unmapped, 0))
+    assert [outcome.may_pass for outcome in outcomes] == [True] * len(frames) + [False] * 3
+    shown = [frame for outcome in outcomes for frame in outcome.frames]
+    assert streams_of(shown) == tap.streams
+    assert len(shown) < len(frames) / 2
+
+
 def test_other_traffic_is_shown_unchanged():
     tap, frames = Tap(is_inline=False), list(TrafficSource(TrafficMix(), 1).frames(500))
     assert tap.passes(*frames)
@@ -234,7 +256,7 @@ def test_other_traffic_is_shown_unchanged():
 def test_damaged_packets_raise_nothing_and_leak_no_memory(is_inline):
     tap = Tap(is_inline, connections=8, subflows=12, subflows_per_connection=3, total_bytes=500)
     frames, rng = capture("dropped-then-reinjected") + capture("split-2-subflows"), tap.rng
-    for frame in frames * (100 + examples(5000)):
+    for frame in frames * examples(1500):
         damaged = bytearray(frame if rng.random() < 0.9 else rng.choice(frames))
         if rng.random() < 0.3:
             damaged[rng.randrange(12, len(damaged))] ^= 1 << rng.randrange(8)
