@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from nfvportal.lab.bring_up import require_tools
+from nfvportal.lab.demo_wiring import with_demo_wiring
 from nfvportal.lab.isolation import EXIT_FORBIDDEN, IsolationForbidden, probe_isolation, run_isolated
 from nfvportal.lab.node_processes import AgentSettings
 from nfvportal.lab.process import LabSettings, is_socket_answered, run_lab
@@ -61,7 +62,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _settings(arguments: argparse.Namespace) -> LabSettings:
-    topology = load_topology(arguments.topology)
+    topology = with_demo_wiring(load_topology(arguments.topology))
     socket_path = arguments.socket.absolute()
     if is_socket_answered(socket_path):
         raise InvalidInputError("socket", f"{socket_path} already belongs to a running lab")

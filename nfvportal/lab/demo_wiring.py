@@ -6,7 +6,7 @@ branch-laptop -- gw-a == WAN == gw-b -- hq-server -- dc-generator -- dc-classifi
 from dataclasses import replace
 from typing import Final
 
-from nfvportal.lab.topology import Interface, Link, LinkEnd, Node, Route, Topology
+from nfvportal.lab.topology import DEMO, Interface, Link, LinkEnd, Node, Route, Topology
 
 # The laptop has one address in the virtual subnet of the fiber link, and one in that of the DSL link.
 LAPTOP, LAPTOP_ADDRESSES = "branch-laptop", ("10.1.1.30", "10.1.2.30")
@@ -30,7 +30,9 @@ _LINKS: Final = (
 
 
 def with_demo_wiring(topology: Topology) -> Topology:
-    """Return the joined parts of the demo, with the laptop and its path to the server."""
+    """Return a topology with the laptop and its path to the server added, if it includes the demo."""
+    if DEMO not in topology.name.split("+"):
+        return topology
     lan = Interface("lan0", tuple(f"{address}/24" for address in LAPTOP_ADDRESSES))
     laptop = Node(LAPTOP, "host", (lan,), (Route("default", "10.1.1.1"),))
     return replace(topology, nodes=(*map(_wired, topology.nodes), laptop), links=(*topology.links, *_LINKS))

@@ -229,10 +229,7 @@ def load_topology(name: str, directory: Path = TOPOLOGIES) -> Topology:
             raise InvalidInputError(
                 kind, f"must have unique names across the topologies; duplicates: {', '.join(twice)}"
             )
-    joined = Topology(name=name, title="; ".join(part.title for part in parts), nodes=nodes, links=links)
-    from nfvportal.lab.demo_wiring import with_demo_wiring  # it imports this module
-
-    return with_demo_wiring(joined) if DEMO in name.split("+") else joined
+    return Topology(name=name, title="; ".join(part.title for part in parts), nodes=nodes, links=links)
 
 
 def _load_one(name: str, directory: Path) -> Topology:
