@@ -1,0 +1,160 @@
+"""NF packages that are installed only on a device, whose agent runs from the portal's archive."""
+
+import html
+import json
+import os
+import re
+import shutil
+import signal
+import sys
+from pathlib import Path
+from urllib.parse import urljoin
+
+import pytest
+from playwright.sync_api import expect
+
+from apps.wan.engine.pair_verdict import WORKING
+from nfvportal.plane.jit.directory import cache_directory
+from tests.browser.watch import watched_page
+from tests.sites.network import PREFIX, run, shop_wire, unplugged
+from tests.sites.site_operator import TRAFFIC
+from tests.sites.test_sites_chains import BOX, CLOSED, OPEN, deploy, seen_as, submit, wait_ready
+from tests.support.chromium import chromium, chromium_path
+from tests.support.nf_packages import BROKEN, FAULTY, Environment, write_distribution
+from tests.support.waiting import wait_until
+from tests.support.whole_portal import CHECKOUT
+
+DEVICE, LINK = "edge", "b2-dsl"
+
+
+def answers(port):
+    return bool(seen_as(f"{DEVICE}-client", port, "10.1.0.20"))
+
+
+def rows_with(operator, path, text):
+    return wait_until(
+        lambda: [row for row in operator.browser.rows(f"/api/v1/{path}") if text in str(row)],
+        f"{path} has {text}",
+        every_s=0.3,
+    )
+
+
+def restart_agent(operator):
+    def processes():
+        return run("ip", "netns", "pids", f"{PREFIX}{DEVICE}").split()
+
+    commands = {pid: Path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1] for pid in processes()}
+    ((pid, command),) = [one for one in commands.items() if "nfvportal.agent" in one[1]]
+    os.kill(int(pid), signal.SIGTERM)
+    wait_until(lambda: not processes(), "the agent ends")
+    archive = operator._folder / DEVICE / "agent.zip"
+    operator.start(DEVICE, "env", *variables(Path(command[0])), f"PYTHONPATH={archive}", *command)
+
+
+def variables(python):
+    """Return arguments for ``env``. Outside the checkout, Python finds the archive first."""
+    return [
+        "--chdir=/",
+        f"PATH={python.parent}:{os.environ['PATH']}",
+        f"NFV_CACHE_DIR={cache_directory()}",
+        f"NFV_PROGRAMS_FOLDER={python.parents[1]}",
+    ]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def edge(operator, tmp_path_factory):
+    """The packages are installed while the agent runs."""
+    environment = Environment(tmp_path_factory.mktemp("edge"))
+    shop_wire(DEVICE, 50)
+    operator.start(f"{DEVICE}-web", sys.executable, str(TRAFFIC), "mirror")
+    page = submit(operator, "/chains/classifiers/add/", **BOX | {"site": DEVICE, "name": DEVICE})
+    line = html.unescape(re.search(r'data-enrolment="[^"]+">([^<]+)<', page)[1])
+    operator.join(DEVICE, line, *variables(environment.python))
+    device = wait_ready(operator, DEVICE)
+    (environment.python.parents[1] / "search.yaml").write_text("extends: ngrep\ntype: search\n")
+    write_distribution(environment.packages, {"passive": FAULTY["passive"], "no_import": BROKEN["no_import"]})
+    environment.install(CHECKOUT / "examples/link_guard")
+    rows_with(operator, "chains/nf-types/", "link_guard")
+    yield
+    submit(operator, f"/chains/classifiers/{device}/remove/")
+
+
+@pytest.fixture
+def page(operator):
+    if chromium_path() is None:
+        pytest.skip("needs Chromium")
+    with chromium() as browser, watched_page(browser, operator.portal.url) as watched:
+        watched.expected += ["status of 400", "Cross-Origin-Opener-Policy"]
+        watched.log_in("admin", operator.portal.password, then="/chains/catalogue/")
+        yield watched.page
+
+
+def create_in_editor(page, url):
+    page.goto(urljoin(url, "/chains/new/"))
+    page.locator('.palette-item[data-type="link_guard"]').get_by_role("button").click()
+    expect(page.locator(".nf-card")).to_contain_text("needs parameters")
+    page.locator(".nf-card .nf-main").click()
+    page.get_by_role("textbox", name="Name", exact=True).fill("guarded")
+    page.get_by_label("Attachment point").select_option(DEVICE)
+    page.get_by_label("WAN link").fill(LINK)
+    page.get_by_label("While the link's state is unknown").select_option("block")
+    page.get_by_label("Bulk ports").fill(f"{CLOSED}, 70000")
+    page.locator("#save").click()
+    expect(page.locator('[data-field="nfs[0].params.ports"] .field-error')).to_contain_text("up to 65535")
+    page.get_by_label("Bulk ports").fill(f"{CLOSED}, 873")
+    page.locator("#save").click()
+    page.wait_for_url("**/chains/guarded/")
+
+
+def test_the_example_follows_a_wan_link(operator, page):
+    expect(page.locator('tr[data-type="link_guard"]')).to_contain_text("nfvportal-link-guard 1.0.0")
+    expect(page.locator("#load-errors")).to_contain_text("No module named 'a_missing_library'")
+    create_in_editor(page, operator.portal.url)
+    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/guarded/plan')['plan']}/apply")
+    wait_until(lambda: answers(CLOSED), "the NF learns that the link is up")
+    with unplugged(DEVICE, "mgmt"):
+        restart_agent(operator)
+        wait_until(lambda: answers(CLOSED), "the view keeps its value without the portal")
+
+    wait_until(lambda: operator.states()["b2-fiber"] in WORKING, "the other link works", every_s=0.2)
+    _, drain = operator.post("/api/v1/interfaces/actions/wan.drain_link/", {"link": LINK})
+    wait_until(
+        lambda: not answers(CLOSED) and operator.browser.rows("/api/v1/chains/chains/guarded/alerts/"),
+        "bulk traffic is blocked",
+    )
+    wait_until(lambda: answers(OPEN), "other traffic passes")
+    rows_with(operator, "events/?type=chains.nf_event", "bulk_blocked")
+    page.get_by_role("tab", name="Counters").click()
+    expect(page.locator("#nf-counters")).to_contain_text("blocked_packets")
+    operator.post(f"/api/v1/interfaces/runs/{json.loads(drain)['id']}/undo/", {})
+    operator.run_job("chains/chains/guarded/remove")
+
+
+def test_faulty_nfs_are_contained_and_named(operator):
+    reasons = {"write": "writes dst_port", "raise": "raised KeyError", "crash": "crashed", "hang": "hung"}
+    nfs = [{"name": fault, "type": "passive", "params": {"fault": fault}} for fault in reasons]
+    operator.post(
+        "/api/v1/chains/chains/", {"name": "faulty", "attachment": DEVICE, "rate_pps": 100, "nfs": nfs}
+    )
+    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/faulty/plan')['plan']}/apply")
+    wait_until(lambda: answers(CLOSED), "even the traffic that they fail on passes these passive NFs")
+    wait_until(lambda: answers(OPEN), "other traffic passes")
+    for name, reason in reasons.items():
+        rows_with(operator, "alarms/", f"{name} (passive) on {DEVICE} {reason}")
+    operator.run_job("chains/chains/faulty/remove")
+
+
+@pytest.mark.skipif(not shutil.which("ngrep"), reason="needs ngrep")
+def test_a_manifest_on_the_device_becomes_a_type(operator):
+    deploy(operator, "searched", DEVICE, {"search": {"pattern": "one-box-marker"}})
+    alerts = "/api/v1/chains/chains/searched/alerts/"
+    wait_until(lambda: answers(OPEN) and operator.browser.rows(alerts), "it reports a match", every_s=0.3)
+    operator.run_job("chains/chains/searched/remove")
+
+
+def test_a_deployment_fails_if_its_nf_does_not_start(operator):
+    with pytest.raises(
+        AssertionError, match=r"rejected/passive did not start: params\.at_start: is not acceptable"
+    ):
+        deploy(operator, "rejected", DEVICE, {"passive": {"at_start": "reject"}})
+    wait_ready(operator, DEVICE)
