@@ -6,12 +6,20 @@ from nfvportal.plugins import (
     Benchmark,
     CsvTable,
     EventType,
+    Field,
     JobKind,
     Periodic,
     Retention,
     Topic,
     UserRole,
 )
+
+ALARM_DATA = {
+    "kind": Field("string", "The kind of alarm.", suggestions="nfvportal.alarms.kinds:kind_names"),
+    "alarm": Field("integer", "The alarm's ID."),
+    "words": Field("string", "The alarm's message."),
+}
+REASON_DATA = {"reason": Field("string", "The cause.")}
 
 MANIFEST = AppManifest(
     name="nfvportal",
@@ -21,10 +29,12 @@ MANIFEST = AppManifest(
         "alarms": Topic("nfvportal.alarms.selectors:alarms_snapshot", by_site=True),
         "events": Topic("nfvportal.events.selectors:events_snapshot", by_site=True),
         "health": Topic("nfvportal.health.selectors:health_snapshot"),  # deprecated
+        "automation": Topic("nfvportal.automation.selectors:automation_snapshot"),
         "jobs": Topic("nfvportal.jobs.selectors:jobs_snapshot"),
         "job": Topic("nfvportal.jobs.selectors:jobs_snapshot", has_key=True),
     },
     api_enums={
+        "AutomationOutcomeEnum": "nfvportal.automation.models.Outcome.choices",
         "JobStateEnum": "nfvportal.jobs.models.JobState.values",
         "TokenStateEnum": "nfvportal.accounts.selectors.TOKEN_STATES",
     },
@@ -53,6 +63,7 @@ MANIFEST = AppManifest(
         "recipients": "nfvportal.config.notification_sections:Recipients",
         "maintenance_windows": "nfvportal.config.notification_sections:MaintenanceWindows",
         "netbox_sources": "nfvportal.netbox.section:Sources",
+        "automation_rules": "nfvportal.automation.section:Rules",
         "users": "nfvportal.config.user_section:Users",
     },
     config_exempt={
@@ -63,15 +74,20 @@ MANIFEST = AppManifest(
         "auth.Group": "the three roles are built in, and the portal's own permissions do not use other groups",
     },
     events={
-        "alarms.opened": EventType("Alarm opened", "Alarm for {subject}: {words}"),
-        "alarms.closed": EventType("Alarm closed", "The alarm for {subject} closed."),
+        "alarms.opened": EventType("Alarm opened", "Alarm for {subject}: {words}", data=ALARM_DATA),
+        "alarms.closed": EventType("Alarm closed", "The alarm for {subject} closed.", data=ALARM_DATA),
         "inventory.device_online": EventType("Device online", "{device} is online."),
         "inventory.device_offline": EventType(
-            "Device offline", "{device} is offline: {reason}.", severity="warning", timeline="unknown"
+            "Device offline",
+            "{device} is offline: {reason}.",
+            severity="warning",
+            timeline="unknown",
+            data=REASON_DATA,
         ),
         "inventory.agent_refused": EventType(
             "Agent rejected",
             "An agent that identified itself as {device} was rejected: {reason}.",
+            data=REASON_DATA,
             severity="warning",
         ),
         "lab.fault_started": EventType(
@@ -111,6 +127,28 @@ MANIFEST = AppManifest(
             description="The latest scheduled import from a NetBox source failed and changed nothing. "
             "Fix the cause, and save the source to retry at once.",
         ),
+        "automation.rule_failed": AlarmKind(
+            "Automation rule did not run",
+            "warning",
+            0,
+            0,
+            "/automation/?rule={automation_rule}",
+            flaps=0,
+            silence_s=3600,
+            description="A rule's action failed, or its hourly limit or loop protection stopped it. "
+            "The alarm also closes when the rule succeeds or is saved.",
+        ),
+        "automation.undo_failed": AlarmKind(
+            "Automatic undo failed",
+            "warning",
+            60,
+            0,
+            "/automation/",
+            flaps=0,
+            silence_s=3600,
+            description="A rule could not undo its action, which may still be in effect. "
+            "Fix the cause, then undo it on the page Automation.",
+        ),
         "jobs.rows_failed": AlarmKind(
             "Periodic task failed",
             "warning",
@@ -122,7 +160,10 @@ MANIFEST = AppManifest(
         ),
     },
     metrics=["nfvportal.notices.selectors:alarm_metrics"],
+    seeds=["nfvportal.automation.services:rules_seed"],
+    subscriptions={"automation.process_event": "nfvportal.automation.selectors:is_awaited"},
     schedule=[
+        Periodic("automation.undo", 5, "control", "undo the actions of rules that are due"),
         Periodic(
             "events.sweep",
             2,
@@ -181,7 +222,10 @@ MANIFEST = AppManifest(
         "inventory.FormerDevice": Retention(at="deleted_at", days=1825),
         "alarms.Incident": Retention(at="closed_at", days=90, rows=10_000, only={"closed_at__isnull": False}),
         "notices.Notice": Retention(at="created_at", days=90, rows=50_000, only={"retry_at": None}),
-        "interfaces.ActionRun": Retention(at="created_at", days=90, rows=200_000),
+        "interfaces.ActionRun": Retention(at="created_at", days=90),
+        "automation.Match": Retention(
+            at="received_at", days=90, rows=200_000, only={"undo_at": None, "undo_event": ""}
+        ),
         "config.ConfigRun": Retention(at="created_at", days=2, rows=500),
         "notices.Silence": Retention(at="ends_at", days=365),
         "jobs.Job": Retention(
@@ -200,6 +244,7 @@ MANIFEST = AppManifest(
                 "inventory.Interface",
                 "inventory.Link",
                 "netbox.Source",
+                "automation.Rule",
                 "notices.Recipient",
                 "accounts.SiteLimit",
                 "account.EmailAddress",
@@ -232,6 +277,7 @@ MANIFEST = AppManifest(
     benchmarks={
         "lab": Benchmark("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),
         "demo": Benchmark("tests.benchmarks.demo", "Start-up time and idle CPU of the demo"),
+        "automation": Benchmark("tests.benchmarks.automation", "Time from an event to a rule's action"),
         "live": Benchmark("tests.benchmarks.live", "Live stream latency with 100 browsers"),
     },
 )

@@ -106,6 +106,7 @@ INSTALLED_APPS = [
     "nfvportal.notices",
     "nfvportal.config",
     "nfvportal.netbox",
+    "nfvportal.automation",
     "nfvportal.lab",
     "nfvportal.testbed",
     "nfvportal.overview",
@@ -275,6 +276,7 @@ SPECTACULAR_SETTINGS = {
     "POSTPROCESSING_HOOKS": [
         "drf_spectacular.hooks.postprocess_schema_enums",
         "nfvportal.rest.renamed.describe_renamed_fields",
+        "nfvportal.interfaces.api.openapi.describe_interfaces",
     ],
 }
 

@@ -1,5 +1,6 @@
 """Everything that the app chains adds to the portal and to agents."""
 
+from apps.chains import declarations
 from nfvportal.plugins import (
     FLOW,
     AgentRole,
@@ -104,9 +105,18 @@ MANIFEST = AppManifest(
             requires="Demo only.",
         ),
     },
-    agent_modules=["apps.chains.agent", "apps.chains.engine", "apps.chains.formats"],
+    agent_modules=[
+        "apps.chains.agent",
+        "apps.chains.declarations",
+        "apps.chains.engine",
+        "apps.chains.formats",
+    ],
     kernels=["apps.chains.agent.fast.warming"],
+    queries=declarations.QUERIES,
+    actions=declarations.ACTIONS,
+    rules=declarations.RULES,
     events={
+        **declarations.EVENTS,
         "chains.plan_ready": EventType("Chain planned", "A plan for chain {subject} is ready."),
         "chains.plan_refused": EventType(
             "Chain cannot be planned", "Chain {subject} has no feasible plan: {witness}"
@@ -316,6 +326,7 @@ MANIFEST = AppManifest(
             "control",
             "start requested deployments, and fail those whose job has ended",
         ),
+        Periodic("chains.check_load", 10, "engine", "recommend scaling live chains out or in"),
         Periodic("chains.replan", 5, "engine", "check live chains for drift from their plans"),
     ],
     jobs={
@@ -347,6 +358,7 @@ MANIFEST = AppManifest(
             only={"ended_at__isnull": False, "is_installed": False},
         ),
         "chains.ChainPlacement": Retention(at="created_at", days=90, rows=1_000),
+        "chains.ChangeHold": Retention(at="expires_at", days=1),
         "chains.LatencySample": Retention(at="at", days=1),
     },
     config_sections={

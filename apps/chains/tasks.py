@@ -16,6 +16,7 @@ from apps.chains.services import (
     drift,
     losses,
     nf_reports,
+    scaling,
     telemetry,
 )
 from nfvportal.events.models import Event
@@ -81,6 +82,12 @@ def replan() -> None:
     for_each(
         Chain.objects.filter(deployments__is_active=True).distinct(), drift.drift_check, task="chains.replan"
     )
+
+
+@shared_task(name="chains.check_load")
+def check_load() -> None:
+    """Compare the load of every deployed chain with its number of instances."""
+    for_each(Chain.objects.filter(deployments__is_active=True), scaling.load_check, task="chains.check_load")
 
 
 @shared_task(name="chains.ingest_server_samples")

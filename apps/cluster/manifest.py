@@ -1,5 +1,6 @@
 """Everything that the app cluster adds to the portal and to agents."""
 
+from apps.cluster import declarations
 from nfvportal.plugins import (
     AgentRole,
     AlarmKind,
@@ -46,8 +47,16 @@ MANIFEST = AppManifest(
             requires="A Linux router with policy routing. Its neighbours must reply to ICMP echo requests.",
         ),
     },
-    agent_modules=["apps.cluster.agent", "apps.cluster.engine", "apps.cluster.formats"],
+    agent_modules=[
+        "apps.cluster.agent",
+        "apps.cluster.declarations",
+        "apps.cluster.engine",
+        "apps.cluster.formats",
+    ],
+    queries=declarations.QUERIES,
+    rules=declarations.RULES,
     events={
+        **declarations.EVENTS,
         "cluster.link_avoided": EventType(
             "Control link bypassed", "{device} reroutes around {link}, which {why}.", severity="warning"
         ),

@@ -7,3 +7,8 @@ from nfvportal.plugins.registry import registry
 
 SEVERITIES: tuple[AlarmSeverity, ...] = get_args(AlarmSeverity)
 KINDS = registry().alarms
+
+
+def kind_names() -> list[str]:
+    """Return the names of all kinds of alarm."""
+    return sorted(KINDS)

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
+from pkgutil import resolve_name
 from typing import Any
 
 from django.db import IntegrityError, transaction
@@ -45,6 +46,7 @@ def event_publish(
         The event, or ``None`` when ``source_key`` is already stored.
     """
     now = timezone.now()
+    tasks = _tasks_for(type)
     event = Event(
         type=type,
         at=_moment(at_s, now),
@@ -54,8 +56,8 @@ def event_publish(
         device_name=device_name,
         data=dict(data),
         source_key=source_key,
-        dispatched_at=None if type in registry().reactions else now,
-        pending_tasks=list(registry().reactions.get(type, ())),
+        dispatched_at=None if tasks else now,
+        pending_tasks=tasks,
     )
     try:
         with transaction.atomic():
@@ -66,6 +68,14 @@ def event_publish(
             raise
         return None
     return event
+
+
+def _tasks_for(event_type: str) -> list[str]:
+    """Return the reactions to a type of event, and the subscriptions that want it now."""
+    tasks = list(registry().reactions.get(event_type, ()))
+    if event_type in registry().events:  # not the devices' frequent state reports
+        tasks += [task for task, wants in registry().subscriptions.items() if resolve_name(wants)(event_type)]
+    return tasks
 
 
 def events_sweep() -> int:
@@ -95,6 +105,7 @@ def event_dispatch(event: Event) -> bool:
     tasks = registry().reactions.get(event.type, ())
     if event.dispatched_at is not None:
         tasks = tuple(task for task in tasks if task in event.pending_tasks)
+    tasks += tuple(task for task in registry().subscriptions if task in event.pending_tasks)
     try:
         for task in tasks:
             app.send_task(task, kwargs={"event_id": event.pk}, queue="control", retry=False)

@@ -7,7 +7,9 @@ from celery import Task, shared_task, signals, states
 from nfvportal.events.services import events_sweep, reaction_finish
 from nfvportal.plugins.registry import registry
 
-REACTIONS = frozenset(task for tasks in registry().reactions.values() for task in tasks)
+REACTIONS = frozenset(task for tasks in registry().reactions.values() for task in tasks).union(
+    registry().subscriptions
+)
 
 
 @shared_task(name="events.sweep")

@@ -1,6 +1,10 @@
 """The history of actions."""
 
+from typing import Any
+
 from django.db import models
+
+from nfvportal.accounts.sealing import without_secrets
 
 
 class ActionRun(models.Model):
@@ -31,6 +35,11 @@ class ActionRun(models.Model):
 
     def __str__(self) -> str:
         return f"{self.action} {self.subject}"
+
+    @property
+    def public_input(self) -> Any:
+        """The input without the values of fields that are named like secrets."""
+        return without_secrets(self.input)
 
     @property
     def can_undo(self) -> bool:

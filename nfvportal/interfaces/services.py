@@ -17,6 +17,7 @@ from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictErr
 from nfvportal.interfaces.models import ActionRun
 from nfvportal.lib.checks import text_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.live.publish import publish
 from nfvportal.plugins.schema import checked_fields
 
 
@@ -56,6 +57,7 @@ def action_run(
     run.undo_input = dict(result.undo) if action.undo and result.undo is not None else None
     run.save()
     _audit("interfaces.action_run", run, caller)
+    announce_change()
     return run
 
 
@@ -77,7 +79,13 @@ def action_undo(run_id: int, caller: Caller) -> ActionRun:
     run.undone_at, run.undone_by = timezone.now(), caller.name
     run.save(update_fields=["undone_at", "undone_by"])
     _audit("interfaces.action_undo", run, caller)
+    announce_change()
     return run
+
+
+def announce_change() -> None:
+    """Refresh the open automation pages after the commit."""
+    transaction.on_commit(lambda: publish("automation", "changed", {}), robust=True)
 
 
 def _audit(verb: str, run: ActionRun, caller: Caller) -> None:

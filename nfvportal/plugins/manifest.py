@@ -321,6 +321,7 @@ class AppManifest:
 
     # Background work
     reactions: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    subscriptions: Mapping[str, str] = field(default_factory=dict)
     schedule: Sequence[Periodic] = ()
     jobs: Mapping[str, JobKind] = field(default_factory=dict)
 

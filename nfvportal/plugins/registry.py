@@ -10,6 +10,7 @@ from nfvportal.plugins.manifest import AppManifest
 from nfvportal.queues import QUEUES
 
 T = TypeVar("T")
+MAX_NAME_LENGTH: Final = 64
 # An app's name is the prefix of its URLs, tables and alarms, so it cannot be one that the core uses.
 RESERVED_NAMES: Final = frozenset(
     {
@@ -61,6 +62,7 @@ class Registry:
         self.commands = self._merged("command", lambda app: app.commands)
         self.checks = self._joined(lambda app: app.checks)
         self.benchmarks = self._merged("benchmark", lambda app: app.benchmarks)
+        self.subscriptions = self._merged("subscription", lambda app: app.subscriptions)
         self.reactions: dict[str, tuple[str, ...]] = {}
         for event, tasks in self._joined(lambda app: app.reactions.items()):
             self.reactions[event] = (*self.reactions.get(event, ()), *tasks)
@@ -94,6 +96,9 @@ def _validate(app: AppManifest) -> None:
     for name in (*app.alarms, *app.events, *app.queries, *app.actions, *app.jobs, *app.config_sections):
         if not name.startswith(f"{app.name}."):
             raise AppError(f"App {app.name!r} declares {name!r}; the name must start with '{app.name}.'.")
+    for name in (*app.events, *app.actions):
+        if len(name) > MAX_NAME_LENGTH:
+            raise AppError(f"App {app.name!r} declares {name!r}; the limit is {MAX_NAME_LENGTH} characters.")
     for field in (
         "agent_modules",
         "kernels",

@@ -4,7 +4,7 @@ import copy
 import ipaddress
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, get_args
 
 from nfvportal.lib import checks
 from nfvportal.lib.errors import InvalidInputError
@@ -39,6 +39,9 @@ class Field:
     max_items: int = 10_000
     fields: Mapping[str, "Field"] = field(default_factory=dict)
     suggestions: str = ""
+
+    def __post_init__(self) -> None:
+        checks.choice_of("type", self.type, get_args(FieldType))
 
     @property
     def is_required(self) -> bool:

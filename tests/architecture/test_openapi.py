@@ -6,6 +6,7 @@ from pathlib import Path
 import yaml
 from django.core.management import call_command
 
+from nfvportal.plugins.registry import registry
 from tests.support.routes import routes
 
 UNDESCRIBED = {"/api/v1/schema/", "/api/docs/"}
@@ -27,6 +28,8 @@ def test_document_is_complete_and_free_of_warnings_without_a_database(tmp_path: 
         if route.path not in UNDESCRIBED
         for method in route.methods
     }
+    served |= {(f"/api/v1/interfaces/queries/{name}/", "POST") for name in registry().queries}
+    served |= {(f"/api/v1/interfaces/actions/{name}/", "POST") for name in registry().actions}
     assert described == served
     assert document["components"]["schemas"]["Link"]["properties"]["a"] == {"type": "string"}
     deprecated = {

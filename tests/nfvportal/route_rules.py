@@ -53,6 +53,17 @@ def deprecated_notices_path(path: str) -> str:
 
 
 REST: dict[str, dict[str, Rule]] = {
+    **{f"/api/v1/interfaces/{path}": READ for path in ("", "events/", "runs/", "runs/{pk}/")},
+    "/api/v1/interfaces/queries/{query}/": {"POST": Rule(VIEWER, is_question=True)},
+    "/api/v1/interfaces/actions/{action}/": {"POST": Rule(OPERATOR, 400)},
+    "/api/v1/interfaces/runs/{pk}/undo/": {"POST": Rule(OPERATOR, 409)},  # it changed nothing
+    "/api/v1/automation/rules/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
+    "/api/v1/automation/rules/{pk}/": READ | dict.fromkeys(("PUT", "PATCH", "DELETE"), Rule(OPERATOR, 428)),
+    **{
+        f"/api/v1/automation/rules/{{pk}}/{verb}/": {"POST": Rule(OPERATOR)} for verb in ("enable", "disable")
+    },
+    "/api/v1/automation/rules/dry-run/": {"POST": Rule(OPERATOR, 400)},
+    **{f"/api/v1/automation/{path}/": READ for path in ("rules/{pk}/dry-run", "matches", "matches/{pk}")},
     "/api/docs/": {"GET": Rule(None)},
     "/api/v1/schema/": {"GET": Rule(None)},
     "/api/v1/tokens/": {"GET": Rule(VIEWER), "POST": Rule(VIEWER, 400, is_for_people=True)},
@@ -136,6 +147,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/chains/deployments/": READ,
     "/api/v1/chains/deployments/{pk}/": READ,
     "/api/v1/chains/charts/{slug}/": {"GET": Rule(VIEWER, 404)},
+    "/api/v1/chains/installed-types/": READ,
     "/api/v1/chains/steering/": READ,
     "/api/v1/chains/alarms/": READ,
     "/api/v1/chains/alarms/{pk}/": READ,
@@ -247,6 +259,8 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/alarms/silences/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
     "/alarms/silences/{pk}/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
     "/alarms/silences/{pk}/delete/": {"POST": Rule(OPERATOR, 302)},
+    **{f"/automation/{path}": READ for path in ("", "actions/", "rules/{pk}/")},
+    "/automation/rules/add/": {"GET": Rule(OPERATOR)},
     "/events/": READ,
     "/sites/": READ,
     "/sites/{pk}/": READ,
@@ -313,6 +327,7 @@ DOORS = {
 
 # What people may who are limited to some sites, as far as their role allows; all else is closed to them.
 BY_SITE = {
+    *(f"GET /api/v1/interfaces/{path}" for path in ("", "events/", "runs/", "runs/{pk}/")),
     *(f"GET /api/v1/{table}/" for table in ("alarms", "events", "tokens")),
     *(f"GET /api/v1/wan/{path}/" for path in ("map", "samples", "report", "report/export", "host-settings")),
     *(f"GET /api/v1/{table}/{{pk}}/" for table in ("alarms", "events", "tokens")),

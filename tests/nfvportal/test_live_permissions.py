@@ -42,6 +42,7 @@ TOPIC_ROLES = {
     "alarms": Role.VIEWER,
     "events": Role.VIEWER,
     "health": Role.VIEWER,
+    "automation": Role.VIEWER,
     "jobs": Role.VIEWER,
     "job": Role.VIEWER,
 }

@@ -31,7 +31,9 @@ from nfvportal.accounts.sealing import seal
 from nfvportal.accounts.services import api_token_create
 from nfvportal.alarms.models import Alarm
 from nfvportal.audit.models import AuditEntry
+from nfvportal.automation import models as automation
 from nfvportal.config.models import ConfigRun
+from nfvportal.interfaces.models import ActionRun
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.jobs.models import Job
 from nfvportal.netbox.models import Source
@@ -117,7 +119,7 @@ def address(pair: SitePair) -> Address:
     ids["/jobs/"] = ids["/api/v1/jobs/"]
     ids["/cluster/"] = ids["/api/v1/cluster/clusters/"]
     ids["/devices/"] = ids["/api/v1/inventory/devices/"]
-    ids |= _chain_things() | _mptcp_things()
+    ids |= _chain_things() | _mptcp_things() | _automation_things()
 
     def fill(path: str, client: Client) -> str:
         known = next((thing.pk for start, thing in ids.items() if path.startswith(start)), None)
@@ -130,6 +132,8 @@ def address(pair: SitePair) -> Address:
             .replace("{name}", name)
             .replace("{slug}", "monitor")
             .replace("{path}", "users.md")
+            .replace("{query}", "cluster.health")
+            .replace("{action}", "chains.apply")
             .replace("{link}", name)
             .replace("{device}", "gw-a")
         )
@@ -163,6 +167,19 @@ def _chain_things() -> dict[str, Any]:
         "/api/v1/chains/plans/": plan,
         "/chains/plans/": plan,
         "/api/v1/chains/deployments/": deployment,
+    }
+
+
+def _automation_things() -> dict[str, Any]:
+    now = timezone.now()
+    rule = automation.Rule.objects.create(
+        name="r", event="alarms.opened", action="chains.apply", arguments={"chain": CHAIN}
+    )
+    return {
+        "/api/v1/interfaces/runs/": ActionRun.objects.create(action="chains.apply", actor="session-operator"),
+        "/api/v1/automation/matches/": rule.matches.create(event_id=1, occurred_at=now, received_at=now),
+        "/api/v1/automation/rules/": rule,
+        "/automation/rules/": rule,
     }
 
 

@@ -105,6 +105,16 @@ def test_the_example_plugin_works_and_keeps_its_data_while_it_is_disabled(instal
         with agent_of(installed, browser, device):
             (alarm,) = wait_until(lambda: browser.rows("/api/v1/alarms/"), "the alarm", every_s=0.2)
         assert (alarm["kind"], alarm["subject"]) == ("diskwatch.disk_full", "nas:/")
+        _, run = send(
+            browser, "POST", "interfaces/actions/diskwatch.set_limit/", {"device": "nas", "limit_percent": 5}
+        )
+        assert (
+            send(browser, "POST", "interfaces/queries/diskwatch.usage/", {"device": "nas"})[1][
+                "limit_percent"
+            ]
+            == 5
+        )
+        assert send(browser, "POST", f"interfaces/runs/{run['id']}/undo/", {})[0] == 200
         (disk,) = browser.rows("/api/v1/diskwatch/disks/")
         assert f"{disk['used_percent']} %" in browser.request("GET", "/diskwatch/")[2].decode()
         page = browser.request("GET", f"/devices/{device['id']}/")[2].decode()

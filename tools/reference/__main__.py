@@ -21,6 +21,7 @@ PAGES: Final = {
     "nf-types.md": "tools.reference.nf_types:page",
     "alarms.md": "tools.reference.manifests:alarms_page",
     "events.md": "tools.reference.manifests:events_page",
+    "interfaces.md": "tools.reference.interfaces:page",
     "metrics.md": "tools.reference.metrics:page",
 }
 SCHEMA: Final = "config.schema.json"

@@ -7,10 +7,11 @@ from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db import IntegrityError, transaction
 from django.utils import timezone
 
-from apps.chains.formats.definition import Definition, definition_parse, settings_check
+from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import definition_of, engine_chain
 from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision
 from apps.chains.selectors import chain_get
+from apps.chains.selectors.nf_reports import params_check
 from apps.chains.services.analysis import types_of
 from apps.chains.services.announcements import announce_chain, announce_removed
 from nfvportal.accounts.sealing import with_kept_secrets, with_sealed_secrets
@@ -131,7 +132,7 @@ def definition_check(definition: Definition) -> None:
     engine_chain(definition, rows.values())
     for index, nf in enumerate(definition["nfs"]):
         if nf["params"]:
-            settings_check(f"nfs[{index}]", rows[nf["type"]].implementation, nf["params"])
+            params_check(f"nfs[{index}]", rows[nf["type"]].implementation, nf["params"])
 
 
 def _with_known_secrets(definition: Definition, before: Definition) -> Definition:

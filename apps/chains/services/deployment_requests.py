@@ -10,15 +10,16 @@ from django.contrib.auth.models import User
 from django.db import transaction
 from django.db.models import Exists, OuterRef, QuerySet, Subquery
 
-from apps.chains.formats.definition import settings_check
 from apps.chains.mapping import definition_of
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentRequest
 from apps.chains.selectors.attachments import classifier_for, servers_reached
 from apps.chains.selectors.devices import devices_with_role
+from apps.chains.selectors.nf_reports import params_check
 from apps.chains.services.analysis import types_of
 from apps.chains.services.apply_job import plan_apply
 from apps.chains.services.chains import Actor
 from apps.chains.services.deployments import CHANGING
+from apps.chains.services.holds import hold_reasons
 from apps.chains.services.plans import plan_make
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.audit.services import audit_record
@@ -66,7 +67,7 @@ def deployment_request(*, chain: Chain, is_deployed: bool, actor: Actor) -> None
         if before == is_deployed:
             return
         if is_deployed:
-            _check_runnable(chain)
+            runnable_check(chain)
         DeploymentRequest.objects.filter(chain=chain).delete()
         DeploymentRequest.objects.create(
             chain=chain,
@@ -115,11 +116,12 @@ def deploy_run(job: JobHandle) -> dict[str, Any]:
     chain = Chain.objects.filter(name=str(job.params["chain"])).first()
     if chain is None:
         raise InvalidInputError("chain", "no longer exists")
+    reason = str(job.params.get("reason", REASON))
     job.progress(0.05, "planning")
-    plan = plan_make(chain=chain, actor=job.user, reason=REASON, job_id=uuid.UUID(job.id))
+    plan = plan_make(chain=chain, actor=job.user, reason=reason, job_id=uuid.UUID(job.id))
     if plan.chain_version != job.params["version"]:
         raise InvalidInputError("chain", "was edited after its deployment was requested")
-    result = plan_apply(job, plan.pk, REASON)
+    result = plan_apply(job, plan.pk, reason)
     requests_advance(finished_job=job.id)
     return result
 
@@ -128,7 +130,7 @@ def _start(request: DeploymentRequest) -> Job | None:
     """Start the job of a request, unless it must wait or nothing is left to do."""
     chain = request.chain
     deployments = chain.deployments.filter(status__in=OPEN_STATUSES)
-    if deployments.filter(status__in=CHANGING).exists():
+    if deployments.filter(status__in=CHANGING).exists() or hold_reasons():
         return None
     is_live = deployments.filter(is_active=True, plan__chain_version=chain.version).exists()
     if is_live if request.is_deployed else not deployments.exists():
@@ -156,7 +158,8 @@ def are_devices_connected(chain: Chain) -> bool:
     return DeviceStatus.ONLINE in {classifier.status} & servers and DeviceStatus.UNKNOWN not in servers
 
 
-def _check_runnable(chain: Chain) -> None:
+def runnable_check(chain: Chain) -> None:
+    """Raise ``InvalidInputError`` if the latest version of a chain cannot be deployed with any plan."""
     definition = definition_of(chain)
     implementations = {row.slug: row.implementation for row in types_of(definition)}
     for index, nf in enumerate(definition["nfs"]):
@@ -164,6 +167,6 @@ def _check_runnable(chain: Chain) -> None:
             raise InvalidInputError(
                 f"nfs[{index}].type", f"{nf['type']} is a model only: it can be planned but not deployed"
             )
-        settings_check(f"nfs[{index}]", implementation, nf["params"])
+        params_check(f"nfs[{index}]", implementation, nf["params"])
     if definition["attachment"] or devices_with_role(CLASSIFIER_ROLE).exists():
         classifier_for(definition)

@@ -17,14 +17,15 @@ from django.utils import timezone
 
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_MAX
-from apps.chains.formats.definition import settings_check
 from apps.chains.mapping import planned_chain, planned_table
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentStatus, HopLatest, NfType, Plan
 from apps.chains.selectors import ports_shared_of
 from apps.chains.selectors.attachments import classifier_of_plan, servers_reached
+from apps.chains.selectors.nf_reports import params_check
 from apps.chains.services.alarms import alarms_end, writes_end
 from apps.chains.services.announcements import announce_deployment
 from apps.chains.services.chains import Actor, name_of
+from apps.chains.services.holds import hold_reasons
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, SWITCH_ROLE, is_combined, servers_of
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
@@ -41,7 +42,7 @@ _PROGRESS = (False, None, True)
 
 
 class ChainBusyError(Exception):
-    """Another change of the same chain is under way."""
+    """Another change of the same chain is under way, or changes are on hold."""
 
 
 def plan_check(plan: Plan) -> dict[str, int]:
@@ -61,7 +62,7 @@ def plan_check(plan: Plan) -> dict[str, int]:
             raise InvalidInputError(
                 f"nfs[{index}].type", f"{nf.type} is a model only: it can be planned but not deployed"
             )
-        settings_check(f"nfs[{index}]", implementation, dict(nf.params))
+        params_check(f"nfs[{index}]", implementation, dict(nf.params))
     if shared := ports_shared_of(plan):
         raise InvalidInputError("plan", shared[0])
     return _devices_of(plan)
@@ -93,13 +94,19 @@ def devices_follow(chain: Chain) -> None:
 
 
 def change_check(chain: Chain) -> None:
-    """Refuse a change while another one is under way.
+    """Reject a change while another one is under way, or while changes are on hold.
 
     Raises:
         ChainBusyError: it is.
     """
     if chain.deployments.filter(status__in=CHANGING).exists():
         raise ChainBusyError(f"another change of {chain.name} is in progress; wait for it or cancel its job")
+    # A removal that has begun must be able to finish after its worker was restarted.
+    removing = chain.deployments.filter(status=DeploymentStatus.LIVE, is_active=False)
+    if (reasons := hold_reasons()) and not removing.exists():
+        raise ChainBusyError(
+            f"chain changes are on hold: {'; '.join(reasons)}. To override, undo the hold under Automation, Action log"
+        )
 
 
 def deployment_begin(*, plan_id: int, job_id: uuid.UUID, actor: Actor, reason: str = "") -> Deployment:

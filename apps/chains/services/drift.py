@@ -7,6 +7,7 @@ from apps.chains.mapping import definition_of, planned_chain
 from apps.chains.models import DRIFT, Chain, Plan
 from apps.chains.services.calibration import Measured, active_deployment, chain_as_measured, measured_of
 from apps.chains.services.deployments import CHANGING
+from apps.chains.services.holds import hold_reasons
 from apps.chains.services.plans import plan_anew
 from nfvportal.events.services import event_publish
 from nfvportal.jobs.services import job_start
@@ -45,7 +46,7 @@ def drift_check(chain: Chain) -> Plan | None:
     row = active_deployment(chain.name)
     if row is None or chain.deployments.filter(status__in=CHANGING).exists():
         return None
-    if replan == "off":
+    if replan == "off" or (replan == "apply" and hold_reasons()):
         return None
     measured = measured_of(row)
     plans = Plan.objects.filter(chain=chain, chain_version=row.plan.chain_version)

@@ -21,6 +21,7 @@ from apps.cluster.engine.recurrence import recurring
 from apps.cluster.mapping import FRESH_FOR, access_of, host_of, past_of, snapshot_of
 from apps.cluster.models import Cluster, ClusterMember, MemberReport
 from apps.cluster.selectors import STALE_AFTER, cluster_line, cluster_list
+from apps.cluster.services.leader_events import last_seen_leader, leader_event_publish
 from apps.cluster.services.repairs import cluster_repair
 from apps.cluster.specs import ROLE, devices_of
 from nfvportal.alarms.models import Alarm
@@ -179,7 +180,7 @@ def reading_store(*, cluster: Cluster, reading: Reading) -> None:
         row = Cluster.objects.select_for_update().filter(pk=cluster.pk, endpoints=cluster.endpoints).first()
         if row is None:
             return
-        before = _shown(row)
+        before, previous_leader = _shown(row), last_seen_leader(row)
         if reading.members:
             places = _places(row)
             _members_store(row, reading, now)
@@ -195,6 +196,7 @@ def reading_store(*, cluster: Cluster, reading: Reading) -> None:
         row.problems = {url: why for url, why in reading.problems.items() if url in row.endpoints}
         members = list(row.members.all())
         _leader_note(row, members, now)
+        leader_event_publish(row, previous_leader, members)
         if row.heir and row.heir_at and (row.leader == row.heir or now - row.heir_at > HEIR_FOR):
             row.heir, row.heir_at = "", None
             devices_mark(devices_of(row))

@@ -1,0 +1,1 @@
+"""Automation rules: when an event matches, run an action."""

@@ -1,0 +1,9 @@
+"""The Django app."""
+
+from django.apps import AppConfig
+
+
+class AutomationConfig(AppConfig):
+    """Automation rules."""
+
+    name = "nfvportal.automation"

@@ -1,0 +1,33 @@
+"""The configuration section of automation rules."""
+
+from django.db.models import QuerySet
+
+from nfvportal.automation.api.serializers import AutomationRuleSerializer
+from nfvportal.automation.models import Rule
+from nfvportal.automation.services import is_available, rule_delete, rule_save
+from nfvportal.config.section import Data, Section
+
+
+class Rules(Section):
+    """Automation rules: when an event matches, run an action."""
+
+    serializer = AutomationRuleSerializer
+    unordered = ("group_by",)
+
+    def rows(self) -> QuerySet[Rule]:
+        """Return all rules."""
+        return Rule.objects.select_related("owner")
+
+    def save(self, row: Rule | None, fields: Data) -> Rule:
+        """Create or update a rule."""
+        return rule_save(rule=row or Rule(), fields=fields, actor=self.actor)
+
+    def delete(self, row: Rule) -> None:
+        """Delete a rule."""
+        rule_delete(rule=row, actor=self.actor)
+
+    def is_exported(self, row: Rule) -> bool:
+        """Leave out the rules of disabled apps, like their other data."""
+        return is_available(row)
+
+    is_prunable = is_exported

@@ -1,0 +1,96 @@
+"""Creates, changes and deletes rules."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from django.contrib.auth.models import User
+from django.db import IntegrityError, transaction
+
+from nfvportal.accounts.access import AnyUser
+from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.services import audit_record
+from nfvportal.automation.models import Rule
+from nfvportal.automation.validation import rule_validate
+from nfvportal.config.section import SystemActor
+from nfvportal.interfaces.catalogue import check_permission, is_provided
+from nfvportal.interfaces.contract import Caller
+from nfvportal.interfaces.services import announce_change
+from nfvportal.inventory.seeds import seed_once
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins.discovery import AppError
+from nfvportal.plugins.registry import registry
+
+EDITABLE: Final = (
+    "name", "description", "is_enabled", "event", "conditions", "group_by", "min_events", "within_s", "action",
+    "arguments", "cooldown_s", "max_runs_per_hour", "undo_after_s", "undo_event",
+)  # fmt: skip
+
+
+@transaction.atomic
+def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
+    """Create or change a rule, which from now on runs with the actor's permissions. Even a broken one can be disabled.
+
+    Raises:
+        InvalidInputError: it does not fit its event or action.
+        PermissionDenied: the actor may not run its previous or its new action.
+    """
+    before = _definition(rule) if rule.pk else None
+    _check_actor(rule, actor)
+    for name, value in fields.items():
+        setattr(rule, name, value)
+    if before is None or _definition(rule) != {**before, "is_enabled": False}:
+        rule_validate(rule)
+        _check_actor(rule, actor)
+        rule.owner = actor if isinstance(actor, User) else None
+        rule.runs_as_portal = isinstance(actor, SystemActor)
+    try:
+        rule.save()
+    except IntegrityError as error:
+        raise InvalidInputError("name", "a rule with this name already exists") from error
+    _record("update" if before else "create", rule, actor, before, _definition(rule))
+    return rule
+
+
+@transaction.atomic
+def rule_delete(*, rule: Rule, actor: AnyUser) -> None:
+    """Delete a rule. Its history stays, and undos that it scheduled still happen."""
+    _check_actor(rule, actor)
+    _record("delete", rule, actor, _definition(rule), None)
+    rule.delete()
+
+
+@transaction.atomic
+def rules_seed() -> None:
+    """Create each rule that an app ships once, disabled, as soon as the apps that it needs are enabled."""
+    for name, fields in registry().rules.items():
+        try:
+            rule = Rule(**{**fields, "name": name, "is_enabled": False})
+            if not is_available(rule):
+                continue
+            rule_validate(rule)
+        except (InvalidInputError, TypeError) as error:
+            raise AppError(f"The rule {name!r} in an app's manifest is not valid: {error}") from error
+        if seed_once(f"automation.rule:{name}") and not Rule.objects.filter(name=name).exists():
+            rule.save()
+
+
+def is_available(rule: Rule) -> bool:
+    """Whether all apps that a rule needs are enabled."""
+    return all(is_provided(name) for name in (rule.event, rule.action, rule.undo_event) if name)
+
+
+def _check_actor(rule: Rule, actor: AnyUser) -> None:
+    if isinstance(actor, User) and (action := registry().actions.get(rule.action)):
+        check_permission(Caller(actor), rule.action, action)
+
+
+def _definition(rule: Rule) -> dict[str, Any]:
+    return {name: getattr(rule, name) for name in EDITABLE}
+
+
+def _record(
+    verb: str, rule: Rule, actor: AnyUser, before: dict[str, Any] | None, after: dict[str, Any] | None
+) -> None:
+    audit_record(actor=actor, action=f"automation.rule_{verb}", subject=rule.name, before=before, after=after)
+    alarms_clear_where(about=f"automation_rule:{rule.pk}")
+    announce_change()

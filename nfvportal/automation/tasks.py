@@ -1,0 +1,20 @@
+"""Celery tasks of automation rules."""
+
+from celery import shared_task
+
+from nfvportal.automation.runner import event_process
+from nfvportal.automation.undoing import undos_run
+from nfvportal.events.models import Event
+
+
+@shared_task(name="automation.process_event")
+def process_event(event_id: int) -> None:
+    """Apply the rules to an event."""
+    for event in Event.objects.filter(pk=event_id):
+        event_process(event)
+
+
+@shared_task(name="automation.undo")
+def undo() -> None:
+    """Run the undos that are due."""
+    undos_run()

@@ -1,0 +1,72 @@
+"""Checks a rule against the declarations of its event and action, and against its owner's permissions."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from nfvportal.accounts.access import Role, has_role
+from nfvportal.automation.arguments import check_arguments
+from nfvportal.automation.conditions import checked_condition
+from nfvportal.automation.decisions import event_fields
+from nfvportal.automation.models import Rule
+from nfvportal.interfaces.catalogue import action_named, denial, event_named
+from nfvportal.interfaces.contract import Caller, NotProvidedError
+from nfvportal.lib.checks import choice_of
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins import Action
+
+T = TypeVar("T")
+
+
+def rule_validate(rule: Rule) -> None:
+    """Bring the conditions into their stored form. Raises ``InvalidInputError`` with the field that is wrong."""
+    fields = event_fields(_declared("event", event_named, rule.event))
+    action = _declared("action", action_named, rule.action)
+    rule.conditions = [
+        checked_condition(condition, fields, f"conditions[{index}]")
+        for index, condition in enumerate(rule.conditions)
+    ]
+    for index, condition in enumerate(rule.conditions):
+        if rule.is_enabled and condition["value"] == []:
+            raise InvalidInputError(
+                f"conditions[{index}].value",
+                f"choose at least one {condition['field']} before you enable the rule",
+            )
+    for index, name in enumerate(rule.group_by):
+        choice_of(f"group_by[{index}]", name, fields)
+    check_arguments(rule.arguments, action.input, fields)
+    _check_undo(rule, action)
+
+
+def _check_undo(rule: Rule, action: Action) -> None:
+    for field in ("undo_after_s", "undo_event"):
+        if getattr(rule, field) and not action.undo:
+            raise InvalidInputError(field, f"{rule.action} cannot be undone")
+    if not rule.undo_event:
+        return
+    if rule.undo_event == rule.event:
+        raise InvalidInputError("undo_event", "must differ from the event that triggers the rule")
+    fields = event_fields(_declared("undo_event", event_named, rule.undo_event))
+    if missing := [name for name in rule.group_by if name not in fields]:
+        raise InvalidInputError("undo_event", f"has no field {missing[0]}, by which the rule groups events")
+
+
+def _declared(field: str, find: Callable[[str], T], name: str) -> T:
+    try:
+        return find(name)
+    except NotProvidedError as error:
+        raise InvalidInputError(field, str(error)) from error
+
+
+def rule_problem(rule: Rule) -> str:
+    """Return why a stored rule cannot run now; empty if it can. Apps and permissions change after a rule is saved."""
+    try:
+        rule_validate(rule)
+    except InvalidInputError as error:
+        return str(error)
+    if rule.runs_as_portal or not rule.is_enabled:
+        return ""
+    if rule.owner is None:
+        return "Its owner was deleted. Save the rule to take it over."
+    if not has_role(rule.owner, Role.OPERATOR) or denial(Caller(rule.owner), action_named(rule.action)):
+        return f"Its owner {rule.owner} no longer has permission. Save the rule to take it over."
+    return ""

@@ -1,0 +1,75 @@
+"""The automation pages. They change rules through the REST API."""
+
+from django.contrib.auth.models import User
+from django.db.models import OuterRef, Subquery
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404, render
+
+from nfvportal.accounts.access import Role, role_required
+from nfvportal.automation.api.serializers import AutomationRuleSerializer
+from nfvportal.automation.models import Match, Outcome, Rule
+from nfvportal.automation.selectors import editor_catalogue
+from nfvportal.automation.validation import rule_problem
+from nfvportal.interfaces.contract import Caller
+from nfvportal.interfaces.selectors import action_run_list
+from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.plugins.registry import registry
+from nfvportal.rest.entity_tags import entity_tag
+
+
+@role_required(Role.VIEWER)
+def rules(request: HttpRequest) -> HttpResponse:
+    """List the rules and what they did."""
+    runs = Match.objects.filter(rule=OuterRef("pk"), outcome=Outcome.SUCCEEDED).order_by("-received_at")
+    stored = Rule.objects.select_related("owner").annotate(
+        last_run_at=Subquery(runs.values("received_at")[:1])
+    )
+    rows = [
+        (rule, registry().events.get(rule.event), registry().actions.get(rule.action), rule_problem(rule))
+        for rule in stored
+    ]
+    listing = listing_of(
+        request,
+        Match.objects.select_related("run"),
+        [Column(title) for title in ("Time", "Rule", "Event", "Outcome", "Undo")],
+        find_in=["event_message", "detail"],
+        choices=[
+            Choice("Rule", "rule", "rule", {str(rule.pk): rule.name for rule in stored}),
+            Choice("Outcome", "outcome", "outcome", {each.value: str(each.label) for each in Outcome}),
+        ],
+    )
+    return render(request, "automation/rules.html", {"rows": rows, "listing": listing})
+
+
+@role_required(Role.VIEWER)
+def actions(request: HttpRequest) -> HttpResponse:
+    """List the actions that rules, scripts and apps ran."""
+    titles = {name: action.title for name, action in registry().actions.items()}
+    listing = listing_of(
+        request,
+        action_run_list(request.user),
+        [Column(title) for title in ("Time", "Action", "Input", "User", "Undo")],
+        find_in=["subject", "actor", "via"],
+        choices=[Choice("Action", "action", "action", titles)],
+    )
+    return render(request, "automation/actions.html", {"listing": listing})
+
+
+@role_required(Role.OPERATOR)
+def add(request: HttpRequest) -> HttpResponse:
+    """Show the editor for a new rule."""
+    return _editor(request, Rule())
+
+
+@role_required(Role.VIEWER)
+def edit(request: HttpRequest, pk: int) -> HttpResponse:
+    """Show a rule in the editor, read-only for viewers."""
+    return _editor(request, get_object_or_404(Rule, pk=pk))
+
+
+def _editor(request: HttpRequest, rule: Rule) -> HttpResponse:
+    assert isinstance(request.user, User)
+    data = AutomationRuleSerializer(rule).data
+    state = {"rule": data, "etag": entity_tag(data), **editor_catalogue(Caller(request.user))}
+    context = {"rule": rule, "state": state, "problem": rule_problem(rule) if rule.pk else ""}
+    return render(request, "automation/editor.html", context)

@@ -1,0 +1,1 @@
+"""REST of events, queries and actions."""

@@ -1,0 +1,53 @@
+"""A rule from the editor to its undo, with real workers."""
+
+from playwright.sync_api import expect
+
+from tests.browser.test_pages import assert_all_looks
+
+PUBLISH = """
+from tests.support.automation import publish
+publish("<b>hub</b>", "inventory.agent_refused", reason="bad token")
+"""
+
+
+def test_write_dry_run_enable_and_undo_a_rule(admin_page, watched, portal):
+    page = admin_page
+    page.emulate_media(reduced_motion="reduce")
+    portal.manage("shell", "--command", PUBLISH)
+    watched.open("/automation/")
+    page.get_by_role("link", name="Add rule").click()
+    page.wait_for_url("**/add/")
+    page.get_by_label("Name", exact=True).fill("freeze")
+    page.get_by_label("Event", exact=True).select_option("inventory.agent_refused")
+    page.get_by_role("button", name="Add condition").click()
+    page.get_by_label("Condition 1 operator").select_option("one_of")
+    page.get_by_label("Condition 1 value").fill("expired, bad token")
+    page.get_by_label("Action", exact=True).select_option("chains.hold_changes")
+    expect(page.locator("#argument-reason")).to_have_value("{reason}")
+
+    watched.expected.append("400")
+    page.locator("#argument-reason").fill("{link}")
+    page.get_by_role("button", name="Save").click()
+    expect(page.locator('[data-path="arguments.reason"]')).to_contain_text("the event has no field link")
+    page.locator("#argument-reason").fill("{subject} was rejected")
+    page.get_by_role("button", name="Start dry run").click()
+    expect(page.locator("#dry-run-result")).to_contain_text("reason <b>hub</b> was rejected")
+    assert_all_looks(page, "the rule editor")
+    page.get_by_role("button", name="Save").click()
+    page.wait_for_url("**/automation/")
+
+    page.get_by_role("button", name="Enable freeze").click()
+    expect(page.get_by_role("button", name="Disable freeze")).to_be_visible()
+    portal.manage("shell", "--command", PUBLISH)
+    page.get_by_role("button", name="Undo chains.hold_changes").click()
+    expect(page.locator("#history")).to_contain_text("undone")
+    assert portal.ask("SELECT count(*) FROM chains_changehold") == [(0,)]
+    assert_all_looks(page, "the rules")
+
+    page.locator("#rules").get_by_role("link", name="freeze").click()
+    expect(page.get_by_label("Condition 1 value")).to_have_value("expired, bad token")
+    page.once("dialog", lambda dialog: dialog.accept())
+    page.get_by_role("button", name="Delete").click()
+    expect(page.locator("#history")).to_contain_text("freeze (deleted)")
+    page.get_by_role("link", name="Action log").click()
+    expect(page.locator("#runs")).to_contain_text("rule freeze")
