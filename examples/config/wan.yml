@@ -27,6 +27,7 @@ wan.site_pairs:
     links: [lyon-fibre, lyon-lte]
     virtual_subnets: [10.101.1.0/24, 10.101.2.0/24]
     remote_prefixes: [10.20.0.0/24]
+    has_disjoint_paths: true
     traffic_classes: [voice, backup]
     class_avoids: [backup=lyon-lte]
 

@@ -1,7 +1,7 @@
-// One card per link: state, throughput, RTT, loss, jitter, its subnets and subflows, fault buttons.
+// One card per link: state, throughput, RTT, loss, jitter, its subnets and subflows, drain and fault buttons.
 
 import { find, make, setData, setState, setText, stateChip } from "../dom.js";
-import { clock, milliseconds, percent, rate, span } from "../format.js";
+import { clock, milliseconds, moment, percent, rate, span } from "../format.js";
 import { showRows } from "../rows.js";
 import { linkLabel } from "./words.js";
 
@@ -27,6 +27,7 @@ function build(link, index, actions) {
       make("div", null, make("h3", { id: `link-${link.name}` }, link.name), make("div", { class: "provider" })),
       stateChip("unknown")),
     make("p", { class: "since small soft" }),
+    make("p", { class: "drain small", hidden: "" }, stateChip("warning", "drained"), " ", make("span", { class: "drain-note" })),
     make("p", { class: "tunnel small soft" }),
     make("p", { class: "metering small soft" }),
     make("p", { class: "narrow small soft" }),
@@ -42,9 +43,12 @@ function build(link, index, actions) {
 }
 
 function controls(link, actions) {
+  const drain = make("button", { class: "button", type: "button", "data-drain": link.name });
+  drain.addEventListener("click", () => actions.toggleDrain(link.name, drain.dataset.does, drain));
+  if (!actions.toggleFault) return make("div", { class: "link-controls" }, drain);
   const button = make("button", { class: "button button-danger", type: "button", "data-fault": link.name }, `Black-hole ${link.name}`);
   button.addEventListener("click", () => actions.toggleFault(link.name, button.dataset.does, button));
-  return make("div", { class: "link-controls" }, button, make("span", { class: "fault-note" }));
+  return make("div", { class: "link-controls" }, drain, button, make("span", { class: "fault-note" }));
 }
 
 function sinceWords(link, nowS) {
@@ -74,11 +78,20 @@ function showRiding(card, link) {
   const nothing = ["up", "pausing"].includes(link.state) ? "No virtual subnets" : "Subnets rerouted";
   find(".subnets", card).replaceChildren(...(tags.length ? tags : [make("li", { class: "soft small" }, nothing)]));
   const shown = link.subflows.slice(0, SUBFLOWS_SHOWN).map((flow) =>
-    make("li", null, make("span", { class: "number" }, `${flow.local} → ${flow.remote}`)));
+    make("li", null, make("span", { class: "number" }, `${flow.local} → ${flow.remote}`), flow.isSeparated ? make("span", { class: "soft" }, " (separated)") : null));
   const more = link.subflows.length - shown.length;
   if (more > 0) shown.push(make("li", { class: "soft" }, `and ${more} more`));
   if (!link.subflows.length) shown.push(make("li", { class: "soft" }, "No subflows"));
   find(".subflows", card).replaceChildren(...shown);
+}
+
+function showDrain(card, { name, drain }) {
+  find(".drain", card).hidden = !drain;
+  if (drain) setText(find(".drain-note", card), `${moment(drain.since_s)} by ${drain.by}: ${drain.reason}`);
+  const button = find("[data-drain]", card);
+  if (!button) return;
+  setData(button, "does", drain ? "undrain" : "drain");
+  setText(button, `${drain ? "Undrain" : "Drain"} ${name}`);
 }
 
 function showControls(card, link) {
@@ -123,10 +136,11 @@ function update(card, link, nowS, streamStale) {
   setData(card, "fresh", isOld ? "stale" : "live");
   setText(find(".stale-note", card), staleWords(link, nowS, streamStale));
   showRiding(card, link);
+  showDrain(card, link);
   showControls(card, link);
 }
 
-/** Show all links. actions is null for those who may not inject faults. */
+/** Show all links. actions is null for viewers, and has no toggleFault without a lab. */
 export function showCards(holder, links, { nowS, streamStale, actions }) {
   if (!links.length) {
     holder.replaceChildren(make("p", { class: "empty" }, "This site pair has no links. Add one under Settings."));

@@ -41,6 +41,7 @@ export class WanModel {
     this.epoch = null;
     this.proxy = null;
     this.classes = [];
+    this.hasDisjointPaths = false;
     this.drills = [];
   }
 
@@ -62,6 +63,7 @@ export class WanModel {
     if (data.links) this.linkRows = new Map(data.links.map((row) => [row.name, { ...row, ...measurementOf(this.linkRows.get(row.name)) }]));
     if (data.virtual_subnets) this.subnetRows = data.virtual_subnets;
     if (data.proxy) this.proxy = data.proxy;
+    if ("has_disjoint_paths" in data) this.hasDisjointPaths = data.has_disjoint_paths;
     if (data.classes) this.classes = data.classes;
     if (data.drills) this.drills = data.drills;
   }
@@ -148,12 +150,13 @@ export class WanModel {
       measuredAtS: valueOr(row.at_s),
       isStale: !row.at_s || nowS - row.at_s > STALE_AFTER_S + 2 * (row.metering?.probe_interval_s ?? 0),
       metering: row.metering ?? null,
+      drain: row.drain ?? null,
       fault: row.fault ?? "",
       isDrilled: this.drills.some((drill) => drill.link === row.name && drill.state === "running"),
       mtuBytes: valueOr(row.mtu_bytes),
       tunnel: row.tunnel ?? null,
       subnets: subnets.filter((subnet) => subnet.link === row.name),
-      subflows: this.subflows.filter((flow) => flow.link === row.name).map(subflowOf),
+      subflows: this.subflows.filter((flow) => flow.link === row.name && nowS < (flow.until_s ?? Infinity)).map(subflowOf),
     }));
   }
 }
@@ -162,4 +165,4 @@ const MEASURED = ["at_s", "goodput_bps", "rx_bps", "tx_bps", "rtt_ms", "jitter_m
 const measurementOf = (row) => (row?.at_s ? Object.fromEntries(MEASURED.map((name) => [name, row[name]])) : {});
 
 // A subflow's RTT is left out: TCP updates it only while that end sends, so it can contradict the link's.
-const subflowOf = (row) => ({ local: row.local, remote: row.remote });
+const subflowOf = (row) => ({ local: row.local, remote: row.remote, isSeparated: Boolean(row.is_separated) });

@@ -6,6 +6,7 @@ import { openLive } from "../live_status.js";
 import { call, failureWords } from "../rest.js";
 import { showCards } from "./cards.js";
 import { openClassSwitches, showClasses } from "./classes.js";
+import { showDisjointPaths } from "./disjoint_paths.js";
 import { openDrillForm, showDrills } from "./drills.js";
 import { announceWords, latestWords, showFailoverChart, showFailoverTable } from "./failovers.js";
 import { GoodputChart, GoodputHistory } from "./goodput.js";
@@ -26,21 +27,35 @@ function fail(what, words) {
   find("#failure").replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", what), make("span", null, words)));
 }
 
-async function toggleFault(link, does, button) {
+/** Send the request of a button; what is the heading of its error. */
+async function send(button, what, ...request) {
   button.disabled = true;
   find("#failure").replaceChildren();
   try {
-    if (does === "restore") await call("DELETE", `/api/v1/lab/faults/${encodeURIComponent(link)}/`);
-    else await call("POST", "/api/v1/lab/faults/", { link, kind: "blackhole" });
+    await call(...request);
   } catch (error) {
-    fail(`Could not ${does === "restore" ? "restore" : "black-hole"} ${link}`, failureWords(error));
+    fail(what, failureWords(error));
   } finally {
     button.disabled = false;
     button.focus();
   }
 }
 
-const actions = canOperate && options.hasLab === "true" ? { toggleFault } : null;
+function toggleFault(link, does, button) {
+  if (does === "restore") send(button, `Could not restore ${link}`, "DELETE", `/api/v1/lab/faults/${encodeURIComponent(link)}/`);
+  else send(button, `Could not black-hole ${link}`, "POST", "/api/v1/lab/faults/", { link, kind: "blackhole" });
+}
+
+function toggleDrain(link, does, button) {
+  send(button, `Could not ${does} ${link}`, "POST", `/api/v1/interfaces/actions/wan.${does}_link/`, { link });
+}
+
+function toggleDisjointPaths({ currentTarget: button }) {
+  const body = { has_disjoint_paths: !model.hasDisjointPaths };
+  send(button, "Could not change disjoint paths", "PATCH", `/api/v1/wan/site-pairs/${options.pairId}/`, body, { headers: { "If-Match": "*" } });
+}
+
+const actions = canOperate ? { toggleDrain, toggleFault: options.hasLab === "true" ? toggleFault : null } : null;
 
 /** The one line an operator reads first. What is not fresh never looks well. */
 function showVerdict(links, nowS, streamStale) {
@@ -80,6 +95,7 @@ function showState() {
 function showRest({ links, nowS }) {
   showMap(find("#map-picture"), model.subnets, links);
   showProxy(model.proxy);
+  showDisjointPaths(model.hasDisjointPaths, links);
   showClasses(model.classes, links);
   showFailovers();
   showDrills(model.drills, links);
@@ -136,6 +152,7 @@ stream = openLive((made) => {
 openProxySwitch(options.pairId, () => model.proxy.is_on, (error) => fail("Could not change the TCP proxy", failureWords(error)));
 openClassSwitches(options, () => model.classes, (error) => fail("Could not change QoS", failureWords(error)));
 openDrillForm();
+find("#disjoint-switch")?.addEventListener("click", toggleDisjointPaths);
 setInterval(tick, 1000);
 addEventListener("livechange", tick);
 addEventListener("themechange", redraw);
