@@ -105,7 +105,7 @@ def _own() -> dict[str, str]:
     """Return the entry points of a checkout or an agent's archive; neither is an installed package."""
     if not IS_CHECKOUT:
         return _bundled()
-    project = tomllib.loads((IMPORT_ROOT / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((IMPORT_ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     return dict(project["entry-points"][GROUP])
 
 
