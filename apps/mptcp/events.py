@@ -88,7 +88,7 @@ class VerdictData(TypedDict):
     """A verdict on a connection; open while ``ended_at_s`` is ``None``. ``devices`` says how far each gateway is."""
 
     id: int
-    connection: int | None
+    connection: int
     subflows: list[dict[str, Any]]
     reason: str
     is_forced: bool

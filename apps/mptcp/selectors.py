@@ -240,7 +240,7 @@ def verdict_data(row: Verdict) -> VerdictData:
     """Return a verdict as plain data."""
     return {
         "id": row.pk,
-        "connection": row.connection_id,
+        "connection": row.connection_id or 0,
         "subflows": [flow_data(flow) for flow in row.flows],
         "reason": row.reason,
         "is_forced": row.is_forced,

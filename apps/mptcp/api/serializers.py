@@ -123,7 +123,7 @@ class VerdictSerializer(serializers.Serializer[Any]):
     """A block rule on a connection."""
 
     id = serializers.IntegerField()
-    connection = serializers.IntegerField(allow_null=True, help_text="Null if no sensor observed it.")
+    connection = serializers.IntegerField(help_text="0 if no sensor observed it.")
     subflows = serializers.ListField(
         child=serializers.DictField(), help_text="The flows of a network-wide rule; otherwise empty."
     )

@@ -1,6 +1,6 @@
 """REST of events, queries and actions. The declarations, not these views, decide who may call what."""
 
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from django.contrib.auth.models import User
 from django.db.models import QuerySet
@@ -27,6 +27,7 @@ from nfvportal.interfaces.contract import Caller, NotProvidedError, StateConflic
 from nfvportal.interfaces.models import ActionRun
 from nfvportal.interfaces.selectors import action_run_list, interfaces_data
 from nfvportal.interfaces.services import action_run, action_undo, query_run
+from nfvportal.lib.checks import object_of
 from nfvportal.plugins.registry import registry
 from nfvportal.rest.problems import ConflictError
 from nfvportal.rest.strict import check_filters, text_filter, whole_filter
@@ -84,7 +85,7 @@ class QueryView(InterfaceView):
     def post(self, request: Request, query: str) -> Response:
         """Run a query with the body as its input. A read-only token is enough."""
         check_filters(request, (), paged=False)
-        return Response(query_run(query, request.data, self.caller()))
+        return Response(query_run(query, object_of("", request.data), self.caller()))
 
 
 class ActionView(InterfaceView):
@@ -105,7 +106,7 @@ class ActionView(InterfaceView):
         """Run an action with the body as its input."""
         check_filters(request, (), paged=False)
         key = request.headers.get("Idempotency-Key", "")
-        run = action_run(action, request.data, self.caller(), idempotency_key=key)
+        run = action_run(action, object_of("", request.data), self.caller(), idempotency_key=key)
         return Response(ActionRunSerializer(run).data)
 
 
@@ -147,7 +148,7 @@ class ActionRunViewSet(InterfaceView, ReadViewSet):
     filters: ClassVar[tuple[str, ...]] = RUN_FILTERS
     lookup_value_converter = "int"
 
-    def filter_queryset(self, queryset: QuerySet[ActionRun]) -> QuerySet[ActionRun]:
+    def filter_queryset(self, queryset: QuerySet[Any, Any]) -> QuerySet[Any, Any]:
         """Keep the runs that the user may see and asked for."""
         wanted = {name: value for name in RUN_FILTERS if (value := text_filter(self.request, name))}
         return action_run_list(self.request.user).filter(**wanted)

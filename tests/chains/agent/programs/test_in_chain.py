@@ -8,7 +8,6 @@ from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.programs.library import shipped_manifests
 from tests.chains.agent.attachment.box import SERVER, running_box, specs_of
 from tests.chains.agent.foreign_bed import with_tool
-from tests.support.journal import journal_of
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
 
@@ -31,7 +30,7 @@ def blocking(port: object) -> Chain:
 
 
 @with_tool("suricata")
-def test_new_rules_apply_in_place_and_bad_ones_change_nothing(tmp_path: Path) -> None:
+def test_new_rules_apply_in_place_and_bad_ones_change_nothing(tmp_path: Path, capfd) -> None:
     loops_ensure()
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(blocking(7001), waits_for_samples=False)
@@ -42,7 +41,7 @@ def test_new_rules_apply_in_place_and_bad_ones_change_nothing(tmp_path: Path) ->
         box.deploy(blocking(7002), waits_for_samples=False)
         box.wait_passes(port=7001)
         box.want(specs_of(blocking("99999"), SERVERS[0], epoch=100)[0], "chains.server")
-        wait_until(lambda: "portal.rules at line 1" in str(journal_of(tmp_path)), "the rule is rejected")
+        wait_until(lambda: "portal.rules at line 1" in capfd.readouterr().err, "the rule is rejected")
         box.wait_passes(port=7001)
         assert not box.arrivals(SERVER, 7002)
 
