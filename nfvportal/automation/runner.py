@@ -47,7 +47,7 @@ def _apply(rule: Rule, event: Event) -> None:
         rule, match, event
     )
     undo_schedule(rule, match)
-    match.save()
+    match.save(force_insert=True)
     key = f"automation_rule:{rule.pk}"
     if match.outcome == Outcome.SUCCEEDED:
         alarm_clear(kind=ALARM, key=key)

@@ -44,7 +44,7 @@ def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
         rule.owner = actor if isinstance(actor, User) else None
         rule.runs_as_portal = isinstance(actor, SystemActor)
     try:
-        rule.save()
+        rule.save(force_update=before is not None)
     except IntegrityError as error:
         raise InvalidInputError("name", "a rule with this name already exists") from error
     _record("update" if before else "create", rule, actor, before, _definition(rule))
@@ -71,7 +71,7 @@ def rules_seed() -> None:
         except (InvalidInputError, TypeError) as error:
             raise AppError(f"The rule {name!r} in an app's manifest is not valid: {error}") from error
         if seed_once(f"automation.rule:{name}") and not Rule.objects.filter(name=name).exists():
-            rule.save()
+            rule.save(force_insert=True)
 
 
 def is_available(rule: Rule) -> bool:

@@ -55,7 +55,7 @@ def action_run(
     result: ActionResult = resolve_name(action.function)(caller, **values)
     run.subject, run.output = result.subject[:200], dict(result.output)
     run.undo_input = dict(result.undo) if action.undo and result.undo is not None else None
-    run.save()
+    run.save(force_update=run.pk is not None)  # if it exists, this transaction inserted it
     _audit("interfaces.action_run", run, caller)
     announce_change()
     return run

@@ -176,7 +176,7 @@ def _automation_things() -> dict[str, Any]:
         name="r", event="alarms.opened", action="chains.apply", arguments={"chain": CHAIN}
     )
     return {
-        "/api/v1/interfaces/runs/": ActionRun.objects.create(action="chains.apply", actor="session-operator"),
+        "/api/v1/interfaces/runs/": ActionRun.objects.create(action="chains.apply"),
         "/api/v1/automation/matches/": rule.matches.create(event_id=1, occurred_at=now, received_at=now),
         "/api/v1/automation/rules/": rule,
         "/automation/rules/": rule,
@@ -283,6 +283,7 @@ def test_people_limited_to_sites_get_only_what_is_sorted_by_them(role: str, addr
     client = _with_token_of_its_own(session_client(role, is_staff=True))
     user = User.objects.get(pk=client.session["_auth_user_id"])
     SiteLimit.objects.bulk_create(SiteLimit(user=user, site=site) for site in Site.objects.all())
+    ActionRun.objects.update(actor=user.username)
     Alarm.objects.update(site_id=Site.objects.values("pk")[:1])
     assert {f"{method} {path}" for path, method, _ in _asked(REST | PAGES)} >= BY_SITE
 

@@ -61,6 +61,7 @@ PAIR_OPTIONS = {
     "class_avoids": ["backup=lte"],
     "class_limits": ["voice=150ms"],
     "call_copies": "always",
+    "has_disjoint_paths": True,
     "name_servers": ["10.2.0.53"],
 }
 VPN_KEY, PASSWORD = "a VPN key of 26 characters", " no: 'yes' #1 "

@@ -13,6 +13,8 @@ Json = dict[str, Any]
 
 def describe_interfaces(result: Json, **_: object) -> Json:
     """A postprocessing hook of drf-spectacular."""
+    if ACTION_PATH not in result["paths"]:  # a document of selected routes
+        return result
     paths, run = result["paths"], result["components"]["schemas"]["ActionRun"]
     for name, query in registry().queries.items():
         response = json_schema(query.output)
