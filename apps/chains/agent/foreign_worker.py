@@ -102,6 +102,12 @@ class ForeignHost(FunctionHost):
             self._workspace.want(self._spec)
         super().hold(instances, lanes)
 
+    def open(self) -> None:
+        """Start a process, and restore the working directory if the system has removed it."""
+        if self._workspace:
+            self._workspace.want(self._spec)
+        super().open()
+
     def reap(self) -> None:
         """End the process, the program and the program's children."""
         if self.pid and self._workspace:
