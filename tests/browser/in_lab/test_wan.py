@@ -11,6 +11,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 
 from nfvportal.lab.client import LabClient
 from tests.browser.watch import WatchedPage, press_until_focused, watched_page
+from tests.support.waiting import wait_until
 from tests.support.whole_portal import WholePortal
 
 # Connections to the demo traffic's receiver, one after the other, for the time of a test; a reset ends them.
@@ -238,3 +239,23 @@ def test_a_drill_is_begun_and_called_off_by_keyboard(wan_page: Page) -> None:
     expect(wan_page.locator("#tests")).to_contain_text("stopped by")
     expect(wan_page.get_by_label("Link", exact=True)).to_be_focused()
     expect(card(wan_page, "lte")).not_to_have_attribute("data-state", "down")
+
+
+def test_link_is_drained_and_returned_to_service(wan_page: Page) -> None:
+    lte = card(wan_page, "lte")
+    lte.get_by_role("button", name="Drain lte").click()
+    expect(lte.locator(".drain")).to_contain_text("Maintenance")
+    expect(lte.locator("[data-subnet]")).to_have_count(0)
+    expect(wan_page.locator("#verdict")).to_contain_text("lte is drained")
+    lte.get_by_role("button", name="Undrain lte").click()
+    expect(lte.locator(".drain")).to_be_hidden()
+    expect(lte.locator("[data-subnet]")).to_have_count(1)
+
+
+def test_disjoint_paths_are_switched_on_the_settings_tab(wan_page: Page, lab: LabClient) -> None:
+    wan_page.get_by_role("tab", name="Settings").click()
+    wan_page.get_by_role("button", name="Enable disjoint paths").click()
+    expect(wan_page.locator("#disjoint-state")).to_contain_text("Enabled")
+    wait_until(lambda: "detours" in lab.exec("gw-b", ["nft", "list", "maps"])["stdout"], "the hub separates")
+    wan_page.get_by_role("button", name="Disable disjoint paths").click()
+    expect(wan_page.locator("#disjoint-state")).to_contain_text("Disabled")
