@@ -5,12 +5,12 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from nfvportal.agent.commands import find_program
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.traffic.split_message import connect
 from nfvportal.plane.linux import inside_network
 from tests.benchmarks.chains_bulk import isolated, median_row, served_box, transfer
 from tests.chains.agent.streams.bed import chain_with, hosts_of
+from tests.support.foreign import missing_tool
 
 DURATION_S = 2
 
@@ -22,7 +22,7 @@ def stream_rows(options: BenchOptions) -> list[Row]:
 
 def _measure(options):
     rows = []
-    for type_ in ("ips", "suricata_ips") if find_program("suricata") else ("ips",):
+    for type_ in ("ips", "suricata_ips") if not missing_tool("suricata") else ("ips",):
         rates = {(kind, is_on): [] for kind in ("MPTCP", "TCP") for is_on in (True, False)}
         with served_box(is_router=True) as box, hosts_of(box) as hosts:
             for is_on in (True, False) * (1 if options.quick else 3):

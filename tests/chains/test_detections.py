@@ -2,7 +2,9 @@
 
 import pytest
 
+from apps.chains.services import split_demo
 from apps.chains.services.detections import SIGNATURE_MATCHED, alert_alarm, block_spread
+from nfvportal.agent.commands import find_program
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
 from tests.chains.test_alerts import FLOW, MATCH, report
@@ -53,3 +55,9 @@ def test_alerts_of_one_rule_share_an_alarm_that_names_the_latest_subflows():
 def test_a_block_without_an_enforcer_is_reported_as_local():
     block_spread(report("chains.connection_blocked", subflows=SUBFLOWS, tokens=[1]))
     assert "enforcer" in Event.objects.get(type="chains.block_not_spread").data["reason"]
+
+
+def test_the_demo_uses_the_built_in_ips_without_suricata(monkeypatch):
+    monkeypatch.setattr(split_demo, "find_program", lambda name: find_program(f"absent-{name}"))
+    (nf,) = split_demo.demo_definition(split_demo.AWARE)["nfs"]
+    assert (nf["type"], nf["is_mptcp_aware"]) == ("ips", True)

@@ -13,7 +13,7 @@ from apps.chains.models import Chain
 from apps.chains.services.apply_job import plan_apply
 from apps.chains.services.chains import chain_create
 from apps.chains.services.plans import plan_make
-from nfvportal.agent.commands import find_program
+from nfvportal.agent.commands import ProgramMissingError, find_program
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.jobs.services import job_start
@@ -57,7 +57,7 @@ def demo_run(job: JobHandle) -> dict[str, Any]:
 def _live_chain(job: JobHandle, name: str) -> Chain:
     chain = Chain.objects.filter(name=name).first()
     chain = chain or chain_create(
-        definition=definition_parse(_definition(name)), actor=job.user, note="sample"
+        definition=definition_parse(demo_definition(name)), actor=job.user, note="sample"
     )
     if not chain.deployments.filter(is_active=True).exists():
         plan = plan_make(
@@ -67,9 +67,12 @@ def _live_chain(job: JobHandle, name: str) -> Chain:
     return chain
 
 
-def _definition(name: str) -> dict[str, Any]:
+def demo_definition(name: str) -> dict[str, Any]:
+    """Return one of the two chains: with Suricata if it is installed, otherwise with the built-in IPS."""
     nf: dict[str, Any] = {"name": "suricata", "type": "suricata_ips", "params": {"rules": _RULE}}
-    if not find_program("suricata"):  # the lab's servers run on this machine
+    try:
+        find_program("suricata")  # the lab's servers run on this machine
+    except ProgramMissingError:
         signature = {"name": "Test marker", "pattern": MARKER, "severity": "high"}
         nf = {"name": "ips", "type": "ips", "params": {"signatures": [signature]}}
     return {

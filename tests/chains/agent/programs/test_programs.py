@@ -95,6 +95,7 @@ def test_an_inline_program_that_rewrites_hangs_or_crashes_is_contained(folder: P
     pid = bed.program_pid()
     os.kill(pid, signal.SIGSTOP)
     wait_until(lambda: "(stopped)" in Path(f"/proc/{pid}/status").read_text(), "it hangs")
+    shutil.rmtree(bed.host._workspace.directory)  # as the system's cleaner of temporary files may
     bed.put([GOOD])
     bed.host.check(time.monotonic() + STILL_S + 1)
     assert bed.finish()[-1] == GOOD
