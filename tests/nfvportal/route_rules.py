@@ -294,7 +294,7 @@ PAGES: dict[str, dict[str, Rule]] = {
         "GET": Rule(ADMIN),
         "POST": Rule(ADMIN),
     },  # a chain is installed
-    "/chains/demo/split-signature/": {"GET": Rule(OPERATOR, 302), "POST": Rule(OPERATOR, 302)},
+    "/chains/demo/split-signature/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR, 302)},
     "/chains/{name}/rollout/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
     "/chains/plans/{plan_id}/": READ,
     "/chains/{name}/": READ,

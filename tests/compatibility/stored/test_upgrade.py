@@ -107,6 +107,9 @@ def changed_responses(installation, release, monkeypatch):
         new = response.json()
         if path == "chains/alarms/":  # now ordered by time, not by id
             old["results"].sort(key=lambda alarm: -alarm["raised_at_s"])
+        if path == "chains/nf-types/":  # later versions ship more types
+            known = {row["slug"] for row in old["results"]}
+            new["results"] = [row for row in new["results"] if row["slug"] in known]
         found += differences(old, new, path)
     return [
         (path, old, new)
