@@ -71,7 +71,9 @@ async function dryRun() {
 
 showForm();
 find("#rule").addEventListener("submit", handled(save));
-find("#rule").addEventListener("input", () => find("#dry-run-result").replaceChildren());
+find("#rule").addEventListener("input", ({ target }) => {
+  if (target.id !== "is_enabled") find("#dry-run-result").replaceChildren();
+});
 find("#delete")?.addEventListener("click", handled(remove));
 find("#dry-run").addEventListener("click", handled(dryRun));
 addEventListener("beforeunload", (event) => {

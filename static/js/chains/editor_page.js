@@ -168,7 +168,8 @@ function showOperations() {
 function showPlanned() {
   const { plan: newest } = model;
   const holder = find("#planned");
-  const isShown = Boolean(newest) && newest.id !== model.livePlan?.id && !isApplying();
+  const hasFailed = model.deployment?.status === "failed" && model.deployment.plan === newest?.id;
+  const isShown = Boolean(newest) && newest.id !== model.livePlan?.id && !isApplying() && !hasFailed;
   holder.hidden = !isShown;
   if (!isShown) return;
   const key = JSON.stringify([newest.id, model.chain.version]);
