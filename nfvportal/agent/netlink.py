@@ -12,7 +12,7 @@ import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_interface, ip_network
-from typing import Final
+from typing import Final, Self
 
 NLM_REQUEST: Final = 0x1
 NLM_ACK: Final = 0x4
@@ -26,7 +26,7 @@ RTM_NEWLINK, RTM_GETLINK = 16, 18
 RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 20, 21, 22
 RTM_NEWROUTE, RTM_DELROUTE, RTM_GETROUTE = 24, 25, 26
 RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE = 32, 33, 34
-RTM_NEWTCLASS, RTM_GETTCLASS = 40, 42
+RTM_NEWQDISC, RTM_GETQDISC, RTM_NEWTCLASS, RTM_GETTCLASS = 36, 38, 40, 42
 RTM_NEWNEXTHOP, RTM_DELNEXTHOP, RTM_GETNEXTHOP = 104, 105, 106
 
 RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY, RTA_PREFSRC, RTA_TABLE, RTA_NH_ID = 1, 4, 5, 6, 7, 15, 30
@@ -35,18 +35,21 @@ IFA_ADDRESS, IFA_LOCAL, IFA_PROTO = 1, 2, 11
 IFA_F_NODAD = 0x02
 NHA_ID, NHA_OIF, NHA_GATEWAY = 1, 5, 6
 FRA_SRC, FRA_IIFNAME, FRA_PRIORITY, FRA_TABLE, FRA_PROTOCOL = 2, 3, 6, 15, 21
+FRA_DST, FRA_FWMARK, FRA_SUPPRESS_PREFIXLEN, FRA_FWMASK = 1, 10, 14, 16
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_MASTER, IFLA_LINKINFO, IFLA_STATS64 = 1, 3, 4, 10, 18, 23
-IFLA_INFO_SLAVE_KIND = 4
+IFLA_IFALIAS, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND = 20, 1, 4
 
 IFLA_STATS_LINK_64 = 1
-TCA_STATS2, TCA_STATS_BASIC, TCA_STATS_QUEUE = 7, 1, 3
+TCA_KIND, TCA_OPTIONS, TCA_STATS2, TCA_STATS_BASIC, TCA_STATS_QUEUE = 1, 2, 7, 1, 3
 RTM_NEWSTATS, RTM_GETSTATS = 92, 94
 
 SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
 
 TABLE_MAIN: Final = 254
 PROTOCOL_KERNEL, PROTOCOL_BOOT, PROTOCOL_STATIC, PROTOCOL_DHCP, PROTOCOL_OSPF = 2, 3, 4, 16, 188
-ROUTE_UNICAST, ROUTE_BLACK_HOLE, ROUTE_THROW = 1, 6, 9
+ROUTE_UNICAST, ROUTE_LOCAL, ROUTE_BLACK_HOLE, ROUTE_UNREACHABLE, ROUTE_THROW = 1, 2, 6, 7, 9
+SCOPE_HOST, SCOPE_ANY = 254, 255
+ALL_BITS: Final = 0xFFFF_FFFF
 ACTION_TO_TABLE: Final = 1
 NEXTHOP_ON_LINK: Final = 4
 IFF_UP, IFF_PROMISC, IFF_LOWER_UP = 0x1, 0x100, 0x10000
@@ -84,7 +87,7 @@ class Route:
     Args:
         metric: among routes of a table to the same prefix, the lowest counts.
         kind: ``ROUTE_BLACK_HOLE`` drops packets, ``ROUTE_THROW`` goes on with the next rule; both have no nexthop (0).
-        oif: interface by which it leaves, as the kernel tells; to set a route it is needed with a gateway only.
+        oif: interface by which it leaves, as the kernel tells; to set a route it is needed without a nexthop object.
         gateway: neighbour on that interface, for routes without a nexthop object.
         source: address that packets get which the device itself sends; empty: the kernel chooses.
         mtu_bytes: largest packet that goes this way, where that is less than the interface takes; else 0.
@@ -109,13 +112,23 @@ class Route:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Rule:
-    """``from source iif interface lookup table`` at a priority; ``iif`` is empty for packets from anywhere."""
+    """``from source iif interface lookup table`` at a priority; ``iif`` is empty for packets from anywhere.
+
+    Args:
+        mark: the packet mark to match, in the bits of ``mark_mask``; 0: any packet.
+        target: the destination prefix to match; empty: any.
+        suppress_length: routes with a prefix of at most this length are ignored; -1: none.
+    """
 
     source: str
     table: int
     priority: int
     protocol: int
     iif: str = ""
+    mark: int = 0
+    mark_mask: int = ALL_BITS
+    target: str = ""
+    suppress_length: int = -1
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -134,6 +147,7 @@ class Link:
     Args:
         is_promiscuous: by its flag; packet sockets do not count.
         master: index of the bridge, bond or VRF that it is a port of, else 0; ``master_kind``: e.g. ``bridge``.
+        kind: the driver of a virtual interface, e.g. ``wireguard``.
     """
 
     name: str
@@ -146,6 +160,19 @@ class Link:
     is_promiscuous: bool
     master: int
     master_kind: str
+    kind: str = ""
+    alias: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class QueueNode:
+    """A qdisc or class of interface number ``oif``, with its raw options. A root has the parent ``ALL_BITS``."""
+
+    oif: int
+    handle: int
+    parent: int
+    kind: str
+    options: bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,24 +238,27 @@ def pack_route_replace(route: Route, *, is_limit_news: bool = False) -> bytes:
     hop = _u32(RTA_NH_ID, route.nexthop_id) if route.nexthop_id else b""
     if route.gateway:
         hop = pack_attribute(RTA_GATEWAY, ip_address(route.gateway).packed) + _u32(RTA_OIF, route.oif)
+    elif route.oif and not route.nexthop_id:
+        hop = _u32(RTA_OIF, route.oif)
     if route.source:
         hop += pack_attribute(RTA_PREFSRC, ip_address(route.source).packed)
     if route.mtu_bytes or is_limit_news:
         hop += pack_attribute(RTA_METRICS, _u32(RTAX_MTU, route.mtu_bytes))
-    return pack_message(RTM_NEWROUTE, NLM_ACK | NLM_CREATE | NLM_REPLACE, _route_payload(route) + hop)
+    payload = _route_payload(route, SCOPE_HOST if route.kind == ROUTE_LOCAL else 0)
+    return pack_message(RTM_NEWROUTE, NLM_ACK | NLM_CREATE | NLM_REPLACE, payload + hop)
 
 
 def pack_route_delete(route: Route) -> bytes:
     """Return the message that removes a route."""
-    return pack_message(RTM_DELROUTE, NLM_ACK, _route_payload(route))
+    return pack_message(RTM_DELROUTE, NLM_ACK, _route_payload(route, SCOPE_ANY))
 
 
-def _route_payload(route: Route) -> bytes:
+def _route_payload(route: Route, scope: int) -> bytes:
     network = ip_network(route.prefix)
     table = route.table if route.table < 256 else 0
     family = family_of(route.prefix)
     flags = NEXTHOP_ON_LINK if route.gateway else 0
-    header = _ROUTE.pack(family, network.prefixlen, 0, 0, table, route.protocol, 0, route.kind, flags)
+    header = _ROUTE.pack(family, network.prefixlen, 0, 0, table, route.protocol, scope, route.kind, flags)
     metric = _u32(RTA_PRIORITY, route.metric) if route.metric else b""
     target = pack_attribute(RTA_DST, network.network_address.packed)
     return header + target + _u32(RTA_TABLE, route.table) + metric
@@ -270,11 +300,17 @@ def pack_rule_delete(rule: Rule) -> bytes:
 
 def _rule_payload(rule: Rule) -> bytes:
     network = ip_network(rule.source)
-    header = _ROUTE.pack(family_of(rule.source), 0, network.prefixlen, 0, 0, 0, 0, ACTION_TO_TABLE, 0)
+    target = ip_network(rule.target or "0.0.0.0/0")
+    header = _ROUTE.pack(
+        family_of(rule.source), target.prefixlen, network.prefixlen, 0, 0, 0, 0, ACTION_TO_TABLE, 0
+    )
     source = pack_attribute(FRA_SRC, network.network_address.packed) if network.prefixlen else b""
     return (
         header
         + source
+        + (pack_attribute(FRA_DST, target.network_address.packed) if target.prefixlen else b"")
+        + (_u32(FRA_FWMARK, rule.mark) + _u32(FRA_FWMASK, rule.mark_mask) if rule.mark else b"")
+        + (_u32(FRA_SUPPRESS_PREFIXLEN, rule.suppress_length) if rule.suppress_length >= 0 else b"")
         + (pack_attribute(FRA_IIFNAME, rule.iif.encode() + b"\0") if rule.iif else b"")
         + _u32(FRA_PRIORITY, rule.priority)
         + _u32(FRA_TABLE, rule.table)
@@ -299,6 +335,12 @@ class Netlink:
             self._socket.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)
         self._socket.bind((0, 0))
         self._socket.settimeout(5.0)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def close(self) -> None:
         """Close the socket."""
@@ -377,8 +419,19 @@ class Netlink:
                 continue
             source = f"{ip_address(attributes.get(FRA_SRC, _ANY[payload[0]]))}/{payload[2]}"
             table = _int(attributes[FRA_TABLE]) if FRA_TABLE in attributes else payload[4]
-            iif = attributes.get(FRA_IIFNAME, b"").rstrip(b"\0").decode(errors="replace")
-            found.append(Rule(source, table, _int(attributes.get(FRA_PRIORITY, bytes(4))), owner, iif))
+            suppressed = attributes.get(FRA_SUPPRESS_PREFIXLEN)
+            rule = Rule(
+                source,
+                table,
+                priority=_int(attributes.get(FRA_PRIORITY, b"")),
+                protocol=owner,
+                iif=_text(attributes.get(FRA_IIFNAME, b"")),
+                mark=_int(attributes.get(FRA_FWMARK, b"")),
+                mark_mask=_int(attributes.get(FRA_FWMASK, b"")) or ALL_BITS,
+                target=f"{_address(attributes[FRA_DST])}/{payload[1]}" if payload[1] else "",
+                suppress_length=struct.unpack("=i", suppressed)[0] if suppressed else -1,
+            )
+            found.append(rule)
         return found
 
     def addresses(self, protocol: int) -> list[Address]:
@@ -422,23 +475,19 @@ class Netlink:
         asked = bytes(16) + pack_attribute(IFLA_IFNAME, name.encode() + b"\0")
         self._socket.send(pack_message(RTM_GETLINK, 0, asked))
         kind, _, payload = next(iter_messages(self._socket.recv(RECEIVE_BYTES)))
-        if kind != RTM_NEWLINK:
-            return None
-        _, _, hardware, index, flags = struct.unpack_from("=BBHiI", payload)
-        attributes = dict(iter_attributes(payload[16:]))
-        details = dict(iter_attributes(attributes.get(IFLA_LINKINFO, b"")))
-        return Link(
-            name=attributes[IFLA_IFNAME].rstrip(b"\0").decode(errors="replace"),
-            index=index,
-            mac=attributes.get(IFLA_ADDRESS, b"").hex(":"),
-            mtu_bytes=_int(attributes[IFLA_MTU]),
-            is_ethernet=hardware == ARPHRD_ETHER,
-            is_up=bool(flags & IFF_UP),
-            has_carrier=bool(flags & IFF_LOWER_UP),
-            is_promiscuous=bool(flags & IFF_PROMISC),
-            master=_int(attributes.get(IFLA_MASTER, b"")),
-            master_kind=details.get(IFLA_INFO_SLAVE_KIND, b"").rstrip(b"\0").decode(errors="replace"),
-        )
+        return _link(payload) if kind == RTM_NEWLINK else None
+
+    def links(self) -> dict[str, Link]:
+        """Return all interfaces by name."""
+        return {link.name: link for link in map(_link, self._dump(RTM_GETLINK, RTM_NEWLINK, bytes(16)))}
+
+    def qdiscs(self) -> list[QueueNode]:
+        """Return the qdiscs of all interfaces."""
+        return list(map(_queue_node, self._dump(RTM_GETQDISC, RTM_NEWQDISC, bytes(_QUEUE.size))))
+
+    def queue_classes(self, oif: int) -> list[QueueNode]:
+        """Return the classes of an interface's qdiscs."""
+        return list(map(_queue_node, self._dump(RTM_GETTCLASS, RTM_NEWTCLASS, _QUEUE.pack(0, oif, 0, 0, 0))))
 
     def has_carrier(self, oif: int) -> bool:
         """Return whether an interface is up with a carrier at this moment; one that does not exist has none.
@@ -499,6 +548,36 @@ def iter_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
             return
         yield kind & 0x3FFF, data[offset + _ATTRIBUTE.size : offset + length]
         offset += length + (-length % 4)
+
+
+def _link(payload: bytes) -> Link:
+    _, _, hardware, index, flags = struct.unpack_from("=BBHiI", payload)
+    attributes = dict(iter_attributes(payload[16:]))
+    details = dict(iter_attributes(attributes.get(IFLA_LINKINFO, b"")))
+    return Link(
+        name=_text(attributes[IFLA_IFNAME]),
+        index=index,
+        mac=attributes.get(IFLA_ADDRESS, b"").hex(":"),
+        mtu_bytes=_int(attributes[IFLA_MTU]),
+        is_ethernet=hardware == ARPHRD_ETHER,
+        is_up=bool(flags & IFF_UP),
+        has_carrier=bool(flags & IFF_LOWER_UP),
+        is_promiscuous=bool(flags & IFF_PROMISC),
+        master=_int(attributes.get(IFLA_MASTER, b"")),
+        master_kind=_text(details.get(IFLA_INFO_SLAVE_KIND, b"")),
+        kind=_text(details.get(IFLA_INFO_KIND, b"")),
+        alias=_text(attributes.get(IFLA_IFALIAS, b"")),
+    )
+
+
+def _queue_node(payload: bytes) -> QueueNode:
+    _, oif, handle, parent, _ = _QUEUE.unpack_from(payload)
+    attributes = dict(iter_attributes(payload[_QUEUE.size :]))
+    return QueueNode(oif, handle, parent, _text(attributes[TCA_KIND]), attributes.get(TCA_OPTIONS, b""))
+
+
+def _text(value: bytes) -> str:
+    return value.rstrip(b"\0").decode(errors="replace")
 
 
 def _address(value: bytes | None) -> str:

@@ -1,0 +1,106 @@
+"""Reads what nftables holds by netlink, in a form that changes with its configuration but not with traffic.
+
+Source: linux/netfilter/nf_tables.h.
+"""
+
+import contextlib
+import socket
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from apps.wan.agent.netfilter import ELEMENTS, SET_NAME, TABLE_NAME, netfilter_socket
+from nfvportal.agent.netlink import (
+    NLM_DUMP,
+    NLMSG_DONE,
+    NLMSG_ERROR,
+    RECEIVE_BYTES,
+    iter_attributes,
+    iter_messages,
+    pack_attribute,
+    pack_message,
+)
+
+GET_TABLE, GET_CHAIN, GET_RULE, GET_SET, GET_ELEMENT, GET_GENERATION = (
+    0xA01,
+    0xA04,
+    0xA07,
+    0xA0A,
+    0xA0D,
+    0xA10,
+)
+GENERATION_ID, TABLE_FLAGS, CHAIN_NAME, CHAIN_HOOK, CHAIN_POLICY = 1, 2, 3, 4, 5
+RULE_CHAIN, RULE_EXPRESSIONS, EXPRESSION_NAME, SET_FLAGS = 2, 4, 1, 3
+SET_ANONYMOUS, SET_TIMEOUT, SET_DYNAMIC = 0x1, 0x10, 0x20
+STATEFUL: Final = (b"counter\0", b"quota\0", b"last\0")
+FAMILY_NAMES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
+
+
+def generation() -> int:
+    """Return the number that the kernel increments with every nftables transaction; 0 without nftables."""
+    with contextlib.suppress(OSError), netfilter_socket() as opened:
+        for _, found in _ask(opened, pack_message(GET_GENERATION, 0, bytes(4))):
+            return int.from_bytes(found[GENERATION_ID])
+    return 0
+
+
+def fingerprints(table: str, volatile: Collection[str] = ()) -> dict[str, int]:
+    """Return family -> hash of the contents, for each table of this name.
+
+    Args:
+        volatile: sets whose elements do not count. Those of dynamic sets and sets with timeouts never do.
+    """
+    with netfilter_socket() as opened:
+        return {
+            FAMILY_NAMES[family]: hash((found[TABLE_FLAGS], *_contents(opened, family, table, volatile)))
+            for family, found in _dump(opened, GET_TABLE, socket.AF_UNSPEC, table)
+        }
+
+
+def element_count(table: str, name: str) -> int:
+    """Return how many elements the IPv4 and IPv6 sets of this name hold together."""
+    with netfilter_socket() as opened:
+        return sum(
+            len(_elements(opened, family, table, name)) for family in (socket.AF_INET, socket.AF_INET6)
+        )
+
+
+def _contents(opened: socket.socket, family: int, table: str, volatile: Collection[str]) -> Iterator[object]:
+    for _, chain in _dump(opened, GET_CHAIN, family, table):
+        yield chain[CHAIN_NAME], chain.get(CHAIN_HOOK), chain.get(CHAIN_POLICY)
+    for _, rule in _dump(opened, GET_RULE, family, table):
+        yield rule[RULE_CHAIN], _without_state(rule.get(RULE_EXPRESSIONS, b""))
+    for _, found in _dump(opened, GET_SET, family, table):
+        name, flags = found[SET_NAME].rstrip(b"\0").decode(), int.from_bytes(found.get(SET_FLAGS, b""))
+        yield name
+        if name not in volatile and not flags & (SET_ANONYMOUS | SET_TIMEOUT | SET_DYNAMIC):
+            yield _elements(opened, family, table, name)
+
+
+def _without_state(expressions: bytes) -> bytes:
+    if not any(name in expressions for name in STATEFUL):
+        return expressions
+    items = (item for _, item in iter_attributes(expressions))
+    return b"".join(item for item in items if dict(iter_attributes(item))[EXPRESSION_NAME] not in STATEFUL)
+
+
+def _elements(opened: socket.socket, family: int, table: str, name: str) -> frozenset[bytes]:
+    parts = _dump(opened, GET_ELEMENT, family, table, pack_attribute(SET_NAME, name.encode() + b"\0"))
+    return frozenset(item for _, part in parts for _, item in iter_attributes(part.get(ELEMENTS, b"")))
+
+
+def _dump(
+    opened: socket.socket, kind: int, family: int, table: str, more: bytes = b""
+) -> list[tuple[int, dict[int, bytes]]]:
+    """Return family and attributes of a table's objects. The kernel filters only some kinds by table."""
+    name = table.encode() + b"\0"
+    request = pack_message(kind, NLM_DUMP, bytes([family, 0, 0, 0]) + pack_attribute(TABLE_NAME, name) + more)
+    return [each for each in _ask(opened, request) if each[1].get(TABLE_NAME) == name]
+
+
+def _ask(opened: socket.socket, request: bytes) -> Iterator[tuple[int, dict[int, bytes]]]:
+    opened.send(request)
+    while True:
+        for kind, _, payload in iter_messages(opened.recv(RECEIVE_BYTES)):
+            if kind in (NLMSG_DONE, NLMSG_ERROR):  # an error means that the object does not exist
+                return
+            yield payload[0], dict(iter_attributes(payload[4:]))
