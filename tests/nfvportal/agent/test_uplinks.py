@@ -1,0 +1,80 @@
+"""An interface's router is found wherever the system keeps it."""
+
+import socket
+from pathlib import Path
+
+import pytest
+
+from nfvportal.agent import dhcp_leases
+from nfvportal.agent.uplinks import all_uplinks, find_uplink
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
+
+
+def wire_up():
+    ip("link add wan1 up type veth peer name wan2")
+    ip("link set wan2 up")
+    ip("address add 192.168.1.2/24 dev wan1")
+    ip("address add 10.9.9.2/24 dev wan2")
+    ip("address add 192.168.2.2/24 dev wan2")
+    ip("route add default via 192.168.1.1")
+
+
+def found(*arguments):
+    uplink = find_uplink(*arguments)
+    return uplink and (uplink.source, uplink.router, uplink.origin)
+
+
+@in_namespace
+def test_routes_of_every_form(monkeypatch, tmp_path):
+    monkeypatch.setattr(dhcp_leases, "ROOT", tmp_path)
+    wire_up()
+    Path("/proc/sys/net/ipv4/nexthop_compat_mode").write_text("0")
+    ip("nexthop add id 1 via 192.168.1.1 dev wan1")
+    ip("nexthop add id 2 via 192.168.2.1 dev wan2")
+    ip("nexthop add id 3 group 1/2")
+    for hops in ("via 192.168.2.1", "nexthop via 192.168.1.1 nexthop via 192.168.2.1", "nhid 2", "nhid 3"):
+        for place, origin in (("metric 9", "main table"), ("table 1000", "other table")):
+            ip(f"route add default {place} {hops}")
+            assert found("wan2") == ("192.168.2.2", "192.168.2.1", origin), hops
+            ip(f"route delete default {place}")
+    assert found("wan2") is found("missing") is found("wan1", "::") is None
+    assert found("wan2", "192.168.2.7") == ("192.168.2.2", "", "main table")
+    assert found("wan1", "192.0.2.1", "192.168.1.9") == ("192.168.1.2", "192.168.1.9", "operator")
+
+    ip("route add default via 192.168.2.5 table 7 proto 201")
+    assert found("wan2") is None, "a role must not read its own route back"
+    assert {uplink.router for uplink in all_uplinks("192.0.2.1")} == {"192.168.1.1", "192.168.2.5"}
+
+    ip("address add 2001:db8::2/64 dev wan2 nodad")
+    ip("route add default via fe80::1 dev wan2 table 7")
+    assert found("wan2", "::") == ("2001:db8::2", "fe80::1", "other table")
+
+    ip("tuntap add ppp0 mode tun")
+    ip("address add 10.64.0.2 peer 10.64.0.1 dev ppp0")
+    assert found("ppp0") is None
+    ip("link set ppp0 up")
+    assert found("ppp0") == ("10.64.0.2", "", "point-to-point")
+
+
+DHCLIENT = b'lease {\n  interface "%s";\n  option routers %s;\n}\n'
+LEASES = {
+    "run/systemd/netif/leases/{}": b"ADDRESS=192.168.2.2\nROUTER=192.168.2.1 192.168.2.3\n",
+    "run/NetworkManager/devices/{}": b"[dhcp4]\ndhcp4.routers=192.168.2.1\n",
+    "var/lib/dhcp/dhclient.leases": DHCLIENT
+    * 4
+    % (b"wan2", b"192.168.2.8", b"wan2", b"192.168.2.1", b"wan2", b"172.16.0.1", b"wan1", b"192.168.2.9"),
+    "var/lib/dhcpcd/wan2.lease": bytes(240) + bytes([53, 1, 3, 0, 3, 4, 192, 168, 2, 1, 255]),
+}
+
+
+@pytest.mark.parametrize("name", LEASES)
+@in_namespace
+def test_leases(name, monkeypatch, tmp_path):
+    monkeypatch.setattr(dhcp_leases, "ROOT", tmp_path)
+    wire_up()
+    file = tmp_path / name.format(socket.if_nametoindex("wan2"))
+    file.parent.mkdir(parents=True)
+    for size in range(len(LEASES[name]) + 1):  # a client may be writing it
+        file.write_bytes(LEASES[name][:size])
+        uplink = found("wan2")
+    assert uplink == ("192.168.2.2", "192.168.2.1", "DHCP lease")
