@@ -45,6 +45,7 @@ class Tunnel:
         endpoint: address of the headquarters; empty there. With VXLAN each end has the other's.
         peer_key: public key of the other end; empty until it has told it.
         source: our own address, for VXLAN; empty: the tunnel is WireGuard's.
+        router: the provider's router on the underlay, if the inventory has one.
     """
 
     underlay: str
@@ -52,6 +53,7 @@ class Tunnel:
     endpoint: str
     peer_key: str
     source: str = ""
+    router: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -350,6 +352,7 @@ def parse_twin_spec(value: object) -> TwinSpec:
         addresses=parse_shared("twin.addresses", item.get("addresses")),
         is_first=flag_of("twin.is_first", item.get("is_first")),
         peer_key=key,
+        router=_address(item, "router", path, EITHER) if item.get("router") else "",
     )
 
 
