@@ -14,7 +14,7 @@ import re
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 PREFIX: Final = "nfvsite-"
@@ -48,14 +48,14 @@ def inside(name: str, *command: str) -> tuple[str, ...]:
     return ("ip", "netns", "exec", f"{PREFIX}{name}", *apart, *command)
 
 
-def _ip(name: str, words: str) -> None:
+def ip(name: str, words: str) -> None:
     run("ip", "-n", f"{PREFIX}{name}", *words.split())
 
 
-def _wire(near: str, port: str, far: str, other: str) -> None:
-    _ip(near, f"link add {port} type veth peer name {other} netns {PREFIX}{far}")
-    _ip(near, f"link set {port} up")
-    _ip(far, f"link set {other} up")
+def wire(near: str, port: str, far: str, other: str) -> None:
+    ip(near, f"link add {port} type veth peer name {other} netns {PREFIX}{far}")
+    ip(near, f"link set {port} up")
+    ip(far, f"link set {other} up")
 
 
 def queues_set(latency: str) -> None:
@@ -68,15 +68,14 @@ def queues_set(latency: str) -> None:
 
 
 @contextlib.contextmanager
-def network() -> Iterator[None]:
-    """Make all of it, once no other test run has it; nothing is left after."""
+def network(make: Callable[[], None] | None = None) -> Iterator[None]:
+    """Make all of it, or the topology of ``make``, once no other test run has it; nothing is left after."""
     lock = os.open(tempfile.gettempdir(), os.O_RDONLY)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
         _remove()
         try:
-            _make()
-            queues_set("50ms")
+            (make or _make)()
             yield
         finally:
             _remove()
@@ -87,61 +86,62 @@ def network() -> Iterator[None]:
 def _make() -> None:
     for name in (*DEVICES, *PROVIDERS, *BESIDE_BOX):
         run("ip", "netns", "add", f"{PREFIX}{name}")
-        _ip(name, "link set lo up")
+        ip(name, "link set lo up")
     for provider in PROVIDERS:
-        _ip(provider, "link add br0 type bridge")
-        _ip(provider, "link set br0 up")
+        ip(provider, "link add br0 type bridge")
+        ip(provider, "link set br0 up")
     for number, site in enumerate(SITES, 1):
         gateway, host = f"{site}-gw", f"{site}-host"
         for wan, provider in enumerate(PROVIDERS, 1):
-            _wire(gateway, f"wan{wan}", provider, site)
-            _ip(provider, f"link set {site} master br0")
-            _ip(gateway, f"address add 172.31.{wan}.{number}/24 dev wan{wan}")
-        _ip(host, "link add eth0 up address 02:00:00:00:00:10 type bridge")
-        _wire(gateway, "lan0", host, "gw")
-        _ip(host, "link set gw master eth0")
+            wire(gateway, f"wan{wan}", provider, site)
+            ip(provider, f"link set {site} master br0")
+            ip(gateway, f"address add 172.31.{wan}.{number}/24 dev wan{wan}")
+        ip(host, "link add eth0 up address 02:00:00:00:00:10 type bridge")
+        wire(gateway, "lan0", host, "gw")
+        ip(host, "link set gw master eth0")
         for address in LANS[site]:
-            _ip(gateway, f"address add {address} dev lan0")
+            ip(gateway, f"address add {address} dev lan0")
         first = LANS[site][0].removesuffix("1/24")
-        _ip(host, f"address add {first}10/24 dev eth0")
-        _ip(host, f"route add default via {first}1")
+        ip(host, f"address add {first}10/24 dev eth0")
+        ip(host, f"route add default via {first}1")
     run("ip", "link", "add", MANAGEMENT, "type", "bridge")
     run("ip", "address", "add", f"{PORTAL_ADDRESS}/24", "dev", MANAGEMENT)
     run("ip", "link", "set", MANAGEMENT, "up")
     for number, (device, port) in enumerate(PORTS.items(), 11):
         run(*f"ip link add {port} type veth peer name mgmt0 netns {PREFIX}{device}".split())
         run(*f"ip link set {port} master {MANAGEMENT} up".split())
-        _ip(device, f"address add 10.255.7.{number}/24 dev mgmt0")
-        _ip(device, "link set mgmt0 up")
+        ip(device, f"address add 10.255.7.{number}/24 dev mgmt0")
+        ip(device, "link set mgmt0 up")
+    queues_set("50ms")
 
 
 def second_gateway_wire(site: str) -> None:
     """Put another machine beside a site's gateway, and give both addresses of their own."""
     second, number = f"{site}-gw2", SITES.index(site) + 1
-    _wire(second, "lan0", f"{site}-host", "gw2")
-    _ip(f"{site}-host", "link set gw2 master eth0")
+    wire(second, "lan0", f"{site}-host", "gw2")
+    ip(f"{site}-host", "link set gw2 master eth0")
     for wan, provider in enumerate(PROVIDERS, 1):
-        _wire(second, f"wan{wan}", provider, second)
-        _ip(provider, f"link set {second} master br0")
+        wire(second, f"wan{wan}", provider, second)
+        ip(provider, f"link set {second} master br0")
     for at, device in enumerate((f"{site}-gw", second), 2):
-        _ip(device, f"address add {LANS[site][0].removesuffix('1/24')}{at}/24 dev lan0")
+        ip(device, f"address add {LANS[site][0].removesuffix('1/24')}{at}/24 dev lan0")
         for wan in (1, 2):
-            _ip(device, f"address add 172.31.{wan}.{at}{number}/24 dev wan{wan}")
+            ip(device, f"address add 172.31.{wan}.{at}{number}/24 dev wan{wan}")
 
 
 def box_wire() -> None:
     """Cable the machine ``box``: two clients and a switch at its ``lan0``, and a router and server at its ``wan0``."""
-    _ip("box-lan", "link add br0 up type bridge")
+    ip("box-lan", "link add br0 up type bridge")
     for port, (device, interface) in enumerate(
         (("box", "lan0"), ("box-client", "eth0"), ("box-client2", "eth0"))
     ):
-        _wire(device, interface, "box-lan", f"port{port}")
-        _ip("box-lan", f"link set port{port} master br0")
-    _wire("box", "wan0", "box-web", "eth0")
-    _ip("box-web", "address add 198.51.100.10/32 dev lo")
+        wire(device, interface, "box-lan", f"port{port}")
+        ip("box-lan", f"link set port{port} master br0")
+    wire("box", "wan0", "box-web", "eth0")
+    ip("box-web", "address add 198.51.100.10/32 dev lo")
     for number, client in enumerate(("box-client", "box-client2"), 10):
-        _ip(client, f"address add 10.1.0.{number}/24 dev eth0")
-        _ip(client, "route add default via 10.1.0.1")
+        ip(client, f"address add 10.1.0.{number}/24 dev eth0")
+        ip(client, "route add default via 10.1.0.1")
 
 
 def shop_wire(name: str, number: int) -> None:
@@ -149,11 +149,11 @@ def shop_wire(name: str, number: int) -> None:
     for space in (name, f"{name}-client", f"{name}-web"):
         run("ip", "netns", "add", f"{PREFIX}{space}")
     for port, host, last in (("lan0", f"{name}-client", 10), ("wan0", f"{name}-web", 20)):
-        _wire(name, port, host, "eth0")
-        _ip(host, f"address add 10.1.0.{last}/24 dev eth0")
+        wire(name, port, host, "eth0")
+        ip(host, f"address add 10.1.0.{last}/24 dev eth0")
     run(*f"ip link add nfv{name} up master {MANAGEMENT} type veth peer mgmt netns {PREFIX}{name}".split())
-    _ip(name, f"address add 10.255.7.{100 + number}/24 dev mgmt")
-    _ip(name, "link set mgmt up")
+    ip(name, f"address add 10.255.7.{100 + number}/24 dev mgmt")
+    ip(name, "link set mgmt up")
 
 
 @contextlib.contextmanager
@@ -192,8 +192,8 @@ def dropped(name: str, family: str, hook: str, *rules: str) -> Iterator[None]:
 @contextlib.contextmanager
 def unplugged(name: str, port: str) -> Iterator[None]:
     """Take the carrier of a port away."""
-    _ip(name, f"link set {port} down")
+    ip(name, f"link set {port} down")
     try:
         yield
     finally:
-        _ip(name, f"link set {port} up")
+        ip(name, f"link set {port} up")

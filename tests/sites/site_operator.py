@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -60,6 +60,8 @@ def pair_line(site: str) -> str:
 
 class SiteOperator:
     """Acts on one portal; ends what it started."""
+
+    LINK_COUNT = 4
 
     def __init__(self, portal: WholePortal, folder: Path) -> None:
         self._folder = folder
@@ -228,7 +230,7 @@ class SiteOperator:
 
         def is_up() -> bool:
             last.update(self.states())
-            return len(last) == 4 and set(last.values()) == {"up"}
+            return len(last) == self.LINK_COUNT and set(last.values()) == {"up"}
 
         try:
             wait_until(is_up, "all links are up", every_s=0.5)
@@ -241,7 +243,9 @@ class SiteOperator:
 
 
 @contextmanager
-def entered_sites() -> Iterator[SiteOperator]:
+def entered_sites(
+    kind: type[SiteOperator] = SiteOperator, make_network: Callable[[], None] | None = None
+) -> Iterator[SiteOperator]:
     """Make the network, a portal without lab and demo, and an operator whose branches are up.
 
     Raises:
@@ -251,9 +255,9 @@ def entered_sites() -> Iterator[SiteOperator]:
         raise LabForbidden("sites out of network namespaces need root, iproute2 and nftables")
     with (
         tempfile.TemporaryDirectory(prefix="nfvsite-") as folder,
-        network(),
+        network(make_network),
         whole_portal("--no-lab", "--no-demo", "--host", PORTAL_ADDRESS) as portal,
-        SiteOperator(portal, Path(folder)) as operator,
+        kind(portal, Path(folder)) as operator,
     ):
         yield operator
 

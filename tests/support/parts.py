@@ -15,6 +15,7 @@ MACHINE = (
     "tests/chains/live/",
     "tests/crash/",
     "tests/demo/",
+    "tests/internet/",
     "tests/lab/traffic/test_program.py",
     "tests/lab/traffic/test_role.py",
     "tests/lab/traffic/test_streams.py",
@@ -79,6 +80,7 @@ BROWSER = "tests/browser/"
 FIRST = (
     BROWSER,
     "tests/crash/",
+    "tests/internet/",
     "tests/sites/",
     "tests/supervise/test_production.py",
 )

@@ -1,0 +1,133 @@
+"""What goes wrong around a branch router on consumer Internet lines, with a whole portal and enrolled agents."""
+
+import re
+
+import pytest
+
+from tests.internet.network import (
+    HEADQUARTERS,
+    HOSTS,
+    PUBLIC,
+    WEB,
+    black_hole,
+    nft,
+    renumber,
+    second_provider_route,
+)
+from tests.sites.network import inside, ip, run
+from tests.sites.site_operator import traffic, wait_answered
+from tests.support.examples import IS_LONG_RUN
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.lab
+
+
+def wait_seen_as(host, server, address):
+    """Wait until a server sees a host's new TCP connections come from an address."""
+    wait_until(
+        lambda: traffic(host, "who", server, "8080").communicate()[0] == address,
+        f"{server} sees {host} as {address}",
+        every_s=0.2,
+    )
+
+
+def wait_alarm(operator, pattern, *, is_open=True):
+    wait_until(
+        lambda: any(re.search(pattern, text) for text in operator.alarms()) == is_open,
+        f"an alarm with {pattern!r} is {'open' if is_open else 'closed'}",
+        every_s=0.5,
+    )
+
+
+def endpoint_of(operator, link):
+    (row,) = [row for row in operator.browser.rows("/api/v1/wan/links/") if row["name"] == link]
+    return row["tunnel"]["endpoint"].partition(":")[0]
+
+
+def test_each_tunnel_uses_its_own_provider_and_sites_keep_their_addresses(operator):
+    links = ("b1-wan1", "b1-wan2", "b2-wan1")
+    wait_until(lambda: [endpoint_of(operator, link) for link in links] == [*PUBLIC.values()], "the endpoints")
+    for site in ("b1", "b2"):
+        wait_seen_as(f"{site}-host", HOSTS["hq"], HOSTS[site])
+        wait_seen_as("hq-host", HOSTS[site], HOSTS["hq"])
+
+
+def test_sites_break_out_and_management_survive_a_black_hole(operator):
+    wait_seen_as("b1-host", WEB, PUBLIC["isp1"])
+    with black_hole("isp1"):
+        wait_answered("b1-host", HOSTS["hq"])
+        wait_seen_as("b1-host", WEB, PUBLIC["isp2"])
+        wait_until(lambda: operator.states()["b1-wan1"] == "down", "the link is down", every_s=0.5)
+        # This change can reach the gateway only over its second provider.
+        operator.change_pair("b1", remote_prefixes=["0.0.0.0/0"])
+        wait_seen_as("b1-host", WEB, HEADQUARTERS)
+    operator.change_pair("b1", remote_prefixes=["10.20.0.0/24"])
+    wait_seen_as("b1-host", WEB, PUBLIC["isp1"])
+
+
+def test_tables_and_rules_return_after_a_flush(operator):
+    def installed():
+        rules = run(*inside("b1-gw", "ip", "rule"))
+        return set(rules.splitlines()), set(nft("b1-gw", "list tables").splitlines())
+
+    rules, _ = before = installed()
+    nft("b1-gw", "flush ruleset")
+    for priority in (int(rule.partition(":")[0]) for rule in rules):
+        if 0 < priority < 32766:
+            ip("b1-gw", f"rule delete priority {priority}")
+    second_provider_route()
+    wait_until(lambda: installed() == before, "all rules and tables are back", every_s=0.3)
+    wait_seen_as("b1-host", WEB, PUBLIC["isp1"])
+    wait_answered("b1-host", HOSTS["hq"])
+
+
+def test_a_link_works_after_its_interface_flapped(operator):
+    ip("b1-gw", "link set wan2 down")
+    ip("b1-gw", "link set wan2 up")
+    second_provider_route()
+    with black_hole("isp1"):
+        wait_answered("b1-host", HOSTS["hq"])
+
+
+def test_a_forward_chain_that_drops_is_named(operator):
+    nft("b2-gw", "table ip filter { chain FORWARD { type filter hook forward priority 0; policy drop; }; }")
+    try:
+        wait_alarm(operator, "FORWARD")
+    finally:
+        nft("b2-gw", "delete table ip filter")
+    wait_alarm(operator, "FORWARD", is_open=False)
+
+
+@pytest.mark.skipif(not IS_LONG_RUN, reason="waits for several timeouts: make test-long")
+def test_a_headquarters_behind_one_to_one_nat(operator):
+    def enter_address(address):
+        operator.change("inventory/interfaces", {"device": "hq-gw", "name": "wan1"}, addresses=[address])
+
+    ip("net", "address add 172.31.0.1/30 dev hq")
+    renumber("hq-gw", "wan1", "172.31.0.2/30", "172.31.0.1")
+    nft(
+        "net",
+        f"""table ip cloud {{
+            chain private {{ type filter hook prerouting priority -150; iifname != hq ip daddr 172.31.0.2 drop; }}
+            chain in {{ type nat hook prerouting priority -100; ip daddr {HEADQUARTERS} dnat to 172.31.0.2; }}
+        }}""",
+    )
+    try:
+        enter_address("172.31.0.2/30")
+        wait_alarm(operator, r"private.*NAT|NAT.*private")
+        enter_address(f"{HEADQUARTERS}/32")
+        operator.wait_up()
+        wait_answered("b1-host", HOSTS["hq"])
+    finally:
+        nft("net", "delete table ip cloud")
+        renumber("hq-gw", "wan1", f"{HEADQUARTERS}/30", "203.0.113.1")
+        enter_address(f"{HEADQUARTERS}/30")
+
+
+def test_a_tunnel_follows_a_new_public_address(operator):
+    renumber("isp3", "up0", "198.51.100.51/28", "198.51.100.49")
+    try:
+        wait_answered("b2-host", HOSTS["hq"])
+        wait_until(lambda: endpoint_of(operator, "b2-wan1") == "198.51.100.51", "the endpoint", every_s=0.5)
+    finally:
+        renumber("isp3", "up0", f"{PUBLIC['isp3']}/28", "198.51.100.49")
