@@ -6,21 +6,21 @@ by what it carries and by the gateway it goes to. Probes, and whatever is not be
 What is sent again after a failover has a deep queue, next in line to the most urgent kind: it must not be lost twice.
 """
 
-import json
 import logging
 import math
 import socket
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Final
+from dataclasses import dataclass, replace
+from typing import Final
 
 from apps.wan.agent.carried_data import ETHERNET_BYTES
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
-from apps.wan.agent.nft_tables import FAMILIES, has_table, matches_of, place_of, tables_replace
-from nfvportal.agent.netlink import Netlink, QueueCounters
+from apps.wan.agent.nft_tables import FAMILIES, NftTable, matches_of, place_of
+from apps.wan.agent.repairs import record_repair
+from nfvportal.agent.netlink import ALL_BITS, Netlink, QueueCounters, QueueNode
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_codec import HEADER_BYTES, PROBE_BYTES
 
@@ -78,8 +78,9 @@ class ClassQueues:
 
     def __init__(self) -> None:
         self._kernel = Netlink()
-        self._trees: dict[str, str] = {}
-        self._rules = ""
+        # Interface -> the commands that built its tree, and what the kernel made of them.
+        self._trees: dict[str, tuple[str, set[QueueNode]]] = {}
+        self._table = NftTable(TABLE)
         self._leaf = "fq_codel"
         self._queue_ms: dict[str, float] = {}
         self._lanes: dict[str, list[_Lane]] = {}
@@ -100,20 +101,21 @@ class ClassQueues:
             OSError: a command failed.
         """
         self._lanes = _lanes(pairs)
-        roots, names = _roots(), {name for _, name in socket.if_nameindex()}
+        qdiscs = self._qdiscs()
+        roots = {name: handle for name, own in qdiscs.items() if (handle := _root(own))}
+        self._trees = {name: tree for name, tree in self._trees.items() if name in self._lanes}
         for name in roots.keys() - self._lanes.keys():
-            if roots[name] == HANDLE:
+            if roots[name] == MAJOR:
                 _run("tc", "qdisc", "delete", "dev", name, "root")
-                self._trees.pop(name, None)
         for link_name in (lane.link.name for lanes in self._lanes.values() for lane in lanes):
             measured_ms = max(LEAST_QUEUE_MS, round_trips_ms.get(link_name, QUEUE_MS))
             # Only what matters is worth building anew.
             if not 0.5 <= measured_ms / self._queue_ms.get(link_name, math.inf) <= 2:
                 self._queue_ms[link_name] = measured_ms
-        foreign = sorted(name for name in self._lanes if roots.get(name, HANDLE) != HANDLE)
+        foreign = sorted(name for name in self._lanes if roots.get(name, MAJOR) != MAJOR)
         for name, lanes in self._lanes.items():
-            if name not in foreign and name in names:
-                self._plant(name, lanes, is_there=name in roots)
+            if name not in foreign and name in qdiscs:
+                self._plant(name, lanes, qdiscs[name])
         self._rule([lane for lanes in self._lanes.values() for lane in lanes])
         if foreign:
             words = (
@@ -145,13 +147,31 @@ class ClassQueues:
         self._counted = now_s, now
         return rates
 
-    def _plant(self, name: str, lanes: Sequence[_Lane], *, is_there: bool) -> None:
+    def _qdiscs(self) -> dict[str, list[QueueNode]]:
+        """Return the qdiscs of every interface that exists."""
+        found = defaultdict(list)
+        for qdisc in self._kernel.qdiscs():
+            found[qdisc.oif].append(qdisc)
+        return {name: found[number] for number, name in socket.if_nameindex()}
+
+    def _nodes(self, name: str, qdiscs: Collection[QueueNode]) -> set[QueueNode]:
+        """Return our tree on an interface, without what traffic changes: flows, and a counter in the root's options."""
+        classes = self._kernel.queue_classes(socket.if_nametoindex(name))
+        return {
+            replace(node, options=b"") if node.handle == MAJOR else node
+            for node in (*qdiscs, *classes)
+            if MAJOR in (node.handle & ~0xFFFF, node.parent & ~0xFFFF)
+        }
+
+    def _plant(self, name: str, lanes: Sequence[_Lane], qdiscs: Collection[QueueNode]) -> None:
         """Give an interface its tree, unless it has it. What waits in another one of ours is lost."""
         tree = "\n".join(line for lane in lanes for line in self._branch(name, lane))
         tree = f"qdisc add dev {name} root handle {HANDLE} htb\n{tree}"
-        if is_there and self._trees.get(name) == tree:
+        nodes = self._nodes(name, qdiscs)
+        if nodes and self._trees.get(name) == (tree, nodes):
             return
-        if is_there:
+        before = self._trees.pop(name, None)
+        if _root(qdiscs):
             _run("tc", "qdisc", "delete", "dev", name, "root")
         try:
             _run("tc", "-batch", "-", text=tree)
@@ -159,9 +179,11 @@ class ClassQueues:
             if self._leaf != "fq_codel" or "unknown" not in str(error):
                 raise
             self._leaf = "bfifo"  # not every kernel can tell flows apart
-            self._plant(name, lanes, is_there=name in _roots())
+            self._plant(name, lanes, self._qdiscs().get(name, []))
             return
-        self._trees[name] = tree
+        self._trees[name] = tree, self._nodes(name, self._qdiscs().get(name, []))
+        if before and before[1] != nodes:
+            record_repair(f"queues of {name}")
 
     def _branch(self, name: str, lane: _Lane) -> Iterator[str]:
         """Yield the lines for ``tc`` that build the queues of a link."""
@@ -184,10 +206,7 @@ class ClassQueues:
     def _rule(self, lanes: Sequence[_Lane]) -> None:
         """Tell nft which packets belong where."""
         rules = "\n".join(line for version in FAMILIES for line in _rules(lanes, version))
-        if has_table(TABLE) == bool(rules) and (rules == self._rules or not rules):
-            return
-        tables_replace(TABLE, rules)
-        self._rules = rules
+        self._table.ensure(rules)
 
 
 def replay_queues(pairs: Collection[PairSpec]) -> dict[tuple[str, str], int]:
@@ -245,10 +264,9 @@ def _rules(lanes: Sequence[_Lane], version: int) -> Iterator[str]:
     yield f"oifname . rt nexthop vmap {{ {places} }}\n}}\n}}"
 
 
-def _roots() -> Mapping[str, str]:
-    """Return interface -> handle of what somebody has put in place of the kernel's own queue."""
-    found: list[dict[str, Any]] = json.loads(_run("tc", "-json", "qdisc", "show") or "[]")
-    return {each["dev"]: each["handle"] for each in found if each.get("root") and each["handle"] != "0:"}
+def _root(qdiscs: Collection[QueueNode]) -> int:
+    """Return the handle of an interface's root qdisc; 0 for the kernel's default."""
+    return next((qdisc.handle for qdisc in qdiscs if qdisc.parent == ALL_BITS), 0)
 
 
 def _run(*words: str, text: str = "") -> str:

@@ -8,20 +8,19 @@ such tables (``kernel_routes.py``), side ``b`` gets one with the prefixes that t
 Disjoint paths (``subflow_rules.py``) use the same marks, so such a pair gets a rule and table for each subnet.
 """
 
-import json
-from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from itertools import product
 from typing import Any, Final
 
-from apps.wan.agent.commands import run_command
-from apps.wan.agent.gateway_spec import PairSpec
-from apps.wan.agent.kernel_routes import IPV6, LEAST_MTU_6, id_of
-from apps.wan.agent.nft_tables import FAMILIES, has_table, matches_of, tables_replace
-from apps.wan.engine.addresses import version_of
+from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, PairSpec
+from apps.wan.agent.kernel_routes import LEAST_MTU_6, id_of
+from apps.wan.agent.nft_tables import FAMILIES, NftTable, matches_of
+from apps.wan.agent.policy_routes import PolicyRoutes
+from apps.wan.engine.addresses import EVERYWHERE, version_of
+from nfvportal.agent.netlink import Route, Rule
 
 TABLE: Final = "nfvportal_wan_ways"
-PROTOCOL: Final = "201"
+PROTOCOL: Final = 201
 # Before the rules of virtual subnets.
 RULE_PRIORITY: Final = 9_500
 # Site pairs with their ``other_ways``.
@@ -32,7 +31,10 @@ class ClassWays:
     """Keeps marks, rules and tables in line with the site pairs. Its calls wait for commands."""
 
     def __init__(self) -> None:
-        self._marking = ""
+        self._table = NftTable(TABLE)
+        self._routes = PolicyRoutes(
+            "QoS steering", PROTOCOL, range(id_of(0, 0), id_of(MAX_PAIR_NUMBER + 1, 0))
+        )
 
     def follow(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
         """Lead the classes of these site pairs around the links that they avoid, as far as others work.
@@ -47,24 +49,10 @@ class ClassWays:
         ways = [(pair, other_ways(pair, states.get(pair.number, {}).get("map", {}))) for pair in pairs]
         ways = [(pair, found) for pair, found in ways if found]
         detours = [(pair, _all_detours(pair)) for pair in pairs if pair.has_disjoint_paths]
-        if not ways and not detours and not has_table(TABLE):
-            return
         marking = "\n".join(line for version in FAMILIES for line in _marking(ways, version))
-        if detours and not marking:
-            marking = f"table ip {TABLE} {{\n}}"  # shows a later run that there are rules to remove
-        # Nobody is led to a table that is not there yet, or no more.
-        unused = {
-            version: _tables_fill([*ways, *detours], version, states)
-            for version in FAMILIES
-            if version == 4 or IPV6.exists()
-        }
-        if marking != self._marking or has_table(TABLE) != bool(marking):
-            tables_replace(TABLE, marking)
-        self._marking = marking
-        for version, tables in unused.items():
-            _batch(
-                version, [*(f"rule delete {_rule(table)}" for table in tables), *_deletions(tables, version)]
-            )
+        # The kernel rejects routes over a nexthop without carrier. Their packets take the normal route meanwhile.
+        self._routes.ensure(*_routing([*ways, *detours], states))
+        self._table.ensure(marking)
 
 
 def _all_detours(pair: PairSpec) -> dict[str, dict[int, int]]:
@@ -82,26 +70,18 @@ def _mtu_bytes(state: Mapping[str, Any], version: int) -> int:
     return max(least, LEAST_MTU_6) if least and version == 6 else least
 
 
-def _tables_fill(ways: Ways, version: int, states: Mapping[int, Mapping[str, Any]]) -> set[int]:
-    """Make the rules and routes that marked packets of a version of IP need; return the tables that none needs."""
-    routes: defaultdict[int, set[str]] = defaultdict(set)
-    for pair, found in _of_version(ways, version):
-        mtu_bytes = _mtu_bytes(states.get(pair.number, {}), version)
-        for index, other in (item for each in found.values() for item in each.items()):
-            routes[id_of(pair.number, other)] |= (
-                {f"{pair.subnets[index]} mtu {mtu_bytes}"} if pair.side == "b" else set()
-            )
-    shown = _run("ip", f"-{version}", "-json", "rule", "show", "priority", str(RULE_PRIORITY))
-    held = {int(rule["fwmark"], 16) for rule in json.loads(shown or "[]")}
-    lines = [
-        f"route replace {target} nhid {table} table {table} proto {PROTOCOL}"
-        for table, targets in routes.items()
-        for target in targets
-    ]
-    _batch(
-        version, lines + [f"rule add {_rule(table)} protocol {PROTOCOL}" for table in routes.keys() - held]
-    )
-    return held - routes.keys()
+def _routing(ways: Ways, states: Mapping[int, Mapping[str, Any]]) -> tuple[set[Route], set[Rule]]:
+    """Return the routes and rules that marked packets need."""
+    routes, rules = set(), set()
+    for version in FAMILIES:
+        for pair, found in _of_version(ways, version):
+            mtu_bytes = _mtu_bytes(states.get(pair.number, {}), version)
+            for index, other in (item for each in found.values() for item in each.items()):
+                table = id_of(pair.number, other)
+                rules.add(Rule(EVERYWHERE[version], table, RULE_PRIORITY, PROTOCOL, mark=table))
+                if pair.side == "b":
+                    routes.add(Route(pair.subnets[index], table, table, PROTOCOL, mtu_bytes=mtu_bytes))
+    return routes, rules
 
 
 def _of_version(ways: Ways, version: int) -> Ways:
@@ -117,11 +97,6 @@ def _of_version(ways: Ways, version: int) -> Ways:
         if any(own.values()):
             kept.append((pair, {name: each for name, each in own.items() if each}))
     return kept
-
-
-def _batch(version: int, lines: list[str]) -> None:
-    if lines:
-        _run("ip", f"-{version}", "-batch", "-", text="\n".join(lines))
 
 
 def other_ways(pair: PairSpec, mapping: Mapping[str, str]) -> dict[str, dict[int, int]]:
@@ -176,23 +151,3 @@ def _marking(ways: Ways, version: int) -> Iterator[str]:
         if own := ", ".join(place for where, place in places if where == end):
             yield f"meta mark 0 {family} {end} vmap {{ {own} }}"
     yield "}\n}"
-
-
-def _deletions(tables: Collection[int], version: int) -> Iterator[str]:
-    """Yield the lines for ``ip`` that take back our routes in some tables."""
-    shown = (
-        _run("ip", f"-{version}", "-json", "route", "show", "table", "all", "proto", PROTOCOL)
-        if tables
-        else ""
-    )
-    for route in json.loads(shown or "[]"):
-        if route.get("table") in map(str, tables):
-            yield f"route delete {route['dst']} table {route['table']} proto {PROTOCOL}"
-
-
-def _rule(table: int) -> str:
-    return f"fwmark {table} lookup {table} priority {RULE_PRIORITY}"
-
-
-def _run(*words: str, text: str = "") -> str:
-    return run_command(*words, text=text, packages="nftables and iproute2")

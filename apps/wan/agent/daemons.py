@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.commands import run_command
+from apps.wan.agent.repairs import record_check
 from nfvportal.agent.commands import COMMAND_TIMEOUT_S
 from nfvportal.lib.errors import InvalidInputError
 
@@ -72,6 +73,8 @@ class Daemon:
                 path.unlink()  # since the machine restarted, others may have these numbers
             start_outside(self._package, *self._command, packages=self._package)
             self._wait(self._running, "start")
+        if settings:
+            record_check(f"process {self._command[0]}", settings, is_intact=bool(pid))
 
     def _running(self) -> int:
         """Return its process; 0: there is none."""

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from apps.wan.agent.gateway_spec import Drill, PairSpec
-from apps.wan.agent.nft_tables import FAMILIES, has_table, tables_replace
+from apps.wan.agent.nft_tables import FAMILIES, NftTable
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.pair_verdict import WORKING
 
@@ -22,7 +22,8 @@ class Drills:
 
     def __init__(self) -> None:
         self._ends_s: dict[Drill, float] = {}
-        self._ruled: set[Drill] | None = None
+        self._ruled: set[Drill] = set()
+        self._table = NftTable(TABLE)
 
     def follow(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
         """Cut the links that these site pairs ask for; a drill that has ended never begins again.
@@ -42,9 +43,9 @@ class Drills:
             for drill, pair in asked.items()
         }
         left_s = {drill: end_s - now_s for drill, end_s in self._ends_s.items() if end_s > now_s}
-        if left_s.keys() != self._ruled and (left_s or has_table(TABLE)):
+        if left_s.keys() != self._ruled or not self._table.is_intact():
             lines = (line for drill, each_s in left_s.items() for line in _rules(asked[drill], drill, each_s))
-            tables_replace(TABLE, "\n".join(lines))
+            self._table.install("\n".join(lines))
         self._ruled = set(left_s)
 
 

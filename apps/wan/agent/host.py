@@ -7,6 +7,7 @@ which link each rides on.
 import asyncio
 import errno
 import logging
+import os
 import socket
 import time
 from collections.abc import Mapping
@@ -22,11 +23,14 @@ from ipaddress import (
 )
 from typing import Any
 
+from apps.wan.agent.kernel_watch import KernelWatch
 from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, Subflow, switches_set
+from apps.wan.agent.policy_routes import PolicyRoutes
+from apps.wan.agent.repairs import RepairLog, record_check
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import HOST_SWITCHES
 from nfvportal.agent import netlink
-from nfvportal.agent.netlink import EXISTS, GONE, Address, Netlink, Route, Rule
+from nfvportal.agent.netlink import EXISTS, GONE, Address, Netlink, NetlinkError, Route, Rule
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.checks import list_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
@@ -111,6 +115,8 @@ class Host:
         self._spec = UNTOUCHED
         self._kernel = Netlink()
         self._mptcp = MptcpKernel()
+        self._routes = PolicyRoutes("host", PROTOCOL, TABLES)
+        self._repairs = RepairLog(context.emit)
         self._tasks: list[asyncio.Task[None]] = []
         self._is_ok = False
         self._look_until_s = 0.0
@@ -129,7 +135,8 @@ class Host:
                 "interface", f"{wanted.interface} does not exist on this device"
             ) from error
         self._spec = wanted
-        self._reconcile()
+        with self._repairs.collecting():
+            self._reconcile()
         if not self._tasks:
             self._tasks = [asyncio.create_task(self._keep()), asyncio.create_task(self._watch())]
 
@@ -156,13 +163,16 @@ class Host:
         self._tasks = []
 
     async def _keep(self) -> None:
-        while True:
-            await asyncio.sleep(RECONCILE_EVERY_S)
-            try:
-                self._reconcile()
-            except OSError as error:
-                self._is_ok = False
-                logger.warning("could not reconcile addresses and endpoints: %s", error)
+        watch = KernelWatch()
+        with watch.listening():
+            while True:
+                await watch.wait(RECONCILE_EVERY_S)
+                try:
+                    with self._repairs.collecting():
+                        self._reconcile()
+                except OSError as error:
+                    self._is_ok = False
+                    logger.warning("could not reconcile addresses and endpoints: %s", error)
 
     async def _watch(self) -> None:
         while True:
@@ -191,33 +201,34 @@ class Host:
         }
         # Rules tell which endpoints are ours: these must go first.
         self._remove_endpoints({rule.source.partition("/")[0] for rule in held | wanted}, number)
-        self._remove_unwanted(number)
-        for item in spec.addresses:
-            add = netlink.pack_address_add(Address(str(item.address), number, PROTOCOL))
-            kernel.send_all([add], ignore=EXISTS)
-            # The kernel drops a table's routes with the address: set them every time, replacing equals.
-            table = TABLE_BASE + item.index
-            route = Route(
-                EVERYWHERE[item.address.version], table, 0, PROTOCOL, oif=number, gateway=str(item.gateway)
+        self._set_addresses(number)
+        routes = [
+            Route(
+                EVERYWHERE[item.address.version],
+                TABLE_BASE + item.index,
+                0,
+                PROTOCOL,
+                oif=number,
+                gateway=str(item.gateway),
             )
-            kernel.send_all([netlink.pack_route_replace(route)])
-        kernel.send_all([netlink.pack_rule_add(rule) for rule in sorted(wanted - held)], ignore=EXISTS)
-        kernel.send_all([netlink.pack_rule_delete(rule) for rule in sorted(held - wanted)], ignore=GONE)
+            for item in spec.addresses
+        ]
+        if refused := self._routes.ensure(routes, wanted).refused:
+            raise OSError(f"the kernel rejected a route: {min(refused.values())}")
         self._add_endpoints(number)
         self._is_ok = True
 
-    def _remove_unwanted(self, number: int) -> None:
-        """Remove addresses and tables that we set for an earlier spec; those of others stay."""
-        addresses = {Address(str(item.address), number, PROTOCOL) for item in self._spec.addresses}
-        tables = {TABLE_BASE + item.index for item in self._spec.addresses}
-        held = set(self._kernel.addresses(PROTOCOL))
-        gone = [netlink.pack_address_delete(address) for address in sorted(held - addresses)]
-        gone += [
-            netlink.pack_route_delete(Route(route.prefix, route.table, 0, PROTOCOL))
-            for route in sorted(self._kernel.routes(PROTOCOL))
-            if route.table in TABLES and route.table not in tables
-        ]
-        self._kernel.send_all(gone, ignore=GONE | {errno.EADDRNOTAVAIL})
+    def _set_addresses(self, number: int) -> None:
+        """Add missing addresses, and remove those that we set for an earlier spec; those of others stay."""
+        wanted = [Address(str(item.address), number, PROTOCOL) for item in self._spec.addresses]
+        gone = sorted(set(self._kernel.addresses(PROTOCOL)).difference(wanted))
+        self._kernel.send_all(
+            list(map(netlink.pack_address_delete, gone)), ignore=GONE | {errno.EADDRNOTAVAIL}
+        )
+        codes = set(self._kernel.send(list(map(netlink.pack_address_add, wanted)))) - EXISTS
+        if code := max(codes, default=0):
+            raise NetlinkError(code, os.strerror(code))
+        record_check("host addresses", wanted, is_intact=not codes)
 
     def _endpoints(self, number: int) -> set[MptcpEndpoint]:
         return {MptcpEndpoint(str(item.address.ip), number) for item in self._spec.addresses}
@@ -231,11 +242,14 @@ class Host:
 
     def _add_endpoints(self, number: int) -> None:
         limits = (self._spec.subflow_limit, self._spec.add_addr_accepted)
-        if self._mptcp.limits() != limits:
+        has_limits, wanted = self._mptcp.limits() == limits, self._endpoints(number)
+        if not has_limits:
             self._mptcp.set_limits(*limits)
-        for endpoint in sorted(self._endpoints(number) - self._mptcp.endpoints().keys()):
+        missing = sorted(wanted - self._mptcp.endpoints().keys())
+        for endpoint in missing:
             self._mptcp.add_endpoint(endpoint)
             self._look_until_s = time.monotonic() + LOOK_AGAIN_S
+        record_check("MPTCP endpoints", (wanted, limits), is_intact=has_limits and not missing)
 
     def _sample(self, subflows: list[Subflow]) -> None:
         indices = {str(item.address.ip): item.index for item in self._spec.addresses}

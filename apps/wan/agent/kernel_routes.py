@@ -14,7 +14,7 @@ sorts by destination: PREFIX_v over N_pv in the main table. Two more kinds of ro
   would take the gateway away from its own LAN.
 """
 
-import contextlib
+import logging
 import socket
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
@@ -24,6 +24,8 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, PairSpec
+from apps.wan.agent.repairs import record_check
+from apps.wan.agent.sysctls import ensure_sysctl, read_sysctl
 from apps.wan.engine.addresses import is_within, of_version, version_of
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import (
@@ -43,6 +45,7 @@ from nfvportal.agent.netlink import (
     Rule,
 )
 
+logger = logging.getLogger(__name__)
 PROTOCOL = 200
 # Nexthop and table of virtual subnet v of pair p have the number ID_BASE + 256 p + v.
 ID_BASE = 0x4E460000
@@ -166,13 +169,25 @@ def wanted_routes(
     return wanted
 
 
+def forward_ipv4(interfaces: Iterable[str]) -> None:
+    """Let the kernel forward, also from these interfaces, and replace nexthops without announcing every route."""
+    settings = {"ip_forward": "1", "nexthop_compat_mode": "0"} | {
+        f"conf/{name}/forwarding": "1" for name in interfaces
+    }
+    for name, value in settings.items():
+        try:
+            ensure_sysctl(f"net/ipv4/{name}", value)
+        except OSError as error:  # read-only in some containers
+            logger.warning("could not set %s: %s", name, error)
+
+
 def forward_ipv6() -> None:
     """Let the kernel forward IPv6. That alone would make it deaf to its providers' routers, and lose the way out."""
     if (IPV6 / "all/forwarding").read_text().strip() == "0":
         for path in IPV6.glob("*/accept_ra"):
             if path.read_text().strip() == "1":
                 path.write_text("2")
-        (IPV6 / "all/forwarding").write_text("1")
+    ensure_sysctl("net/ipv6/conf/all/forwarding", "1")
 
 
 def loosen_filters(interfaces: Iterable[str]) -> None:
@@ -181,21 +196,28 @@ def loosen_filters(interfaces: Iterable[str]) -> None:
     The two gateways of a pair do not always use the same link, and copies come by a second one. Of an interface's
     ``rp_filter`` and that of ``all`` the larger counts: 1 is strict, 2 loose (RFC 3704).
     """
-    of_all = int((IPV4 / "all/rp_filter").read_text())
-    for path in (IPV4 / name / "rp_filter" for name in interfaces):
-        with contextlib.suppress(FileNotFoundError):  # the interface is not there now
-            if max(of_all, int(path.read_text())) == 1:
-                path.write_text("2")
+    of_all = read_sysctl("net/ipv4/conf/all/rp_filter")
+    for name in interfaces:
+        if own := read_sysctl(f"net/ipv4/conf/{name}/rp_filter"):
+            is_strict = max(of_all, own) == "1"
+            if is_strict:
+                (IPV4 / name / "rp_filter").write_text("2")
+            record_check(f"sysctl net.ipv4.conf.{name}.rp_filter", "not strict", is_intact=not is_strict)
 
 
-def look_around(kernel: Netlink) -> Surroundings:
-    """Return what there is on the device. What BGP brings is left out: the Internet is no network of the site."""
-    main = [
+def main_routes(kernel: Netlink) -> list[Route]:
+    """Return the main table. What BGP brings is left out: the Internet is no network of the site."""
+    return [
         route
         for protocol in (PROTOCOL_KERNEL, PROTOCOL_BOOT, PROTOCOL_STATIC, PROTOCOL_DHCP, PROTOCOL_OSPF)
         for route in kernel.routes(protocol)
         if route.table == TABLE_MAIN
     ]
+
+
+def look_around(kernel: Netlink) -> Surroundings:
+    """Return what there is on the device."""
+    main = main_routes(kernel)
     return Surroundings(
         {name: number for number, name in socket.if_nameindex()},
         frozenset(route.prefix for route in main if route.protocol == PROTOCOL_KERNEL),

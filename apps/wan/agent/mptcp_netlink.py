@@ -10,8 +10,8 @@ import struct
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address
-from pathlib import Path
 
+from apps.wan.agent.sysctls import ensure_sysctl
 from nfvportal.agent.netlink import (
     NetlinkError,
     family_of,
@@ -70,8 +70,7 @@ class Subflow:
 def switches_set(switches: Mapping[str, tuple[str, str]], *, is_wanted: bool) -> None:
     """Give those of a table of ``multipath_switches.py`` that this kernel has our values, or its own again."""
     for name, (ours, before) in switches.items():
-        with contextlib.suppress(FileNotFoundError):
-            Path("/proc/sys", *name.split(".")).write_text(ours if is_wanted else before)
+        ensure_sysctl(name.replace(".", "/"), ours if is_wanted else before)
 
 
 class MptcpKernel:

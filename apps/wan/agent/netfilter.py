@@ -28,7 +28,7 @@ BATCH_BEGIN, BATCH_END, SUBSYSTEM_NFTABLES = 16, 17, 10
 LOG_PACKET, LOG_CONFIG = 0x400, 0x401
 CONFIG_COMMAND, CONFIG_MODE, CONFIG_THRESHOLD, COMMAND_BIND, COPY_PACKET = 1, 2, 5, 1, 2
 PACKET_INDEV, PACKET_OUTDEV, PACKET_PAYLOAD, PACKET_PREFIX = 4, 5, 9, 10
-GET_TABLE, NEW_ELEMENT, DELETE_ELEMENT = 0xA01, 0xA0C, 0xA0E
+NEW_ELEMENT, DELETE_ELEMENT = 0xA0C, 0xA0E
 TABLE_NAME, SET_NAME, ELEMENTS, LIST_ITEM, ELEMENT_KEY, ELEMENT_DATA, DATA_VALUE = 1, 2, 3, 1, 1, 2, 1
 FAMILY_OF: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
 HEADERS_BYTES: Final = 120
@@ -86,17 +86,6 @@ def logged_packets(opened: socket.socket, most: int) -> Iterator[LoggedPacket]:
                 int.from_bytes(found.get(PACKET_INDEV, b"")),
                 int.from_bytes(found.get(PACKET_OUTDEV, b"")),
             )
-
-
-def table_exists(opened: socket.socket, table: str) -> bool:
-    """Whether nftables has an IPv4 table of this name."""
-    try:
-        _request(
-            opened, pack_message(GET_TABLE, 0, _HEADER.pack(socket.AF_INET, 0) + _name(TABLE_NAME, table))
-        )
-    except NetlinkError:
-        return False
-    return True
 
 
 def pack_element(version: int, table: str, name: str, key: bytes, mark: int | None) -> bytes:

@@ -12,7 +12,7 @@ from functools import cache
 from typing import Any, Final
 
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
-from apps.wan.agent.nft_tables import has_table, matches_of, nft, place_of, tables_replace
+from apps.wan.agent.nft_tables import NftTable, matches_of, nft, place_of
 from apps.wan.engine.addresses import of_version
 
 logger = logging.getLogger(__name__)
@@ -26,7 +26,8 @@ class PacketCopies:
     """Keeps the rules in line with the site pairs. Its calls wait for commands: not for the probing thread."""
 
     def __init__(self) -> None:
-        self._rules = self._ways = ""
+        self._table = NftTable(TABLE)
+        self._ways = ""
 
     def follow(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
         """Copy what these site pairs ask for, and nothing else.
@@ -49,14 +50,12 @@ class PacketCopies:
                 for link, second in second_links(pair, states.get(pair.number, {})).items()
             }
         )
-        is_there = has_table(TABLE)
-        if is_there != bool(rules) or (rules and rules != self._rules):
-            tables_replace(TABLE, rules)
+        if self._table.ensure(rules):
             self._ways = ""
         if rules and ways != self._ways:
             added = f"add element ip {TABLE} ways {{ {ways} }}\n" if ways else ""
-            _nft(f"flush map ip {TABLE} ways\n{added}")
-        self._rules, self._ways = rules, ways
+            self._table.update(f"flush map ip {TABLE} ways\n{added}")
+        self._ways = ways
 
 
 def second_links(pair: PairSpec, state: Mapping[str, Any]) -> dict[GatewayLink, GatewayLink]:

@@ -20,6 +20,7 @@ from apps.wan.agent.kernel_routes import (
     routes_of,
     wanted_routes,
 )
+from apps.wan.agent.repairs import record_repair
 from apps.wan.engine.map_planner import Move
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import Netlink, NetlinkError
@@ -36,6 +37,8 @@ class _Routed:
     mapping: dict[int, str]
     around: Surroundings
     mtu_bytes: int = 0
+    # What the kernel held after the last pass, unless a failover has changed it since.
+    confirmed: KernelRoutes = field(default_factory=KernelRoutes)
     nexthops: dict[tuple[int, str], bytes] = field(default_factory=dict)
     routes: dict[int, list[bytes]] = field(default_factory=dict)
     _wanted: tuple[object, KernelRoutes] | None = None
@@ -136,6 +139,7 @@ class Rerouter:
             for move in moves:
                 messages.extend(routed.routes[move.index])
                 routed.mapping[move.index] = move.to_link
+            routed.confirmed = KernelRoutes(rules=routed.confirmed.rules)
             self._version += 1
             try:
                 return not any(self._fast.send([message for message in messages if message])) and is_complete
@@ -179,13 +183,15 @@ class Rerouter:
         """
         around = self._around = look_around(self._slow)
         for _ in range(MAX_RETRIES):
-            version, wanted = self._version, {}
-            for number, routed in dict(self._pairs).items():
+            version, pairs, wanted = self._version, dict(self._pairs), {}
+            for number, routed in pairs.items():
                 if routed.around != around:
                     routed.pack(around)
                 wanted[number] = routed.wanted()
             held = read_routes(self._slow)
             if {number: pair for number, pair in held.items() if number not in kept} == wanted:
+                for number, routed in pairs.items():
+                    routed.confirmed = wanted[number]
                 return Reconciled()
             with self._lock:
                 if version == self._version:
@@ -196,12 +202,29 @@ class Rerouter:
         self, held: Mapping[int, KernelRoutes], wanted: Mapping[int, KernelRoutes], kept: Collection[int]
     ) -> Reconciled:
         refused: dict[int, str] = {}
-        count = 0
+        count, repaired = 0, set[str]()
         for number, pair in wanted.items():
+            routed, found = self._pairs[number], held.get(number, KernelRoutes())
             try:
-                count += add_missing(self._slow, held.get(number, KernelRoutes()), pair)
+                count += add_missing(self._slow, found, pair)
             except NetlinkError as error:
                 refused[number] = f"the kernel rejected a route: {error.strerror}"
+                routed.confirmed = KernelRoutes()
+            else:
+                repaired.update(_lost(routed.confirmed, pair, found))
+                routed.confirmed = pair
+        for kind in repaired:
+            record_repair(f"site {kind}")
         count += remove_unwanted(self._slow, held, wanted, kept)
         logger.info("changed %d kernel entries, %d site pairs had entries rejected", count, len(refused))
         return Reconciled(count, refused)
+
+
+def _lost(before: KernelRoutes, wanted: KernelRoutes, held: KernelRoutes) -> list[str]:
+    """Return the kinds of entries that the kernel has lost although they are still wanted."""
+    lost = {
+        "nexthops": (wanted.nexthops - held.nexthops) & before.nexthops,
+        "routes": (wanted.routes - held.routes) & before.routes,
+        "rules": (wanted.rules - held.rules) & before.rules,
+    }
+    return [kind for kind, entries in lost.items() if entries]

@@ -13,7 +13,9 @@ from typing import Any, Final
 from apps.wan.agent import netfilter
 from apps.wan.agent.gateway_spec import PairSpec
 from apps.wan.agent.kernel_routes import id_of
-from apps.wan.agent.nft_tables import tables_replace
+from apps.wan.agent.nft_state import element_count
+from apps.wan.agent.nft_tables import NftTable
+from apps.wan.agent.repairs import record_repair
 from apps.wan.agent.subflow_routes import SubflowRoutes
 from apps.wan.agent.subflow_rules import DETOURS, LOG_GROUP, TABLE, detour_key, link_label, rules_text
 from apps.wan.engine.subflow_packets import Flow, parse_packet
@@ -49,6 +51,7 @@ class Subflows:
         self._links: dict[str, str] = {}
         self._interfaces: dict[int, str] = {}
         self._unreported: dict[Flow, tuple[float, str]] = {}
+        self._table = NftTable(TABLE, volatile=(DETOURS,))
         # What the kernel holds; ``None`` while that is unknown.
         self._rules: str | None = None
         self._installed: set[Flow] = set()
@@ -98,10 +101,13 @@ class Subflows:
             self._log = netfilter.log_socket(LOG_GROUP)
             asyncio.get_running_loop().add_reader(self._log, self._read, self._log)
             self._ticker = asyncio.create_task(self._tick(), name="wan-subflows")
-        held = self._rules if netfilter.table_exists(self._control, TABLE) else ""
-        if rules != held:
+        is_intact = rules == self._rules and await asyncio.to_thread(self._table.is_intact)
+        if is_intact and self._installed and element_count(TABLE, DETOURS) != len(self._installed):
+            record_repair("subflow detours")
+            is_intact = False
+        if not is_intact:
             self._rules = None
-            await asyncio.to_thread(tables_replace, TABLE, rules)
+            await asyncio.to_thread(self._table.install, rules)
             self._rules, self._installed = rules, set()
             self._routes.table.rerouted.update(self._routes.table.subflows)
 

@@ -24,9 +24,13 @@ from typing import Any, Final
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import PairSpec
 from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, switches_set
+from apps.wan.agent.nft_tables import NftTable, has_table
+from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.agent.proxy_process import End
+from apps.wan.agent.repairs import record_check
+from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import SENDER_SWITCHES
-from nfvportal.agent.netlink import NetlinkError
+from nfvportal.agent.netlink import ROUTE_LOCAL, Netlink, NetlinkError, Route, Rule
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.sources import child_environment
@@ -34,11 +38,14 @@ from nfvportal.plane.sources import child_environment
 logger = logging.getLogger(__name__)
 
 TABLE: Final = "nfvportal_wan_proxy"
-PROTOCOL: Final = "201"
+PROTOCOL: Final = 201
 # Packets of carried connections have this mark, for which a table of the same number says: to us.
 MARK: Final = str(0x4E440001)
 # Before the operator's own: a rule for the hosts' prefixes would send packets away that are for us.
-RULE_PRIORITY: Final = "1"
+RULE_PRIORITY: Final = 1
+RULE: Final = Rule(EVERYWHERE[4], int(MARK), RULE_PRIORITY, PROTOCOL, mark=int(MARK))
+LOOPBACK_INDEX: Final = 1
+ROUTE: Final = Route(EVERYWHERE[4], RULE.table, 0, PROTOCOL, kind=ROUTE_LOCAL, oif=LOOPBACK_INDEX)
 # A chain for forwarded packets that may refuse some: by its policy, or with a rule.
 FORWARD_FILTER: Final = re.compile(r"type filter hook forward [^;]*; policy (drop|accept;\n\t\t\S)")
 # Ports that the device's own firewall keeps from us, by interface.
@@ -64,7 +71,8 @@ class TcpProxy:
         self._sample = sample
         self._names: dict[int, str] = {}
         self._line = NOTHING
-        self._ruled = ""
+        self._table = NftTable(TABLE)
+        self._routes = PolicyRoutes("TCP proxy", PROTOCOL, {RULE.table})
         self._is_removed = False
         self._process: asyncio.subprocess.Process | None = None
         self._keeper: asyncio.Task[None] | None = None
@@ -83,7 +91,7 @@ class TcpProxy:
             pairs = []
         line = json.dumps([_end_of(pair) for pair in pairs]).encode() + b"\n"
         if not pairs:
-            self._ruled = ""  # ports that were shut out have another chance afterwards
+            self._table = NftTable(TABLE)  # ports that were shut out have another chance afterwards
         shut_out = await asyncio.to_thread(self._set_up, pairs) if pairs else []
         if line != self._line:
             self._line = line
@@ -110,37 +118,29 @@ class TcpProxy:
             Interface and port of connections that the device's own firewall kept from us.
         """
         switches_set(SENDER_SWITCHES, is_wanted=True)
-        _run("ip", "route", "replace", "local", "default", "dev", "lo", "table", MARK, "proto", PROTOCOL)
-        if not _rules():
-            rule = ("fwmark", MARK, "lookup", MARK, "priority", RULE_PRIORITY, "protocol", PROTOCOL)
-            _run("ip", "rule", "add", *rule)
+        if refused := self._routes.ensure([ROUTE], [RULE]).refused:
+            raise OSError(f"the kernel rejected the proxy's route: {refused[RULE.table]}")
         try:
             _set_endpoints([address for pair in pairs if pair.side == "a" for address in _addresses(pair)])
         except NetlinkError as error:
             words = f"needs a kernel with Multipath TCP on this device ({error})"
             raise InvalidInputError("tcp_proxy", words) from error
-        text = _filter(pairs)
-        if text == self._ruled:
-            with contextlib.suppress(OSError):  # somebody has flushed all rules
-                return _shut_out()
         try:
-            _run("nft", "-f", "-", text=text)
+            is_new = self._table.ensure(_filter(pairs))
         except OSError as error:
             words = f"needs a kernel with nft_tproxy, nft_socket and nft_fib on this device ({error})"
             raise InvalidInputError("tcp_proxy", words[:400]) from error
-        self._ruled = text
-        return []
+        return [] if is_new else _shut_out()
 
     def _remove(self) -> None:
         """Take back what this life or an earlier one set."""
-        if not _rules():
-            return  # they come first and go last
-        _run("nft", "-f", "-", text=f"table ip {TABLE} {{\n}}\ndelete table ip {TABLE}\n")
+        with Netlink() as kernel:
+            if RULE not in kernel.rules(PROTOCOL) and not has_table(TABLE):
+                return
+        self._table.ensure("")
         _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
         switches_set(SENDER_SWITCHES, is_wanted=False)
-        _run("ip", "route", "flush", "table", MARK)
-        _run("ip", "rule", "delete", "fwmark", MARK)
-        self._ruled = ""
+        self._routes.ensure([], [])
 
     async def _keep(self) -> None:
         while True:
@@ -222,7 +222,7 @@ def _filter(pairs: Collection[PairSpec]) -> str:
     port = f"@{SHUT_OUT} {{ iif . tcp dport }}"
     begins = "tcp flags & (syn | ack) == syn"
     sentences = (
-        f"table ip {TABLE} {{\n}}\ndelete table ip {TABLE}\ntable ip {TABLE} {{",
+        f"table ip {TABLE} {{",
         f"set {SHUT_OUT} {{",
         "type iface_index . inet_service; size 65535; flags dynamic, timeout; timeout 1d",
         "}\nchain hosts {",
@@ -319,13 +319,10 @@ def _set_endpoints(addresses: Sequence[str], subflow_limit: int = SUBFLOW_LIMIT)
         held_limit, accepted_limit = kernel.limits()
         if held_limit != subflow_limit:
             kernel.set_limits(subflow_limit, accepted_limit)
+        is_intact = wanted <= held.keys() and held_limit == subflow_limit
+        record_check("MPTCP endpoints", (wanted, subflow_limit), is_intact=is_intact)
     finally:
         kernel.close()
-
-
-def _rules() -> list[Any]:
-    found: list[Any] = json.loads(_run("ip", "-json", "rule", "show", "fwmark", MARK) or "[]")
-    return found
 
 
 def _run(*words: str, text: str = "") -> str:

@@ -19,6 +19,7 @@ from typing import Final
 from apps.wan.agent.commands import held_addresses, run_command, secret_write
 from apps.wan.agent.daemons import Daemon
 from apps.wan.agent.gateway_spec import PairSpec, TwinSpec
+from apps.wan.agent.sysctls import ensure_sysctl
 from apps.wan.engine.addresses import of_version, version_of
 from nfvportal.lib.errors import InvalidInputError
 
@@ -27,7 +28,7 @@ FIRST_PRIORITY, SECOND_PRIORITY = 150, 100
 # The other one takes over after 3.6 times as long.
 ADVERTISE_S: Final = 0.2
 # Else the kernel would remove an interface's own address together with the site's.
-PROMOTE: Final = Path("/proc/sys/net/ipv4/conf/all/promote_secondaries")
+PROMOTE: Final = "net/ipv4/conf/all/promote_secondaries"
 ALONE: Final = "# The site has no other gateway.\n"
 SETTINGS: Final = """\
 vrrp_instance site {{
@@ -85,7 +86,7 @@ class Twin:
         # Until the first one has told its key it holds the addresses without a word: the second would take them too.
         self.is_active = spec.addresses[0] in held if before or spec.peer_key else spec.is_first
         self.key_path = self._common_key(spec.peer_key) if spec.peer_key else self._alone_path
-        PROMOTE.write_text("1")
+        ensure_sysctl(PROMOTE, "1")
         try:
             _check_programs(pairs)
             settings = _settings(spec, held - set(spec.addresses))
