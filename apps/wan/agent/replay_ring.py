@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from apps.wan.engine.unacknowledged import Acknowledged
+from nfvportal.agent.netlink import ARPHRD_ETHER
 from nfvportal.plane.packet_filter import Op, Step, assembled
 from nfvportal.plane.packet_ring import BLOCK_BYTES, PacketRing
 
@@ -84,6 +85,7 @@ class ReplayRing(PacketRing):
     def __init__(self, interface: str, rate_bps: int) -> None:
         super().__init__(interface, _TCP, block_count=block_count(rate_bps), retire_ms=RETIRE_MS)
         self._read_count = 0
+        self.has_ethernet: bool = self._socket.getsockname()[3] == ARPHRD_ETHER
         # What waits in a queue counts against the socket. Without the right to force it, the kernel's limit holds.
         for option in (socket.SO_SNDBUF, _SO_SNDBUFFORCE):
             with contextlib.suppress(PermissionError):

@@ -167,12 +167,13 @@ class Replayer(threading.Thread):
         macs: Mapping[tuple[str, str], bytes],
     ) -> bool:
         """Send a packet to the other end of a link; return whether that is known."""
-        mac = macs.get((link.peer, link.interface)) if link.has_ethernet else b""
-        if mac is None or link.interface not in rings:
+        ring = rings.get(link.interface)
+        mac = macs.get((link.peer, link.interface)) if ring and ring.has_ethernet else b""
+        if ring is None or mac is None:
             return False
-        rings[link.interface].use_queue(self._queues.get((link.interface, link.peer), 0))
+        ring.use_queue(self._queues.get((link.interface, link.peer), 0))
         for piece in as_on_wire(packet):
-            rings[link.interface].send(piece, mac)
+            ring.send(piece, mac)
         return True
 
     def _keep_only(self, rates_bps: Mapping[tuple[str, int], int]) -> None:

@@ -215,20 +215,19 @@ class SitePair:
         told = detector.rx_down, detector.avoided, detector.calm
         for name, link in self._links.items():
             if link.socket is not None and name in due:
-                self._send_one(link, link.socket, self._exchange.send(name, time.monotonic(), *told))
+                self._send_one(link.socket, self._exchange.send(name, time.monotonic(), *told))
                 if link.way.is_due(now_s, self._exchange.told_class(name)) and name not in detector.idle:
                     self._measure(name, link, link.socket, now_s)
 
-    def _send_one(self, link: _LinkIo, opened: ProbeSocket, data: bytes) -> None:
+    def _send_one(self, opened: ProbeSocket, data: bytes) -> None:
         opened.send(data)
-        is_tunnel = not link.link.has_ethernet
-        self._surface.data.add_sent(opened.interface_number, len(data), is_tunnel=is_tunnel)
+        self._surface.data.add_sent(opened.interface_number, len(data))
 
     def _measure(self, name: str, link: _LinkIo, opened: ProbeSocket, now_s: float) -> None:
         """Find out how large packets may be on a link, and let none leave that is larger than any link takes."""
         before = link.way.limit_bytes
         for size_bytes in link.way.due(now_s, opened.mtu_bytes(), self._exchange.told_class(name)):
-            self._send_one(link, opened, self._exchange.send_sized(name, time.monotonic(), size_bytes))
+            self._send_one(opened, self._exchange.send_sized(name, time.monotonic(), size_bytes))
         if link.way.limit_bytes != before:
             logger.info(
                 "%s: path MTU of %s is %s", self.spec.name, name, link.way.limit_bytes or "unrestricted"
@@ -239,9 +238,8 @@ class SitePair:
             self._surface.tell_state()
 
     def _receive(self, name: str, socket: ProbeSocket) -> Iterator[DetectorAction]:
-        is_tunnel = not self._links[name].link.has_ethernet
         for at_s, data in socket.drain():
-            self._surface.data.add_received(socket.interface_number, len(data), is_tunnel=is_tunnel)
+            self._surface.data.add_received(socket.interface_number, len(data))
             event = self._exchange.receive(name, at_s, data)
             if event is not None:
                 yield from self._detector.step(event, time.monotonic())
