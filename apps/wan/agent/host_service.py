@@ -18,8 +18,10 @@ from nfvportal.lib.errors import InvalidInputError
 COMMAND: Final = "dnsmasq --conf-file={}.conf --pid-file={}.pid --dhcp-leasefile={}.leases"
 # No DNS. A lease that it does not know, as one of the site's other gateway, is renewed.
 GENERAL: Final = ("port=0", "bind-dynamic", "dhcp-authoritative", "quiet-ra")
-# Seconds between two advertisements, and for how long hosts believe one.
-ADVERTISED: Final = "4,12"
+# Seconds between two advertisements, and for how long hosts believe one. Android ignores lifetimes below 180 s.
+ADVERTISED: Final = "60,1800"
+# A gateway and its standby advertise different addresses, so hosts must forget the former router quickly.
+ADVERTISED_WITH_STANDBY: Final = "4,12"
 
 
 class HostService:
@@ -49,7 +51,9 @@ class HostService:
             line
             for at, (network, servers) in enumerate(served.items())
             if network in own
-            for line in _lines(f"subnet{at}", *own[network], servers)
+            for line in _lines(
+                f"subnet{at}", *own[network], servers, ADVERTISED_WITH_STANDBY if shared else ADVERTISED
+            )
         ]
         try:
             self._daemon.follow("\n".join([*GENERAL, *dict.fromkeys(lines), ""]) if lines else "")
@@ -61,7 +65,9 @@ class HostService:
             )
 
 
-def _lines(tag: str, interface: str, address: str, name_servers: Collection[str]) -> Iterator[str]:
+def _lines(
+    tag: str, interface: str, address: str, name_servers: Collection[str], timing: str
+) -> Iterator[str]:
     """Yield the settings for the subnet of one of our addresses."""
     network = ip_interface(address).network
     servers = of_version(network.version, name_servers)
@@ -73,4 +79,4 @@ def _lines(tag: str, interface: str, address: str, name_servers: Collection[str]
     else:
         yield f"dhcp-range=set:{tag},{network[0]},ra-only,64,1h"
         yield ",".join([f"dhcp-option=tag:{tag},option6:dns-server", *(f"[{each}]" for each in servers)])
-        yield f"ra-param={interface},{ADVERTISED}"
+        yield f"ra-param={interface},{timing}"

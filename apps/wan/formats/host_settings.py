@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from apps.wan.engine.addresses import EVERYWHERE, version_of
+from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.engine.multipath_switches import HOST_SWITCHES
 
 TABLE_BASE: Final = 20_000
@@ -17,15 +17,16 @@ NM_SUBFLOW: Final = 0x22
 
 
 class SettingsFile(NamedTuple):
-    """A file of a host; ``system`` is what reads it."""
+    """A file of a host; ``system`` is what reads it, and ignores it unless it has the permissions ``mode``."""
 
     system: str
     path: str
     text: str
+    mode: str = "644"
 
 
-def host_settings(spec: Mapping[str, Any]) -> list[SettingsFile]:
-    """Return the files for each system that we know, from a spec of ``wan.host``.
+def host_settings(spec: Mapping[str, Any], name_servers: Sequence[str] = ()) -> list[SettingsFile]:
+    """Return the files for each system that we know, from a spec of ``wan.host`` and the site's DNS servers.
 
     >>> own = [{"index": 1, "address": "10.1.1.50/24", "gateway": "10.1.1.1"}]
     >>> spec = {"interface": "eth0", "addresses": own, "subflow_limit": 8, "add_addr_accepted": 8}
@@ -39,27 +40,30 @@ def host_settings(spec: Mapping[str, Any]) -> list[SettingsFile]:
     if not spec["addresses"]:
         return [
             SettingsFile("systemd", unit, _unit(kernel)),
-            SettingsFile("Any other Linux", "/etc/rc.local", "\n".join([*kernel, ""])),
+            _script(kernel),
         ]
     name, addresses = spec["interface"], spec["addresses"]
     endpoints = [f"ip mptcp endpoint add {_ip(one)} dev {name} subflow" for one in addresses]
     return [
         SettingsFile(
-            "systemd-networkd", f"/etc/systemd/network/10-{name}.network", _networkd(name, addresses)
+            "systemd-networkd",
+            f"/etc/systemd/network/10-{name}.network",
+            _networkd(name, addresses, name_servers),
         ),
         SettingsFile("systemd-networkd", unit, _unit([*kernel, *endpoints])),
         SettingsFile(
             "NetworkManager",
             f"/etc/NetworkManager/system-connections/{name}.nmconnection",
-            _keyfile(name, addresses),
+            _keyfile(name, addresses, name_servers),
+            "600",
         ),
         SettingsFile("NetworkManager", unit, _unit(kernel)),
-        SettingsFile(
-            "Any other Linux",
-            "/etc/rc.local",
-            "\n".join([*_commands(name, addresses), *kernel, *endpoints, ""]),
-        ),
+        _script([*_commands(name, addresses), *kernel, *endpoints]),
     ]
+
+
+def _script(commands: Iterable[str]) -> SettingsFile:
+    return SettingsFile("Any other Linux", "/etc/rc.local", "\n".join(["#!/bin/sh", *commands, ""]), "755")
 
 
 def _ip(one: Mapping[str, Any]) -> str:
@@ -73,10 +77,13 @@ def _by_version(addresses: Sequence[Mapping[str, Any]]) -> dict[int, list[Mappin
     return found
 
 
-def _networkd(name: str, addresses: Sequence[Mapping[str, Any]]) -> str:
+def _networkd(name: str, addresses: Sequence[Mapping[str, Any]], name_servers: Sequence[str]) -> str:
     blocks = [f"[Match]\nName={name}", "[Network]"]
     blocks[1] += "".join(f"\nGateway={own[0]['gateway']}" for own in _by_version(addresses).values())
     blocks[1] += "".join(f"\nAddress={one['address']}" for one in addresses)
+    blocks[1] += (
+        "".join(f"\nDNS={server}" for server in name_servers) or "\n# Add your DNS server: DNS=ADDRESS"
+    )
     for one in addresses:
         table = TABLE_BASE + one["index"]
         blocks.append(f"[Route]\nGateway={one['gateway']}\nTable={table}")
@@ -84,7 +91,7 @@ def _networkd(name: str, addresses: Sequence[Mapping[str, Any]]) -> str:
     return "\n\n".join(blocks) + "\n"
 
 
-def _keyfile(name: str, addresses: Sequence[Mapping[str, Any]]) -> str:
+def _keyfile(name: str, addresses: Sequence[Mapping[str, Any]], name_servers: Sequence[str]) -> str:
     lines = [
         "[connection]",
         f"id={name}",
@@ -94,6 +101,8 @@ def _keyfile(name: str, addresses: Sequence[Mapping[str, Any]]) -> str:
     ]
     for version, own in _by_version(addresses).items():
         lines += ["", f"[ipv{version}]", "method=manual"]
+        servers = ";".join(of_version(version, name_servers))
+        lines.append(f"dns={servers};" if servers else "# Add your DNS server: dns=ADDRESS;")
         for at, one in enumerate(own, 1):
             table = TABLE_BASE + one["index"]
             lines.append(f"address{at}={one['address']}" + (f",{one['gateway']}" if at == 1 else ""))

@@ -17,7 +17,7 @@ from apps.wan.agent.host_service import HostService
 from apps.wan.agent.twin import Twin
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.wan.agent.specs import DUAL, add_lan
 
 pytestmark = pytest.mark.skipif(
@@ -55,6 +55,23 @@ def test_a_gateway_shares_its_addresses_only_when_that_is_safe_and_gets_them_bac
         Twin(tmp_path).follow(None)
     assert held_addresses() == {*FIRST.addresses, ("lan0", "10.1.1.2/24")}
     assert ip("route show 10.9.0.0/16")
+
+
+@in_namespace
+def test_router_advertisements_last_long_enough_for_android(tmp_path: Path) -> None:
+    add_lan()
+    for at in (1, 2):
+        ip(f"address add fd00:{at}::1/64 dev lan0 nodad")
+    with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as host:
+        host.settimeout(PATIENCE_S)
+        host.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+        try:
+            HostService(tmp_path).follow([parse_pair_spec({**DUAL, "name_servers": ["10.2.0.53"]})])
+            host.sendto(bytes([133]) + bytes(7), ("ff02::1", 0, 0, socket.if_nametoindex("lan0-far")))
+            advertisement = next(each for each in (host.recv(2000) for _ in range(100)) if each[0] == 134)
+        finally:
+            HostService(tmp_path).follow([])
+    assert int.from_bytes(advertisement[6:8]) == 1800
 
 
 @in_namespace

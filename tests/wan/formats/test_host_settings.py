@@ -84,6 +84,14 @@ def test_a_host_at_the_headquarters_gets_the_buffers_and_no_address(system: str,
     assert [one for one in interface["addr_info"] if one["family"] == "inet"] == endpoints == []
 
 
+def test_files_can_be_installed_as_they_are() -> None:
+    files = {Path(file.path).name: file for file in host_settings(SPEC, ["10.2.0.53", "fd00::53"])}
+    assert "\nDNS=10.2.0.53\nDNS=fd00::53\n" in files["10-eth0.network"].text
+    assert "[ipv4]\nmethod=manual\ndns=10.2.0.53;\n" in files["eth0.nmconnection"].text
+    assert files["rc.local"].text.startswith("#!/bin/sh\n")
+    assert (files["eth0.nmconnection"].mode, files["rc.local"].mode) == ("600", "755")
+
+
 def test_network_manager_gets_the_same() -> None:
     """``nmcli --offline`` 1.42 read this text and wrote the same settings."""
     keyfile, unit = (file.text for file in host_settings(SPEC) if file.system == "NetworkManager")
