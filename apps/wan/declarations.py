@@ -64,6 +64,17 @@ EVENTS: Final = {
         "{subject} took over from {former}.",
         data={"former": Field("string", "The gateway that was active before.")},
     ),
+    "wan.state_repaired": EventType(
+        "Network state repaired",
+        "{device} restored {what}.",
+        severity="warning",
+        data={
+            "what": Field("string", "What was missing or changed in the kernel."),
+            "repeated": Field(
+                "string", "The part of it that was restored 3 times in 10 minutes; often empty."
+            ),
+        },
+    ),
     "wan.map_changed": EventType(
         "Subnet map changed",
         "The subnet map of {subject} changed: {reason}.",

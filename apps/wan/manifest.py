@@ -131,6 +131,16 @@ MANIFEST = AppManifest(
             "/wan/gateways/{gateway}/",
             description="A gateway and its standby both hold the shared addresses. Allow VRRP on their LAN.",
         ),
+        "wan.repeated_repair": AlarmKind(
+            "Repeated repairs",
+            "warning",
+            0,
+            0,
+            "/devices/{device}/",
+            silence_s=600,
+            description="An agent restored the same routes, rules, tunnel or setting 3 times in 10 minutes. Check for "
+            "a flapping interface, or another program that changes them.",
+        ),
         "wan.proxy_off": AlarmKind(
             "TCP proxy misconfigured",
             "warning",
@@ -153,6 +163,7 @@ MANIFEST = AppManifest(
     reactions={
         "wan.link_failed": ["wan.record_failover"],
         "wan.link_restored": ["wan.record_restore"],
+        "wan.state_repaired": ["wan.record_repair"],
         "wan.gateway.state": ["wan.reconcile_state"],
         "inventory.device_online": ["wan.refresh_agents"],
         "inventory.device_offline": ["wan.refresh_agents"],

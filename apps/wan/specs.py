@@ -450,7 +450,8 @@ def host_files(device: Device) -> list[SettingsFile]:
     spec = host_spec(device)
     if spec is None:
         raise InvalidInputError(f"device {device.name}", "must be at a site of a site pair")
-    return host_settings(spec)
+    lists = SitePair.objects.filter(gateway_a__site=device.site_id).values_list("name_servers", flat=True)
+    return host_settings(spec, list(dict.fromkeys(server for servers in lists for server in servers)))
 
 
 def host_words(device: Device, spec: Spec | None) -> Words:

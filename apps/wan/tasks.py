@@ -16,6 +16,7 @@ from apps.wan.services import (
     drills,
     failovers,
     maps,
+    repairs,
     standbys,
     subflow_links,
     telemetry,
@@ -62,6 +63,12 @@ def record_restore(event_id: int) -> None:
     if link is not None:
         _follow(link.pair_id, f"{link.link.name} restored")
         drills.drills_advance()
+
+
+@shared_task(name="wan.record_repair")
+def record_repair(event_id: int) -> None:
+    """An agent restored kernel state: raise an alarm if it keeps doing so."""
+    repairs.repair_record(event=Event.objects.get(pk=event_id))
 
 
 @shared_task(name="wan.reconcile_state")

@@ -1,7 +1,6 @@
 """Role ``wan.gateway``: for every site pair, keeps the routes of the map, probes the links, fails over by itself."""
 
 import asyncio
-import contextlib
 import gc
 import logging
 import socket
@@ -12,7 +11,6 @@ from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
 from functools import partial
 from operator import attrgetter
-from pathlib import Path
 from typing import Any
 
 from apps.wan.agent.arrival_history import ArrivalHistory
@@ -30,16 +28,18 @@ from apps.wan.agent.gateway_spec import (
 )
 from apps.wan.agent.host_service import HostService
 from apps.wan.agent.kept_habits import KeptHabits
-from apps.wan.agent.kernel_routes import forward_ipv6, loosen_filters
+from apps.wan.agent.kernel_routes import forward_ipv4, forward_ipv6, loosen_filters
+from apps.wan.agent.kernel_watch import KernelWatch
 from apps.wan.agent.learned_names import LearnedNames
 from apps.wan.agent.packet_copies import PacketCopies
 from apps.wan.agent.prober import Prober
+from apps.wan.agent.repairs import RepairLog
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Rerouter
 from apps.wan.agent.site_pair import QualityWindow, SitePair, Surface
 from apps.wan.agent.subflows import Subflows
 from apps.wan.agent.tcp_proxy import TcpProxy
-from apps.wan.agent.tunnels import Tunnels, address_watch
+from apps.wan.agent.tunnels import Tunnels
 from apps.wan.agent.twin import Twin
 from nfvportal.agent.netlink import InterfaceCounters, Netlink
 from nfvportal.agent.realtime import use_realtime
@@ -48,16 +48,10 @@ from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S = 5.0
-# A new address comes first, then its routes.
-ROUTES_FOLLOW_S = 0.5
-# Many addresses that change at once are one reason to look.
-GATHER_S = 0.02
 SILENT_LOOKS, SILENT_EVERY_S = 5, 1.0
 MAIN_PRIORITY = 10
 SWITCH_INTERVAL_S = 0.0005
 MAX_PROBLEMS_TOLD = 5
-COMPAT_MODE = Path("/proc/sys/net/ipv4/nexthop_compat_mode")
-FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
 
 
 class Gateway:
@@ -88,6 +82,7 @@ class Gateway:
         # Pair whose other end has just fallen silent -> looks that are left. And what wakes the keeper.
         self._silent: Counter[str] = Counter()
         self._news = asyncio.Event()
+        self._repairs = RepairLog(context.emit)
         self._prober: Prober | None = None
         self._replayer: Replayer | None = None
         self._keeper: asyncio.Task[None] | None = None
@@ -109,7 +104,8 @@ class Gateway:
         twin_spec = parse_twin_spec(spec["twin"]) if "twin" in spec else None
         async with self._busy:
             self._asked, self._twin_spec = {item.number: item for item in asked}, twin_spec
-            await self._follow(self._started(), is_new=True)
+            with self._repairs.collecting():
+                await self._follow(self._started(), is_new=True)
         if errors := self._errors():
             raise _all_of([(self._asked[number].name, error) for number, error in errors.items()])
 
@@ -223,35 +219,20 @@ class Gateway:
             raise pair.problems[0]
 
     async def _keep(self, prober: Prober) -> None:
-        """Look at everything now and then, and at once when an address changes or a peer falls silent."""
-        loop = asyncio.get_running_loop()
-
-        def notice() -> None:
-            with contextlib.suppress(OSError):  # more changed than the kernel could tell
-                watch.recv(65_536)
-            self._news.set()
-
-        with address_watch() as watch:
-            loop.add_reader(watch, notice)
-            try:
-                while True:
-                    await self._wait_for_news()
-                    try:
-                        async with self._busy:
+        """Reconcile periodically, and soon after the kernel's state changes or a peer becomes unreachable."""
+        watch = KernelWatch(self._news)
+        with watch.listening():
+            while True:
+                period_s = SILENT_EVERY_S if self._silent else RECONCILE_EVERY_S
+                await watch.wait(period_s, is_urgent=lambda: bool(self._silent) or not self._twin.is_active)
+                try:
+                    async with self._busy:
+                        with self._repairs.collecting():
                             await self._follow(prober, is_new=False)
-                            if self._kept.is_due and self._twin.is_active:
-                                await asyncio.to_thread(self._kept.save, prober.habits)
-                    except Exception:
-                        logger.exception("the periodic gateway check failed")
-            finally:
-                loop.remove_reader(watch)
-
-    async def _wait_for_news(self) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(SILENT_EVERY_S if self._silent else RECONCILE_EVERY_S):
-                await self._news.wait()
-            await asyncio.sleep(GATHER_S if self._silent or not self._twin.is_active else ROUTES_FOLLOW_S)
-        self._news.clear()
+                        if self._kept.is_due and self._twin.is_active:
+                            await asyncio.to_thread(self._kept.save, prober.habits)
+                except Exception:
+                    logger.exception("the periodic gateway check failed")
 
     async def _follow(self, prober: Prober, *, is_new: bool) -> None:
         """Bring all parts in line with what is asked; with nothing, while the site's other gateway is at work.
@@ -385,12 +366,15 @@ class Gateway:
         prober.open_missing()
         pairs = prober.pairs
         self._replayer.follow([pair.spec for pair in pairs.values()])
+        links = [link for pair in pairs.values() for link in pair.spec.links]
+        interfaces = {link.interface for link in links}
         try:
+            forward_ipv4(interfaces)
             outcome = self._rerouter.reconcile(kept=self._due.keys() - pairs.keys())
             self._refused = outcome.refused
-            if any(link.peer6 for pair in pairs.values() for link in pair.spec.links):
+            if any(link.peer6 for link in links):
                 forward_ipv6()
-            loosen_filters({link.interface for pair in pairs.values() for link in pair.spec.links})
+            loosen_filters(interfaces)
             self._is_reconciled = True
         except OSError as error:
             self._is_reconciled = False
@@ -452,12 +436,7 @@ def _rates(
 
 
 def _prepare_process() -> None:
-    """Make the kernel forward and replace nexthops without telling every route, and the process punctual."""
-    for path, value in ((FORWARDING, "1"), (COMPAT_MODE, "0")):
-        try:
-            path.write_text(value)
-        except OSError as error:
-            logger.warning("could not set %s: %s", path, error)
+    """Make the process punctual."""
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     gc.freeze()
     use_realtime(MAIN_PRIORITY)
