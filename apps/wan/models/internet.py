@@ -1,0 +1,91 @@
+"""The Internet access settings of a site pair."""
+
+from collections.abc import Callable
+
+from django.core.exceptions import ValidationError
+from django.db import models
+
+from apps.wan.engine import internet_policy as policy
+from nfvportal.lib.errors import InvalidInputError
+
+INTERNET_FIELDS = (
+    "internet_access",
+    "internet_classes",
+    "internet_targets",
+    "internet_inbound",
+    "internet_allows_ssh",
+)
+
+
+def _validate(parse: Callable[[str, object], object], value: object) -> None:
+    try:
+        parse("", value)
+    except InvalidInputError as error:
+        raise ValidationError(error.limit) from error
+
+
+def validate_class_modes(value: object) -> None:
+    """Accept a list of traffic classes, each with a mode."""
+    _validate(policy.parse_class_modes, value)
+
+
+def validate_targets(value: object) -> None:
+    """Accept a list of IPv4 addresses."""
+    _validate(policy.parse_targets, value)
+
+
+def validate_inbound(value: object) -> None:
+    """Accept a list of ports and source prefixes."""
+    _validate(policy.parse_inbound, value)
+
+
+class InternetSettings(models.Model):
+    """Fields of ``SitePair``. Saving a pair replaces an empty ``internet_access``."""
+
+    internet_access = models.CharField(
+        "Internet access",
+        max_length=12,
+        blank=True,
+        default="",
+        db_default=policy.UNMANAGED,
+        choices=[
+            (policy.LOCAL, "local break-out"),
+            (policy.HEADQUARTERS, "through the headquarters"),
+            (policy.OFF, "off"),
+            (policy.UNMANAGED, "unmanaged"),
+        ],
+        help_text="Default for a new branch: local if it has Internet links, otherwise unmanaged.",
+    )
+    internet_classes = models.JSONField(
+        "Internet access by class",
+        default=list,
+        db_default=[],
+        blank=True,
+        validators=[validate_class_modes],
+        help_text='Traffic classes with their own mode, e.g. ["voice=headquarters", "backup=off"].',
+    )
+    internet_targets = models.JSONField(
+        "health check targets",
+        default=list,
+        db_default=[],
+        blank=True,
+        validators=[validate_targets],
+        help_text=f"IPv4 addresses pinged through each provider. Default: {', '.join(policy.DEFAULT_TARGETS)}.",
+    )
+    internet_inbound = models.JSONField(
+        "inbound exceptions",
+        default=list,
+        db_default=[],
+        blank=True,
+        validators=[validate_inbound],
+        help_text='Gateway ports and source prefixes accepted from providers, e.g. ["tcp:2222", "198.51.100.0/24"].',
+    )
+    internet_allows_ssh = models.BooleanField(
+        "allow SSH from providers",
+        default=True,
+        db_default=True,
+        help_text="Accept TCP port 22 on the branch gateway's Internet uplinks.",
+    )
+
+    class Meta:
+        abstract = True

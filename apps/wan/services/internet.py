@@ -1,0 +1,84 @@
+"""Internet access: the default and the checks of a pair's settings, and the gateways' reports on providers."""
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from django.db import transaction
+from django.db.models import Q
+
+from apps.wan.engine.addresses import EVERYWHERE
+from apps.wan.engine.internet_policy import LOCAL, MODES, OFF, UNMANAGED
+from apps.wan.engine.provider_health import STATES
+from apps.wan.internet_specs import is_internet_link, uses_mode
+from apps.wan.models import SitePair, WanLink
+from apps.wan.services.announcements import announce_pairs
+from apps.wan.services.rows import NAME
+from nfvportal.events.models import Event
+from nfvportal.inventory.models import Link
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.southbound.sample_rows import Batch, keeps_limits, text
+
+_FLAGS: Final = ("is_active", "has_route")
+PROVIDER: Final = Batch(
+    "provider",
+    {
+        "link": text(NAME),
+        "state": text(re.compile("|".join(STATES))),
+        **dict.fromkeys(_FLAGS, lambda value: isinstance(value, bool)),
+    },
+    {},
+)
+
+
+def internet_clean(pair: SitePair, links: Sequence[Link]) -> None:
+    """Fill in a missing mode, and reject settings that cannot work. At most one query for a new pair.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    has_uplink = any(map(is_internet_link, links))
+    pairs, gateway = SitePair.objects.order_by(), pair.gateway_a_id
+    if not pair.internet_access and pair.pk:
+        pair.internet_access = (
+            pairs.filter(pk=pair.pk).values_list("internet_access", flat=True).first() or UNMANAGED
+        )
+    if not pair.internet_access:
+        # One more pair must not put a firewall on a gateway that is already in service.
+        is_new = has_uplink and not pairs.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway)).exists()
+        pair.internet_access = LOCAL if is_new else UNMANAGED
+    elif pair.internet_access in MODES:
+        other = pairs.filter(gateway_a=gateway, internet_access__in=MODES).exclude(pk=pair.pk).first()
+        if other:
+            limit = f"site pair {other} already manages Internet access on {pair.gateway_a}; select unmanaged"
+            raise InvalidInputError("internet_access", limit)
+    if uses_mode(pair, LOCAL) and not has_uplink:
+        field = "internet_access" if pair.internet_access == LOCAL else "internet_classes"
+        raise InvalidInputError(field, "local break-out needs an Internet link (one with a WireGuard tunnel)")
+    if pair.internet_access == OFF and EVERYWHERE[6] in pair.remote_prefixes:
+        raise InvalidInputError(
+            "internet_access", "remove the remote prefix ::/0 to turn Internet access off"
+        )
+
+
+def providers_record(*, event: Event) -> set[int]:
+    """Store what a branch gateway reports of its providers, and return the pairs that changed."""
+    rows = event.data.get("providers")
+    if not rows or not isinstance(rows, list):
+        return set()
+    reports = {row["link"]: row for row in rows if isinstance(row, dict) and keeps_limits(PROVIDER, row)}
+    at_s, changed = event.at.timestamp(), set()
+    with transaction.atomic():
+        own = WanLink.objects.filter(pair__gateway_a=event.device_id, link__name__in=reports).order_by("pk")
+        for link in own.select_related("link", "pair").select_for_update(of=["self"], no_key=True):
+            old = link.provider_report
+            if at_s < old.get("at_s", 0):
+                continue
+            new = {name: reports[link.link.name][name] for name in ("state", *_FLAGS)}
+            if not new.items() <= old.items():
+                changed.add(link.pair)
+            since_s = old["since_s"] if new["state"] == old.get("state") else at_s
+            link.provider_report = {**new, "since_s": since_s, "at_s": at_s}
+            link.save(update_fields=["provider_report"])
+        announce_pairs(changed)
+    return {pair.pk for pair in changed}

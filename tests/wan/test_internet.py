@@ -1,0 +1,123 @@
+"""Internet access in the portal: defaults, specs, provider reports and alarms."""
+
+from datetime import timedelta
+from typing import Any
+
+import pytest
+from django.utils import timezone
+
+from apps.wan.agent.gateway_spec import parse_gateway_spec
+from apps.wan.engine.traffic_classes import Match
+from apps.wan.models import SitePair
+from apps.wan.selectors import pair_list, pair_parts
+from apps.wan.services.branches import Uplink, branch_add
+from apps.wan.services.pairs import pair_fields_save
+from apps.wan.specs import gateway_spec
+from apps.wan.tasks import reconcile_state
+from nfvportal.alarms.models import Alarm
+from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device, Interface, Link
+from nfvportal.lib.errors import InvalidInputError
+from tests.wan.branches import headquarters_make
+
+pytestmark = pytest.mark.django_db
+
+
+@pytest.fixture
+def branch() -> SitePair:
+    hub = headquarters_make()
+    uplinks = [Uplink(hub.interfaces.get(name="wan0"), 10**8 // at, over=f"eth{at}") for at in (1, 2)]
+    pair, _ = branch_add(
+        name="lyon",
+        headquarters=hub,
+        networks=["10.1.1.0/24"],
+        remote_networks=["10.200.0.0/24"],
+        uplinks=uplinks,
+        actor="test",
+    )
+    Interface.objects.create(device=pair.gateway_a, name="lan0", addresses=["10.1.1.1/24"])
+    return pair
+
+
+def specs_after(pair: SitePair, **fields: object) -> list[Any]:
+    """Change a pair, and return what its two agents read."""
+    pair_fields_save(entity=pair, fields=fields, actor="test")
+    return [parse_gateway_spec(gateway_spec(each) or {})[0].spec for each in (pair.gateway_a, pair.gateway_b)]
+
+
+def report(device: Device, first: str, age_s: int = 0) -> None:
+    rows = [
+        {"link": "lyon-eth1", "state": first, "is_active": first == "up", "has_route": True},
+        {"link": "lyon-eth2", "state": "up", "is_active": first != "up", "has_route": True},
+    ]
+    at, data = timezone.now() - timedelta(seconds=age_s), {"pairs": [], "providers": rows}
+    reconcile_state(
+        Event.objects.create(
+            type="wan.gateway.state", device_id=device.pk, at=at, severity="info", data=data
+        ).pk
+    )
+
+
+def test_new_branch_breaks_out_locally_and_keeps_ssh(branch: SitePair) -> None:
+    a, b = specs_after(branch)
+    assert (a.internet.mode, a.internet.inbound) == ("local", (Match("tcp", 22, 22),))
+    assert (a.proxy, b.internet, a.remote_prefixes) == (None, None, ("10.200.0.0/24",))
+    assert specs_after(branch, internet_allows_ssh=False)[0].internet.inbound == ()
+
+
+def test_existing_pair_stays_unmanaged(pair: SitePair) -> None:
+    with pytest.raises(InvalidInputError, match="needs an Internet link"):
+        specs_after(pair, internet_access="local")
+    Link.objects.filter(name="fiber").update(tunnel_port=40_007)
+    specs = specs_after(pair, internet_access="", remote_prefixes=["0.0.0.0/0"])
+    assert [(each.internet, each.proxy) for each in specs] == [(None, None)] * 2
+
+
+@pytest.mark.parametrize(
+    ("fields", "mode"),
+    [
+        ({"internet_access": "headquarters"}, "headquarters"),
+        ({"remote_prefixes": ["0.0.0.0/0"]}, "headquarters"),
+        ({"internet_classes": ["voice=headquarters"]}, "local"),
+    ],
+)
+def test_headquarters_translates_and_bonds_only_internet_traffic(
+    branch: SitePair, fields: dict[str, object], mode: str
+) -> None:
+    a, b = specs_after(branch, **fields)
+    assert (a.internet.mode, b.internet.mode, a.remote_prefixes.count("0.0.0.0/0")) == (
+        mode,
+        "headquarters",
+        1,
+    )
+    assert "10.0.0.0/8" in a.proxy.bypass_prefixes
+    assert b.proxy.bypass_prefixes == ("0.0.0.0/0",)
+    assert specs_after(branch, tcp_bypass=["0.0.0.0/0"])[0].proxy is None
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "message"),
+    [
+        ("internet_classes", ["voice=lte"], "like voice=headquarters"),
+        ("internet_classes", ["bulk=off", "bulk=local"], "listed twice"),
+        ("internet_targets", ["example.com"], "IPv4 address"),
+        ("internet_inbound", ["dscp:46"], "like tcp:443"),
+    ],
+)
+def test_bad_settings_name_their_field(branch: SitePair, field: str, value: object, message: str) -> None:
+    with pytest.raises(InvalidInputError, match=f"{field}.*{message}"):
+        specs_after(branch, **{field: value})
+
+
+def test_provider_failure_is_shown_and_raises_an_alarm_until_it_ends(branch: SitePair) -> None:
+    Device.objects.update(status="online")
+    alarms = Alarm.objects.filter(kind="wan.provider_down", lasts=True)
+    report(branch.gateway_a, "down")
+    report(branch.gateway_a, "up", age_s=60)
+    report(branch.gateway_a, "nonsense")
+    report(branch.gateway_b, "up")
+    shown = pair_parts(pair_list().get())["internet"]["providers"]
+    assert [(row["state"], row["is_active"]) for row in shown] == [("down", False), ("up", True)]
+    assert alarms.get().words.endswith("Local break-out uses lyon-eth2.")
+    report(branch.gateway_a, "up")
+    assert not alarms.exists()
