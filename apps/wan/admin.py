@@ -11,7 +11,16 @@ from django.forms.models import BaseInlineFormSet
 from django.http import HttpRequest
 
 from apps.wan.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
-from apps.wan.services.pairs import Subnet, avoids_check, links_check, pair_delete, pair_save, subnets_check
+from apps.wan.services.internet import internet_clean
+from apps.wan.services.pairs import (
+    EDITABLE,
+    Subnet,
+    avoids_check,
+    links_check,
+    pair_delete,
+    pair_save,
+    subnets_check,
+)
 from nfvportal.accounts.read_only import ReadOnlyAdmin
 from nfvportal.inventory.models import Link
 from nfvportal.inventory.table_admin import TableAdmin
@@ -59,6 +68,7 @@ class LinkFormSet(PartFormSet):
         """See the service."""
         links_check(self.instance, self.values())
         avoids_check(self.instance, self.values())
+        internet_clean(self.instance, self.values())
         self.instance.chosen_links = self.values()
 
 
@@ -114,6 +124,7 @@ class SitePairAdmin(TableAdmin):
     list_select_related = ("gateway_a", "gateway_b")
     search_fields = ("name", "gateway_a__name", "gateway_b__name")
     autocomplete_fields = ("gateway_a", "gateway_b")
+    fields = EDITABLE
     inlines = (LinkInline, SubnetInline)
     csv_table = "site-pairs"
 

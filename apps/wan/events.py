@@ -63,6 +63,25 @@ class DrainData(TypedDict):
     reason: str
 
 
+class ProviderData(TypedDict):
+    """Whether a link's provider reaches the Internet, and whether it carries local break-out."""
+
+    link: str
+    provider: str
+    state: str
+    is_active: bool
+    since_s: float | None
+    message: str
+
+
+class InternetData(TypedDict):
+    """The Internet access of a branch; ``classes`` as in ``SitePair.internet_classes``."""
+
+    mode: str
+    classes: list[str]
+    providers: list[ProviderData]
+
+
 class LinkData(TypedDict, total=False):
     """A link; events carry only the fields that changed, and always ``name``."""
 
@@ -265,6 +284,7 @@ class PairParts(TypedDict):
     virtual_subnets: list[SubnetData]
     has_disjoint_paths: bool
     proxy: ProxyData
+    internet: InternetData
     classes: list[ClassData]
 
 
@@ -288,6 +308,7 @@ class PairChange(TypedDict, total=False):
     virtual_subnets: list[SubnetData]
     has_disjoint_paths: bool
     proxy: ProxyData
+    internet: InternetData
     classes: list[ClassData]
     link: LinkData
     map: MapData

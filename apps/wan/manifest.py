@@ -104,6 +104,16 @@ MANIFEST = AppManifest(
             description="A link delivers no probes in one or both directions, outside a failover test. "
             "Check the modem and the provider.",
         ),
+        "wan.provider_down": AlarmKind(
+            "Internet provider down",
+            "warning",
+            30,
+            60,
+            PAIR_PAGE,
+            impact="lost an Internet provider",
+            description="A provider that serves local break-out fails its health checks, although its link is not "
+            "reported down. Check the modem, the provider and the health check targets.",
+        ),
         "wan.link_lossy": AlarmKind(
             "High packet loss",
             "warning",

@@ -22,6 +22,7 @@ from django.template.defaultfilters import pluralize
 from apps.wan.engine.addresses import bypassed_ports, is_port, of_version
 from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
 from apps.wan.formats.host_settings import SettingsFile, host_settings
+from apps.wan.internet_specs import internet_spec, needs_proxy, proxy_bypass
 from apps.wan.mapping import drained_of, idle_s_of, mapping_to_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from nfvportal.accounts.sealing import unseal
@@ -103,7 +104,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
 
     def pair_spec(pair: SitePair, device: Device, first: Device) -> dict[str, Any]:
         spec = _pair_spec(pair, first, counts)
-        if pair.has_tcp_proxy and "problem" not in spec:
+        if needs_proxy(pair) and "problem" not in spec:
             with contextlib.suppress(InvalidInputError):  # an alarm says so; the links work without
                 spec["proxy"] = _proxy_spec(pair, spec["side"], interfaces)
         if pair.gateway_b_id != first.pk and pair.gateway_b_id in doubled:
@@ -244,6 +245,7 @@ def _pair_work(pair: SitePair, device: Device, counts: Mapping[int, int]) -> dic
         "hold_down": {"clean_count": CLEAN_COUNT, "base_s": pair.hold_base_s, "max_s": pair.hold_max_s},
         "reroute": True,
         **_classes_spec(pair),
+        **internet_spec(pair, side),
         **({"drained": sorted(drained)} if (drained := drained_of(links)) else {}),
         **({"disjoint_paths": True} if pair.has_disjoint_paths else {}),
         **({"name_servers": pair.name_servers} if pair.name_servers and side == "a" else {}),
@@ -271,7 +273,7 @@ def _classes_spec(pair: SitePair) -> dict[str, Any]:
 
 def interfaces_of(pairs: Iterable[SitePair]) -> Mapping[int, Sequence[Interface]]:
     """Return gateway -> its interfaces to the site, for the pairs with a TCP proxy. At most one query."""
-    gateways = {pk for pair in pairs if pair.has_tcp_proxy for pk in (pair.gateway_a_id, pair.gateway_b_id)}
+    gateways = {pk for pair in pairs if needs_proxy(pair) for pk in (pair.gateway_a_id, pair.gateway_b_id)}
     found: dict[int, list[Interface]] = defaultdict(list)
     if gateways:
         wan = Link.objects.filter(kind=LinkKind.WAN)
@@ -311,7 +313,7 @@ def proxy_addresses(
 
 def proxy_problem(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> str:
     """Return why the gateways of a row of ``described_pairs`` cannot carry TCP as they shall; empty when they can."""
-    if pair.has_tcp_proxy:
+    if needs_proxy(pair):
         try:
             proxy_addresses(pair, [row.prefix for row in pair.subnets.all()], interfaces)
         except InvalidInputError as error:
@@ -336,7 +338,9 @@ def _proxy_spec(pair: SitePair, side: str, interfaces: Mapping[int, Sequence[Int
         "addresses": branch if side == "a" else headquarters[:1],
         "peer": headquarters[0] if side == "a" else "",
         "bypass_ports": bypassed_ports(pair.tcp_bypass),
-        "bypass_prefixes": own + [item for item in pair.tcp_bypass if not is_port(item)],
+        "bypass_prefixes": proxy_bypass(
+            pair, side, own + [item for item in pair.tcp_bypass if not is_port(item)]
+        ),
     }
 
 

@@ -15,6 +15,7 @@ from apps.wan.services import (
     classes,
     drills,
     failovers,
+    internet,
     maps,
     repairs,
     standbys,
@@ -82,6 +83,8 @@ def reconcile_state(event_id: int) -> None:
         pairs = list(_pairs_now().filter(pk__in=changed))
         maps.maps_compare(pairs, reason="a gateway reported its state", task="wan.reconcile_state")
         alarms.alarms_compare(pairs)
+    if reported := internet.providers_record(event=event):
+        alarms.alarms_compare(_pairs_now().filter(pk__in=reported))
     failovers.sizes_take(event=event)
 
 

@@ -62,6 +62,11 @@ PAIR_OPTIONS = {
     "class_limits": ["voice=150ms"],
     "call_copies": "always",
     "has_disjoint_paths": True,
+    "internet_access": "headquarters",
+    "internet_classes": ["backup=off"],
+    "internet_targets": ["192.0.2.6"],
+    "internet_inbound": ["tcp:2222"],
+    "internet_allows_ssh": False,
     "name_servers": ["10.2.0.53"],
 }
 VPN_KEY, PASSWORD = "a VPN key of 26 characters", " no: 'yes' #1 "

@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 from typing import Any, Final, Literal
 
-from apps.wan.engine.addresses import parse_shared
+from apps.wan.engine.addresses import EVERYWHERE, parse_shared
 from apps.wan.engine.detector import DetectorConfig
+from apps.wan.engine.internet_policy import InternetPolicy, parse_policy
 from apps.wan.engine.map_planner import LinkWeight
 from apps.wan.engine.traffic_classes import COPIES, Match, parse_match
 from nfvportal.lib.checks import choice_of, flag_of, list_of, number_of, object_of, whole_of
@@ -173,6 +174,7 @@ class PairSpec:
         classes: kinds of traffic that wait in queues of their own, most urgent first; empty: nothing is sorted.
         name_servers: what hosts of side ``a`` are told along with their addresses; empty: they get none from us.
         has_twin_peer: whether the other site has two gateways.
+        internet: how the branch reaches the Internet; ``None``: unmanaged.
         drained: links that carry traffic only while no other link can.
         has_disjoint_paths: whether the subflows of an MPTCP connection are spread over the links.
     """
@@ -196,6 +198,7 @@ class PairSpec:
     classes: tuple[QueuedClass, ...] = ()
     name_servers: tuple[str, ...] = ()
     drill: Drill | None = None
+    internet: InternetPolicy | None = None
     has_twin_peer: bool = False
     drained: frozenset[str] = frozenset()
     has_disjoint_paths: bool = False
@@ -296,7 +299,9 @@ def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str
         raise InvalidInputError("side", "must be a or b")
     advice = _map(spec, "map", subnets.keys(), names)
     probe = object_of("probe", spec.get("probe"))
+    internet = parse_policy(spec["internet"]) if "internet" in spec else None
     return PairSpec(
+        internet=internet,
         number=number,
         name=name,
         side="a" if side == "a" else "b",
@@ -311,7 +316,8 @@ def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str
         remote_prefixes=tuple(
             _prefix({"prefix": item}, "prefix", f"remote_prefixes[{at}]", EITHER)
             for at, item in enumerate(list_of("remote_prefixes", spec.get("remote_prefixes"), 0, 256))
-        ),
+        )
+        + ((EVERYWHERE[4],) if internet and internet.adds_default_route else ()),
         home=_map(spec, "home", subnets.keys(), names) if "home" in spec else advice,
         advice=advice,
         epoch=whole_of("epoch", spec.get("epoch"), 0, 2**31),

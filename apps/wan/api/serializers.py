@@ -17,6 +17,7 @@ from apps.wan.models import (
     WanLink,
 )
 from apps.wan.selectors import active_faults, drill_data, failover_data, link_data, map_data
+from apps.wan.selectors.internet import provider_data
 from apps.wan.services.pairs import EDITABLE, pair_fields
 from nfvportal.inventory.models import Device, Link
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
@@ -47,6 +48,17 @@ class DrainSerializer(serializers.Serializer[Any]):
     reason = serializers.CharField()
 
 
+class InternetProviderSerializer(serializers.Serializer[Any]):
+    """The health of a link's provider, if the link serves local break-out."""
+
+    link = serializers.CharField()
+    provider = serializers.CharField()
+    state = serializers.CharField(help_text="up, unverified, unknown or down")
+    is_active = serializers.BooleanField(help_text="Whether new connections use it.")
+    since_s = serializers.FloatField(allow_null=True)
+    message = serializers.CharField()
+
+
 class WanLinkSerializer(serializers.Serializer[WanLink]):
     """A WAN link: rates in bit/s, times in epoch seconds, ratios 0..1."""
 
@@ -64,6 +76,7 @@ class WanLinkSerializer(serializers.Serializer[WanLink]):
     tunnel = TunnelSerializer(allow_null=True)
     metering = MeteringSerializer(allow_null=True)
     drain = DrainSerializer(allow_null=True)
+    internet = InternetProviderSerializer(allow_null=True)
     fault = serializers.CharField()
     at_s = serializers.FloatField(allow_null=True)
     goodput_bps = serializers.FloatField(allow_null=True)
@@ -78,7 +91,11 @@ class WanLinkSerializer(serializers.Serializer[WanLink]):
         context = cast("dict[str, Any]", self.context)  # one dictionary for all rows of an answer
         if "faults" not in context:
             context["faults"] = active_faults()
-        return {"id": instance.pk, **link_data(instance, context["faults"])}
+        return {
+            "id": instance.pk,
+            **link_data(instance, context["faults"]),
+            "internet": provider_data(instance),
+        }
 
 
 class SubnetSerializer(StrictModelSerializer):

@@ -11,6 +11,7 @@ from django.db import models
 from django.db.models.functions import Cast, Now
 
 from apps.wan.engine.traffic_classes import SWITCHES
+from apps.wan.models.internet import InternetSettings
 from apps.wan.models.validators import (
     validate_avoids,
     validate_bypass,
@@ -41,7 +42,7 @@ def prefix_overlaps(prefixes: Iterable[str]) -> models.Q:
     return models.Q(*overlaps, _connector=models.Q.OR)
 
 
-class SitePair(models.Model):
+class SitePair(InternetSettings):
     """Two gateways and the WAN links between them.
 
     Virtual subnets are on side ``a`` (the branch); ``remote_prefixes`` lie behind side ``b``.
@@ -224,6 +225,8 @@ class WanLink(models.Model):
     )
     # ``events.DrainData`` while the link is drained.
     drain = models.JSONField(null=True, blank=True, editable=False)
+    # The branch gateway's last report on the link's Internet provider; see ``services/internet.py``.
+    provider_report = models.JSONField(default=dict, db_default={}, blank=True, editable=False)
 
     class Meta:
         verbose_name = "WAN link"

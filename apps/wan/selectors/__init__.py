@@ -49,6 +49,7 @@ from apps.wan.models import (
     VirtualSubnet,
     WanLink,
 )
+from apps.wan.selectors.internet import internet_data
 from apps.wan.specs import GATEWAY_ROWS
 from nfvportal.accounts.access import within_sites
 from nfvportal.events.models import Event
@@ -425,6 +426,7 @@ def pair_parts(pair: SitePair) -> PairParts:
         ],
         "has_disjoint_paths": pair.has_disjoint_paths,
         "proxy": proxy_data(pair),
+        "internet": internet_data(pair),
         "classes": class_list(pair),
     }
 

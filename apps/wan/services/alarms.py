@@ -12,6 +12,7 @@ from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import worst_state
 from apps.wan.models import LinkLatest, SitePair, WanLink
 from apps.wan.selectors import FRESH, is_drilled, pair_data
+from apps.wan.selectors.internet import provider_faults
 from apps.wan.specs import interfaces_of, pair_problem, proxy_problem
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report
@@ -93,6 +94,10 @@ def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> 
     if problem := pair_problem(pair):
         words = f"{problem}. The gateways keep their previous configuration."
         yield Cause("wan.pair_incomplete", key, pair.name, words)
+    for row, message in provider_faults(pair):
+        yield Cause(
+            "wan.provider_down", f"{key}/{row.pk}", row.link.name, message, providers=_providers([row])
+        )
     if problem := proxy_problem(pair, interfaces):
         words = f"The TCP proxy {problem}. Until then, new TCP connections use one link at a time."
         yield Cause("wan.proxy_off", key, pair.name, words)

@@ -15,8 +15,10 @@ from django.db.models import Model, Q
 from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, MAX_PAIRS
 from apps.wan.engine.addresses import of_version
 from apps.wan.models import SitePair, VirtualSubnet, WanLink, prefix_overlaps
+from apps.wan.models.internet import INTERNET_FIELDS
 from apps.wan.services.announcements import announce_pair, announce_removed
 from apps.wan.services.former_links import links_join, links_remember
+from apps.wan.services.internet import internet_clean
 from apps.wan.services.maps import map_follow
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs import (
@@ -42,6 +44,7 @@ EDITABLE = (
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
     *("has_tcp_proxy", "tcp_bypass", "traffic_classes", "class_matches", "class_avoids", "call_copies"),
     *("class_limits", "name_servers", "has_disjoint_paths"),
+    *INTERNET_FIELDS,
 )
 
 
@@ -103,6 +106,7 @@ def _row_save(
         links_check(pair, links)
         subnets_check(pair, subnets, links)
         avoids_check(pair, links)
+        internet_clean(pair, links)
     except InvalidInputError:
         pair.validate_unique()  # of a pair that is added twice, the name says more than its links
         raise

@@ -40,6 +40,7 @@ export class WanModel {
     this.pair = null;
     this.epoch = null;
     this.proxy = null;
+    this.internet = null;
     this.classes = [];
     this.hasDisjointPaths = false;
     this.drills = [];
@@ -62,6 +63,7 @@ export class WanModel {
     if (data.pair) this.pair = data.pair;
     if (data.links) this.linkRows = new Map(data.links.map((row) => [row.name, { ...row, ...measurementOf(this.linkRows.get(row.name)) }]));
     if (data.virtual_subnets) this.subnetRows = data.virtual_subnets;
+    if (data.internet) this.internet = data.internet;
     if (data.proxy) this.proxy = data.proxy;
     if ("has_disjoint_paths" in data) this.hasDisjointPaths = data.has_disjoint_paths;
     if (data.classes) this.classes = data.classes;

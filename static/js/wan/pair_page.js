@@ -10,6 +10,7 @@ import { showDisjointPaths } from "./disjoint_paths.js";
 import { openDrillForm, showDrills } from "./drills.js";
 import { announceWords, latestWords, showFailoverChart, showFailoverTable } from "./failovers.js";
 import { GoodputChart, GoodputHistory } from "./goodput.js";
+import { openInternetForm, showInternet } from "./internet.js";
 import { showMap } from "./map_picture.js";
 import { STALE_AFTER_S, WanModel } from "./model.js";
 import { openProxySwitch, showProxy } from "./proxy.js";
@@ -95,6 +96,7 @@ function showState() {
 function showRest({ links, nowS }) {
   showMap(find("#map-picture"), model.subnets, links);
   showProxy(model.proxy);
+  if (model.internet) showInternet(model.internet, model.agents.get(model.pair.a.gateway)?.status === "offline");
   showDisjointPaths(model.hasDisjointPaths, links);
   showClasses(model.classes, links);
   showFailovers();
@@ -152,6 +154,7 @@ stream = openLive((made) => {
 openProxySwitch(options.pairId, () => model.proxy.is_on, (error) => fail("Could not change the TCP proxy", failureWords(error)));
 openClassSwitches(options, () => model.classes, (error) => fail("Could not change QoS", failureWords(error)));
 openDrillForm();
+openInternetForm(options.pairId);
 find("#disjoint-switch")?.addEventListener("click", toggleDisjointPaths);
 setInterval(tick, 1000);
 addEventListener("livechange", tick);
