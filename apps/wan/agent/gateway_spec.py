@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 from typing import Any, Final, Literal
 
-from apps.wan.engine.addresses import EVERYWHERE, parse_shared
+from apps.wan.engine.addresses import EVERYWHERE, of_version, parse_shared, version_of
 from apps.wan.engine.detector import DetectorConfig
 from apps.wan.engine.internet_policy import InternetPolicy, parse_policy
 from apps.wan.engine.map_planner import LinkWeight
@@ -24,6 +24,8 @@ from nfvportal.lib.probe_codec import KEY_BYTES, MAX_LINKS
 MAX_PAIRS: Final = 1024
 MAX_SUBNETS: Final = 64
 MAX_LISTED: Final = 256
+MAX_LEARNED: Final = 1000
+MAX_ROUTED: Final = 100_000
 MAX_CLASSES: Final = 8
 MAX_PAIR_NUMBER: Final = 65_535
 WIREGUARD_KEY: Final = re.compile("[A-Za-z0-9+/]{43}=")
@@ -46,6 +48,7 @@ class Tunnel:
         endpoint: address of the headquarters; empty there. With VXLAN each end has the other's.
         peer_key: public key of the other end; empty until it has told it.
         source: our own address, for VXLAN; empty: the tunnel is WireGuard's.
+        endpoint_name: DNS name of the headquarters, whose address replaces ``endpoint`` once it is resolved.
         router: the provider's router on the underlay, if the inventory has one.
     """
 
@@ -54,6 +57,7 @@ class Tunnel:
     endpoint: str
     peer_key: str
     source: str = ""
+    endpoint_name: str = ""
     router: str = ""
 
 
@@ -175,6 +179,7 @@ class PairSpec:
         name_servers: what hosts of side ``a`` are told along with their addresses; empty: they get none from us.
         has_twin_peer: whether the other site has two gateways.
         internet: how the branch reaches the Internet; ``None``: unmanaged.
+        lan_prefixes: networks behind the branch's LAN routers; see ``prefixes_of``.
         drained: links that carry traffic only while no other link can.
         has_disjoint_paths: whether the subflows of an MPTCP connection are spread over the links.
     """
@@ -200,6 +205,7 @@ class PairSpec:
     drill: Drill | None = None
     internet: InternetPolicy | None = None
     has_twin_peer: bool = False
+    lan_prefixes: tuple[str, ...] = ()
     drained: frozenset[str] = frozenset()
     has_disjoint_paths: bool = False
 
@@ -207,6 +213,15 @@ class PairSpec:
     def weights(self) -> tuple[LinkWeight, ...]:
         """Return the links weighted by their rate."""
         return tuple(LinkWeight(link.name, link.rate_bps) for link in self.links)
+
+    def prefixes_of(self, index: int) -> tuple[str, ...]:
+        """Return a virtual subnet's prefix and, for the default subnet of an IP version, the LAN prefixes."""
+        own = self.subnets[index]
+        if not self.lan_prefixes:
+            return (own,)
+        alike = {other for other, prefix in self.subnets.items() if version_of(prefix) == version_of(own)}
+        is_default = index == min(alike & self.single_path or alike)
+        return (own, *of_version(version_of(own), self.lan_prefixes)) if is_default else (own,)
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,11 +328,10 @@ def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str
             for at, item in enumerate(described)
             if flag_of(f"virtual_subnets[{at}].default", item.get("default", True))
         ),
-        remote_prefixes=tuple(
-            _prefix({"prefix": item}, "prefix", f"remote_prefixes[{at}]", EITHER)
-            for at, item in enumerate(list_of("remote_prefixes", spec.get("remote_prefixes"), 0, 256))
-        )
+        remote_prefixes=parse_prefixes("remote_prefixes", spec.get("remote_prefixes"), MAX_LISTED)
+        + parse_prefixes("more_remote_prefixes", spec.get("more_remote_prefixes", []), MAX_ROUTED)
         + ((EVERYWHERE[4],) if internet and internet.adds_default_route else ()),
+        lan_prefixes=parse_prefixes("lan_prefixes", spec.get("lan_prefixes", []), MAX_LEARNED),
         home=_map(spec, "home", subnets.keys(), names) if "home" in spec else advice,
         advice=advice,
         epoch=whole_of("epoch", spec.get("epoch"), 0, 2**31),
@@ -360,6 +374,16 @@ def parse_twin_spec(value: object) -> TwinSpec:
         peer_key=key,
         router=_address(item, "router", path, EITHER) if item.get("router") else "",
     )
+
+
+def parse_prefixes(field: str, value: object, most: int) -> tuple[str, ...]:
+    """Return a checked list of IPv4 and IPv6 prefixes.
+
+    Raises:
+        InvalidInputError: naming the item.
+    """
+    items = enumerate(list_of(field, value, 0, most))
+    return tuple(_prefix({"prefix": item}, "prefix", f"{field}[{at}]", EITHER) for at, item in items)
 
 
 def _name_servers(value: object) -> tuple[str, ...]:
@@ -423,6 +447,7 @@ def _tunnel(item: Mapping[str, Any], path: str) -> Tunnel:
         underlay=_text(item, "underlay", path, 15),
         port=whole_of(f"{path}.port", item.get("port"), 10_000, 65_535),
         endpoint=_address(item, "endpoint", path, EITHER) if item.get("endpoint") else "",
+        endpoint_name=_text(item, "endpoint_name", path, 253) if "endpoint_name" in item else "",
         source=_address(item, "source", path, EITHER) if item.get("source") else "",
         peer_key=key,
     )
