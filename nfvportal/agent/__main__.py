@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from random import Random
 
-from nfvportal.agent.connection import Portal
+from nfvportal.agent.portal import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.agent.updates import start_again

@@ -2,16 +2,11 @@
 
 import asyncio
 import logging
-import random
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from socket import SOCK_STREAM
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
-from urllib.parse import urlsplit
 
-from websockets.asyncio.client import ClientConnection, connect, unix_connect
-from websockets.exceptions import InvalidHandshake
+from websockets.asyncio.client import ClientConnection
 
 from nfvportal.agent.outbox import Outbox
 from nfvportal.lib import wire
@@ -20,8 +15,7 @@ from nfvportal.lib.parts import PartsJoiner
 from nfvportal.lib.wire import Frame
 
 logger = logging.getLogger(__name__)
-PATH = "/ws/agent/"
-OPEN_TIMEOUT_S = 5.0
+WELCOME_WITHIN_S = 5.0
 SILENT_BEATS = 3
 
 
@@ -33,69 +27,6 @@ class RefusedError(Exception):
         self.code = code
 
 
-@dataclass(frozen=True, slots=True)
-class Portal:
-    """Where the portal listens: ``unix:/path`` or ``ws://host:port`` / ``wss://host``.
-
-    Raises:
-        InvalidInputError: the address is neither.
-    """
-
-    address: str
-    _last_server: list[str] = field(default_factory=list, init=False, repr=False, compare=False)
-
-    def __post_init__(self) -> None:
-        if not (self.address.startswith("unix:/") or urlsplit(self.address).scheme in {"ws", "wss"}):
-            raise InvalidInputError("portal", "must be unix:/path/to/socket, ws://host:port or wss://host")
-
-    async def open(self, token: str) -> ClientConnection:
-        """Connect with the device token. If the name has several addresses, each is tried in turn."""
-        headers = {"Authorization": f"Bearer {token}"}
-        if self.address.startswith("unix:"):
-            return await unix_connect(
-                self.address.removeprefix("unix:"),
-                f"ws://nfvportal{PATH}",
-                additional_headers=headers,
-                max_size=wire.MAX_FRAME_BYTES,
-                open_timeout=OPEN_TIMEOUT_S,
-                compression=None,
-                ping_interval=None,
-            )
-        *others, last = await self._servers()
-        for server in others:
-            try:
-                return await self._connect(headers, server)
-            except (OSError, InvalidHandshake) as error:  # includes timeouts, and a proxy's 502
-                logger.info("server %s is unavailable (%s: %s)", server, type(error).__name__, error)
-        return await self._connect(headers, last if others else "")
-
-    async def _servers(self) -> list[str]:
-        """Return the portal's IP addresses: the preferred IP version first, shuffled, the last one used at the end."""
-        async with asyncio.timeout(OPEN_TIMEOUT_S):
-            found = await asyncio.get_running_loop().getaddrinfo(
-                urlsplit(self.address).hostname, None, type=SOCK_STREAM
-            )
-        families = {str(row[4][0]): row[0] for row in found}
-        servers = random.sample(list(families), len(families))
-        return sorted(servers, key=lambda one: (families[one] != found[0][0], one in self._last_server))
-
-    async def _connect(self, headers: dict[str, str], server: str) -> ClientConnection:
-        """Connect to one address, or without one to the name. The certificate is always checked against the name."""
-        target: dict[str, Any] = {"host": server} if server else {}
-        opened = await connect(
-            self.address.rstrip("/") + PATH,
-            additional_headers=headers,
-            max_size=wire.MAX_FRAME_BYTES,
-            open_timeout=OPEN_TIMEOUT_S,
-            compression=None,
-            ping_interval=None,
-            proxy=None,
-            **target,
-        )
-        self._last_server[:] = [server]
-        return opened
-
-
 class Connection:
     """The conversation on one open websocket.
 
@@ -105,6 +36,7 @@ class Connection:
         on_desired: called with every ``desired`` frame.
         on_welcome: called once the portal accepted us, before the outbox is drained.
         on_update: called with the digest of an archive that should replace this agent.
+        on_retry: called when a user retries changes that were rolled back.
     """
 
     def __init__(
@@ -114,26 +46,28 @@ class Connection:
         on_desired: Callable[[Frame], None],
         on_welcome: Callable[[], None],
         on_update: Callable[[str], None],
+        on_retry: Callable[[], None],
     ) -> None:
         self._socket = socket
         self._outbox = outbox
         self._on_desired = on_desired
         self._on_welcome = on_welcome
         self._on_update = on_update
+        self._on_retry = on_retry
         self._replies: asyncio.Queue[Frame] = asyncio.Queue()
         self._parts = PartsJoiner()
         self._heard_at = time.monotonic()
         self.wake = asyncio.Event()
 
-    async def run(self, hello: Frame) -> None:
-        """Talk until the connection ends.
+    async def run(self, hello: Frame, watchers: Sequence[Callable[[], Coroutine[Any, Any, None]]]) -> None:
+        """Talk until the connection ends, or one of the watchers, which start after the welcome, raises an error.
 
         Raises:
             RefusedError: the portal does not want us.
             ConnectionError, OSError, websockets exceptions: the connection broke.
         """
         await self._socket.send(wire.encode(hello))
-        async with asyncio.timeout(OPEN_TIMEOUT_S):
+        async with asyncio.timeout(WELCOME_WITHIN_S):
             answer = wire.decode(await self._socket.recv(), wire.FROM_PORTAL)
         if answer["type"] == "refused":
             raise RefusedError(answer["code"], answer["reason"])
@@ -145,6 +79,8 @@ class Connection:
             group.create_task(self._read())
             group.create_task(self._write())
             group.create_task(self._beat(float(answer["heartbeat_s"])))
+            for watcher in watchers:
+                group.create_task(watcher())
 
     def reply(self, frame: Frame) -> None:
         """Send a frame that is worth nothing on a later connection."""
@@ -173,6 +109,8 @@ class Connection:
                 self.reply({"type": "pong", "at_s": frame["at_s"]})
             elif kind == "update":
                 self._on_update(frame["sha256"])
+            elif kind == "retry":
+                self._on_retry()
             elif kind == "refused":
                 raise RefusedError(frame["code"], frame["reason"])
         raise ConnectionError("the portal closed the connection")

@@ -134,6 +134,9 @@ class RoleHost:
     async def _apply(self, name: str, desired: Desired) -> Applied:
         if self._applied.get(name) == desired:
             return Applied(name, desired.revision, ok=True, error=None)
+        self._applied.pop(
+            name, None
+        )  # after a partial failure, even the previous state must be applied again
         try:
             if name not in self._roles:
                 self._roles[name] = load_role(name, self._context_for(name))

@@ -12,6 +12,7 @@ _DECLARED = {name: role for app in device_names() for name, role in manifest_of(
 ROLES: dict[str, str] = {name: role.implementation for name, role in _DECLARED.items()}
 # Role -> the module that compiles its kernels. A new version runs it before it takes over, so packets do not wait.
 MAKING: dict[str, str] = {name: role.kernels for name, role in _DECLARED.items() if role.kernels}
+ROLLING_BACK: set[str] = {name for name, role in _DECLARED.items() if role.rolls_back}
 
 
 def load_role(name: str, context: RoleContext) -> Role:

@@ -8,19 +8,25 @@ import os
 import secrets
 import time
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any, TextIO
 
+from websockets.exceptions import InvalidHandshake
+
 from nfvportal import __version__
-from nfvportal.agent import updates
+from nfvportal.agent import path_watch, updates
 from nfvportal.agent.backoff import Backoff
-from nfvportal.agent.connection import Connection, Portal, RefusedError
+from nfvportal.agent.change_guard import ChangeGuard
+from nfvportal.agent.connection import Connection, RefusedError
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.outbox import Outbox
+from nfvportal.agent.portal import Opened, Portal
+from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.agent.role_host import Applied, HostedContext, RoleHost
-from nfvportal.agent.roles import MAKING
+from nfvportal.agent.roles import MAKING, ROLLING_BACK
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.wire import Frame
@@ -28,6 +34,7 @@ from nfvportal.lib.wire import Frame
 logger = logging.getLogger(__name__)
 RECONNECT_CAP_S = 5.0
 KEEP_EVENTS_EVERY_S = 5.0
+GUARD_EVERY_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +62,10 @@ class Agent:
         self._connection: Connection | None = None
         self._welcomed_s = math.inf
         self._journal: TextIO | None = None
-        self._host: RoleHost | None = None
+        self._path: NetworkPath | None = None
+        self._host = RoleHost(self._context_for, self._on_applied, rng)
+        guarded = ROLLING_BACK if options.portal and not options.portal.is_local else ()
+        self._guard = ChangeGuard(options.state_dir / "rollback.json", guarded, self._host.want, self._report)
         self._stop = asyncio.Event()
         self._told_states: set[str] = set()
         self._events_file = options.state_dir / "events.json"
@@ -80,9 +90,16 @@ class Agent:
                 self._journal = stack.enter_context(
                     (options.state_dir / "journal.jsonl").open("a", buffering=1)
                 )
-            self._host = RoleHost(self._context_for, self._report, self._rng)
             self.reload()
-            talks = [self._talk(), self._keep_events(), self._prove_update()] if options.portal else []
+            talks = (
+                [self._talk(options.portal), self._keep_events(), self._prove_update()]
+                if options.portal
+                else []
+            )
+            if options.portal and not options.portal.is_local:
+                options.portal.names.restore(options.state_dir / "portal.json")
+                stack.callback(options.portal.routes.close)
+                talks.append(self._guard_access(options.portal))
             tasks = [asyncio.create_task(talk) for talk in talks]
             await self._stop.wait()
             for task in tasks:
@@ -99,14 +116,14 @@ class Agent:
 
     def reload(self) -> None:
         """Read ``desired.json`` again and apply what changed."""
-        assert self._host is not None
         try:
             self._desired = self._store.load()
         except InvalidInputError as error:
             logger.error("could not reload the desired state, keeping the current one: %s", error)
             return
+        self._guard.restore(self._desired)
         for role, desired in self._desired.items():
-            self._host.want(role, desired)
+            self._guard.want(role, desired, desired)
 
     def _context_for(self, role: str) -> HostedContext:
         state_dir = self._options.state_dir / role
@@ -116,6 +133,9 @@ class Agent:
     def _wake(self) -> None:
         if self._connection is not None:
             self._connection.wake.set()
+
+    def _on_applied(self, outcome: Applied) -> None:
+        self._guard.applied(outcome)
 
     def _report(self, outcome: Applied) -> None:
         if outcome.ok and self._desired.get(outcome.role) == Desired(outcome.revision, None):
@@ -135,16 +155,36 @@ class Agent:
             )
 
     def _on_desired(self, frame: Frame) -> None:
-        assert self._host is not None
         if frame["role"] not in self._options.roles:
             error = f"this agent supports only these roles: {', '.join(self._options.roles) or 'none'}"
             self._report(Applied(frame["role"], frame["revision"], ok=False, error=error))
             return
         desired = Desired(frame["revision"], frame["spec"])
-        if self._desired.get(frame["role"]) != desired:
+        previous = self._desired.get(frame["role"])
+        self._guard.want(frame["role"], desired, previous)  # first: it saves the state to roll back to
+        if previous != desired:
             self._desired[frame["role"]] = desired
             self._save()
-        self._host.want(frame["role"], desired)
+
+    async def _guard_access(self, portal: Portal) -> None:
+        """Keep the routes to the portal in place, and confirm or roll back changes."""
+        while True:
+            portal.routes.reconcile(self._path)
+            if self._connection is not None and self._welcomed_s < math.inf:
+                self._guard.connected()
+                await self._guard.confirm(partial(self._can_connect, portal))
+            else:
+                self._guard.disconnected(portal.responded_s)
+            await asyncio.sleep(GUARD_EVERY_S)
+
+    async def _can_connect(self, portal: Portal) -> bool:
+        assert self._path is not None
+        try:
+            probe = await portal.connect_by(self._token(), [self._path])
+        except (OSError, InvalidHandshake):
+            return False
+        await probe.socket.close()
+        return True
 
     def _save(self) -> None:
         try:
@@ -174,6 +214,7 @@ class Agent:
         logger.info("connected to the portal")
         self._welcomed_s = time.monotonic()
         updates.prove()
+        self._guard.connected()
         self._tell_states()
 
     def _on_update(self, sha256: str) -> None:
@@ -184,7 +225,7 @@ class Agent:
     async def _take_update(self, sha256: str) -> None:
         assert self._options.portal is not None
         try:
-            archive = await asyncio.to_thread(updates.fetch, self._options.portal.address, sha256)
+            archive = await updates.fetch(self._options.portal, self._path, sha256)
             modules = {MAKING[role] for role in self._desired if role in MAKING}
             await updates.make_code(archive, modules)
         except (InvalidInputError, OSError) as error:
@@ -205,21 +246,26 @@ class Agent:
         self.stop()
 
     def _tell_states(self) -> None:
-        assert self._host is not None
         states = self._host.snapshots()
         self._told_states = set(states)
         for role, state in states.items():
             self._outbox.add_event(role, f"{role}.state", state, time.time())
 
-    async def _talk(self) -> None:
+    async def _talk(self, portal: Portal) -> None:
         """Connect again and again: soon after a lost connection, patiently after a refusal."""
         lost = Backoff(self._rng, cap_s=RECONNECT_CAP_S)
         refused = Backoff(self._rng, first_s=1.0)
+        opened = None
         while True:
             self._welcomed_s = math.inf
             # Each in a task of its own: where a TaskGroup has failed, Python before 3.11.4 (Debian 12) lets the next
             # time-out end the whole task, and the agent would never connect again.
-            (error,) = await asyncio.gather(self._converse(), return_exceptions=True)
+            (error,) = await asyncio.gather(self._converse(portal, opened), return_exceptions=True)
+            opened = error.opened if isinstance(error, path_watch.FailbackError) else None
+            if opened:
+                continue
+            if isinstance(error, RefusedError):
+                portal.responded_s = time.monotonic()
             # An attempt that takes long is no conversation: who hurried after it would keep a busy portal busy.
             if time.monotonic() - self._welcomed_s > RECONNECT_CAP_S:
                 lost.reset()
@@ -230,15 +276,31 @@ class Agent:
             )
             await asyncio.sleep(delay_s)
 
-    async def _converse(self) -> BaseException:
-        """Hold one connection for as long as it lasts; return why it ended."""
-        assert self._options.portal is not None
+    async def _converse(self, portal: Portal, opened: Opened | None) -> BaseException:
+        """Hold one connection, this or a new one, for as long as it lasts; return why it ended."""
         try:
-            async with await self._options.portal.open(self._token()) as socket:
-                self._connection = Connection(
-                    socket, self._outbox, self._on_desired, self._on_welcome, self._on_update
+            opened = opened or await portal.connect(self._token())
+            async with opened.socket as socket:
+                facts = (
+                    {"uplink": await asyncio.to_thread(path_watch.uplink_facts, opened)}
+                    if opened.path
+                    else {}
                 )
-                await self._connection.run(self._hello())
+                self._path = opened.path
+                self._connection = Connection(
+                    socket,
+                    self._outbox,
+                    self._on_desired,
+                    self._on_welcome,
+                    self._on_update,
+                    self._guard.retry,
+                )
+                watchers = [
+                    partial(path_watch.detect_stall, portal, opened),
+                    partial(path_watch.fail_back, portal, opened, self._token()),
+                    partial(path_watch.report_interfaces, self._connection.reply),
+                ]
+                await self._connection.run(self._hello(facts), watchers if opened.path else [])
         except Exception as error:
             # Whatever broke the conversation, the agent goes on without it and tries again.
             return _cause(error)
@@ -251,14 +313,14 @@ class Agent:
             raise InvalidInputError("token-file", "is required to connect to a portal")
         return self._options.token_file.read_text().strip()
 
-    def _hello(self) -> Frame:
+    def _hello(self, facts: dict[str, Any]) -> Frame:
         return {
             "type": "hello",
             "protocol": wire.PROTOCOL,
             "device": self._options.device,
             "version": __version__,
             "roles": list(self._options.roles),
-            "capabilities": _capabilities(self._outbox),
+            "capabilities": _capabilities(self._outbox) | facts,
             "boot_id": self._boot_id,
             "held": sorted(self._desired),
             "at_s": time.time(),

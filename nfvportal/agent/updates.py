@@ -8,7 +8,6 @@ import asyncio
 import hashlib
 import os
 import sys
-import urllib.request
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache
@@ -16,10 +15,11 @@ from pathlib import Path
 from typing import Final
 
 import nfvportal
+from nfvportal.agent.portal import Portal
+from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.lib.errors import InvalidInputError
 
 PROVE_WITHIN_S: Final = 120.0
-ANSWER_WITHIN_S: Final = 30.0
 MAKE_WITHIN_S: Final = 150.0
 MAX_BYTES: Final = 50_000_000
 
@@ -37,26 +37,24 @@ def running_sha256() -> str:
     return hashlib.sha256(archive.read_bytes()).hexdigest() if archive else ""
 
 
-def fetch(portal: str, sha256: str) -> Path:
+async def fetch(portal: Portal, path: NetworkPath | None, sha256: str) -> Path:
     """Load an archive from the portal; it lies beside the running one until ``start_again``.
 
     Args:
-        portal: its address for agents, like ``wss://portal.example.net``.
+        path: that of the agent's connection, which is known to work.
 
     Raises:
         InvalidInputError: this agent has no archive, or another one came than was promised.
         OSError: the portal does not answer, or the disk is full.
     """
     archive = running_archive()
-    if archive is None or not portal.startswith("ws"):
+    if archive is None or path is None:
         raise InvalidInputError("update", "needs an agent installed with an enrolment command")
-    url = portal.replace("ws", "http", 1).rstrip("/") + "/join/agent.zip"
-    with urllib.request.urlopen(url, timeout=ANSWER_WITHIN_S) as answer:  # noqa: S310  # ws or wss became http or https
-        content = answer.read(MAX_BYTES)
+    content = await portal.download(path, "/join/agent.zip", MAX_BYTES)
     if hashlib.sha256(content).hexdigest() != sha256:
         raise InvalidInputError("update", "does not match the checksum that the portal sent")
     new = _fetched(archive)
-    new.write_bytes(content)
+    await asyncio.to_thread(new.write_bytes, content)
     return new
 
 

@@ -109,7 +109,7 @@ def _uplink(kernel: "_Kernel", port: Port, destination: str, router: str) -> Upl
         return Uplink(port.name, port.number, str(source.ip), router, origin)
 
     if router and family_of(router) == family:
-        return via(router, "operator")
+        return via(str(ip_address(router)), "operator")
     if route := min(kernel.routes_to(port, destination), default=None):
         return via(route.router, route.origin, route.source)
     if port.flags & IFF_POINTOPOINT:

@@ -20,6 +20,11 @@ MAX_SAMPLE_ROWS: Final = 4096
 MAX_COLUMNS: Final = 64
 MAX_ROLES: Final = 32
 MAX_DEPTH: Final = 32
+# Both use existing frames, because an older portal ends the session over a frame or field that it does not know.
+INTERFACES: Final = "inventory.interfaces"  # the role of ``samples`` that list the device's interfaces
+ROLLED_BACK: Final = (
+    "A change cut the device off from the portal and was rolled back."  # starts ``applied.error``
+)
 
 Frame = dict[str, Any]
 Check = Callable[[str, object], object]
@@ -104,13 +109,15 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     "ack": {"id": _count},
     # A newer agent lies on the portal; agents from before this frame say that they ignored it.
     "update": {"sha256": _text(64)},
+    # Apply the changes again that were rolled back.
+    "retry": {},
     "samples": {"role": _text(64), "columns": _columns},
     "ping": {"at_s": _number},
     "pong": {"at_s": _number},
 }
 FROM_AGENT: Final = frozenset({"hello", "applied", "event", "samples", "ping", "pong"})
 FROM_PORTAL: Final = frozenset(
-    {"welcome", "refused", "desired", "desired_part", "ack", "update", "ping", "pong"}
+    {"welcome", "refused", "desired", "desired_part", "ack", "update", "retry", "ping", "pong"}
 )
 # ``held``: roles whose desired state the agent kept from before; ``at_s``: its clock. Since protocol 2.
 OPTIONAL: Final[Mapping[str, frozenset[str]]] = {"hello": frozenset({"held", "at_s"})}

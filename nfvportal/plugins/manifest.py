@@ -44,6 +44,9 @@ class AgentRole:
         python_packages: Python module -> the Debian package that enrolment installs if the module is missing.
         pypi_packages: distribution -> its lowest version, such as ``0.61``. If one is missing or older, enrolment gives
             the agent a virtual environment and installs them there. ``python_packages`` is then the fallback.
+        programs: program -> the Debian package that enrolment installs if the program is missing. A system service
+            of the program's name is then disabled, because the role starts its own instance.
+        rolls_back: whether the agent returns to the previous spec when a new one cuts it off from the portal.
     """
 
     implementation: str
@@ -58,6 +61,8 @@ class AgentRole:
     requires: str = ""
     python_packages: Mapping[str, str] = field(default_factory=dict)
     pypi_packages: Mapping[str, str] = field(default_factory=dict)
+    programs: Mapping[str, str] = field(default_factory=dict)
+    rolls_back: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import sys
 import time
 from collections import Counter
 
-from nfvportal.agent.connection import Portal
+from nfvportal.agent.portal import Portal
 from nfvportal.lib import wire
 
 CONNECT_AT_ONCE = 20

@@ -17,7 +17,7 @@ from random import Random
 from websockets.asyncio.client import ClientConnection
 
 from nfvportal.agent import runner
-from nfvportal.agent.connection import Portal
+from nfvportal.agent.portal import Portal
 from nfvportal.agent.runner import Agent, AgentOptions
 
 EVENTS_PER_S = 50

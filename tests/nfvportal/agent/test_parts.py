@@ -18,9 +18,9 @@ from websockets.asyncio.client import ClientConnection
 
 from nfvportal.agent import connection, runner
 from nfvportal.agent.backoff import Backoff
-from nfvportal.agent.connection import Portal
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.outbox import Outbox
+from nfvportal.agent.portal import Portal
 from nfvportal.agent.role_host import Applied, HostedContext, RoleHost
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import AgentOptions

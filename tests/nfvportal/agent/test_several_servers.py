@@ -6,8 +6,7 @@ import socket
 import pytest
 from websockets.asyncio.server import serve
 
-from nfvportal.agent import connection
-from nfvportal.agent.connection import Portal
+from nfvportal.agent.portal import Portal
 
 FIRST, SECOND = "127.0.0.2", "127.0.0.3"
 
@@ -21,7 +20,7 @@ def _two_addresses(monkeypatch):
         return [row for name in names for row in real(name, *arguments, **options)]
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
-    monkeypatch.setattr(connection.random, "sample", lambda servers, _: servers)
+    monkeypatch.setattr("random.sample", lambda servers, _: servers)
 
 
 async def greet(websocket):
@@ -37,7 +36,7 @@ async def greeting(portal):
 
 @pytest.mark.parametrize("fault", ["refuses", "hangs", "bad gateway"])
 async def test_a_failed_server_is_skipped(fault, monkeypatch):
-    monkeypatch.setattr(connection, "OPEN_TIMEOUT_S", 2.0)
+    monkeypatch.setattr("nfvportal.agent.portal.OPEN_TIMEOUT_S", 2.0)
     async with contextlib.AsyncExitStack() as stack:
         port = (await stack.enter_async_context(serve(greet, SECOND, 0))).sockets[0].getsockname()[1]
         if fault == "hangs":

@@ -1,0 +1,121 @@
+"""Resolves the portal's name, also when the system's resolver depends on a provider that has failed."""
+
+import asyncio
+import contextlib
+import logging
+import secrets
+import socket
+import struct
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Final
+
+from nfvportal.agent.files import read_json, replace_json
+from nfvportal.agent.portal_routes import NetworkPath, PortalRoutes
+from nfvportal.agent.uplinks import INTERNET, all_uplinks
+from nfvportal.lib.errors import InvalidInputError
+
+logger = logging.getLogger(__name__)
+RESOLVE_WITHIN_S: Final = 2.0
+RESOLVER_FILES: Final = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
+DNS_PORT: Final = 53
+RECORD_TYPES: Final = {4: 1, 6: 28}
+_RECORD: Final = struct.Struct("!H6xH")
+
+
+class PortalNames:
+    """The IP addresses of one name. ``known`` are those from the last successful connection."""
+
+    def __init__(self, name: str, routes: PortalRoutes) -> None:
+        self._name = name
+        self._routes = routes
+        self._file: Path | None = None
+        self._lookup: asyncio.Task[list[str]] | None = None
+        self.known: list[str] = []
+
+    def restore(self, file: Path) -> None:
+        """Keep ``known`` in this file, for a restart during an outage."""
+        self._file = file
+        with contextlib.suppress(InvalidInputError, OSError, LookupError, TypeError, ValueError):
+            self.known = [str(ip_address(address)) for address in read_json(file, {})[self._name]]
+
+    def remember(self, addresses: list[str]) -> None:
+        """Record addresses at which the portal was found."""
+        if set(addresses) != set(self.known):
+            self.known = addresses
+            with contextlib.suppress(OSError):
+                if self._file:
+                    replace_json(self._file, {self._name: addresses})
+
+    async def from_system(self) -> list[str]:
+        """Return the system resolver's result, or nothing. A late result serves the next call."""
+        with contextlib.suppress(ValueError):
+            return [str(ip_address(self._name))]
+        # A lookup cannot be cancelled, and several would occupy the threads that the roles need.
+        lookup = self._lookup = self._lookup or asyncio.create_task(self._resolve())
+        await asyncio.wait([lookup], timeout=RESOLVE_WITHIN_S)
+        if not lookup.done():
+            return []
+        self._lookup = None
+        return lookup.result()
+
+    async def from_uplinks(self) -> list[str]:
+        """Query each uplink's router and the configured name servers over that uplink."""
+        paths = {
+            NetworkPath(server, uplink)
+            for version, anywhere in INTERNET.items()
+            for uplink in await asyncio.to_thread(all_uplinks, anywhere)
+            for server in (uplink.router, *_name_servers())
+            if server and ip_address(server).version == version
+        }
+        results = await asyncio.gather(*map(self._query, paths))
+        return sorted({address for result in results for address in result})
+
+    async def _resolve(self) -> list[str]:
+        try:
+            rows = await asyncio.get_running_loop().getaddrinfo(self._name, None, type=socket.SOCK_STREAM)
+        except OSError as error:
+            logger.info("could not resolve %s: %s", self._name, error)
+            return []
+        return list(dict.fromkeys(str(row[4][0]) for row in rows))
+
+    async def _query(self, path: NetworkPath) -> list[str]:
+        """Send one recursive query (RFC 1035, section 4) for addresses of the path's IP version."""
+        kind = RECORD_TYPES[ip_address(path.server).version]
+        labels = self._name.rstrip(".").encode("idna").split(b".")
+        query = secrets.token_bytes(2) + struct.pack("!HH6x", 0x0100, 1)
+        query += b"".join(bytes([len(label)]) + label for label in labels) + struct.pack("!xHH", kind, 1)
+        try:
+            with self._routes.socket_for(path, socket.SOCK_DGRAM) as client:
+                client.connect((path.server, DNS_PORT))
+                client.send(query)
+                async with asyncio.timeout(RESOLVE_WITHIN_S):
+                    response = await asyncio.get_running_loop().sock_recv(client, 4096)
+            return _addresses(response, len(query), kind) if response[:2] == query[:2] else []
+        except (OSError, IndexError, ValueError, struct.error):
+            return []
+
+
+def _addresses(response: bytes, at: int, wanted: int) -> list[str]:
+    """Return the addresses in the answer section, which begins at ``at``."""
+    found = []
+    for _ in range(int.from_bytes(response[6:8])):
+        while 0 < response[at] < 0xC0:  # labels, up to the root or a pointer
+            at += 1 + response[at]
+        at += 2 if response[at] else 1
+        kind, size = _RECORD.unpack_from(response, at)
+        at += _RECORD.size + size
+        if kind == wanted:
+            found.append(str(ip_address(response[at - size : at])))
+    return found
+
+
+def _name_servers() -> list[str]:
+    found = []
+    for file in RESOLVER_FILES:
+        with contextlib.suppress(OSError):
+            for words in map(str.split, file.read_text(errors="replace").splitlines()):
+                with contextlib.suppress(IndexError, ValueError):
+                    if words[0] == "nameserver" and not ip_address(words[1]).is_loopback:
+                        found.append(words[1].partition("%")[0])
+    return found

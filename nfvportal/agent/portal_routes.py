@@ -1,0 +1,89 @@
+"""Sockets that leave by a chosen uplink, whatever the main table prefers.
+
+Each uplink in use has a table with host routes to the portal, selected by the uplink's source address. The reverse
+path check consults the same rule, so a strict ``rp_filter`` accepts the replies. Other destinations are not affected.
+"""
+
+import contextlib
+import logging
+import socket
+import time
+from dataclasses import dataclass
+from ipaddress import ip_network
+from typing import Final
+
+from nfvportal.agent import netlink
+from nfvportal.agent.netlink import EXISTS, GONE, Netlink, Route, Rule, family_of
+from nfvportal.agent.uplinks import OWN_PROTOCOLS, Uplink, find_uplink
+
+logger = logging.getLogger(__name__)
+PROTOCOL: Final = OWN_PROTOCOLS[-1]
+TABLE_BASE: Final = 0x4E4D0000  # plus the interface's index
+RULE_PRIORITY: Final = 8000
+KEEP_S: Final = 600.0  # after the last use, so that an unstable provider does not keep changing the rules
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkPath:
+    """An IP address, and the uplink to reach it by; ``None`` leaves that to the system's routing."""
+
+    server: str
+    uplink: Uplink | None = None
+
+
+class PortalRoutes:
+    """The rules and routes of the paths that were used recently."""
+
+    def __init__(self) -> None:
+        self._used_s: dict[NetworkPath, float] = {}
+        self._is_clean = False  # an earlier process may have left some
+
+    def socket_for(self, path: NetworkPath, kind: int = socket.SOCK_STREAM) -> socket.socket:
+        """Return a non-blocking socket that will use the path. Raises ``OSError`` if the uplink is gone."""
+        with contextlib.ExitStack() as stack:
+            made = stack.enter_context(socket.socket(family_of(path.server), kind))
+            made.setblocking(False)
+            if path.uplink:
+                self.reconcile(path)
+                made.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, path.uplink.interface.encode())
+                made.bind((path.uplink.source, 0))
+            stack.pop_all()
+        return made
+
+    def reconcile(self, in_use: NetworkPath | None) -> None:
+        """Make the kernel hold exactly the routes of recent paths. This costs nothing while there are none."""
+        now_s = time.monotonic()
+        if in_use and in_use.uplink:
+            self._used_s[in_use] = now_s
+        self._used_s = {path: at_s for path, at_s in self._used_s.items() if now_s - at_s < KEEP_S}
+        if self._used_s or not self._is_clean:
+            self._is_clean = not self._used_s
+            try:
+                self._install()
+            except OSError as error:  # binding to the interface may be enough
+                logger.warning("could not update the routes to the portal: %s", error)
+
+    def close(self) -> None:
+        """Remove all rules and routes."""
+        self._used_s = {}
+        self.reconcile(None)
+
+    def _install(self) -> None:
+        routes, rules = {}, set()
+        for path in sorted(self._used_s, key=self._used_s.__getitem__):
+            assert path.uplink is not None
+            given = path.uplink.router if path.uplink.origin == "operator" else ""
+            if uplink := find_uplink(path.uplink.interface, path.server, given):
+                prefix, table = str(ip_network(path.server)), TABLE_BASE + uplink.index
+                route = Route(prefix, table, 0, PROTOCOL, oif=uplink.index, gateway=uplink.router)
+                routes[route.place] = route
+                rules.add(Rule(str(ip_network(uplink.source)), table, RULE_PRIORITY, PROTOCOL))
+        with contextlib.closing(Netlink()) as kernel:
+            held_routes, held_rules = set(kernel.routes(PROTOCOL)), set(kernel.rules(PROTOCOL))
+            messages = [
+                *map(netlink.pack_rule_delete, held_rules - rules),
+                *(netlink.pack_route_delete(route) for route in held_routes if route.place not in routes),
+                *map(netlink.pack_route_replace, set(routes.values()) - held_routes),
+                *map(netlink.pack_rule_add, rules - held_rules),
+            ]
+            kernel.send_all(messages, ignore=EXISTS | GONE)
