@@ -96,6 +96,25 @@ MANIFEST = AppManifest(
         "lab.fault_cleared": EventType("Lab fault cleared", "{actor} cleared the fault on {subject}."),
     },
     alarms={
+        "inventory.device_offline": AlarmKind(
+            "Device offline",
+            "warning",
+            0,
+            0,
+            "/devices/{device}/",
+            description="A device with a role has been offline for a minute while the portal was running. "
+            "Check its power, its uplinks and its agent.",
+        ),
+        "inventory.change_rolled_back": AlarmKind(
+            "Change rolled back",
+            "warning",
+            0,
+            0,
+            "/devices/{device}/",
+            flaps=0,
+            description="A device reverted a change that cut it off from the portal. "
+            "Correct the change, or retry it on the device's page.",
+        ),
         # While both machines run, both reconnect within a minute.
         "inventory.device_twice": AlarmKind(
             "Duplicate device identity",

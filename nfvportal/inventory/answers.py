@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Final
 
 from nfvportal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus
+from nfvportal.lib import wire
 
 
 class AnswerWord(StrEnum):
@@ -63,6 +64,11 @@ class Answer:
     def apply_state(self) -> str:
         """The standard name of ``word``."""
         return APPLY_STATES[self.word]
+
+    @property
+    def is_rolled_back(self) -> bool:
+        """Whether the device reverted the newest spec to reach the portal again."""
+        return self.word == AnswerWord.REFUSED and self.reason.startswith(wire.ROLLED_BACK)
 
     @property
     def is_applied(self) -> bool:

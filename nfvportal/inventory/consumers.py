@@ -21,6 +21,7 @@ from prometheus_client import Counter
 from nfvportal.inventory import sessions
 from nfvportal.inventory.agent_messages import agent_group
 from nfvportal.inventory.desired_states import desired_frames, desired_state_applied
+from nfvportal.inventory.reported_interfaces import interfaces_report
 from nfvportal.inventory.samples import DROPPED, samples_forward
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
@@ -42,6 +43,7 @@ from nfvportal.southbound.session import (
     SessionState,
     StoreApplied,
     StoreEvent,
+    StoreInterfaces,
 )
 
 logger = logging.getLogger(__name__)
@@ -254,6 +256,11 @@ class AgentConsumer(AsyncWebsocketConsumer):
         """Channel layer: the portal has another version of the agent."""
         await self._send_frame({"type": "update", "sha256": message["sha256"]})
 
+    async def agent_retry(self, message: dict[str, Any]) -> None:
+        """Channel layer: a user retries the changes that the device rolled back."""
+        del message
+        await self._send_frame({"type": "retry"})
+
     @property
     def _name(self) -> str:
         """The device's name, or where the stranger calls from."""
@@ -330,6 +337,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
                     self._forward(role, columns)
                 case StoreApplied(frame):
                     await self._store_applied(frame)
+                case StoreInterfaces(columns):
+                    await self._store_interfaces(columns)
                 case ClockSeen(at_s):
                     await self._clock_seen(at_s)
                 case Seen():
@@ -394,6 +403,16 @@ class AgentConsumer(AsyncWebsocketConsumer):
         self._events.append(frame)
         if len(self._events) == 1:
             await self.store_events()
+        await self._throttle()
+
+    async def _store_interfaces(self, columns: dict[str, list[Any]]) -> None:
+        try:
+            await _in_database(interfaces_report, device_id=self.device_id, columns=columns)
+        except django.db.Error as error:  # the agent repeats its report
+            logger.warning("the interfaces of %s are not stored yet: %s", self._name, error)
+        await self._throttle()
+
+    async def _throttle(self) -> None:
         quotas, now_s = self._quotas(), time.monotonic()
         wait_s = max(quotas.events.take(1, now_s), quotas.event_bytes.take(self._size_bytes, now_s))
         if wait_s:

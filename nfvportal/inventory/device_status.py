@@ -31,6 +31,7 @@ CONDITIONS: dict[str, Condition] = {
     "offline": Condition(
         "offline", True, "The agent is unreachable. The device keeps its last configuration."
     ),
+    "rolled back": Condition("failed", True, "{role}: {reason}"),
     "failed": Condition("failed", True, "Could not apply {role}: {reason}"),
     "incomplete": Condition("warning", True, "Cannot compute the desired state of {role}: {reason}"),
     "no response": Condition("warning", True, "The agent has not acknowledged the desired state of {role}."),
@@ -87,6 +88,8 @@ def _line(device: Device, answers: Sequence[Answer], now: datetime) -> DeviceLin
 
 
 def _condition(answer: Answer, now: datetime) -> str:
+    if answer.is_rolled_back:
+        return "rolled back"
     is_late = answer.word == AnswerWord.WAITING and answer.since and now - answer.since > LATE_AFTER
     return "no response" if is_late else ANSWERS[answer.word]
 
@@ -117,6 +120,7 @@ ROLE_STATUSES: dict[AnswerWord, RoleStatus] = {
         "Complete the inventory. Until then the previous desired state stays in effect.",
     ),
 }
+ROLLED_BACK: Final = RoleStatus("failed", "Reported", "Correct the change, or fix the network and retry.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +154,8 @@ def _role_line(device: Device, role: str, spec: Spec | None, answer: Answer | No
     text = "" if spec is None else json.dumps(without_secrets(spec), indent=2, ensure_ascii=False)
     if len(text) > SPEC_SHOWN:
         text = f"{text[:SPEC_SHOWN]}\n… and {len(text) - SPEC_SHOWN} more characters"
+    if answer and answer.is_rolled_back:
+        return RoleLine(role, words, answer, ROLLED_BACK, text)
     return RoleLine(role, words, answer, ROLE_STATUSES[answer.word] if answer else None, text)
 
 

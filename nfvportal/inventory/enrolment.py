@@ -118,8 +118,11 @@ def _take_interfaces(device: Device, reported: Sequence[ReportedInterface]) -> N
             lost.remove(interface)
         interface.name = seen["name"]
         interface.mac = interface.mac or seen["mac"]
-        interface.addresses = interface.addresses or seen["addresses"]
+        is_learned = interface.is_learned or not interface.addresses
+        if is_learned:
+            interface.addresses = seen["addresses"] or interface.addresses
         entity_save(entity=interface, actor=f"agent of {device.name}")
+        Interface.objects.filter(pk=interface.pk).update(is_learned=is_learned)
 
 
 def _leads_there(lost: Iterable[Interface], seen: ReportedInterface) -> Interface | None:

@@ -13,6 +13,7 @@ from nfvportal.inventory.validators import (
     validate_name,
     validate_new_roles,
     validate_roles,
+    validate_router,
 )
 
 MAX_RATE_BPS = 10**13
@@ -139,6 +140,17 @@ class Interface(models.Model):
     name = models.CharField(max_length=15, help_text="Name on the device, at most 15 characters.")
     mac = models.CharField(max_length=17, blank=True, default="", validators=[validate_mac])
     addresses = models.JSONField(default=list, blank=True, validators=[validate_addresses])
+    router = models.CharField(
+        max_length=45,
+        blank=True,
+        default="",
+        db_default="",
+        validators=[validate_router],
+        help_text="IP address of the provider's router. Needed only if no route or DHCP lease on the device has it.",
+    )
+    # Whether ``addresses`` came from the device, which then keeps them up to date.
+    is_learned = models.BooleanField(default=False, db_default=False, editable=False)
+    reported_addresses = models.JSONField(default=list, db_default=[], blank=True, editable=False)
 
     class Meta:
         ordering = ("device__name", "name")

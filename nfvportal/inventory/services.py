@@ -18,6 +18,7 @@ from nfvportal.inventory.agent_messages import agent_tell
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice, Interface, Link, Site
+from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 
 TOKEN_PREFIX = "nfv_dev_"  # noqa: S105  names the kind of a token, is none
@@ -29,7 +30,7 @@ Entity = TypeVar("Entity", Site, Device, Interface, Link)
 EDITABLE: dict[type[models.Model], tuple[str, ...]] = {
     Site: ("name", "title", "latitude", "longitude"),
     Device: ("name", "site", "kind", "roles", "note"),
-    Interface: ("device", "name", "mac", "addresses"),
+    Interface: ("device", "name", "mac", "addresses", "router"),
     Link: (
         "name",
         "kind",
@@ -73,6 +74,8 @@ def entity_save(*, entity: Entity, actor: Actor) -> Entity:
         # Only what people edit: the rest may have changed since the entity was read, a rotated token above all.
         entity.save(update_fields=EDITABLE[type(entity)] if before else None)
         after = editable_fields(entity)
+        if before and before.get("addresses") != after.get("addresses"):
+            Interface.objects.filter(pk=entity.pk).update(is_learned=False)
         if before != after:
             _affected_mark([entity, stored] if stored else [entity])
             action = f"inventory.{kind}_{'update' if before else 'create'}"
@@ -236,6 +239,23 @@ def device_token_rotate(*, device: Device, actor: Actor) -> str:
         transaction.on_commit(lambda: agent_tell(device.pk, "agent.token_rotated"), robust=True)
     device.refresh_from_db()
     return raw
+
+
+def device_change_retry(*, device: Device, actor: Actor) -> None:
+    """Make a device apply the changes again that it rolled back.
+
+    Raises:
+        InvalidInputError: there are none, or the device is offline.
+    """
+    if not device.desired_states.filter(applied_error__startswith=wire.ROLLED_BACK).exists():
+        raise InvalidInputError("", f"{device.name} has no rolled-back change")
+    if device.status != DeviceStatus.ONLINE:
+        raise InvalidInputError("", f"{device.name} is offline; retry when it has reconnected")
+    with transaction.atomic():
+        audit_record(
+            actor=actor, action="inventory.device_retry_change", subject=device.name, before=None, after=None
+        )
+        transaction.on_commit(lambda: agent_tell(device.pk, "agent.retry"))
 
 
 def device_authenticate(raw: str) -> Device | None:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from celery import shared_task
 
 from nfvportal.inventory.desired_states import devices_reconcile, marked_reconcile
+from nfvportal.inventory.device_alarms import device_alarms_sweep
 from nfvportal.inventory.models import Device
 from nfvportal.inventory.samples import Batch, samples_ingest
 from nfvportal.inventory.sessions import devices_sweep
@@ -17,8 +18,10 @@ DEVICES_PER_RUN = 200
 
 @shared_task(name="inventory.sweep_offline")
 def sweep_offline() -> int:
-    """Mark devices offline that fell silent without a goodbye."""
-    return devices_sweep()
+    """Mark devices offline that fell silent without a goodbye, and update the alarms of devices."""
+    count = devices_sweep()
+    device_alarms_sweep()
+    return count
 
 
 @shared_task(name="inventory.reconcile")

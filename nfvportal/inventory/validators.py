@@ -40,6 +40,16 @@ def validate_addresses(value: object) -> None:
             raise ValidationError(f"{address!r} must look like 192.0.2.1/30 or 2001:db8::1/64") from error
 
 
+def validate_router(value: str) -> None:
+    """Accept one unicast address, without prefix length or zone."""
+    try:
+        address = ipaddress.ip_address(value)
+        if "%" in value or address.is_unspecified or address.is_multicast or address.is_loopback:
+            raise ValueError
+    except ValueError as error:
+        raise ValidationError("must be a unicast address such as 192.0.2.1 or fe80::1") from error
+
+
 def validate_roles(value: object) -> None:
     """Accept a list of different names; ``validate_new_roles`` checks that they exist."""
     if not isinstance(value, list) or not all(isinstance(role, str) for role in value):

@@ -140,6 +140,7 @@ def join_script(request: HttpRequest, code: str) -> HttpResponse:
         "portal": portal_url(request),
         "code": code,
         "sha256": agent_sha256(),
+        "programs": dict(item for role in roles for item in role.programs.items()),
         "python_packages": dict(item for role in roles for item in role.python_packages.items()),
         "pypi_packages": dict(item for role in roles for item in role.pypi_packages.items()),
     }

@@ -9,6 +9,7 @@ greeting   anything else, or silence           closed      Refuse
 open       event of an own role                open        StoreEvent (acknowledged by ``committed``)
 open       event of a foreign role             open        Ignore, Send ack: it would come again for ever
 open       samples of an own role              open        ForwardSamples
+open       samples of the device's interfaces  open        StoreInterfaces
 open       applied                             open        StoreApplied
 open       all withdrawn, of a deleted device  closed      Refuse
 open       ping                                open        ClockSeen, Send pong
@@ -156,6 +157,13 @@ class ForwardSamples:
 
 
 @dataclass(frozen=True, slots=True)
+class StoreInterfaces:
+    """Update the inventory with the addresses that the device has."""
+
+    columns: dict[str, list[Any]]
+
+
+@dataclass(frozen=True, slots=True)
 class Ignore:
     """Count and log something that is valid but not this device's to say."""
 
@@ -176,6 +184,7 @@ Action = (
     | StoreEvent
     | StoreApplied
     | ForwardSamples
+    | StoreInterfaces
     | Ignore
     | Seen
     | ClockSeen
@@ -336,6 +345,8 @@ class Session:
             return self._undone(frame)
         if kind == "applied":  # also of a role that was taken away: that it is withdrawn
             return (StoreApplied(frame),)
+        if kind == "samples" and role == wire.INTERFACES:
+            return (StoreInterfaces(frame["columns"]),)
         if not self._may_speak(role, frame["event"] if kind == "event" else role):
             ignored = Ignore(
                 f"{kind} {frame.get('event', '')} of role {role} is not allowed from this device"

@@ -6,7 +6,7 @@ fail() { echo "$*" >&2; exit 1; }
 folder=${NFV_AGENT_FOLDER:-/opt/nfvportal-agent}
 [ "$(id -u)" = 0 ] || fail "Run this command as root: sudo is not installed."
 # Standard input is this script: no command may read it.
-apt_try() { DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$@" </dev/null >/dev/null; }
+apt_try() { DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends --no-remove "$@" </dev/null >/dev/null; }
 apt_install() {
     command -v apt-get >/dev/null || fail "Install these packages first: $*"
     echo "Installing $*"
@@ -44,7 +44,16 @@ need() {
     *) echo "This device's roles need the Python package $1. Install it for $python." >&2 ;;
     esac
 }
-{% for name, version in pypi_packages.items %}from_pypi {{ name }} {{ version }}
+# program NAME PACKAGE: enrolment continues without it, and the portal reports it once a feature needs it.
+program() {
+    command -v "$1" >/dev/null && return
+    [ "$(dpkg-query -Wf '${db:Status-Status}' "$2" 2>/dev/null)" != installed ] || return 0
+    (apt_install "$2") || return 0
+    # The agent starts its own instance.
+    systemctl disable --now "$1" </dev/null >/dev/null 2>&1 || true
+}
+{% for name, package in programs.items %}program {{ name }} {{ package }}
+{% endfor %}{% for name, version in pypi_packages.items %}from_pypi {{ name }} {{ version }}
 {% endfor %}{% for module, package in python_packages.items %}need {{ module }} {{ package }}
 {% endfor %}curl -fsS "{{ portal }}/join/agent.zip" -o "$folder/agent.new"
 echo "{{ sha256 }}  $folder/agent.new" | sha256sum --check --status || fail "The downloaded agent failed its checksum. Try again."

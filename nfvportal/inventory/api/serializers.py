@@ -41,6 +41,9 @@ class AnswerSerializer(serializers.Serializer[Answer]):
     reason = serializers.CharField(help_text="Why it is not applied; empty otherwise.")
     since = serializers.DateTimeField(allow_null=True)
     revision = serializers.IntegerField()
+    is_rolled_back = serializers.BooleanField(
+        help_text="It failed because it cut the device off from the portal."
+    )
     is_withdrawn = serializers.BooleanField()
     applied_revision = serializers.IntegerField(allow_null=True)
     applied_ok = serializers.BooleanField(allow_null=True)

@@ -114,6 +114,13 @@ class DeviceViewSet(InventoryViewSet):
         token = services.device_token_rotate(device=device, actor=request.user)
         return Response({"device": device.name, "token": token})
 
+    @extend_schema(request=None, responses={204: None})
+    @action(detail=True, methods=["post"], url_path="retry-change")
+    def retry_change(self, request: Request, pk: str) -> Response:
+        """Apply a change again that the device rolled back because it lost its connection to the portal."""
+        services.device_change_retry(device=self.get_object(), actor=request.user)
+        return Response(status=204)
+
     @extend_schema(request=None, responses=JoinLineSerializer)
     @action(detail=True, methods=["post"], url_path="join")
     def join(self, request: Request, pk: str) -> Response:

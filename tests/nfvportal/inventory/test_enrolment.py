@@ -10,6 +10,7 @@ from django.test import Client
 from django.utils import timezone
 
 from nfvportal.agent.roles import ROLES
+from nfvportal.desired import SPECS
 from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.inventory.enrolment import (
     ReportedInterface,
@@ -133,6 +134,8 @@ def test_the_line_installs_what_a_bare_debian_lacks(gateway: Device, tmp_path: P
     programs = {
         "id": "echo 0",
         "ip": "",
+        **dict.fromkeys(SPECS["wan.gateway"].programs.keys() - {"wg", "bird"}, ""),
+        "systemctl": 'echo "$*" >>services; exit 1',
         # Like a package's own scripts, it may read what it finds; and lists of packages are missing at first.
         "apt-get": f'cat; echo "$*" >>asked; [ "$1" != update ] || ln -s {sys.executable} python3; [ -e python3 ]',
         "curl": "echo the agent is fetched; exit 1",
@@ -148,13 +151,21 @@ def test_the_line_installs_what_a_bare_debian_lacks(gateway: Device, tmp_path: P
         env={"PATH": str(tmp_path), "NFV_AGENT_FOLDER": str(tmp_path / "agent")},
         cwd=tmp_path, capture_output=True, check=False,
     )  # fmt: skip
-    install = "install -y -q --no-install-recommends nftables python3"
+    install = "install -y -q --no-install-recommends --no-remove"
     assert (tmp_path / "asked").read_text().splitlines() == [
-        install,
+        f"{install} nftables python3",
         "update -q -o Acquire::Languages=none",
-        install,
+        f"{install} nftables python3",
+        f"{install} wireguard-tools",
+        f"{install} bird2",
     ]
-    assert done.stdout.decode().splitlines() == ["Installing nftables python3", "the agent is fetched"]
+    assert done.stdout.decode().splitlines() == [
+        "Installing nftables python3",
+        "Installing wireguard-tools",
+        "Installing bird2",
+        "the agent is fetched",
+    ]
+    assert "disable --now bird" in (tmp_path / "services").read_text()
 
 
 @pytest.mark.parametrize("role", sorted(ROLES))

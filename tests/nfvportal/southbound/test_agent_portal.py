@@ -21,7 +21,7 @@ from websockets.asyncio.client import ClientConnection, unix_connect
 from websockets.exceptions import ConnectionClosed
 
 from nfvportal import __version__
-from nfvportal.agent.connection import Portal
+from nfvportal.agent.portal import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.alarms.models import Alarm
@@ -30,7 +30,7 @@ from nfvportal.events.models import Event
 from nfvportal.inventory import consumers, sessions
 from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Site
-from nfvportal.inventory.services import device_token_rotate, entity_delete
+from nfvportal.inventory.services import device_change_retry, device_token_rotate, entity_delete
 from nfvportal.lib import wire
 from nfvportal.plugins import AgentRole
 from nfvportal.southbound.refusals import RefusalBrake
@@ -170,6 +170,23 @@ async def test_from_hello_to_applied_and_reported(server: WebServer, token: str,
         lambda: [event.type for event in Event.objects.filter(type__startswith="inventory")]
     )
     assert kinds == ["inventory.device_offline", "inventory.device_online"]
+
+
+async def test_interface_reports_and_retries(server: WebServer, token: str) -> None:
+    await in_database(_want, {})
+    await in_database(lambda: _device().interfaces.create(name="wan1"))
+    columns = {"name": ["wan1"], "mac": [""], "addresses": [["10.0.0.2/24"]]}
+    async with raw_agent(server, token) as socket:
+        await _ask(socket, HELLO)
+        await _ask(socket, {"type": "samples", "role": wire.INTERFACES, "columns": columns})
+        await _ask(
+            socket,
+            {"type": "applied", "role": "test.echo", "revision": 1, "ok": False, "error": wire.ROLLED_BACK},
+        )
+        await _applied(1)
+        assert await in_database(lambda: _device().interfaces.get().addresses) == ["10.0.0.2/24"]
+        await in_database(lambda: device_change_retry(device=_device(), actor=None))
+        assert [(await _answer(socket))["type"] for _ in range(3)] == ["welcome", "desired", "retry"]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,63 @@
+"""Keeps the alarms for offline devices and rolled-back changes equal to the inventory's state."""
+
+import time
+from datetime import timedelta
+from typing import Final
+
+from django.core.cache import cache
+from django.utils import timezone
+
+from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
+from nfvportal.lib import wire
+
+OFFLINE: Final = "inventory.device_offline"
+ROLLED_BACK: Final = "inventory.change_rolled_back"
+OFFLINE_FOR_S: Final = 60
+SWEEP_GAP_S: Final = 30  # a longer gap between two sweeps was an outage of the portal
+CHANGES_PER_SWEEP: Final = 100  # failovers share the queue
+RUNNING_SINCE: Final = "inventory:sweeping_since"
+
+
+def device_alarms_sweep() -> None:
+    """Open, update and close both kinds of alarm. Four queries while nothing changes."""
+    offline = Device.objects.filter(status=DeviceStatus.OFFLINE).exclude(roles=[])
+    late = offline.filter(status_since__lte=timezone.now() - timedelta(seconds=OFFLINE_FOR_S))
+    advice = (
+        "cannot reach the portal over any uplink. It keeps its last configuration. "
+        "Check its power, its uplinks and the service nfvportal-agent."
+    )
+    causes = {f"device:{row.pk}": (row, f"{row.name} {advice}") for row in late.only("name", "site_id")}
+    # After an outage of the portal, agents get the full time to return.
+    _reconcile(OFFLINE, causes, may_open=_running_s() >= OFFLINE_FOR_S)
+
+    states = DesiredState.objects.filter(applied_error__startswith=wire.ROLLED_BACK, size_bytes__gt=0)
+    causes = {
+        f"device:{state.device_id}/role:{state.role}": (
+            state.device,
+            f"{state.device.name}, {state.role}: {state.applied_error} "
+            "Correct the change, or retry it on the device's page.",
+        )
+        for state in states.select_related("device").defer("spec")
+    }
+    _reconcile(ROLLED_BACK, causes, may_open=True)
+
+
+def _running_s() -> float:
+    """Return how long sweeps have run without a gap."""
+    since_s: float = cache.get(RUNNING_SINCE, time.time())
+    cache.set(RUNNING_SINCE, since_s, timeout=SWEEP_GAP_S)
+    return time.time() - since_s
+
+
+def _reconcile(kind: str, causes: dict[str, tuple[Device, str]], *, may_open: bool) -> None:
+    lasting = dict(Alarm.objects.filter(kind=kind, lasts=True).values_list("key", "words"))
+    for key in sorted(lasting.keys() - causes.keys())[:CHANGES_PER_SWEEP]:
+        alarm_clear(kind=kind, key=key)
+    changed = [key for key, (_, words) in causes.items() if may_open and lasting.get(key) != words]
+    for key in changed[:CHANGES_PER_SWEEP]:
+        device, words = causes[key]
+        alarm_report(
+            kind=kind, key=key, subject=device.name, words=words, device_id=device.pk, site_id=device.site_id
+        )

@@ -1,0 +1,63 @@
+"""Updates the inventory when a device's addresses change. Addresses that a user entered are never overwritten."""
+
+import logging
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from django.core.exceptions import ValidationError
+from django.db import transaction
+
+from nfvportal.inventory.desired_states import device_announce
+from nfvportal.inventory.enrolment import MAX_INTERFACES
+from nfvportal.inventory.models import Device, Interface
+from nfvportal.inventory.services import entity_save
+from nfvportal.inventory.validators import validate_addresses
+from nfvportal.lib.errors import InvalidInputError
+
+logger = logging.getLogger(__name__)
+
+
+def interfaces_report(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
+    """Take an agent's report, with the columns ``name``, ``mac`` and ``addresses``. Invalid rows are skipped."""
+    rows = list(zip(*(columns.get(name, ()) for name in ("name", "mac", "addresses")), strict=False))
+    with transaction.atomic():
+        device = Device.objects.filter(pk=device_id).first()
+        if device is None:
+            return
+        held = {row.name: row for row in device.interfaces.select_for_update().order_by("pk")}
+        # An inventory that is maintained entirely by users gets no new rows.
+        may_add = any(row.is_learned for row in held.values())
+        for name, mac, addresses in rows[:MAX_INTERFACES]:
+            if str(name) not in held and may_add and len(held) < MAX_INTERFACES:
+                held[str(name)] = Interface(device=device, name=str(name), mac=str(mac))
+            try:
+                validate_addresses(addresses)
+                if str(name) in held:
+                    _update(held[str(name)], addresses)
+            except (InvalidInputError, ValidationError) as error:
+                logger.warning("ignored interface %.40r of %s: %.200s", name, device.name, error)
+
+
+def _update(interface: Interface, reported: list[str]) -> None:
+    is_learned = interface.is_learned or not interface.addresses
+    addresses = _merged(interface.addresses, reported) if is_learned else interface.addresses
+    if addresses != interface.addresses:
+        interface.addresses = addresses
+        entity_save(entity=interface, actor=f"agent of {interface.device.name}")
+    elif reported == interface.reported_addresses:
+        return
+    Interface.objects.filter(pk=interface.pk).update(is_learned=is_learned, reported_addresses=reported)
+    device_announce(interface.device_id)
+
+
+def _merged(held: list[str], reported: list[str]) -> list[str]:
+    """Replace the addresses of an IP version only if one of them is gone and the interface still has some.
+
+    A lost lease must not make desired states incomplete, and an additional address is often a role's own.
+    """
+    merged = list(held)
+    for is_ipv6 in (False, True):
+        before, now = ([one for one in each if (":" in one) == is_ipv6] for each in (held, reported))
+        if now and (not before or set(before) - set(now)):
+            merged = [one for one in merged if one not in before] + now
+    return merged
