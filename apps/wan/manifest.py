@@ -55,6 +55,16 @@ MANIFEST = AppManifest(
             summary="apps.wan.specs:gateway_words",
             bulk_spec="apps.wan.specs:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
+            rolls_back=True,
+            programs={
+                "wg": "wireguard-tools",
+                "wireguard-go": "wireguard-go",
+                "bird": "bird2",
+                "keepalived": "keepalived",
+                "openssl": "openssl",
+                "dnsmasq": "dnsmasq-base",
+                "ping": "iputils-ping",
+            },
             description="SD-WAN gateway: builds tunnels, probes links, routes virtual subnets and fails over.",
             requires="`wireguard-tools` for Internet links, and `wireguard-go` if the kernel has no WireGuard. "
             "Optional: `keepalived` and `openssl` for a standby, `dnsmasq-base` for DHCP, kernel MPTCP and "

@@ -387,6 +387,8 @@ def _tunnel_spec(row: WanLink, side: str, near: Interface, far: Interface) -> di
         keys = {end.device_id: end.public_key for end in row.tunnel_ends.all()}
         kind, endpoint = "wg", str(_needed(far, version)[0].ip) if side == "a" else ""
         ends = {"endpoint": endpoint, "peer_key": keys.get(far.device_id, "")}
+    if near.router:
+        ends["router"] = near.router
     return {
         "interface": f"{kind}{port}{side}",
         "local": str(first + own),

@@ -98,6 +98,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/inventory/devices/": LISTED,
     "/api/v1/inventory/devices/{pk}/": EDITED,
     "/api/v1/inventory/devices/{pk}/rotate-token/": {"POST": Rule(ADMIN)},
+    "/api/v1/inventory/devices/{pk}/retry-change/": {"POST": Rule(ADMIN, 400)},
     "/api/v1/inventory/devices/update-agents/": {"POST": Rule(ADMIN, 202)},
     "/api/v1/inventory/devices/enrolment-commands/": {"POST": Rule(ADMIN)},
     "/api/v1/wan/branches/": {"POST": Rule(ADMIN, 400)},
