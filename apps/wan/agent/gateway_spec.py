@@ -372,7 +372,6 @@ def parse_twin_spec(value: object) -> TwinSpec:
         addresses=parse_shared("twin.addresses", item.get("addresses")),
         is_first=flag_of("twin.is_first", item.get("is_first")),
         peer_key=key,
-        router=_address(item, "router", path, EITHER) if item.get("router") else "",
     )
 
 
@@ -449,6 +448,7 @@ def _tunnel(item: Mapping[str, Any], path: str) -> Tunnel:
         endpoint=_address(item, "endpoint", path, EITHER) if item.get("endpoint") else "",
         endpoint_name=_text(item, "endpoint_name", path, 253) if "endpoint_name" in item else "",
         source=_address(item, "source", path, EITHER) if item.get("source") else "",
+        router=_address(item, "router", path, EITHER) if item.get("router") else "",
         peer_key=key,
     )
 
