@@ -1,0 +1,96 @@
+"""REST for routing between sites."""
+
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+from django.db.models import QuerySet
+from drf_spectacular.utils import OpenApiParameter, extend_schema, extend_schema_view
+from rest_framework import serializers
+
+from apps.wan.models import BgpNeighbour, GatewayRouting
+from apps.wan.services.routing import NEIGHBOUR_FIELDS, SETTINGS, neighbour_save, routing_delete, routing_save
+from apps.wan.services.site_routes import routing_lock
+from nfvportal.inventory.models import Device
+from nfvportal.rest.permissions import ViewerReadsAdminWrites
+from nfvportal.rest.strict import StrictModelSerializer, text_filter
+from nfvportal.rest.views import READ_BY_SITE, EditViewSet
+
+
+class GatewayRoutingSerializer(StrictModelSerializer):
+    """The settings that apply to all branches of a headquarters gateway."""
+
+    gateway = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
+
+    class Meta:
+        model = GatewayRouting
+        fields = ("id", "gateway", *SETTINGS)
+
+
+class BgpNeighbourSerializer(StrictModelSerializer):
+    """A LAN router, with the last reported state of its session."""
+
+    gateway = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
+    password = serializers.CharField(
+        write_only=True, required=False, allow_blank=True, help_text="TCP MD5 password. Empty: none."
+    )
+
+    class Meta:
+        model = BgpNeighbour
+        fields = (
+            "id",
+            "gateway",
+            *NEIGHBOUR_FIELDS,
+            "password",
+            "state",
+            "message",
+            "since",
+            "accepted",
+            "rejected",
+        )
+        validators = ()  # the service reports a duplicate by its field
+
+
+@extend_schema_view(
+    list=extend_schema(parameters=[OpenApiParameter("gateway", description="name of a gateway")])
+)
+class _RoutingViewSet(EditViewSet):
+    by_site = READ_BY_SITE
+    site_paths = ("gateway__site",)
+    permission_classes = (ViewerReadsAdminWrites,)
+    filters: ClassVar[tuple[str, ...]] = ("gateway",)
+
+    def get_queryset(self) -> QuerySet[Any]:
+        """Return all rows, filtered in lists."""
+        if self.action in ("update", "partial_update", "destroy") and not getattr(
+            self, "swagger_fake_view", False
+        ):
+            routing_lock()  # before the row is locked, in the same order as a gateway's report
+        rows = super().get_queryset()
+        name = text_filter(self.request, "gateway") if self.action == "list" else ""
+        return rows.filter(gateway__name=name) if name else rows
+
+    def delete_entity(self, entity: GatewayRouting | BgpNeighbour) -> None:
+        """Delete with an audit entry."""
+        routing_delete(row=entity, actor=self.request.user)
+
+
+class GatewayRoutingViewSet(_RoutingViewSet):
+    """Branch-to-branch routing and public addresses of headquarters gateways."""
+
+    serializer_class = GatewayRoutingSerializer
+    queryset = GatewayRouting.objects.select_related("gateway")
+
+    def save_fields(self, entity: GatewayRouting, fields: Mapping[str, Any]) -> GatewayRouting:
+        """Save with an audit entry."""
+        return routing_save(routing=entity, fields=fields, actor=self.request.user)
+
+
+class BgpNeighbourViewSet(_RoutingViewSet):
+    """BGP neighbours of gateways, with session state and learned prefixes."""
+
+    serializer_class = BgpNeighbourSerializer
+    queryset = BgpNeighbour.objects.select_related("gateway")
+
+    def save_fields(self, entity: BgpNeighbour, fields: Mapping[str, Any]) -> BgpNeighbour:
+        """Save with an audit entry."""
+        return neighbour_save(neighbour=entity, fields=fields, actor=self.request.user)
