@@ -67,7 +67,8 @@ MANIFEST = AppManifest(
             },
             description="SD-WAN gateway: builds tunnels, probes links, routes virtual subnets and fails over.",
             requires="`wireguard-tools` for Internet links, and `wireguard-go` if the kernel has no WireGuard. "
-            "Optional: `keepalived` and `openssl` for a standby, `dnsmasq-base` for DHCP, kernel MPTCP and "
+            "Optional: `keepalived` and `openssl` for a standby, `dnsmasq-base` for DHCP, `bird2` for BGP, "
+            "kernel MPTCP and "
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
         "wan.host": AgentRole(
@@ -161,6 +162,15 @@ MANIFEST = AppManifest(
             description="An agent restored the same routes, rules, tunnel or setting 3 times in 10 minutes. Check for "
             "a flapping interface, or another program that changes them.",
         ),
+        "wan.bgp_down": AlarmKind(
+            "BGP session down",
+            "warning",
+            30,
+            30,
+            "/wan/gateways/{gateway}/routing/",
+            description="A gateway has no BGP session with a LAN router, so that router's prefixes are withdrawn. "
+            "The message names the last error.",
+        ),
         "wan.proxy_off": AlarmKind(
             "TCP proxy misconfigured",
             "warning",
@@ -202,6 +212,9 @@ MANIFEST = AppManifest(
             "control",
             "reconcile subnet maps, alarms and failover tests with gateway reports",
         ),
+        Periodic(
+            "wan.reconcile_routes", 60, "control", "check BGP prefixes against the networks of all sites"
+        ),
         Periodic("wan.rollup", 60, "telemetry", "aggregate link samples by minute and hour"),
         Periodic(
             "wan.partitions", 3600, "telemetry", "create upcoming sample partitions and drop expired ones"
@@ -221,13 +234,22 @@ MANIFEST = AppManifest(
     config_sections={
         "wan.site_pairs": "apps.wan.config:SitePairs",
         "wan.standby_gateways": "apps.wan.config:StandbyGateways",
+        "wan.gateway_routing": "apps.wan.routing_config:RoutingSettings",
+        "wan.bgp_neighbours": "apps.wan.routing_config:BgpNeighbours",
     },
     config_exempt={
         "wan.Drill": "a failover test runs once",
     },
     bounded_tables={
         **dict.fromkeys(
-            ["wan.SitePair", "wan.WanLink", "wan.VirtualSubnet", "wan.Standby"],
+            [
+                "wan.SitePair",
+                "wan.WanLink",
+                "wan.VirtualSubnet",
+                "wan.Standby",
+                "wan.GatewayRouting",
+                "wan.BgpNeighbour",
+            ],
             "users create and delete the rows",
         ),
         **dict.fromkeys(

@@ -25,6 +25,7 @@ from apps.wan.formats.host_settings import SettingsFile, host_settings
 from apps.wan.internet_specs import internet_spec, needs_proxy, proxy_bypass
 from apps.wan.mapping import drained_of, idle_s_of, mapping_to_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
+from apps.wan.routing_specs import RoutingSpecs
 from nfvportal.accounts.sealing import unseal
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, LinkKind
@@ -101,9 +102,11 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     drills = {drill.wan_link.pair_id: drill for drill in running}
     counts, interfaces = link_counts(set(pairs_at)), interfaces_of(pairs)
     doubled = {each.gateway_id for each in standbys}
+    routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
 
     def pair_spec(pair: SitePair, device: Device, first: Device) -> dict[str, Any]:
         spec = _pair_spec(pair, first, counts)
+        routing.extend(spec, pair)
         if needs_proxy(pair) and "problem" not in spec:
             with contextlib.suppress(InvalidInputError):  # an alarm says so; the links work without
                 spec["proxy"] = _proxy_spec(pair, spec["side"], interfaces)
@@ -124,7 +127,8 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
         # The first agents, which report no archive, read a single pair from the top level and reject anything else.
         is_first_agent = "kernel" in device.capabilities and "archive" not in device.capabilities
         single = specs[0] if is_first_agent and specs else {}
-        return {**single, "pairs": specs, **twin} if specs or twin else None
+        bgp = routing.bgp(first.pk)
+        return {**single, "pairs": specs, **twin, **bgp} if specs or twin or bgp else None
 
     return list(map(whole_spec, devices, firsts))
 

@@ -12,12 +12,14 @@ from apps.wan.models import LinkState, SitePair, WanLink
 from apps.wan.selectors import gateway_id_of, wan_link_list
 from apps.wan.services import (
     alarms,
+    bgp_sessions,
     classes,
     drills,
     failovers,
     internet,
     maps,
     repairs,
+    site_routes,
     standbys,
     subflow_links,
     telemetry,
@@ -86,6 +88,13 @@ def reconcile_state(event_id: int) -> None:
     if reported := internet.providers_record(event=event):
         alarms.alarms_compare(_pairs_now().filter(pk__in=reported))
     failovers.sizes_take(event=event)
+    bgp_sessions.sessions_record(event=event)
+
+
+@shared_task(name="wan.reconcile_routes")
+def reconcile_routes() -> None:
+    """Check learned prefixes again, because inventory addresses may have changed."""
+    site_routes.site_routes_refresh()
 
 
 @shared_task(name="wan.reconcile")

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from apps.wan import views
+from apps.wan import routing_views, views
 
 urlpatterns = [
     path("", views.index, name="wan"),
@@ -11,6 +11,8 @@ urlpatterns = [
     path("hosts/<str:name>/", views.host_settings_page, name="wan-host-settings"),
     path("gateways/<str:name>/", views.gateways, name="wan-gateways"),
     path("gateways/<str:name>/change/", views.gateways_change, name="wan-gateways-change"),
+    path("gateways/<str:name>/routing/", routing_views.routing, name="wan-routing"),
+    path("gateways/<str:name>/routing/change/", routing_views.routing_change, name="wan-routing-change"),
     path("pairs/", views.pair_list, name="wan-pairs"),
     path("pairs/<slug:name>/", views.pair, name="wan-pair"),
 ]

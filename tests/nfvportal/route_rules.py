@@ -186,6 +186,10 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/cluster/clusters/{pk}/protection/plan/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/wan/site-pairs/": LISTED,
     "/api/v1/wan/site-pairs/{pk}/": EDITED,
+    "/api/v1/wan/gateway-routing/": LISTED,
+    "/api/v1/wan/gateway-routing/{pk}/": EDITED,
+    "/api/v1/wan/bgp-neighbours/": LISTED,
+    "/api/v1/wan/bgp-neighbours/{pk}/": EDITED,
     "/api/v1/wan/standbys/": LISTED,
     "/api/v1/wan/standbys/{pk}/": EDITED,
     "/api/v1/wan/failover-tests/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
@@ -281,6 +285,8 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/hosts/{name}/": {"GET": Rule(VIEWER, 404)},
     "/wan/gateways/{name}/": {"GET": Rule(VIEWER, 404)},
     "/wan/gateways/{name}/change/": {"POST": Rule(ADMIN, 404)},
+    "/wan/gateways/{name}/routing/": {"GET": Rule(VIEWER, 404)},
+    "/wan/gateways/{name}/routing/change/": {"POST": Rule(ADMIN, 404)},
     "/wan/pairs/": READ,
     "/wan/pairs/{name}/": READ,
     "/chains/": READ,
@@ -344,9 +350,14 @@ BY_SITE = {
         f"GET /api/v1/wan/{table}/{{pk}}/"
         for table in ("site-pairs", "links", "virtual-subnets", "map-epochs")
     ),
-    *(f"GET /api/v1/wan/{table}/{one}" for table in ("standbys", "drills") for one in ("", "{pk}/")),
+    *(
+        f"GET /api/v1/wan/{table}/{one}"
+        for table in ("standbys", "drills", "gateway-routing", "bgp-neighbours")
+        for one in ("", "{pk}/")
+    ),
     *(f"{method} /api/v1/wan/failover-tests/" for method in ("GET", "POST")),
     *(f"{method} /api/v1/wan/failover-tests/{{pk}}/" for method in ("GET", "DELETE")),
+    "GET /wan/gateways/{name}/routing/",
     *("POST /api/v1/wan/drills/", "DELETE /api/v1/wan/drills/{pk}/", "GET /wan/gateways/{name}/"),
     *("GET /api/v1/wan/failovers/{pk}/", "GET /api/v1/wan/site-pairs/export/", "PUT /api/v1/wan/map/"),
     *(f"GET /api/v1/{app}/alarms/{one}" for app in ("chains", "mptcp") for one in ("", "{pk}/")),

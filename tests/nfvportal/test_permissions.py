@@ -24,7 +24,16 @@ from apps.mptcp.models import (
     Subscription,
     Verdict,
 )
-from apps.wan.models import Drill, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
+from apps.wan.models import (
+    BgpNeighbour,
+    Drill,
+    GatewayRouting,
+    MapEpoch,
+    SitePair,
+    Standby,
+    VirtualSubnet,
+    WanLink,
+)
 from nfvportal.accounts.access import RANK, Role
 from nfvportal.accounts.models import ApiToken, SiteLimit
 from nfvportal.accounts.sealing import seal
@@ -102,6 +111,12 @@ def address(pair: SitePair) -> Address:
         "/api/v1/wan/links/": WanLink.objects.first(),
         "/api/v1/wan/virtual-subnets/": VirtualSubnet.objects.first(),
         "/api/v1/wan/map-epochs/": MapEpoch.objects.first(),
+        "/api/v1/wan/gateway-routing/": GatewayRouting.objects.create(
+            gateway=SitePair.objects.get().gateway_b
+        ),
+        "/api/v1/wan/bgp-neighbours/": BgpNeighbour.objects.create(
+            gateway=SitePair.objects.get().gateway_a, address="10.1.1.2", remote_as=65001
+        ),
         "/api/v1/wan/standbys/": Standby.objects.create(
             gateway=SitePair.objects.get().gateway_a, addresses=["lan0=10.1.1.1/24"]
         ),

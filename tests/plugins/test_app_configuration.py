@@ -24,9 +24,10 @@ from apps.cluster.services.repairs import repair_allow
 from apps.mptcp.services.collectors import collector_set
 from apps.mptcp.services.sensors import sensor_set
 from apps.mptcp.services.webhooks import subscription_create
-from apps.wan.models import SitePair, Standby
+from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, Standby
 from apps.wan.services.branches import Uplink, branch_add
 from apps.wan.services.pairs import Subnet, pair_fields_save, pair_save
+from apps.wan.services.routing import neighbour_save, routing_save
 from apps.wan.services.standbys import standby_add
 from nfvportal.config.engine import sections_for
 from nfvportal.config.outcome import ConfigError
@@ -114,6 +115,14 @@ def wan_fill(actor):
         name="lyon", headquarters=pair.gateway_b, uplinks=[uplink], **networks, actor=actor
     )
     standby_add(standby=Standby(gateway=branch.gateway_a, addresses=["lan0=10.7.1.1/24"]), actor=actor)
+    settings = {"connects_branches": True, "public_addresses": ["hq.example.com"]}
+    routing_save(routing=GatewayRouting(gateway=pair.gateway_b), fields=settings, actor=actor)
+    router = BgpNeighbour(
+        gateway=branch.gateway_a, address="10.7.1.2", remote_as=65001, announces_default=True
+    )
+    neighbour_save(
+        neighbour=router, fields={"allowed_prefixes": ["10.70.0.0/16"], "password": "md5 phrase"}, actor=actor
+    )
 
 
 def chains_fill(actor):
@@ -212,6 +221,7 @@ def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
     secrets = {
         "SECRET_CHAINS_CHAINS__WEB_VPN__NFS__VPN__PARAMS__KEY": "demo key, not a secret",
         "SECRET_CHAINS_CHAINS__SECURE__NFS__VPN__PARAMS__KEY": VPN_KEY,
+        "SECRET_WAN_BGP_NEIGHBOURS__LYON_GW_10_7_1_2__PASSWORD": "md5 phrase",
     }
     with discarded():
         seed_demo(tmp_path, "branch+datacenter+control")

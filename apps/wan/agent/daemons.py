@@ -74,7 +74,7 @@ class Daemon:
             start_outside(self._package, *self._command, packages=self._package)
             self._wait(self._running, "start")
         if settings:
-            record_check(f"process {self._command[0]}", settings, is_intact=bool(pid))
+            record_check(f"process {self._package}", settings, is_intact=bool(pid))
 
     def _running(self) -> int:
         """Return its process; 0: there is none."""
@@ -88,5 +88,5 @@ class Daemon:
         until_s = time.monotonic() + COMMAND_TIMEOUT_S
         while not is_done():
             if time.monotonic() > until_s:
-                raise OSError(f"{self._command[0]} did not {what}; see the system log")
+                raise OSError(f"{self._package} did not {what}; see the system log")
             time.sleep(0.02)

@@ -56,7 +56,10 @@ def _has_other_link(drill: Drill, state: Mapping[str, Any]) -> bool:
 def _rules(pair: PairSpec, drill: Drill, left_s: float) -> Iterator[str]:
     """Yield the rules for nft. What comes from others than the pair's other site passes."""
     link = next(link for link in pair.links if link.name == drill.link)
-    far = [link.peer, *(pair.remote_prefixes if pair.side == "a" else pair.subnets.values())]
+    far = [
+        link.peer,
+        *(pair.remote_prefixes if pair.side == "a" else (*pair.subnets.values(), *pair.lan_prefixes)),
+    ]
     name, element = f"drill_{pair.number}", f'"{link.interface}" timeout {math.ceil(left_s)}s'
     for version, family in FAMILIES.items():
         yield f"table {family} {TABLE} {{"

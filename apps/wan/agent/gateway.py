@@ -14,10 +14,13 @@ from operator import attrgetter
 from typing import Any
 
 from apps.wan.agent.arrival_history import ArrivalHistory
+from apps.wan.agent.bgp import Bgp
+from apps.wan.agent.bgp_spec import Neighbour, parse_neighbours
 from apps.wan.agent.carried_data import CarriedData
 from apps.wan.agent.class_queues import ClassQueues
 from apps.wan.agent.class_ways import ClassWays
 from apps.wan.agent.drills import Drills
+from apps.wan.agent.endpoint_names import EndpointNames
 from apps.wan.agent.gateway_spec import (
     UNNUMBERED,
     AskedPair,
@@ -83,6 +86,9 @@ class Gateway:
         self._silent: Counter[str] = Counter()
         self._news = asyncio.Event()
         self._repairs = RepairLog(context.emit)
+        self._bgp = Bgp(context.state_dir, self._news.set)
+        self._neighbours: Sequence[Neighbour] = ()
+        self._endpoints = EndpointNames(context.state_dir, self._news.set)
         self._prober: Prober | None = None
         self._replayer: Replayer | None = None
         self._keeper: asyncio.Task[None] | None = None
@@ -102,7 +108,9 @@ class Gateway:
         """
         asked = parse_gateway_spec(spec, self._asked.values())
         twin_spec = parse_twin_spec(spec["twin"]) if "twin" in spec else None
+        neighbours = parse_neighbours(spec)
         async with self._busy:
+            self._neighbours = neighbours
             self._asked, self._twin_spec = {item.number: item for item in asked}, twin_spec
             with self._repairs.collecting():
                 await self._follow(self._started(), is_new=True)
@@ -122,6 +130,8 @@ class Gateway:
             pairs.append({**state, "routes_ok": is_ok, "problem": problem})
         # A portal that sends one pair reads one.
         told = {**(pairs[0] if UNNUMBERED in self._asked else {}), "pairs": pairs}
+        if self._bgp.report:
+            told["bgp"] = self._bgp.report
         if self._twin_spec is not None:
             told["twin"] = {"is_active": self._twin.is_active, "public_key": self._twin.public_key}
         return {**told, "tunnels": [asdict(fact) for fact in self._tunnels.facts]}
@@ -139,6 +149,7 @@ class Gateway:
             self._rerouter.reconcile()
             await asyncio.to_thread(self._tunnels.follow, [], self._twin.key_path)
             await asyncio.to_thread(self._hosts.follow, [])
+            await self._bgp.ensure(())
             await self._proxy.close()
             await self._proxy.follow([])
             await self._try("subflows", (), self._subflows.follow([]))
@@ -171,6 +182,7 @@ class Gateway:
         if self._prober is None or self._replayer is None or self._keeper is None:
             return
         await end_task(self._keeper)
+        await self._bgp.close()
         self._names.follow([])
         self._kept.save(self._prober.habits)
         for number in self._prober.pairs:
@@ -241,6 +253,7 @@ class Gateway:
             is_new: whether something else is asked than before.
         """
         before, was_active = self._standing(), self._twin.is_active
+        self._asked = self._endpoints.resolved(self._asked)
         described = [item.spec for item in self._asked.values() if item.spec]
         await self._try("twin", self._asked, asyncio.to_thread(self._twin.follow, self._twin_spec, described))
         gone = prober.pairs.keys() - self._due.keys()
@@ -259,9 +272,10 @@ class Gateway:
         )
         await self._try("drills", [spec.number for spec in specs if spec.drill], drilled)
         await self._try("proxy", [spec.number for spec in specs if spec.proxy], self._proxy.follow(specs))
-        served = asyncio.to_thread(
-            self._hosts.follow, specs, self._twin_spec.addresses if self._twin_spec else ()
-        )
+        shared = self._twin_spec.addresses if self._twin_spec else ()
+        neighbours = self._neighbours if self._twin.is_active else ()
+        await self._try("bgp", (), self._bgp.ensure(neighbours, specs, shared))
+        served = asyncio.to_thread(self._hosts.follow, specs, shared)
         await self._try("hosts", [spec.number for spec in specs if spec.name_servers], served)
         specs = self._names.follow(specs)
         await self._follow_classes(specs, prober)
@@ -283,7 +297,7 @@ class Gateway:
         """Return what the portal should hear of when it changes. That hands were shaken again is no news."""
         errors = {number: str(error) for number, error in self._errors().items()}
         tunnels = [replace(each, handshake_at_s=0) for each in self._tunnels.facts]
-        return errors, tunnels, self._twin.is_active, self._twin.public_key
+        return errors, tunnels, self._bgp.report, self._twin.is_active, self._twin.public_key
 
     async def _try(self, part: str, numbers: Iterable[int], work: Awaitable[None]) -> bool:
         """Do a part of the work, and note for some pairs what the device lacks; return whether no command failed."""

@@ -27,6 +27,7 @@ from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, PairSpec
 from apps.wan.agent.repairs import record_check
 from apps.wan.agent.sysctls import ensure_sysctl, read_sysctl
 from apps.wan.engine.addresses import is_within, of_version, version_of
+from apps.wan.engine.site_prefixes import containing
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import (
     EXISTS,
@@ -51,6 +52,8 @@ PROTOCOL = 200
 ID_BASE = 0x4E460000
 # Metric of the black holes of pair p: BLACK_HOLE_METRIC + p.
 BLACK_HOLE_METRIC = 1 << 31
+# Of routes to prefixes learned by BGP: the administrator's own route to the same prefix stays, and wins.
+LEARNED_METRIC = 2000
 PRIORITY_BASE = 10_000
 LEAST_MTU_6 = 1280
 # Settings by interface; not there on a device without IPv6.
@@ -120,14 +123,17 @@ def routes_of(pair: PairSpec, index: int, connected: frozenset[str], mtu_bytes: 
     """
     number = id_of(pair.number, index)
     table, prefixes = (
-        (number, pair.remote_prefixes) if pair.side == "a" else (TABLE_MAIN, (pair.subnets[index],))
+        (number, pair.remote_prefixes) if pair.side == "a" else (TABLE_MAIN, pair.prefixes_of(index))
     )
     version = version_of(pair.subnets[index])
     peers = tuple(link.peer_of(version) for link in pair.links if link.peer_of(version))
     if version == 6 and mtu_bytes:
         mtu_bytes = max(mtu_bytes, LEAST_MTU_6)
+    learned = set(prefixes[1:] if pair.side == "b" else ())
     return [
-        Route(prefix, table, number, PROTOCOL, mtu_bytes=mtu_bytes)
+        Route(
+            prefix, table, number, PROTOCOL, LEARNED_METRIC if prefix in learned else 0, mtu_bytes=mtu_bytes
+        )
         for prefix in of_version(version, prefixes)
         if not _is_own(prefix, connected, peers)
     ]
@@ -144,8 +150,8 @@ def _guards_of(pair: PairSpec, index: int, around: Surroundings) -> Iterable[Rou
             prefix for prefix, oif in around.routed if oif not in links and prefix not in pair.remote_prefixes
         }
         remote = of_version(version_of(pair.subnets[index]), pair.remote_prefixes)
-        for prefix in around.connected | inner:
-            if any(is_within(prefix, network) for network in remote):
+        for prefix in around.connected | inner | set(pair.lan_prefixes).difference(remote):
+            if containing(prefix, remote):
                 yield Route(prefix, id_of(pair.number, index), 0, PROTOCOL, kind=ROUTE_THROW)
 
 
@@ -165,7 +171,10 @@ def wanted_routes(
             # The pair with the longest prefixes is asked first: one that carries 0.0.0.0/0 gets what no other wants.
             remote = of_version(version_of(pair.subnets[index]), pair.remote_prefixes)
             shortest = min((int(prefix.rpartition("/")[2]) for prefix in remote), default=32)
-            wanted.rules.add(Rule(pair.subnets[index], table, PRIORITY_BASE + 32 - shortest, PROTOCOL))
+            priority, (own, *learned) = PRIORITY_BASE + 32 - shortest, pair.prefixes_of(index)
+            wanted.rules.add(Rule(own, table, priority, PROTOCOL))
+            # After the virtual subnets, which a learned prefix may contain.
+            wanted.rules.update(Rule(prefix, table, priority + 1, PROTOCOL) for prefix in learned)
     return wanted
 
 

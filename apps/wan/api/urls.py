@@ -3,7 +3,7 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from apps.wan.api import views
+from apps.wan.api import routing, views
 
 router = SimpleRouter()
 router.register("site-pairs", views.SitePairViewSet, basename="site-pair")
@@ -12,6 +12,8 @@ router.register("virtual-subnets", views.VirtualSubnetViewSet, basename="virtual
 router.register("map-epochs", views.MapEpochViewSet, basename="map-epoch")
 router.register("failovers", views.FailoverViewSet, basename="failover")
 router.register("standbys", views.StandbyViewSet, basename="standby")
+router.register("gateway-routing", routing.GatewayRoutingViewSet, basename="gateway-routing")
+router.register("bgp-neighbours", routing.BgpNeighbourViewSet, basename="bgp-neighbour")
 router.register("failover-tests", views.FailoverTestViewSet, basename="failover-test")
 router.register("drills", views.DrillViewSet, basename="drill")
 urlpatterns = [

@@ -20,6 +20,7 @@ from apps.wan.services.announcements import announce_pair, announce_removed
 from apps.wan.services.former_links import links_join, links_remember
 from apps.wan.services.internet import internet_clean
 from apps.wan.services.maps import map_follow
+from apps.wan.services.site_routes import site_routes_refresh
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs import (
     Network,
@@ -378,6 +379,7 @@ def _affected_mark(ends: list[_End]) -> None:
     is_host = Q(roles__contains=["wan.host"]) | Q(roles__contains=["lab.traffic"])
     hosts = Device.objects.order_by().filter(is_host, site__in={end.site_id for end in ends})
     with_standbys_mark({*added, *hosts.values_list("pk", flat=True), *_repaced(added)})
+    site_routes_refresh(added.keys())
 
 
 def _repaced(added: Counter[int]) -> set[int]:
