@@ -1,0 +1,272 @@
+"""Two offline agents on an Internet of network namespaces, which has no connection to the machine's network.
+
+    host -- a =(fiber, lte)= net -- b
+
+``net`` is both providers and the servers. It does no NAT, so a server sees which uplink a connection used.
+"""
+
+import contextlib
+import ctypes
+import json
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from nfvportal.plane.linux import CLONE_NEWNET
+from tests.sites.network import SOCKETS, WITH_OWN_SOCKETS, run
+from tests.support.journal import journal_of
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.wan.agent.specs import PROXY
+from tests.wan.agent.test_tunnels import HEADQUARTERS, spec_of
+
+SERVER, UNREACHABLE, PRIVATE_SERVER = "192.0.2.6", "192.0.2.99", "10.99.0.1"
+FIBER, LTE, HOST = "192.168.1.2", "192.168.2.2", "10.1.1.10"
+PORT, VOICE_PORT, BACKUP_PORT = 8000, 5060, 873
+WIRES = (
+    (("host", "eth0", HOST), ("a", "lan0", "10.1.1.1")),
+    (("a", "eth1", FIBER), ("net", "fiber", "192.168.1.1")),
+    (("a", "eth2", LTE), ("net", "lte", "192.168.2.1")),
+    (("b", "eth0", HEADQUARTERS), ("net", "hq", "203.0.113.1")),
+)
+SETUP = {
+    "host": ["ip route add default via 10.1.1.1"],
+    "a": [
+        "ip address add 10.1.2.1/24 dev lan0",
+        "ip route add default via 192.168.1.1",
+        "ip route add default via 192.168.2.1 metric 200",
+        "sysctl -qw net.ipv4.conf.all.rp_filter=1",
+    ],
+    "b": ["ip route add default via 203.0.113.1", "ip address add 10.2.0.1/24 dev lo"],
+    "net": [
+        f"ip address add {SERVER} dev lo",
+        f"ip address add {PRIVATE_SERVER} dev lo",
+        f"ip route add 10.1.0.0/16 via {FIBER}",  # so that a leak would get a reply
+        "sysctl -qw net.ipv4.ip_forward=1",
+    ],
+}
+PROXIES = {
+    "a": PROXY,
+    "b": {
+        "hosts": PROXY["peer_hosts"],
+        "peer_hosts": PROXY["hosts"],
+        "addresses": ["10.2.0.1"],
+        "bypass_prefixes": ["0.0.0.0/0"],
+    },
+}
+
+
+class InternetBed:
+    """The namespaces, their agents, and sockets in them."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._agents: dict[str, subprocess.Popen[bytes]] = {}
+        self._keys: dict[str, str] = {}
+        self._revision = 0
+
+    def namespace(self, node: str) -> str:
+        """Return the name of a node's namespace."""
+        return f"{self._folder.name}-{node}"
+
+    def run(self, node: str, command: str) -> str:
+        """Return the output of a command in a node."""
+        return run("ip", "netns", "exec", self.namespace(node), *command.split())
+
+    def open(
+        self, node: str, kind: int = socket.SOCK_DGRAM, port: int = 0, family: int = socket.AF_INET
+    ) -> socket.socket:
+        """Return a bound socket of a node."""
+
+        def create() -> socket.socket:
+            with Path("/run/netns", self.namespace(node)).open() as space:
+                assert ctypes.CDLL(None).setns(space.fileno(), CLONE_NEWNET) == 0
+            return socket.socket(family, kind)
+
+        with ThreadPoolExecutor(1) as thread:
+            opened = thread.submit(create).result()
+        opened.settimeout(PATIENCE_S)
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        opened.bind(("", port))
+        return opened
+
+    def start(self) -> None:
+        """Create the network, and a WireGuard key for each gateway."""
+        for node in SETUP:
+            run("ip", "netns", "add", self.namespace(node))
+            self.run(node, "ip link set lo up")
+        for near, far in WIRES:
+            self.run(
+                near[0], f"ip link add {near[1]} type veth peer name {far[1]} netns {self.namespace(far[0])}"
+            )
+            for node, interface, address in (near, far):
+                self.run(node, f"ip address add {address}/24 dev {interface}")
+                self.run(node, f"ip link set {interface} up")
+        for node, commands in SETUP.items():
+            for command in commands:
+                self.run(node, command)
+        for side in "ab":
+            path = self._folder / side / "wan.gateway/wireguard.key"
+            path.parent.mkdir(parents=True)
+            path.write_text(run("wg", "genkey"))
+            self._keys[side] = run("sh", "-c", 'wg pubkey <"$0"', str(path)).strip()
+
+    def stop(self) -> None:
+        """End the processes in the namespaces, and delete these."""
+        for agent in self._agents.values():
+            agent.kill()
+            agent.wait()
+        for node in SETUP:
+            for process in run("ip", "netns", "pids", self.namespace(node), may_fail=True).split():
+                run("kill", "-KILL", process, may_fail=True)
+            run("ip", "netns", "delete", self.namespace(node), may_fail=True)
+
+    def configure(self, mode: str | None, *, has_proxy: bool = False, **policy: Any) -> None:
+        """Give the agents a policy; ``None`` is unmanaged."""
+        self._revision += 1
+        policies = {
+            "a": {"mode": mode, "targets": [UNREACHABLE, SERVER], **policy},
+            "b": {"mode": "headquarters"},
+        }
+        for side, other in ("ba", "ab"):
+            spec = spec_of(side, self._keys[other])
+            spec |= {"internet": policies[side]} if mode else {}
+            spec |= {"proxy": PROXIES[side]} if has_proxy else {}
+            desired = {"wan.gateway": {"revision": self._revision, "spec": spec}}
+            (self._folder / "next.json").write_text(json.dumps(desired))
+            (self._folder / "next.json").replace(self._folder / side / "desired.json")
+            if side in self._agents:
+                self._agents[side].send_signal(signal.SIGHUP)
+            else:
+                self._start_agent(side)
+
+    def _start_agent(self, side: str) -> None:
+        Path(SOCKETS).mkdir(exist_ok=True)
+        inside = [
+            "ip",
+            "netns",
+            "exec",
+            self.namespace(side),
+            "sh",
+            "-c",
+            WITH_OWN_SOCKETS,
+            f"{self._folder}/sockets-{side}",
+        ]
+        options = (
+            f"-m nfvportal.agent --device {side} --portal none --roles wan.gateway --journal --state-dir"
+        )
+        self._agents[side] = subprocess.Popen(
+            [*inside, sys.executable, *options.split(), self._folder / side]
+        )
+        wait_until(lambda: journal_of(self._folder / side), "the agent runs")
+
+    def wait_providers(self, **states: str) -> None:
+        """Wait until the branch reports these provider states."""
+        wait_until(
+            lambda: {row["link"]: row["state"] for row in self._providers()} == states, f"providers: {states}"
+        )
+
+    def active(self) -> str:
+        """Return the link that carries local break-out."""
+        return next(str(row["link"]) for row in self._providers() if row["is_active"])
+
+    def _providers(self) -> Any:
+        states = [
+            line["data"]
+            for line in journal_of(self._folder / "a")
+            if line.get("event") == "wan.gateway.state"
+        ]
+        return states[-1].get("providers", []) if states else []
+
+    def wait_proxy(self) -> None:
+        """Wait until the branch's TCP proxy takes connections."""
+        wait_until(lambda: "127.78." in self.run("a", "ss -Htln"), "the proxy listens")
+
+    def source_seen(self, port: int = PORT, server: str = SERVER, timeout_s: float = 0.2) -> str:
+        """Return the source of a new TCP connection of the host as its server sees it; empty if there is none."""
+        with (
+            self.open("net", socket.SOCK_STREAM, port) as listener,
+            self.open("host", socket.SOCK_STREAM) as client,
+        ):
+            listener.listen()
+            for each in (listener, client):
+                each.settimeout(timeout_s)
+            try:
+                client.connect((server, port))
+                accepted, (source, _) = listener.accept()
+            except OSError:
+                return ""
+            accepted.close()
+            return str(source)
+
+    @contextlib.contextmanager
+    def cut(self, interface: str, match: str = "") -> Iterator[None]:
+        """Black-hole ``fiber``, ``lte`` or ``hq``; the carrier stays."""
+        table = f"inet cut_{interface}"
+        chains = (
+            f"chain {hook} {{ type filter hook {hook} priority 0; {key} {interface} {match} drop; }};"
+            for hook, key in (("prerouting", "iifname"), ("postrouting", "oifname"))
+        )
+        self.run("net", f"nft table {table} {{ {' '.join(chains)} }}")
+        try:
+            yield
+        finally:
+            self.run("net", f"nft delete table {table}")
+
+    def shape(self, rate_mbps: int) -> None:
+        """Limit the download rate of each provider."""
+        for link in ("fiber", "lte"):
+            self.run(
+                "net", f"tc qdisc replace dev {link} root tbf rate {rate_mbps}mbit burst 16k latency 30ms"
+            )
+
+    def received_bytes(self) -> list[int]:
+        """Return the byte counters of the branch's uplinks."""
+        return [int(self.run("a", f"cat /sys/class/net/eth{at}/statistics/rx_bytes")) for at in (1, 2)]
+
+    @contextlib.contextmanager
+    def download(self) -> Iterator[tuple[socket.socket, str]]:
+        """Yield the host's end of a long plain TCP download, and its source as the server sees it."""
+
+        def send() -> None:
+            with contextlib.suppress(OSError):
+                for _ in range(10_000):
+                    server.sendall(bytes(65_536))
+
+        with (
+            self.open("net", socket.SOCK_STREAM) as listener,
+            self.open("host", socket.SOCK_STREAM) as client,
+        ):
+            listener.listen()
+            client.connect((SERVER, listener.getsockname()[1]))
+            server, (source, _) = listener.accept()
+            threading.Thread(target=send, daemon=True).start()
+            with server:
+                yield client, source
+                server.shutdown(socket.SHUT_RDWR)
+
+
+def receive(client: socket.socket, size_bytes: int) -> None:
+    """Read so many bytes."""
+    with client.makefile("rb") as stream:
+        assert len(stream.read(size_bytes)) == size_bytes
+
+
+@contextlib.contextmanager
+def internet_bed() -> Iterator[InternetBed]:
+    """Yield the network with local break-out and both providers up. Needs root."""
+    with tempfile.TemporaryDirectory(prefix="nfvinet-") as folder:
+        bed = InternetBed(Path(folder))
+        try:
+            bed.start()
+            bed.configure("local")
+            bed.wait_providers(fiber="up", lte="up")
+            yield bed
+        finally:
+            bed.stop()

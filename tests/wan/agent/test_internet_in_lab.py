@@ -1,0 +1,148 @@
+"""Internet access with real agents, tunnels and packets."""
+
+import os
+import select
+import shutil
+import socket
+from collections.abc import Iterator
+
+import pytest
+
+from apps.wan.agent.internet_rules import TABLE
+from tests.support.waiting import wait_until
+from tests.wan.agent.internet_bed import (
+    BACKUP_PORT,
+    FIBER,
+    HEADQUARTERS,
+    HOST,
+    LTE,
+    PORT,
+    PRIVATE_SERVER,
+    SERVER,
+    UNREACHABLE,
+    VOICE_PORT,
+    InternetBed,
+    internet_bed,
+    receive,
+)
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"),
+]
+OTHER_ADDRESS = {"fiber": LTE, "lte": FIBER}
+
+
+@pytest.fixture(scope="module")
+def bed() -> Iterator[InternetBed]:
+    with internet_bed() as running:
+        yield running
+
+
+def datagram_source(client: socket.socket, server: socket.socket, address: str = SERVER) -> str:
+    """Send a datagram, and return its source on arrival; empty if it is lost."""
+    client.sendto(b"x", (address, server.getsockname()[1]))
+    return server.recvfrom(8)[1][0] if select.select([server], [], [], 0.1)[0] else ""
+
+
+def connects(bed: InternetBed, node: str, address: str, port: int, origin: str = "net") -> bool:
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with (
+        bed.open(node, socket.SOCK_STREAM, port, family) as listener,
+        bed.open(origin, socket.SOCK_STREAM, 0, family) as client,
+    ):
+        listener.listen()
+        client.settimeout(0.2)
+        return client.connect_ex((address, port)) == 0
+
+
+def test_break_out_fails_over_without_the_headquarters_and_moves_open_flows(bed: InternetBed) -> None:
+    bed.configure("local")
+    bed.wait_providers(fiber="up", lte="up")
+    with bed.cut("hq"), bed.open("host") as client, bed.open("net") as server:
+        wait_until(lambda: bed.source_seen() == FIBER, "the preferred provider is active")
+        wait_until(lambda: datagram_source(client, server) == FIBER, "a flow uses it")
+        with bed.cut("fiber"):
+            wait_until(lambda: bed.source_seen() == LTE, "new connections move")
+            wait_until(lambda: datagram_source(client, server) == LTE, "the open flow moves")
+            bed.wait_providers(fiber="down", lte="up")
+
+
+def test_break_out_follows_the_tunnels_if_no_target_replies(bed: InternetBed) -> None:
+    bed.configure("local", targets=[UNREACHABLE])
+    bed.wait_providers(fiber="unverified", lte="unverified")
+    active = bed.active()
+    with bed.cut(active):
+        wait_until(lambda: bed.source_seen() == OTHER_ADDRESS[active], "new connections move")
+
+
+def test_firewall_drops_unsolicited_and_private_traffic(bed: InternetBed) -> None:
+    bed.run("a", "ip address add 2001:db8::2/64 dev eth1 nodad")
+    bed.run("net", "ip address add 2001:db8::1/64 dev fiber nodad")
+    bed.configure("local", inbound=["tcp:22"])
+    for address in (FIBER, "2001:db8::2"):
+        wait_until(lambda address=address: connects(bed, "a", address, 22), "SSH is open")
+        assert not connects(bed, "a", address, PORT)
+    assert not connects(bed, "host", HOST, 22)
+    assert connects(bed, "a", "10.1.1.1", PORT, origin="host")
+    with bed.open("net", port=67) as provider, bed.open("a", port=68) as dhcp, bed.open("a") as other:
+        assert datagram_source(provider, dhcp, FIBER)
+        assert not datagram_source(provider, other, FIBER)
+    assert not bed.source_seen(server=PRIVATE_SERVER)
+    assert bed.source_seen(server="192.168.2.1") == LTE
+    wait_until(lambda: connects(bed, "b", "10.2.0.1", PORT, origin="host"), "the headquarters is reachable")
+
+
+def test_classes_have_their_own_exits(bed: InternetBed) -> None:
+    classes = [
+        {"mode": "headquarters", "match": [f"tcp:{VOICE_PORT}"]},
+        {"mode": "off", "match": [f"tcp:{BACKUP_PORT}"]},
+    ]
+    bed.configure("local", classes=classes, adds_default_route=True, has_proxy=True)
+    bed.wait_proxy()
+    wait_until(lambda: bed.source_seen(VOICE_PORT) == HEADQUARTERS, "voice uses the headquarters")
+    assert bed.source_seen(timeout_s=10) in (FIBER, LTE)
+    assert not bed.source_seen(BACKUP_PORT)
+    bed.run("b", f"ip address add {PRIVATE_SERVER} dev lo")
+    assert not connects(bed, "b", PRIVATE_SERVER, VOICE_PORT, origin="host")
+
+
+def test_download_through_the_headquarters_uses_both_links_and_survives_a_cut(bed: InternetBed) -> None:
+    bed.configure("headquarters", adds_default_route=True, has_proxy=True)
+    bed.shape(20)
+    bed.wait_proxy()
+    wait_until(lambda: bed.source_seen() == HEADQUARTERS, "the policy applies")
+
+    def is_bonded() -> bool:
+        before = bed.received_bytes()
+        receive(client, 2_000_000)
+        return all(new - old > 500_000 for old, new in zip(before, bed.received_bytes(), strict=True))
+
+    with bed.download() as (client, source):
+        assert source == HEADQUARTERS
+        wait_until(is_bonded, "both links carry the download")
+        with bed.cut("fiber"):
+            goal = bed.received_bytes()[1] + 3_000_000
+            while bed.received_bytes()[1] < goal:
+                receive(client, 500_000)
+
+
+def test_open_flow_follows_mode_changes_and_a_flushed_ruleset(bed: InternetBed) -> None:
+    with bed.open("host") as client, bed.open("net") as server:
+        bed.configure(None)
+        wait_until(lambda: datagram_source(client, server) == HOST, "nothing is translated")
+        wait_until(
+            lambda: TABLE not in bed.run("a", "nft list tables") + bed.run("b", "nft list tables"),
+            "no tables",
+        )
+        wait_until(lambda: "0x4e43" not in bed.run("a", "ip rule"), "no rules")
+        bed.configure("headquarters", adds_default_route=True)
+        wait_until(lambda: datagram_source(client, server) == HEADQUARTERS, "the flow uses the headquarters")
+        bed.configure("local")
+        wait_until(lambda: datagram_source(client, server) == FIBER, "the flow breaks out")
+        bed.run("a", "nft flush ruleset")
+        wait_until(lambda: bed.source_seen() == FIBER, "NAT is restored")
+        bed.configure("off")
+        bed.wait_providers()
+        wait_until(lambda: not datagram_source(client, server), "the flow is blocked")
+        assert not bed.source_seen()
