@@ -30,6 +30,7 @@ from apps.wan.agent.gateway_spec import (
     parse_twin_spec,
 )
 from apps.wan.agent.host_service import HostService
+from apps.wan.agent.internet import InternetAccess
 from apps.wan.agent.kept_habits import KeptHabits
 from apps.wan.agent.kernel_routes import forward_ipv4, forward_ipv6, loosen_filters
 from apps.wan.agent.kernel_watch import KernelWatch
@@ -77,6 +78,10 @@ class Gateway:
         self._names = LearnedNames()
         self._subflows = Subflows(self._rerouter.mapping, context.sample)
         self._drills = Drills()
+        self._internet = InternetAccess(
+            lambda: self._prober.states() if self._prober else {},
+            lambda: self._prober.ask_state() if self._prober else None,
+        )
         self._hosts = HostService(context.state_dir)
         self._twin = Twin(context.state_dir)
         self._twin_spec: TwinSpec | None = None
@@ -132,6 +137,8 @@ class Gateway:
         told = {**(pairs[0] if UNNUMBERED in self._asked else {}), "pairs": pairs}
         if self._bgp.report:
             told["bgp"] = self._bgp.report
+        if self._internet.report:
+            told["providers"] = self._internet.report
         if self._twin_spec is not None:
             told["twin"] = {"is_active": self._twin.is_active, "public_key": self._twin.public_key}
         return {**told, "tunnels": [asdict(fact) for fact in self._tunnels.facts]}
@@ -152,6 +159,7 @@ class Gateway:
             await self._bgp.ensure(())
             await self._proxy.close()
             await self._proxy.follow([])
+            await self._try("internet", (), self._internet.follow([]))
             await self._try("subflows", (), self._subflows.follow([]))
             for part in (self._queues, self._ways, self._copies, self._drills):
                 await asyncio.to_thread(part.follow, [], {})
@@ -184,6 +192,7 @@ class Gateway:
         await end_task(self._keeper)
         await self._bgp.close()
         self._names.follow([])
+        await self._internet.close()
         self._kept.save(self._prober.habits)
         for number in self._prober.pairs:
             self._prober.remove(number)
@@ -267,6 +276,7 @@ class Gateway:
             self._problems = others | self._carry_out_all(missing, prober)
         await asyncio.to_thread(self._reconcile, prober)
         specs = [pair.spec for pair in prober.pairs.values()]
+        await self._follow_internet(specs)
         drilled = asyncio.to_thread(
             self._drills.follow, specs, prober.states() if any(spec.drill for spec in specs) else {}
         )
@@ -338,6 +348,16 @@ class Gateway:
             self._tunnels.follow([link for spec in specs for link in spec.links], self._twin.key_path)
 
         await self._try("tunnels", tunnelled, asyncio.to_thread(follow))
+
+    async def _follow_internet(self, running: Sequence[PairSpec]) -> None:
+        """Apply the Internet policies, also of pairs whose links cannot run."""
+        specs = {spec.number: spec for spec in running}
+        specs |= {number: item.spec for number, item in self._asked.items() if item.spec}
+        if specs or not self._asked:  # without a valid spec, what an earlier run installed stays
+            managed = [number for number, spec in specs.items() if spec.internet]
+            await self._try(
+                "internet", managed, self._internet.follow(specs.values(), is_active=self._twin.is_active)
+            )
 
     async def _follow_classes(self, specs: Sequence[PairSpec], prober: Prober) -> None:
         """Sort traffic for the pairs that ask for it, and tell what each class sends."""

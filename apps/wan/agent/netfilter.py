@@ -30,6 +30,7 @@ CONFIG_COMMAND, CONFIG_MODE, CONFIG_THRESHOLD, COMMAND_BIND, COPY_PACKET = 1, 2,
 PACKET_INDEV, PACKET_OUTDEV, PACKET_PAYLOAD, PACKET_PREFIX = 4, 5, 9, 10
 NEW_ELEMENT, DELETE_ELEMENT = 0xA0C, 0xA0E
 TABLE_NAME, SET_NAME, ELEMENTS, LIST_ITEM, ELEMENT_KEY, ELEMENT_DATA, DATA_VALUE = 1, 2, 3, 1, 1, 2, 1
+DELETE_CONNECTION, CONNECTION_MARK, CONNECTION_MARK_MASK = 0x102, 8, 21
 FAMILY_OF: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
 HEADERS_BYTES: Final = 120
 BUFFER_BYTES: Final = 1 << 22
@@ -109,6 +110,19 @@ def commit(opened: socket.socket, messages: Sequence[bytes]) -> None:
         pack_message(kind, 0, _HEADER.pack(0, SUBSYSTEM_NFTABLES)) for kind in (BATCH_BEGIN, BATCH_END)
     )
     _request(opened, b"".join([begin, *messages, end]))
+
+
+def delete_connections(mark: int) -> None:
+    """Delete the conntrack entries that have a mark.
+
+    Raises:
+        OSError: the kernel lacks ``nf_conntrack_netlink``.
+    """
+    selector = pack_attribute(CONNECTION_MARK, mark.to_bytes(4)) + pack_attribute(
+        CONNECTION_MARK_MASK, b"\xff" * 4
+    )
+    with netfilter_socket() as opened:
+        _request(opened, pack_message(DELETE_CONNECTION, NLM_ACK, _HEADER.pack(socket.AF_INET, 0) + selector))
 
 
 def _name(kind: int, text: str) -> bytes:

@@ -289,7 +289,7 @@ def _takings(pairs: Collection[PairSpec], note: str) -> Iterator[str]:
                 f"meta l4proto tcp ip saddr {{ {hosts} }}",
                 f"ip daddr != {{ {bypass} }}" if bypass else "",
                 f"tcp dport != {{ {ports} }}" if ports else "",
-                f"fib daddr oifname {{ {links} }}",
+                f"fib daddr . mark oifname {{ {links} }}",
                 f"tproxy to {listens_at(pair.number)}:{pair.probe_port} meta mark set {MARK} {note} accept",
             )
         )
