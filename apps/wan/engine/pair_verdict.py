@@ -4,6 +4,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal, get_args
 
+from apps.wan.engine.diagnosis import udp_ports
+
 PairStateName = Literal["down", "unknown", "degraded", "up"]
 PAIR_STATES: tuple[PairStateName, ...] = get_args(PairStateName)  # worst first
 WORKING = frozenset({"up", "pausing", "lossy"})
@@ -25,6 +27,7 @@ class ToldLink:
     since_s: float | None
     told: Mapping[str, tuple[str, str]]
     is_drained: bool = False
+    tunnel_port: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,9 +92,11 @@ def _silence(gateways: tuple[str, str], port: int, links: Sequence[ToldLink]) ->
         if unheard and all(state in ("unknown", "down") for state, _ in told):
             deaf.add(peer if all(direction == "tx" for direction in unheard) else name)
     if len(deaf) == 2:
+        # Firewalls between the sites see the port of a tunnel, not that of the probes inside it.
+        ports = {link.tunnel_port or port for link in links}
         return (
             f"{gateways[0]} and {gateways[1]} receive no probes from each other; "
-            f"all links are down, or UDP port {port} is blocked."
+            f"all links are down, or {udp_ports(ports)} {'is' if len(ports) == 1 else 'are'} blocked."
         )
     for name, peer in (gateways, gateways[::-1]):
         if name in deaf:

@@ -1,0 +1,113 @@
+"""Requests troubleshooting checks from gateways, and stores what they report."""
+
+import re
+from typing import Any, Final
+
+from django.db import transaction
+from django.utils import timezone
+
+from apps.wan.agent.gateway_spec import MAX_LISTED
+from apps.wan.engine.diagnosis import CHECKS, MAX_RESULTS, STATUSES, address_of, parse_host
+from apps.wan.models import SitePair, TunnelEnd, WanLink
+from apps.wan.models.diagnoses import Diagnosis, GatewayHealth
+from apps.wan.selectors.diagnoses import gateway_runs
+from apps.wan.services.rows import NAME
+from nfvportal.accounts.access import AnyUser
+from nfvportal.audit.services import audit_record
+from nfvportal.events.models import Event
+from nfvportal.inventory.desired_states import devices_mark
+from nfvportal.inventory.models import Device
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.southbound.sample_rows import Batch, count, keeps_limits, text
+
+_sentences = text(re.compile(".{0,2000}", re.DOTALL))
+RESULT: Final = Batch(
+    "result",
+    {
+        "check": text(re.compile("|".join(CHECKS))),
+        "status": text(re.compile("|".join(STATUSES))),
+        "message": _sentences,
+        "fix": _sentences,
+        "links": lambda value: isinstance(value, list) and all(map(text(NAME), value)),
+    },
+    {},
+)
+RUN: Final = Batch("diagnosis", {"id": count(1, 2**53)}, {})
+UNAVAILABLE: Final = {"offline": "is offline", "unsupported": "needs an agent update"}
+
+
+def diagnosis_start(*, pair: SitePair, host: str, user: AnyUser) -> None:
+    """Run all checks on the pair's gateways at the user's sites. A gateway that cannot run them keeps its last results.
+
+    Raises:
+        InvalidInputError: the host is invalid, or no gateway can run the checks.
+    """
+    host, runs = parse_host("host", host), gateway_runs(pair, user)
+    ready = [run for run in runs if run.state not in UNAVAILABLE]
+    if not ready:
+        reasons = ", and ".join(f"{run.gateway.name} {UNAVAILABLE[run.state]}" for run in runs)
+        raise InvalidInputError("", f"The checks cannot run: {reasons}")
+    with transaction.atomic():
+        SitePair.objects.select_for_update(no_key=True).filter(pk=pair.pk).exists()
+        for run in ready:
+            Diagnosis.objects.filter(pair=pair, device=run.gateway).delete()
+            Diagnosis.objects.create(
+                pair=pair,
+                device=run.gateway,
+                settings={"host": host, **_surroundings(pair, is_branch=run.is_branch)},
+                requested_by=str(user),
+                requested_at=timezone.now(),
+            )
+        devices_mark([run.gateway.pk for run in ready])
+        audit_record(
+            actor=user, action="wan.troubleshoot", subject=pair.name, before=None, after={"host": host}
+        )
+
+
+def _surroundings(pair: SitePair, *, is_branch: bool) -> dict[str, Any]:
+    """Return what the checks need and only the portal knows."""
+    ends = TunnelEnd.objects.filter(
+        wan_link__pair=pair, device=pair.gateway_b if is_branch else pair.gateway_a
+    )
+    prefixes = [row.prefix for row in pair.subnets.all()] if is_branch else pair.remote_prefixes
+    endpoints = ends.values_list("wan_link__link__name", "endpoint")
+    return {
+        "lan_prefixes": prefixes[:MAX_LISTED],
+        "outside": {link: address_of(endpoint) for link, endpoint in endpoints},
+    }
+
+
+def checks_record(*, event: Event) -> set[int]:
+    """Store the results in a gateway's state; return the IDs of the site pairs whose findings changed."""
+    if event.device_id is None:
+        return set()
+    for run in _valid(RUN, event.data.get("diagnoses")):
+        with transaction.atomic():
+            pending = Diagnosis.objects.filter(pk=run["id"], device=event.device_id, finished_at=None)
+            if pending.update(results=_results(run.get("results")), finished_at=timezone.now()):
+                devices_mark([event.device_id])
+    health = event.data.get("health")
+    reported = health.get("findings") if isinstance(health, dict) else []
+    with transaction.atomic():
+        locked = GatewayHealth.objects.select_for_update()
+        row = locked.filter(device=event.device_id).first()
+        if row is None and Device.objects.filter(pk=event.device_id).exists():
+            row, _ = locked.get_or_create(device_id=event.device_id)
+        if row is None or event.pk < row.event_number:
+            return set()
+        before = row.findings
+        row.findings = before if reported is None else _results(reported)  # None: the agent has just started
+        row.event_number, row.has_checks = event.pk, health is not None
+        row.save(update_fields=["findings", "event_number", "has_checks"])
+    changed = [each for each in (*before, *row.findings) if (each in before) != (each in row.findings)]
+    links = WanLink.objects.filter(link__name__in={name for each in changed for name in each["links"]})
+    return set(links.values_list("pair", flat=True))
+
+
+def _results(value: object) -> list[dict[str, Any]]:
+    return [{name: row[name] for name in RESULT.required} for row in _valid(RESULT, value)[:MAX_RESULTS]]
+
+
+def _valid(batch: Batch, value: object) -> list[dict[str, Any]]:
+    rows = value if isinstance(value, list) else []
+    return [row for row in rows if isinstance(row, dict) and keeps_limits(batch, row)]
