@@ -88,14 +88,6 @@ def has_table(name: str) -> bool:
     return bool(generation() and fingerprints(name))
 
 
-def tables_replace(name: str, text: str) -> None:
-    """Put the tables of a text in place of those with their name, in one step; an empty one removes them."""
-    gone = "".join(
-        f"add table {family} {name}\ndelete table {family} {name}\n" for family in FAMILIES.values()
-    )
-    nft("-f", "-", text=f"{gone}{text}\n")
-
-
 def place_of(link: GatewayLink, version: int = 4) -> str:
     """Return how nft knows packets that leave by a link: interface and gateway."""
     return f'"{link.interface}" . {link.peer_of(version)}'

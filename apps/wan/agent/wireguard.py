@@ -1,0 +1,102 @@
+"""Creates, reads and configures WireGuard interfaces, in the kernel or with ``wireguard-go``."""
+
+import logging
+import os
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from apps.wan.agent.commands import run_command, secret_write
+from apps.wan.agent.daemons import start_outside
+from nfvportal.lib.errors import InvalidInputError
+
+logger = logging.getLogger(__name__)
+PACKAGES: Final = "wireguard-tools, nftables, and wireguard-go where the kernel has no WireGuard"
+# Threads of wireguard-go that may run at once, also on fewer CPUs. One that waits for its socket keeps its turn
+# for up to 20 ms, and a full tunnel has such a reader and such a writer. With no turn left, its link seems to fail.
+LEAST_THREADS: Final = 4
+ALL_ADDRESSES: Final = frozenset({"0.0.0.0/0", "::/0"})
+
+
+@dataclass(frozen=True, slots=True)
+class Peer:
+    """The other end of a tunnel; ``endpoint`` is its address and port, or empty."""
+
+    key: str
+    endpoint: str = ""
+    keepalive_s: int = 0
+    allowed: frozenset[str] = ALL_ADDRESSES
+    has_preshared_key: bool = False
+    handshake_at_s: float = field(default=0.0, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The WireGuard settings of an interface."""
+
+    public_key: str = ""
+    port: int = 0
+    mark: int = 0
+    peers: list[Peer] = field(default_factory=list)
+
+
+def create(name: str) -> None:
+    """Create an interface, in the kernel if it has WireGuard.
+
+    Raises:
+        InvalidInputError: the device has neither implementation.
+    """
+    try:
+        run_command("ip", "link", "add", name, "type", "wireguard", packages="iproute2")
+    except OSError:
+        threads = max(LEAST_THREADS, len(os.sched_getaffinity(0)))
+        try:
+            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, packages=PACKAGES)
+        except OSError as error:
+            logger.warning("cannot create %s: %s", name, error)
+            words = "need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
+            raise InvalidInputError("links", words) from error
+
+
+def public_key(key_path: Path) -> str:
+    """Return the public key of a private one, which is generated if the file does not exist."""
+    if not key_path.exists():
+        secret_write(key_path, _wg("genkey"))
+    return _wg("pubkey", text=key_path.read_text()).strip()
+
+
+def read_all() -> dict[str, Settings]:
+    """Return the settings of all interfaces, with one command."""
+    try:
+        dump = _wg("show", "all", "dump")
+    except OSError:
+        raise OSError(
+            "wg show failed"
+        ) from None  # the original error may quote the output, with private keys
+    found = {}
+    for line in dump.splitlines():
+        match ["" if value in ("(none)", "off") else value for value in line.split("\t")]:
+            case [name, _, key, port, mark]:
+                found[name] = Settings(key, int(port), int(mark or "0", 16))
+            case [name, key, preshared, endpoint, allowed, handshake, _, _, keepalive]:
+                prefixes = frozenset(allowed.split(","))
+                peer = Peer(key, endpoint, int(keepalive or 0), prefixes, bool(preshared), float(handshake))
+                found[name].peers.append(peer)
+    return found
+
+
+def configure(name: str, held: Settings, wanted: Settings, key_path: Path) -> None:
+    """Apply settings. The peer is added again, which starts a handshake and forgets the cached source address."""
+    words = ["fwmark", str(wanted.mark)]
+    if wanted.port != held.port:
+        words += ["listen-port", str(wanted.port)]
+    words += [word for peer in held.peers for word in ("peer", peer.key, "remove")]
+    # Through a pipe, as wg-quick does it: AppArmor on Ubuntu lets wg open files in /etc/wireguard only.
+    _wg("set", name, "private-key", "/dev/stdin", *words, text=key_path.read_text())
+    for peer in wanted.peers:
+        words = ["allowed-ips", ",".join(sorted(peer.allowed)), "persistent-keepalive", str(peer.keepalive_s)]
+        _wg("set", name, "peer", peer.key, *words, *(("endpoint", peer.endpoint) if peer.endpoint else ()))
+
+
+def _wg(*words: str, text: str = "") -> str:
+    return run_command("wg", *words, text=text, packages=PACKAGES)
