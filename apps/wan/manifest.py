@@ -144,6 +144,26 @@ MANIFEST = AppManifest(
             description="Only one of three or more links works, or a gateway receives no probes although traffic "
             "arrives. Check the failed links, and that firewalls allow the probe port.",
         ),
+        "wan.forwarding_blocked": AlarmKind(
+            "Firewall drops site traffic",
+            "critical",
+            10,
+            10,
+            f"{PAIR_PAGE}troubleshoot/",
+            impact="lost traffic to a gateway's firewall",
+            description="A forward chain of other software, such as Docker, drops the hosts' connections although "
+            "the links may be up. The message names the chain and the commands that allow the traffic.",
+        ),
+        "wan.private_endpoint": AlarmKind(
+            "Headquarters address is private",
+            "warning",
+            12,
+            0,
+            f"{PAIR_PAGE}troubleshoot/",
+            impact="cannot build a tunnel to the headquarters",
+            description="A branch connects to a private address and gets no WireGuard handshake. Set the public "
+            "address of the headquarters, and forward the tunnel ports.",
+        ),
         "wan.both_active": AlarmKind(
             "Both HA gateways active",
             "critical",
@@ -256,6 +276,8 @@ MANIFEST = AppManifest(
             [
                 "wan.LinkState",
                 "wan.TunnelEnd",
+                "wan.GatewayHealth",
+                "wan.Diagnosis",
                 "wan.LinkLatest",
                 "wan.HostSubflows",
                 "wan.ProxyUse",

@@ -141,10 +141,11 @@ def site_links(site: Site, user: AnyUser) -> SiteSection:
             Cell(rate_text(link.throughput_bps)),
             Cell(rate_text(link.capacity_bps)),
             Cell("–" if link.rtt_ms is None else f"{link.rtt_ms:.1f} ms"),
+            Cell("Troubleshoot", f"{_url(link.pair)}troubleshoot/"),
         ]
         for link in links[:SECTION_ROWS]
     ]
-    columns = ("Link", "State", "Site pair", "Provider", "Throughput", "Bandwidth", "RTT")
+    columns = ("Link", "State", "Site pair", "Provider", "Throughput", "Bandwidth", "RTT", "Checks")
     return SiteSection("WAN links", columns, rows, len(links), f"/wan/pairs/?find={site.name}")
 
 

@@ -25,6 +25,7 @@ from apps.wan.formats.host_settings import SettingsFile, host_settings
 from apps.wan.internet_specs import internet_spec, needs_proxy, proxy_bypass
 from apps.wan.mapping import drained_of, idle_s_of, mapping_to_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
+from apps.wan.models.diagnoses import pending_diagnoses
 from apps.wan.routing_specs import RoutingSpecs
 from nfvportal.accounts.sealing import unseal
 from nfvportal.desired import Spec, Words
@@ -101,6 +102,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     running = Drill.objects.filter(state=DrillState.RUNNING).select_related("wan_link__link")
     drills = {drill.wan_link.pair_id: drill for drill in running}
     counts, interfaces = link_counts(set(pairs_at)), interfaces_of(pairs)
+    diagnoses = pending_diagnoses(devices)
     doubled = {each.gateway_id for each in standbys}
     routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
 
@@ -128,7 +130,8 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
         is_first_agent = "kernel" in device.capabilities and "archive" not in device.capabilities
         single = specs[0] if is_first_agent and specs else {}
         bgp = routing.bgp(first.pk)
-        return {**single, "pairs": specs, **twin, **bgp} if specs or twin or bgp else None
+        checks = {"diagnoses": diagnoses[device.pk]} if device.pk in diagnoses else {}
+        return {**single, **checks, "pairs": specs, **twin, **bgp} if specs or twin or bgp else None
 
     return list(map(whole_spec, devices, firsts))
 

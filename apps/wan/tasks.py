@@ -14,6 +14,7 @@ from apps.wan.services import (
     alarms,
     bgp_sessions,
     classes,
+    diagnoses,
     drills,
     failovers,
     internet,
@@ -79,13 +80,14 @@ def reconcile_state(event_id: int) -> None:
     """A gateway told its whole state."""
     event = Event.objects.get(pk=event_id)
     standbys.turn_take(event=event)
+    diagnosed = diagnoses.checks_record(event=event)
     event = _as_of_gateway(event)
     tunnels.tunnels_take(event=event)
     if changed := failovers.states_reconcile(event=event):
         pairs = list(_pairs_now().filter(pk__in=changed))
         maps.maps_compare(pairs, reason="a gateway reported its state", task="wan.reconcile_state")
         alarms.alarms_compare(pairs)
-    if reported := internet.providers_record(event=event):
+    if reported := diagnosed.union(internet.providers_record(event=event)):
         alarms.alarms_compare(_pairs_now().filter(pk__in=reported))
     failovers.sizes_take(event=event)
     bgp_sessions.sessions_record(event=event)

@@ -15,4 +15,5 @@ urlpatterns = [
     path("gateways/<str:name>/routing/change/", routing_views.routing_change, name="wan-routing-change"),
     path("pairs/", views.pair_list, name="wan-pairs"),
     path("pairs/<slug:name>/", views.pair, name="wan-pair"),
+    path("pairs/<slug:name>/troubleshoot/", views.troubleshoot, name="wan-troubleshoot"),
 ]

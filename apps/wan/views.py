@@ -13,6 +13,7 @@ from django.views.decorators.http import require_POST
 from apps.wan.forms import BranchForm, BranchTableForm, FirstSiteForm
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors import pairs_of, site_addresses
+from apps.wan.selectors.diagnoses import gateway_runs
 from apps.wan.selectors.pair_lines import STATES, lines_verdict, pair_lines
 from apps.wan.services.branch_import import branch_import_start
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
@@ -91,6 +92,14 @@ def site_add(request: HttpRequest) -> HttpResponse:
 def pair(request: HttpRequest, name: str) -> HttpResponse:
     """Show one site pair."""
     return _pair_page(request, get_object_or_404(pairs_of(request.user), name=name))
+
+
+@role_required(Role.VIEWER, by_site=True)
+def troubleshoot(request: HttpRequest, name: str) -> HttpResponse:
+    """Show the latest troubleshooting checks on the gateways of a site pair."""
+    row = get_object_or_404(pairs_of(request.user), name=name)
+    shown = {"pair": row, "about": f"site_pair:{row.pk}", "runs": gateway_runs(row, request.user)}
+    return render(request, "wan/troubleshoot.html", shown)
 
 
 @role_required(Role.VIEWER, by_site=True)

@@ -25,6 +25,7 @@ KEEP: Final = timedelta(days=90)
 KEEP_COUNT: Final = 10_000
 STEPS_KEPT: Final = 50
 SWEEP_LIMIT: Final = 500
+MAX_MESSAGE_LENGTH: Final = 500
 KEY_PATTERN: Final = re.compile(r"[a-z_]+:[^/]+(/[^/]+)*")
 
 
@@ -55,7 +56,7 @@ def alarm_report(
     now = timezone.now()
     told: dict[str, Any] = {
         "subject": subject[:200],
-        "words": words[:500],
+        "words": words[:MAX_MESSAGE_LENGTH],
         "causes": list(causes),
         "device_id": device_id,
         "site_id": site_id,
@@ -72,6 +73,14 @@ def alarm_report(
             for name, value in told.items():
                 setattr(row, name, value)
         _hear(row, at or now, True, now)
+
+
+def alarm_reword(*, kind: str, key: str, subject: str, words: str) -> None:
+    """Update the text of a reported cause. Pages show it; its count, history and notifications are unaffected."""
+    with transaction.atomic():
+        if row := Alarm.objects.select_for_update().filter(kind=kind, key=key).first():
+            row.subject, row.words = subject[:200], words[:MAX_MESSAGE_LENGTH]
+            _save(row, is_news=row.is_open)
 
 
 def alarm_clear(*, kind: str, key: str, at: datetime | None = None) -> None:

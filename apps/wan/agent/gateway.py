@@ -19,6 +19,7 @@ from apps.wan.agent.bgp_spec import Neighbour, parse_neighbours
 from apps.wan.agent.carried_data import CarriedData
 from apps.wan.agent.class_queues import ClassQueues
 from apps.wan.agent.class_ways import ClassWays
+from apps.wan.agent.diagnostics import Diagnostics
 from apps.wan.agent.drills import Drills
 from apps.wan.agent.endpoint_names import EndpointNames
 from apps.wan.agent.gateway_spec import (
@@ -69,6 +70,7 @@ class Gateway:
         self._is_reconciled = False
         self._rerouter = Rerouter()
         self._tunnels = Tunnels()
+        self._diagnostics = Diagnostics(lambda: self._due, self._tunnels)
         self._kept = KeptHabits(context.state_dir)
         self._proxy = TcpProxy(context.sample)
         self._queues = ClassQueues()
@@ -119,6 +121,7 @@ class Gateway:
             self._asked, self._twin_spec = {item.number: item for item in asked}, twin_spec
             with self._repairs.collecting():
                 await self._follow(self._started(), is_new=True)
+            self._diagnostics.follow(spec.get("diagnoses", []), self._started())
         if errors := self._errors():
             raise _all_of([(self._asked[number].name, error) for number, error in errors.items()])
 
@@ -139,6 +142,7 @@ class Gateway:
             told["bgp"] = self._bgp.report
         if self._internet.report:
             told["providers"] = self._internet.report
+        told.update(self._diagnostics.snapshot())
         if self._twin_spec is not None:
             told["twin"] = {"is_active": self._twin.is_active, "public_key": self._twin.public_key}
         return {**told, "tunnels": [asdict(fact) for fact in self._tunnels.facts]}
@@ -190,6 +194,7 @@ class Gateway:
         if self._prober is None or self._replayer is None or self._keeper is None:
             return
         await end_task(self._keeper)
+        await self._diagnostics.close()
         await self._bgp.close()
         self._names.follow([])
         await self._internet.close()
@@ -422,6 +427,7 @@ class Gateway:
         now_s, counters = time.monotonic(), self._counters.counters()
         known = {window.link.name: window.rtt_ms for window in windows if window.rtt_ms is not None}
         self._round_trips_ms = {**self._round_trips_ms, **known}
+        self._diagnostics.link_states.update((window.link.name, window.state) for window in windows)
         before_s, before = self._carried
         self._carried = (now_s, counters)
         rates = [

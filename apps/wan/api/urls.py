@@ -4,6 +4,7 @@ from django.urls import path
 from rest_framework.routers import SimpleRouter
 
 from apps.wan.api import routing, views
+from apps.wan.api.troubleshoot import TroubleshootView
 
 router = SimpleRouter()
 router.register("site-pairs", views.SitePairViewSet, basename="site-pair")
@@ -20,6 +21,7 @@ urlpatterns = [
     *router.urls,
     path("branches/", views.BranchesView.as_view(), name="wan-branches"),
     path("branches/import/", views.BranchImportView.as_view(), name="wan-branches-import"),
+    path("site-pairs/<int:pk>/troubleshoot/", TroubleshootView.as_view(), name="wan-troubleshoot-api"),
     path("map/", views.MapView.as_view(), name="wan-map"),
     path("host-settings/", views.HostSettingsView.as_view(), name="wan-host-settings-files"),
     path("samples/", views.SampleView.as_view(), name="wan-samples"),

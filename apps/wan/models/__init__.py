@@ -11,6 +11,7 @@ from django.db import models
 from django.db.models.functions import Cast, Now
 
 from apps.wan.engine.traffic_classes import SWITCHES
+from apps.wan.models.diagnoses import Diagnosis as Diagnosis
 from apps.wan.models.internet import InternetSettings
 from apps.wan.models.routing import BgpNeighbour as BgpNeighbour
 from apps.wan.models.routing import GatewayRouting as GatewayRouting

@@ -361,7 +361,9 @@ def _told_link(row: WanLink, gateways: Mapping[int, str]) -> ToldLink:
         for each in row.states.all()
         if each.device_id in gateways
     }
-    return ToldLink(state["name"], state["state"], state["since_s"], told, bool(row.drain))
+    return ToldLink(
+        state["name"], state["state"], state["since_s"], told, bool(row.drain), row.link.tunnel_port
+    )
 
 
 def _end_data(gateway: Device) -> PairEnd:

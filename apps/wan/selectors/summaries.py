@@ -47,6 +47,7 @@ class _Link(NamedTuple):
     provider: str
     capacity_bps: int
     drain: DrainData | None
+    tunnel_port: int | None
     at: datetime | None
     rx_bps: float | None
     tx_bps: float | None
@@ -67,7 +68,7 @@ def _links_by_pair(pairs: QuerySet[SitePair]) -> Mapping[int, list[_Link]]:
         reports[row[0]].append(_Report._make(row[1:]))
     found: dict[int, list[_Link]] = defaultdict(list)
     for pk, pair_id, *values in links.values_list(
-        *("pk", "pair", "link__name", "link__provider", "link__capacity_bps", "drain"),
+        *("pk", "pair", "link__name", "link__provider", "link__capacity_bps", "drain", "link__tunnel_port"),
         *("latest__at", "latest__rx_bps", "latest__tx_bps", "latest__loss_ratio", "latest__rtt_ms"),
     ):
         worst = max(reports[pk], key=lambda report: (state_rank(report.state), report.since), default=None)
@@ -120,6 +121,7 @@ def _pair_data(
                 if pk in ends
             },
             bool(link.drain),
+            link.tunnel_port,
         )
         for link in links
     ]
