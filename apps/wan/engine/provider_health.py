@@ -95,11 +95,12 @@ def evaluate(providers: Collection[Provider], tunnels: Mapping[str, str], now_s:
     active = min(
         (each for each in providers if each.has_route), key=lambda each: _rank(each, now_s), default=None
     )
+    has_unmetered = active is not None and not active.is_metered and active.state in (UP, UNVERIFIED)
     for each in providers:
         each.is_active = each is active
         grace_s = GRACE_WITH_TUNNEL_S if tunnels.get(each.link) in TUNNEL_WORKS else GRACE_S
         has_failed = each.state == DOWN and now_s - each.since_s >= grace_s
-        is_reserve = each.is_drained or (each.is_metered and active is not None and not active.is_metered)
+        is_reserve = each.is_drained or (each.is_metered and has_unmetered)
         each.is_usable = each.is_active or (each.has_route and not has_failed and not is_reserve)
 
 

@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -40,7 +40,7 @@ SETUP = {
     "a": [
         "ip address add 10.1.2.1/24 dev lan0",
         "ip route add default via 192.168.1.1",
-        "ip route add default via 192.168.2.1 metric 200",
+        "ip route add default via 192.168.2.1 table 102",
         "sysctl -qw net.ipv4.conf.all.rp_filter=1",
     ],
     "b": ["ip route add default via 203.0.113.1", "ip address add 10.2.0.1/24 dev lo"],
@@ -48,7 +48,7 @@ SETUP = {
         f"ip address add {SERVER} dev lo",
         f"ip address add {PRIVATE_SERVER} dev lo",
         f"ip route add 10.1.0.0/16 via {FIBER}",  # so that a leak would get a reply
-        "sysctl -qw net.ipv4.ip_forward=1",
+        "sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.hq.rp_filter=0",
     ],
 }
 PROXIES = {
@@ -127,7 +127,9 @@ class InternetBed:
                 run("kill", "-KILL", process, may_fail=True)
             run("ip", "netns", "delete", self.namespace(node), may_fail=True)
 
-    def configure(self, mode: str | None, *, has_proxy: bool = False, **policy: Any) -> None:
+    def configure(
+        self, mode: str | None, *, has_proxy: bool = False, remote: Sequence[str] = (), **policy: Any
+    ) -> None:
         """Give the agents a policy; ``None`` is unmanaged."""
         self._revision += 1
         policies = {
@@ -138,6 +140,7 @@ class InternetBed:
             spec = spec_of(side, self._keys[other])
             spec |= {"internet": policies[side]} if mode else {}
             spec |= {"proxy": PROXIES[side]} if has_proxy else {}
+            spec["remote_prefixes"] += remote if side == "a" else ()
             desired = {"wan.gateway": {"revision": self._revision, "spec": spec}}
             (self._folder / "next.json").write_text(json.dumps(desired))
             (self._folder / "next.json").replace(self._folder / side / "desired.json")

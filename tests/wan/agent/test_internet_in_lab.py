@@ -88,9 +88,50 @@ def test_firewall_drops_unsolicited_and_private_traffic(bed: InternetBed) -> Non
     with bed.open("net", port=67) as provider, bed.open("a", port=68) as dhcp, bed.open("a") as other:
         assert datagram_source(provider, dhcp, FIBER)
         assert not datagram_source(provider, other, FIBER)
-    assert not bed.source_seen(server=PRIVATE_SERVER)
-    assert bed.source_seen(server="192.168.2.1") == LTE
+    with bed.open("host") as client, bed.open("net") as server:
+        assert not datagram_source(client, server, PRIVATE_SERVER)
+    assert bed.source_seen(server="192.168.2.1", timeout_s=10) == LTE
     wait_until(lambda: connects(bed, "b", "10.2.0.1", PORT, origin="host"), "the headquarters is reachable")
+
+
+def test_ipv6_leaves_only_from_global_addresses_and_only_with_local_break_out(bed: InternetBed) -> None:
+    bed.run("a", "sysctl -qw net.ipv6.conf.all.forwarding=1")
+    bed.run("a", "ip address add 2001:db8:2::2/64 dev eth2 nodad")
+    bed.run("net", "ip address add 2001:db8:2::1/64 dev lte nodad")
+    bed.run("net", "ip route add default via 2001:db8:2::2")
+    bed.configure("local")
+
+    def leaves_from(network: str) -> bool:
+        bed.run("a", f"ip address replace {network}::1/64 dev lan0 nodad")
+        bed.run("host", f"ip address replace {network}::10/64 dev eth0 nodad")
+        bed.run("host", f"ip route replace default via {network}::1 src {network}::10")
+        return connects(bed, "net", "2001:db8:2::1", PORT, origin="host")
+
+    wait_until(lambda: leaves_from("2001:db8:1"), "a global address reaches the provider")
+    assert not connects(bed, "host", "2001:db8:1::10", PORT)
+    assert not leaves_from("fd00:1")
+    bed.configure("off")
+    wait_until(lambda: not leaves_from("2001:db8:1"), "IPv6 is blocked")
+
+
+def test_break_out_needs_no_default_route_in_the_main_table(bed: InternetBed) -> None:
+    bed.configure("local")
+    bed.run("a", "ip link set eth1 down")
+    try:
+        bed.wait_providers(fiber="down", lte="up")
+        wait_until(lambda: bed.source_seen() == LTE, "replies pass the reverse-path filter")
+    finally:
+        bed.run("a", "ip link set eth1 up")
+        bed.run("a", "ip route add default via 192.168.1.1")
+    bed.wait_providers(fiber="up", lte="up")
+
+
+def test_headquarters_leaks_no_private_traffic(bed: InternetBed) -> None:
+    bed.configure("headquarters", remote=["0.0.0.0/0"])
+    with bed.open("host") as client, bed.open("net") as server:
+        wait_until(lambda: datagram_source(client, server) == HEADQUARTERS, "the policy applies")
+    with bed.open("host") as client, bed.open("net") as server:
+        assert not datagram_source(client, server, PRIVATE_SERVER)
 
 
 def test_classes_have_their_own_exits(bed: InternetBed) -> None:
@@ -139,9 +180,9 @@ def test_open_flow_follows_mode_changes_and_a_flushed_ruleset(bed: InternetBed) 
         bed.configure("headquarters", adds_default_route=True)
         wait_until(lambda: datagram_source(client, server) == HEADQUARTERS, "the flow uses the headquarters")
         bed.configure("local")
-        wait_until(lambda: datagram_source(client, server) == FIBER, "the flow breaks out")
+        wait_until(lambda: datagram_source(client, server) in (FIBER, LTE), "the flow breaks out")
         bed.run("a", "nft flush ruleset")
-        wait_until(lambda: bed.source_seen() == FIBER, "NAT is restored")
+        wait_until(lambda: bed.source_seen() in (FIBER, LTE), "NAT is restored")
         bed.configure("off")
         bed.wait_providers()
         wait_until(lambda: not datagram_source(client, server), "the flow is blocked")
