@@ -23,8 +23,9 @@ MAX_NAMED: Final = 6
 @dataclass(slots=True)
 class _Pass:
     wanted_before: Mapping[str, object]
+    # Shared by all passes, since a task that one of them started may repair something later.
+    repaired: set[str]
     wanted: dict[str, object] = field(default_factory=dict)
-    repaired: set[str] = field(default_factory=set)
 
 
 # ``asyncio.to_thread`` passes it on to the thread.
@@ -60,21 +61,21 @@ class RepairLog:
     @contextmanager
     def collecting(self) -> Iterator[None]:
         """Enclose one reconciliation pass."""
-        current = _Pass(self._wanted)
+        current = _Pass(self._wanted, self._unreported)
         token = _current.set(current)
         try:
             yield
         finally:
             _current.reset(token)
             self._wanted = current.wanted
-            self._unreported |= current.repaired
             self._report(self._clock())
 
     def _report(self, now_s: float) -> None:
         last_s = self._reports[-1][0] if self._reports else -math.inf
         if not self._unreported or now_s - last_s < REPORT_EVERY_S:
             return
-        items, self._unreported = self._unreported, set()
+        items = self._unreported.copy()
+        self._unreported -= items
         self._reports = [
             each for each in (*self._reports, (now_s, items)) if now_s - each[0] < REPEAT_WINDOW_S
         ]

@@ -6,17 +6,18 @@ address: VXLAN and reverse-path filters look routes up without a mark.
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from ipaddress import ip_network
 from typing import Final
 
 from apps.wan.agent.gateway_spec import Tunnel
 from apps.wan.agent.kernel_routes import main_routes
+from apps.wan.agent.known_uplinks import KnownUplinks
 from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.engine.addresses import EVERYWHERE, version_of
 from nfvportal.agent.netlink import ROUTE_THROW, ROUTE_UNREACHABLE, Link, Netlink, Route, Rule
-from nfvportal.agent.uplinks import INTERNET, Uplink, find_uplink, interface_addresses
+from nfvportal.agent.uplinks import INTERNET, Uplink, interface_addresses
 
 PROTOCOL: Final = 201
 # Mark and table are MARK_BASE + the tunnel's port. The listening tunnels of an interface share one below all ports.
@@ -41,7 +42,7 @@ class TunnelRoutes:
 
     def __init__(self) -> None:
         self._routes = PolicyRoutes("tunnel", PROTOCOL, range(MARK_BASE, MARK_BASE + 0x10000))
-        self._uplinks: dict[tuple[str, str], Uplink] = {}
+        self._uplinks = KnownUplinks()
 
     def ensure(self, tunnels: Collection[Tunnel], interfaces: Mapping[str, Link]) -> dict[Tunnel, TunnelPath]:
         """Install the paths of these tunnels, and no others.
@@ -50,7 +51,7 @@ class TunnelRoutes:
             OSError: the kernel did not respond.
         """
         addresses = interface_addresses() if any(tunnel.endpoint for tunnel in tunnels) else {}
-        listening, default_uplink, paths = cache(_listening_path), cache(find_uplink), {}
+        listening, default_uplink, paths = cache(_listening_path), cache(self._uplinks.find), {}
         for tunnel in tunnels:
             own = addresses.get(tunnel.underlay, [])
             problem = _interface_problem(tunnel, interfaces.get(tunnel.underlay), own)
@@ -64,9 +65,10 @@ class TunnelRoutes:
                     else TunnelPath()
                 )
             elif tunnel.endpoint:
-                path = _calling_path(tunnel, None if problem else self._uplink(tunnel, own))
+                uplink = self._uplinks.find(tunnel.underlay, tunnel.endpoint, tunnel.router)
+                path = _calling_path(tunnel, None if problem else uplink)
             else:
-                path = listening(tunnel.underlay, tunnel.router)
+                path = replace(listening(default_uplink(tunnel.underlay, INTERNET[4], tunnel.router)))
             path.problem = problem or path.problem
             paths[tunnel] = path
         changes = self._routes.ensure(
@@ -78,16 +80,6 @@ class TunnelRoutes:
             if reason := changes.refused.get(path.mark):
                 path.problem = f"the kernel rejected the route over {tunnel.underlay}: {reason}"
         return paths
-
-    def _uplink(self, tunnel: Tunnel, addresses: Collection[str]) -> Uplink | None:
-        """Return the uplink. A flap deletes static routes, so the last router counts while the address stays."""
-        key = tunnel.underlay, tunnel.endpoint
-        uplink, last = find_uplink(*key, tunnel.router), self._uplinks.get(key)
-        if uplink is not None:
-            self._uplinks[key] = uplink
-        elif last is not None and any(each.startswith(f"{last.source}/") for each in addresses):
-            return find_uplink(*key, router=last.router)
-        return uplink
 
 
 def _interface_problem(tunnel: Tunnel, interface: Link | None, addresses: Collection[str]) -> str:
@@ -124,9 +116,9 @@ def _calling_path(tunnel: Tunnel, uplink: Uplink | None) -> TunnelPath:
     return path
 
 
-def _listening_path(underlay: str, router: str) -> TunnelPath:
+def _listening_path(uplink: Uplink | None) -> TunnelPath:
     """Return the path of a headquarters' IPv4 replies. The provider of the preferred default route needs none."""
-    uplink, everywhere = find_uplink(underlay, router=router), EVERYWHERE[4]
+    everywhere = EVERYWHERE[4]
     if uplink is None:
         return TunnelPath()
     with Netlink() as kernel:
