@@ -5,6 +5,7 @@ import json
 import logging
 import os
 import re
+import socket
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -15,7 +16,7 @@ from typing import Any
 
 from apps.wan.agent import wireguard
 from apps.wan.agent.gateway import Gateway
-from nfvportal.plane.linux import CLONE_NEWNS, make_mounts_private, unshare
+from nfvportal.plane.linux import CLONE_NEWNS, inside_network, make_mounts_private, unshare
 from tests.support.waiting import wait_until
 from tests.wan.agent.specs import CLASSES, PROXY
 from tests.wan.agent.test_tunnels import NAT, Kept, elsewhere, inside, spec_of
@@ -53,6 +54,14 @@ class Site:
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         assert not (check and done.returncode), f"{script}: {done.stderr}"
         return done.stdout
+
+    def udp_socket(self, address: str) -> socket.socket:
+        """Return a socket at one of the gateway's addresses."""
+        with Path(f"/proc/{self.pid}/ns/net").open("rb") as namespace, inside_network(namespace.fileno()):
+            opened = socket.socket(type=socket.SOCK_DGRAM)
+        opened.bind((address, 0))
+        opened.settimeout(0.2)
+        return opened
 
     def state(self) -> list[str]:
         """Return the kernel's state as the system's own tools show it."""
@@ -105,6 +114,9 @@ def _spec(side: str, peer_key: str) -> dict[str, Any]:
         "classes": [voice | {"copies": "always"}, other, backup | {"avoids": ["lte"]}],
         "proxy": PROXY if side == "a" else far_proxy,
         "disjoint_paths": True,
+        "internet": {"mode": "local", "targets": ["203.0.113.1"]}
+        if side == "a"
+        else {"mode": "headquarters"},
         "hold_down": {"clean_count": 2, "base_s": 0, "max_s": 0},
     }
 
