@@ -19,6 +19,7 @@ from apps.wan.agent.internet_rules import (
     headquarters_rules,
 )
 from apps.wan.agent.kernel_routes import look_around, loosen_filters
+from apps.wan.agent.known_uplinks import KnownUplinks
 from apps.wan.agent.learned_names import LearnedNames
 from apps.wan.agent.netfilter import delete_connections
 from apps.wan.agent.nft_tables import NftTable
@@ -28,7 +29,7 @@ from apps.wan.engine.internet_policy import LOCAL, ClassAccess, InternetPolicy
 from apps.wan.engine.provider_health import TICK_S, Provider, evaluate
 from nfvportal.agent.netlink import Netlink, Route, Rule
 from nfvportal.agent.role import end_task
-from nfvportal.agent.uplinks import find_uplink, interface_addresses
+from nfvportal.agent.uplinks import interface_addresses
 from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
@@ -51,7 +52,8 @@ class InternetAccess:
         self.report: list[dict[str, object]] = []
         self._pair_states, self._on_change = pair_states, on_change
         self._table = NftTable(TABLE)
-        self._routes = PolicyRoutes("Internet routes", PROTOCOL, range(MARK_BASE, MARK_BASE + 65_536))
+        self._routes = PolicyRoutes("Internet", PROTOCOL, range(MARK_BASE, MARK_BASE + 65_536))
+        self._uplinks = KnownUplinks()
         self._names = LearnedNames()
         # By mark, the preferred one first.
         self._providers: dict[int, Provider] = {}
@@ -119,7 +121,7 @@ class InternetAccess:
             mark = MARK_BASE + tunnel.port
             rules.add(Rule(anywhere, mark, RULE_PRIORITY, PROTOCOL, mark=mark))
             rules.add(Rule(anywhere, mark, FALLBACK_PRIORITY + at, PROTOCOL))
-            if uplink := find_uplink(tunnel.underlay, router=tunnel.router):
+            if uplink := self._uplinks.find(tunnel.underlay, router=tunnel.router):
                 routes.add(
                     Route(
                         anywhere,
