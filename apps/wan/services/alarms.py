@@ -12,10 +12,12 @@ from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import worst_state
 from apps.wan.models import LinkLatest, SitePair, WanLink
 from apps.wan.selectors import FRESH, is_drilled, pair_data
+from apps.wan.selectors.diagnoses import Findings, findings_of
+from apps.wan.selectors.faults import forwarding_faults, link_fault, private_endpoint_fault
 from apps.wan.selectors.internet import provider_faults
 from apps.wan.specs import interfaces_of, pair_problem, proxy_problem
 from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.alarms.services import MAX_MESSAGE_LENGTH, alarm_clear, alarm_report, alarm_reword
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Interface
 from nfvportal.jobs.each import for_each
@@ -24,6 +26,14 @@ from nfvportal.jobs.each import for_each
 CARRYING_BPS = 10_000
 # Of two gateways that start together, the first receives no probes until the second runs.
 STARTUP_GRACE = timedelta(seconds=30)
+# An alarm stays open for a while after its cause has ended. These kinds must then stop describing the pair's state.
+ENDED = {
+    "wan.link_down": "{} was down.",
+    "wan.link_lossy": "{} was losing packets.",
+    "wan.provider_down": "The provider of {} did not reach the Internet.",
+    "wan.site_cut_off": "The gateways of {} could not reach each other.",
+    "wan.failover_off": "{} could not fail over.",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +41,7 @@ class Cause:
     """A cause of alarm; ``at`` is when a gateway says that it began, ``providers`` those of the links that failed.
 
     ``is_unconfirmed``: no link is known to have failed; the gateways only receive no probes from each other.
+    ``origins``: what else it may share with the alarms of other pairs, which are then notified together.
     """
 
     kind: str
@@ -40,6 +51,7 @@ class Cause:
     at: datetime | None = None
     providers: tuple[str, ...] = ()
     is_unconfirmed: bool = False
+    origins: tuple[str, ...] = ()
 
 
 def alarms_compare(pairs: Iterable[SitePair]) -> None:
@@ -49,18 +61,28 @@ def alarms_compare(pairs: Iterable[SitePair]) -> None:
         pairs: of ``described_pairs`` with the links' states and newest measurements.
     """
     rows = {f"site_pair:{pair.pk}": pair for pair in pairs}
-    interfaces = interfaces_of(rows.values())
-    told = for_each(rows.values(), lambda pair: list(causes_of(pair, interfaces)), task="wan.alarms")
+    interfaces, findings = interfaces_of(rows.values()), findings_of(rows.values())
+    told = for_each(
+        rows.values(), lambda pair: list(causes_of(pair, interfaces, findings)), task="wan.alarms"
+    )
     causes = {(cause.kind, cause.key): cause for cause in chain.from_iterable(told)}
     prefix = (
         next(iter(rows)) if len(rows) == 1 else ""
     )  # after a failover, skip the alarms of all other pairs
     alarms = Alarm.objects.filter(kind__startswith="wan.", key__startswith=prefix, lasts=True)
-    known = alarms.values_list("kind", "key")
-    lasting = {(kind, key) for kind, key in known if key.split("/")[0] in rows}
-    for kind, key in lasting - causes.keys():
-        alarm_clear(kind=kind, key=key)
-    new = [causes[name] for name in causes.keys() - lasting]
+    known = alarms.values_list("kind", "key", "subject", "words")
+    lasting = {
+        (kind, key): (subject, words) for kind, key, subject, words in known if key.split("/")[0] in rows
+    }
+    for (kind, key), (subject, words) in lasting.items():
+        cause = causes.get((kind, key))
+        if cause is None:
+            if kind in ENDED:
+                alarm_reword(kind=kind, key=key, subject=subject, words=ENDED[kind].format(subject))
+            alarm_clear(kind=kind, key=key)
+        elif (subject, words) != (cause.subject, cause.words[:MAX_MESSAGE_LENGTH]):
+            alarm_reword(kind=kind, key=key, subject=cause.subject, words=cause.words)
+    new = [causes[name] for name in causes.keys() - lasting.keys()]
     starting = _starting_devices() if any(cause.is_unconfirmed for cause in new) else set()
     for cause in new:
         pair = rows[cause.key.split("/")[0]]
@@ -68,7 +90,7 @@ def alarms_compare(pairs: Iterable[SitePair]) -> None:
             continue
         alarm_report(
             kind=cause.kind, key=cause.key, subject=cause.subject, words=cause.words, at=cause.at,
-            causes=[f"provider {name}" for name in cause.providers],
+            causes=[*(f"provider {name}" for name in cause.providers), *cause.origins],
             data={"pair": pair.name, "sites": [pair.gateway_a.site_id, pair.gateway_b.site_id]},
             site_id=pair.gateway_a.site_id,
         )  # fmt: skip
@@ -82,7 +104,9 @@ def _starting_devices() -> set[int | None]:
     return set(started.values_list("device_id", flat=True))
 
 
-def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> Iterator[Cause]:
+def causes_of(
+    pair: SitePair, interfaces: Mapping[int, Sequence[Interface]], findings: Findings
+) -> Iterator[Cause]:
     """Yield what is wrong with a pair now; one cause each, however many reports tell of it."""
     key, seen = f"site_pair:{pair.pk}", pair_data(pair)
     states = {row: worst_state(row.states.all()) for row in pair.links.all()}
@@ -105,16 +129,26 @@ def causes_of(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]]) -> 
         row: state for row, state in states.items() if state is not None and state.state in ("down", "lossy")
     }
     drilled = {row for row in bad if is_drilled(row, timezone.now())}
+    for gateway, words in forwarding_faults(pair, findings):
+        origins = (f"the firewall of {gateway.name}",)
+        yield Cause("wan.forwarding_blocked", f"{key}/{gateway.pk}", pair.name, words, origins=origins)
+    failed = [row for row, state in states.items() if state is None or state.state in ("down", "unknown")]
+    if words := private_endpoint_fault(pair, failed, findings):
+        origins = (f"the address of {pair.gateway_b.name}",)
+        yield Cause("wan.private_endpoint", key, pair.name, words, origins=origins)
+    faults = {row: fault for row in failed if (fault := link_fault(pair, row, findings))}
+    for row in faults.keys() - bad.keys() if seen["state"] == "degraded" else ():  # it has never been up
+        yield Cause("wan.link_down", f"{key}/{row.pk}", row.link.name, f"{seen['message']} {faults[row]}")
     for row in bad.keys() - drilled:
         state = bad[row]
         kind, providers = f"wan.link_{state.state}", _providers([row])
-        yield Cause(kind, f"{key}/{row.pk}", row.link.name, seen["message"], state.since, providers)
+        words = f"{seen['message']} {faults.get(row, '')}".strip()
+        yield Cause(kind, f"{key}/{row.pk}", row.link.name, words, state.since, providers)
     down = [row for row, state in bad.items() if state.state == "down"]
     up_count = sum(link["state"] in WORKING for link in seen["links"])
     is_unknown = seen["state"] == "unknown"
-    cause = partial(
-        Cause, key=key, subject=pair.name, words=seen["message"], is_unconfirmed=is_unknown and not down
-    )
+    words = " ".join([seen["message"], *list(faults.values())[:1]])
+    cause = partial(Cause, key=key, subject=pair.name, words=words, is_unconfirmed=is_unknown and not down)
     if seen["state"] == "down" or (is_unknown and any(states.values()) and not _is_carrying(pair)):
         yield cause("wan.site_cut_off", providers=_providers(down))
     elif is_unknown or (
