@@ -124,7 +124,7 @@ class Portal:
             for attempt in attempts:
                 if not attempt.cancel() and not attempt.exception():
                     attempt.result().close()
-        raise errors[0]
+        raise next((error for error in errors if str(error)), TimeoutError(f"no response from {self._host}"))
 
     async def download(self, path: NetworkPath, file: str, limit_bytes: int) -> bytes:
         """Return a public file of the portal, fetched over a path. Raises ``OSError`` if that fails."""

@@ -78,7 +78,7 @@ class PortalRoutes:
                 route = Route(prefix, table, 0, PROTOCOL, oif=uplink.index, gateway=uplink.router)
                 routes[route.place] = route
                 rules.add(Rule(str(ip_network(uplink.source)), table, RULE_PRIORITY, PROTOCOL))
-        with contextlib.closing(Netlink()) as kernel:
+        with Netlink() as kernel:
             held_routes, held_rules = set(kernel.routes(PROTOCOL)), set(kernel.rules(PROTOCOL))
             messages = [
                 *map(netlink.pack_rule_delete, held_rules - rules),

@@ -19,7 +19,7 @@ INTERNET: Final = {4: "0.0.0.0", 6: "::"}
 # What the agent installs is derived from uplinks. Reading it back would keep a router that is long gone.
 OWN_PROTOCOLS: Final = range(200, 220)
 TUNNEL_KINDS: Final = (b"wireguard", b"tun", b"vxlan")
-RTA_MULTIPATH, NHA_GROUP, IFLA_INFO_KIND, PROTOCOL_KEEPALIVED = 9, 2, 1, 18
+RTA_MULTIPATH, NHA_GROUP, PROTOCOL_KEEPALIVED = 9, 2, 18
 IFF_LOOPBACK, IFF_POINTOPOINT = 0x8, 0x10
 UNSTABLE_6: Final = 0x01 | 0x08 | 0x20 | 0x40  # temporary, duplicate, deprecated, tentative
 _LINK: Final = struct.Struct("=BBHiII")
@@ -64,7 +64,7 @@ def find_uplink(interface: str, destination: str = INTERNET[4], router: str = ""
     Args:
         router: the operator's choice; ignored if it is of the other IP version.
     """
-    with contextlib.closing(_Kernel()) as kernel, contextlib.suppress(OSError):  # it may vanish at any moment
+    with _Kernel() as kernel, contextlib.suppress(OSError):  # it may vanish at any moment
         for port in kernel.ports(socket.if_nametoindex(interface)):
             return _uplink(kernel, port, destination, router)
     return None
@@ -76,7 +76,7 @@ def all_uplinks(destination: str) -> list[Uplink]:
     A router that only a role was configured with is found in that role's routes.
     """
     found = []
-    with contextlib.closing(_Kernel()) as kernel:
+    with _Kernel() as kernel:
         for port in (port for port in kernel.ports() if not port.is_tunnel):
             with contextlib.suppress(OSError):
                 found.append(
@@ -88,7 +88,7 @@ def all_uplinks(destination: str) -> list[Uplink]:
 
 def ports() -> list[Port]:
     """Return all interfaces except the loopback."""
-    with contextlib.closing(_Kernel()) as kernel:
+    with _Kernel() as kernel:
         return kernel.ports()
 
 
@@ -199,7 +199,7 @@ class _Kernel(Netlink):
 def _port(payload: bytes) -> Port:
     _, _, hardware, index, flags, _ = _LINK.unpack_from(payload)
     fields = dict(iter_attributes(payload[_LINK.size :]))
-    kind = dict(iter_attributes(fields.get(netlink.IFLA_LINKINFO, b""))).get(IFLA_INFO_KIND, b"")
+    kind = dict(iter_attributes(fields.get(netlink.IFLA_LINKINFO, b""))).get(netlink.IFLA_INFO_KIND, b"")
     name = fields[netlink.IFLA_IFNAME].rstrip(b"\0").decode(errors="replace")
     mac = fields[netlink.IFLA_ADDRESS].hex(":") if hardware == netlink.ARPHRD_ETHER else ""
     return Port(name, index, mac, flags, kind.rstrip(b"\0") in TUNNEL_KINDS, [])

@@ -99,3 +99,11 @@ def test_a_port_has_limits_and_is_one_links_own(fiber: WanLink) -> None:
     for port in (40_007, 53, 70_000):
         with pytest.raises(InvalidInputError, match="tunnel_port"):
             fields_save(entity=dsl, fields={"tunnel_port": port}, actor="test")
+
+
+def test_a_configured_router_reaches_only_its_own_gateway(fiber: WanLink) -> None:
+    uplink = Interface.objects.get(device__name="gw-a", name="wan-fiber")
+    with pytest.raises(InvalidInputError, match="router: must be a unicast address"):
+        fields_save(entity=uplink, fields={"router": "192.168.2.1/24"}, actor="test")
+    fields_save(entity=uplink, fields={"router": "192.168.2.1"}, actor="test")
+    assert [link_of(name).tunnel.router for name in KEYS] == ["192.168.2.1", ""]

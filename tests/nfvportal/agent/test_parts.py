@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from websockets.asyncio.client import ClientConnection
 
-from nfvportal.agent import connection, runner
+from nfvportal.agent import runner
 from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.outbox import Outbox
@@ -48,7 +48,7 @@ async def test_an_agent_that_gets_no_answer_waits_longer_each_time(
     """However long an attempt took: a thousand that try again at once keep a busy portal busy."""
     monkeypatch.setattr(runner, "RECONNECT_CAP_S", 0.04)
     monkeypatch.setattr(runner, "Backoff", partial(Backoff, first_s=0.01))
-    monkeypatch.setattr(connection, "OPEN_TIMEOUT_S", 0.05)
+    monkeypatch.setattr("nfvportal.agent.portal.OPEN_TIMEOUT_S", 0.05)
     caplog.set_level(logging.INFO, runner.__name__)
     (tmp_path / "token").write_text("t")
 
