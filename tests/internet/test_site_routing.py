@@ -1,0 +1,94 @@
+"""Routing between sites with a whole portal, enrolled agents and real BGP neighbours."""
+
+import json
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from tests.internet.network import HOSTS, PUBLIC, WEB, black_hole
+from tests.sites.network import inside, ip, run
+from tests.support.lan_router import LanRouter, needs_bird
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.lab, needs_bird]
+CLIENT = """
+import socket, sys
+link = socket.create_connection((sys.argv[2], 8080), 1, (sys.argv[1], 0))
+link.sendall(b"GET /")
+print(link.recv(100).decode(), end="")
+"""
+
+
+def seen_as(site, source, server):
+    """Return the address from which a server sees a TCP connection come; empty if it fails."""
+    return run(*inside(f"{site}-host", sys.executable, "-IS", "-c", CLIENT, source, server), may_fail=True)
+
+
+def wait_reached(site, source, server, translated=()):
+    wait_until(
+        lambda: seen_as(site, source, server) in (translated or [source]),
+        f"{source} reaches {server}",
+        every_s=0.2,
+    )
+
+
+@contextmanager
+def created(operator, table, **fields):
+    path = f"/api/v1/wan/{table}/"
+    path += f"{json.loads(operator.post(path, fields)[1])['id']}/"
+    try:
+        yield path
+    finally:
+        assert operator.browser.request("DELETE", path, etag="*")[0] == 204
+
+
+@contextmanager
+def lan_router(operator, site, address, *prefixes):
+    """Make a site's host a BGP neighbour with one more address."""
+    ip(f"{site}-host", f"address replace {address}/32 dev lo")
+    with (
+        TemporaryDirectory() as folder,
+        LanRouter(Path(folder), HOSTS[site].removesuffix("0")).running(
+            inside(f"{site}-host"), *prefixes
+        ) as router,
+        created(
+            operator, "bgp-neighbours", gateway=f"{site}-gw", address=HOSTS[site], remote_as=65001
+        ) as path,
+    ):
+        yield router, path
+
+
+def test_a_prefix_announced_at_one_branch_is_reachable_from_another_until_it_is_withdrawn(operator):
+    wrong = {"0.0.0.0/0", "10.12.1.0/25"}
+    with (
+        created(operator, "gateway-routing", gateway="hq-gw", connects_branches=True),
+        lan_router(operator, "b1", "10.50.0.1", "10.50.0.0/24", *wrong) as (router, path),
+        lan_router(operator, "hq", "10.60.0.1", "10.60.0.0/24") as (core, _),
+    ):
+        wait_reached("b2", HOSTS["b2"], HOSTS["b1"])
+        wait_reached("b2", HOSTS["b2"], "10.50.0.1")
+        wait_reached("b1", "10.50.0.1", "10.60.0.1")
+        wait_reached("b1", "10.50.0.1", WEB, PUBLIC.values())
+        assert operator.browser.get_json(path)["rejected"].keys() == wrong
+        wait_until(
+            lambda: router.learned() >= {"10.12.1.0/24", "10.20.0.0/24", "10.60.0.0/24"}, "branch 1 learns"
+        )
+        wait_until(lambda: core.learned() >= {"10.12.1.0/24", "10.50.0.0/24"}, "the headquarters learns")
+
+        router.announce()
+        for gateway in ("b1-gw", "hq-gw", "b2-gw"):
+            shown = inside(gateway, "ip", "route", "show", "table", "all")
+            wait_until(
+                lambda shown=shown: "10.50.0.0" not in run(*shown), f"{gateway} withdraws it", every_s=0.2
+            )
+        wait_until(lambda: "10.50.0.0/24" not in core.learned(), "the headquarters' router loses it")
+        assert not seen_as("b2", HOSTS["b2"], "10.50.0.1")
+
+        router.announce("10.50.0.0/24")
+        wait_reached("b2", HOSTS["b2"], "10.50.0.1")
+        with black_hole("isp1"):
+            wait_reached("b2", HOSTS["b2"], "10.50.0.1")
+            wait_reached("b1", "10.50.0.1", WEB, [PUBLIC["isp2"]])

@@ -1,0 +1,85 @@
+"""A branch follows the DNS name of its headquarters. The resolver is scripted, to control when it responds."""
+
+import asyncio
+import queue
+import socket
+
+from apps.wan.agent import endpoint_names
+from apps.wan.agent import gateway as gateway_module
+from apps.wan.agent.endpoint_names import EndpointNames
+from apps.wan.agent.gateway import Gateway
+from apps.wan.agent.gateway_spec import parse_gateway_spec
+from tests.nfvportal.agent.in_namespace import add_wire, in_namespace
+from tests.support.waiting import PATIENCE_S
+from tests.support.web import eventually
+from tests.wan.agent.specs import changed
+from tests.wan.agent.test_tunnels import HEADQUARTERS, Kept, spec_of, tunnels
+from tests.wan.agent.test_tunnels import pytestmark as needs_wireguard
+
+
+def test_the_last_good_address_survives_failures_and_restarts(tmp_path, monkeypatch):
+    lookups = queue.Queue()
+
+    def getaddrinfo(name, port, **_):
+        lookups.put(response := queue.Queue())
+        if addresses := response.get(timeout=PATIENCE_S):
+            return [(0, 0, 0, "", (address, 0)) for address in addresses]
+        raise socket.gaierror("no response")
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+    monkeypatch.setattr(endpoint_names, "RESOLVE_EVERY_S", 0)
+    spec = changed(spec_of("a", ""), ("links", 0, "tunnel", "endpoint_name"), "hq.example.com")
+    asked, changes = dict(enumerate(parse_gateway_spec(spec))), []
+
+    def endpoint(names):
+        return names.resolved(asked)[0].spec.links[0].tunnel.endpoint
+
+    async def scenario():
+        names = EndpointNames(tmp_path, lambda: changes.append(1))
+        assert endpoint(names) == HEADQUARTERS
+        for response, expected in (
+            (["2001:db8::1", "192.0.2.7"], "192.0.2.7"),
+            ([], "192.0.2.7"),
+            (["127.0.0.1"], "192.0.2.7"),
+            (["192.0.2.6", "192.0.2.7"], "192.0.2.7"),
+            (["192.0.2.8"], "192.0.2.8"),
+        ):
+            lookups.get(timeout=PATIENCE_S).put(response)
+            await eventually(lambda: endpoint(names) and lookups.qsize())
+            assert endpoint(names) == expected
+        assert len(changes) == 3
+        assert endpoint(EndpointNames(tmp_path, lambda: None)) == "192.0.2.8"
+        for _ in range(2):
+            lookups.get(timeout=PATIENCE_S).put([])
+
+    (tmp_path / "endpoint-names.json").write_text("[damaged")
+    asyncio.run(scenario())
+
+
+@needs_wireguard
+@in_namespace
+def test_the_tunnel_follows_the_name(tmp_path, monkeypatch):
+    add_wire("eth1", "203.0.113.1/24")
+    addresses = ["203.0.113.20", "203.0.113.21"]
+    monkeypatch.setattr(
+        socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", (one, 0)) for one in addresses]
+    )
+    monkeypatch.setattr(endpoint_names, "RESOLVE_EVERY_S", 0)
+    monkeypatch.setattr(gateway_module, "RECONCILE_EVERY_S", 0.1)
+    spec = spec_of("a", "B" * 42 + "A=")
+    # wireguard-go's sockets are shared by all network namespaces, so the interface needs a name of its own.
+    link = {**spec["links"][0], "interface": "wg40077a"}
+    link["tunnel"] |= {"port": 40_077, "endpoint_name": "hq.example.com"}
+
+    async def scenario():
+        gateway, home = Gateway(Kept(tmp_path / "a")), {"1": "fiber", "2": "fiber"}
+        try:
+            await gateway.apply({**spec, "links": [link], "home": home, "map": home})
+            while addresses:
+                await eventually(lambda: tunnels(gateway)[0]["endpoint"] == f"{addresses[0]}:40077")
+                addresses.pop(0)
+        finally:
+            await gateway.withdraw()
+            await gateway.close()
+
+    asyncio.run(scenario())

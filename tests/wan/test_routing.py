@@ -1,0 +1,186 @@
+"""Routing between sites in the portal: settings, reports, specs, alarm and page."""
+
+from datetime import timedelta
+
+import pytest
+from django.utils import timezone
+
+from apps.wan.agent.bgp_spec import parse_neighbours
+from apps.wan.agent.gateway_spec import parse_gateway_spec
+from apps.wan.models import BgpNeighbour, SitePair
+from apps.wan.services.pairs import Subnet, pair_delete, pair_save
+from apps.wan.specs import gateway_spec
+from apps.wan.tasks import reconcile_state
+from nfvportal.alarms.models import Alarm
+from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device, DeviceMark, Link
+from tests.support.people import session_client
+from tests.wan.branches import branches_make, headquarters_make
+
+ROUTERS = {"b1-gw": "10.100.1.2", "b2-gw": "10.100.2.2", "hq-gw": "10.200.0.2"}
+LAN = "10.50.0.0/24"
+
+
+@pytest.fixture
+def admin(db):
+    branches_make([1, 2], headquarters_make())
+    client = session_client("admin")
+    for gateway, address in ROUTERS.items():
+        post(client, "bgp-neighbours", gateway=gateway, address=address, remote_as=65001)
+    return client
+
+
+def post(client, table, status=201, **body):
+    response = client.post(f"/api/v1/wan/{table}/", body, content_type="application/json")
+    assert response.status_code == status, response.content
+    return response
+
+
+def report(gateway, *prefixes, error="", ago_s=0):
+    session = {
+        "address": ROUTERS[gateway],
+        "is_established": not error,
+        "message": error,
+        "prefixes": prefixes,
+    }
+    at, device = timezone.now() - timedelta(seconds=ago_s), Device.objects.get(name=gateway)
+    DeviceMark.objects.all().delete()
+    reconcile_state(
+        Event.objects.create(type="wan.gateway.state", device_id=device.pk, at=at, data={"bgp": [session]}).pk
+    )
+    return device.bgp_neighbours.get()
+
+
+def spec(gateway):
+    return gateway_spec(Device.objects.get(name=gateway))
+
+
+def first_pair(gateway):
+    return parse_gateway_spec(spec(gateway))[0].spec
+
+
+def marked():
+    return {device.name for device in Device.objects.filter(pk__in=DeviceMark.objects.values("device_id"))}
+
+
+def test_one_setting_connects_branches_and_follows_their_networks(admin):
+    report("b1-gw", LAN)
+    assert first_pair("b1-gw").lan_prefixes == first_pair("hq-gw").lan_prefixes == (LAN,)
+    assert first_pair("b2-gw").remote_prefixes == ("10.200.0.0/24",)
+    post(admin, "gateway-routing", gateway="hq-gw", connects_branches=True)
+    assert first_pair("b2-gw").remote_prefixes == ("10.200.0.0/24", LAN, "10.100.1.0/25", "10.100.1.128/25")
+    report("b1-gw")
+    assert marked() == ROUTERS.keys()
+    assert LAN not in first_pair("b2-gw").remote_prefixes
+    pair_delete(pair=SitePair.objects.get(name="b1-hq"), actor="ada")
+    assert first_pair("b2-gw").remote_prefixes == ("10.200.0.0/24",)
+
+
+def test_among_200_branches_a_new_prefix_updates_two_gateways(admin, django_assert_max_num_queries):
+    branches_make(range(3, 201), Device.objects.get(name="hq-gw"))
+    post(admin, "gateway-routing", gateway="hq-gw", connects_branches=True)
+    assert len(first_pair("b2-gw").remote_prefixes) == 14
+    with django_assert_max_num_queries(40):
+        report("b1-gw", "10.100.205.0/24")
+    assert marked() == {"b1-gw", "hq-gw"}
+
+
+def test_branches_get_what_the_headquarters_learns_within_the_limit_of_old_agents(admin):
+    prefixes = [f"10.{60 + number // 256}.{number % 256}.0/24" for number in range(300)]
+    report("hq-gw", *prefixes, "10.100.1.0/26")
+    assert set(first_pair("b2-gw").remote_prefixes) == {"10.200.0.0/24", *prefixes}
+    assert len(spec("b2-gw")["pairs"][0]["remote_prefixes"]) == 256
+
+
+def test_a_site_cannot_take_over_other_networks(admin):
+    reasons = {
+        "0.0.0.0/0": "default route, or shorter than /8",
+        "198.51.100.0/24": "not private: add it to the allowed prefixes",
+        "10.100.2.64/26": "overlaps 10.100.2.0/25 of another site",
+        "10.200.0.0/16": "overlaps 10.200.0.0/24 of another site",
+        "10.100.1.0/25": "already routed as virtual subnet 10.100.1.0/25",
+        "172.31.5.0/24": "part of the gateway's connected network 172.31.0.0/16",
+        "fd00:5::/64": "the branch has no IPv6 virtual subnet",
+        LAN: f"overlaps {LAN} of another site",
+    }
+    report("b2-gw", LAN)
+    assert report("b1-gw", *reasons).rejected == reasons
+    assert not marked()
+    report("b2-gw")
+    assert parse_neighbours(spec("b1-gw"))[0].accepted == {LAN}
+    pair_save(pair=SitePair.objects.get(name="b2-hq"), subnets=[Subnet(1, LAN)], actor="ada")
+    assert LAN not in first_pair("b1-gw").lan_prefixes
+
+
+def test_outdated_and_invalid_reports_are_ignored(admin):
+    report("b1-gw", LAN)
+    assert report("b1-gw", ago_s=5).accepted == report("b1-gw", "10.1.1.1/8").accepted == [LAN]
+
+
+def test_the_alarm_follows_the_session(admin):
+    alarms = Alarm.objects.filter(kind="wan.bgp_down", lasts=True)
+    report("b1-gw", error="No response")
+    report("b1-gw", error="BGP Error: Bad peer AS")
+    assert "Check the AS numbers" in alarms.get().words
+    report("b1-gw")
+    assert not alarms.exists()
+    row = report("b1-gw", error="No response")
+    assert admin.delete(f"/api/v1/wan/bgp-neighbours/{row.pk}/", headers={"If-Match": "*"}).status_code == 204
+    assert not alarms.exists()
+    assert "bgp" not in spec("b1-gw")
+
+
+def test_public_addresses_replace_those_in_the_inventory(admin):
+    for port, name in enumerate(("b1-fiber", "b1-dsl"), 40_001):
+        Link.objects.filter(name=name).update(tunnel_port=port)
+    for bad in (["hq.example.com:500"], ["203.0.113.256"], ["eth9=a.example"], ["a.example", "b.example"], 5):
+        assert (
+            b"public_addresses"
+            in post(admin, "gateway-routing", 400, gateway="hq-gw", public_addresses=bad).content
+        )
+    post(admin, "gateway-routing", gateway="hq-gw", public_addresses=["HQ.example.com", "wan1=203.0.113.2"])
+    post(admin, "gateway-routing", 400, gateway="hq-gw")
+    ends = [(link.tunnel.endpoint, link.tunnel.endpoint_name) for link in first_pair("b1-gw").links]
+    assert ends == [("172.31.0.1", "hq.example.com"), ("203.0.113.2", "")]
+
+
+def test_invalid_neighbours_name_the_field(admin):
+    good = {"gateway": "b1-gw", "address": "10.100.1.3", "remote_as": 65001}
+    for name, value in (
+        ("address", "10.100.1.2"),
+        ("address", "10.100.1.3/25"),
+        ("address", "fe80::1"),
+        ("remote_as", 2**32),
+        ("password", 'a"b'),
+        ("allowed_prefixes", ["10.1.1.1/8"]),
+        ("gateway", "b1-host"),
+    ):
+        assert name.encode() in post(admin, "bgp-neighbours", 400, **good | {name: value}).content
+
+
+def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(admin):
+    path, row = "/wan/gateways/b1-gw/routing/", report("b1-gw", LAN, "10.51.0.0/24")
+    form = {
+        "neighbour": row.pk,
+        "address": row.address,
+        "remote_as": 65002,
+        "local_as": 65000,
+        "max_prefixes": 9,
+    }
+    for more in ({"password": "md5 phrase"}, {"allowed_prefixes": "10.50.0.0/16, 10.60.0.0/16"}):
+        assert admin.post(f"{path}change/", form | more).status_code == 302
+    (neighbour,) = parse_neighbours(spec("b1-gw"))
+    assert (neighbour.password, neighbour.accepted) == ("md5 phrase", {LAN})
+    for address in (f"{path}?neighbour={row.pk}", "/api/v1/wan/bgp-neighbours/?gateway=b1-gw"):
+        assert b"outside the allowed prefixes" in (content := admin.get(address).content)
+        assert b"md5 phrase" not in content
+    assert (
+        b"has host bits set"
+        in admin.post(f"{path}change/", form | {"allowed_prefixes": "10.1.1.1/8"}).content
+    )
+    admin.post(f"{path}change/", form | {"remove_password": "on"})
+    assert BgpNeighbour.objects.get(pk=row.pk).password == ""
+    admin.post(f"{path}change/", form | {"action": "delete"})
+    assert first_pair("hq-gw").lan_prefixes == ()
+    admin.post("/wan/gateways/hq-gw/routing/change/", {"action": "settings", "connects_branches": "on"})
+    assert b"10.100.2.128/25" in admin.get(path).content
