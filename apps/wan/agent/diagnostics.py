@@ -32,11 +32,12 @@ from apps.wan.agent.tunnels import Tunnels
 from apps.wan.engine.diagnosis import MAX_RESULTS, Result, parse_host
 from apps.wan.engine.firewall import Table
 from nfvportal.agent.role import end_task
-from nfvportal.lib.checks import list_of, object_of, whole_of
+from nfvportal.lib.checks import flag_of, list_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 WATCH_EVERY_S = 10.0
+NO_DNS = Result("dns", "skipped", "The lab has no name server.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,12 +49,14 @@ class Request:
         host: what to ping; may be empty.
         lan_prefixes: of this gateway's site.
         outside: link -> the address that the other end uses for this gateway.
+        is_lab: the gateway is emulated. It sees the name servers of the portal's machine, but cannot reach them.
     """
 
     pair: int
     host: str
     lan_prefixes: tuple[str, ...]
     outside: Mapping[str, str]
+    is_lab: bool = False
 
 
 def parse_requests(value: object) -> dict[int, Request]:
@@ -76,6 +79,7 @@ def parse_requests(value: object) -> dict[int, Request]:
             parse_host(f"{path}.host", item.get("host", "")),
             prefixes,
             object_of(f"{path}.outside", item.get("outside", {})),
+            flag_of(f"{path}.is_lab", item.get("is_lab", False)),
         )
     return requests
 
@@ -151,13 +155,16 @@ class Diagnostics:
             self._nft = current, firewall_checks.nft_tables()
         return [*self._nft[1], *firewall_checks.legacy_tables()]
 
+    def _readable_tables(self) -> list[Table]:
+        try:
+            return self._tables()
+        except (OSError, ValueError) as error:
+            logger.debug("cannot read the firewall: %s", error)  # the firewall check of a run reports it
+            return self._nft[1]
+
     def _failures(self, pairs: Collection[PairSpec]) -> Iterator[Result]:
         """Yield what blocks forwarding, and the local cause for each link that does not work."""
-        try:
-            tables = self._tables()
-        except (OSError, ValueError) as error:
-            logger.debug("cannot read the firewall: %s", error)  # a requested run reports it
-            tables = []
+        tables = self._readable_tables()
         traffic = list(traffic_of(pairs)) if tables else []
         if self._forwarding[0] != (tables, traffic):
             results = (result for each in traffic for result in check_forwarding(tables, each))
@@ -177,7 +184,7 @@ class Diagnostics:
         states = {each["name"]: each for each in state.get("links", ())}
         # Generators: each runs when a worker reads it.
         checks = [
-            ("dns", check_dns(pair, request.lan_prefixes)),
+            ("dns", iter([NO_DNS]) if request.is_lab else check_dns(pair, request.lan_prefixes)),
             ("ping", check_ping(pair, request.host, request.lan_prefixes)),
             ("firewall", self._check_firewall(pair)),
         ]
@@ -195,7 +202,7 @@ class Diagnostics:
     def _check_link(self, seen: ObservedLink, outside: str) -> Iterator[Result]:
         results = [check_uplink(*seen.path, pings_router=not seen.is_working)]
         if seen.is_working or results[0].status != "failed":
-            obstacles = [] if seen.is_working else _obstacles(seen, self._tables())
+            obstacles = [] if seen.is_working else _obstacles(seen, self._readable_tables())
             results += [*check_nat(seen, outside), *(obstacles or check_tunnel(seen)), *check_mtu(seen)]
         else:
             results.append(Result("tunnel", "skipped", "NAT, tunnel and MTU checks need a working uplink."))

@@ -105,9 +105,7 @@ def traffic_of(pairs: Collection[PairSpec]) -> Iterator[Traffic]:
     links = {link.interface for pair in pairs for link in pair.links}
     held = {name: prefixes for name, prefixes in interface_addresses().items() if name not in links}
     inner = tuple(
-        name
-        for name in held
-        if held[name] and name != "lo" and not OUR_NAME.fullmatch(name) and not NOT_LAN.match(name)
+        name for name in held if held[name] and not OUR_NAME.fullmatch(name) and not NOT_LAN.match(name)
     )
     for pair in pairs:
         for version, family in FAMILIES.items():
@@ -147,7 +145,7 @@ def check_forwarding(tables: Sequence[Table], traffic: Traffic) -> Iterator[Resu
                 "firewall",
                 "failed" if is_blocked else "warning",
                 f"{_title(table, chain)} {effect} TCP and UDP connections between the LAN and {traffic.far_end}.",
-                f"To allow them, run `{_forward_commands(table, chain, traffic)}`. {PERSIST}",
+                f"{'To allow them' if is_blocked else 'Unless that is intended'}, run `{_forward_commands(table, chain, traffic)}`. {PERSIST}",
                 (traffic.link,),
             )
 

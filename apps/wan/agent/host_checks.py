@@ -124,7 +124,7 @@ def _source(pair: PairSpec, target: str, lan_prefixes: Sequence[str]) -> str:
     remote = pair.remote_prefixes if pair.side == "a" else (*pair.subnets.values(), *pair.lan_prefixes)
     if not any(is_within(target, prefix) for prefix in remote):
         return ""
-    wan = {"lo", *(link.tunnel.underlay if link.tunnel else link.interface for link in pair.links)}
+    wan = {link.tunnel.underlay if link.tunnel else link.interface for link in pair.links}
     interfaces = sorted(interface_addresses().items(), key=lambda item: item[0] in wan)
     held = [each.partition("/")[0] for _, addresses in interfaces for each in addresses]
     prefixes = of_version(version_of(target), lan_prefixes)

@@ -19,6 +19,7 @@ from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.southbound.sample_rows import Batch, count, keeps_limits, text
+from nfvportal.testbed.services import lab_links
 
 _sentences = text(re.compile(".{0,2000}", re.DOTALL))
 RESULT: Final = Batch(
@@ -72,6 +73,7 @@ def _surroundings(pair: SitePair, *, is_branch: bool) -> dict[str, Any]:
     prefixes = [row.prefix for row in pair.subnets.all()] if is_branch else pair.remote_prefixes
     endpoints = ends.values_list("wan_link__link__name", "endpoint")
     return {
+        "is_lab": pair.links.filter(link__name__in=lab_links(), link__tunnel_port=None).exists(),
         "lan_prefixes": prefixes[:MAX_LISTED],
         "outside": {link: address_of(endpoint) for link, endpoint in endpoints},
     }

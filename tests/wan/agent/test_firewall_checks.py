@@ -1,0 +1,168 @@
+"""The prediction for a firewall is compared with what it does to real connections, before and after the advised fix."""
+
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from apps.wan.agent.firewall_checks import check_forwarding, legacy_tables, nft_tables, traffic_of
+from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.engine.diagnosis import Result
+from apps.wan.engine.internet_policy import InternetPolicy
+from nfvportal.plane.linux import CLONE_NEWNET, unshare
+from tests.nfvportal.agent.in_namespace import add_wire, in_namespace
+from tests.wan.agent.test_tunnels import spec_of
+
+BRANCH = parse_pair_spec(spec_of("a", ""))
+HOST, SERVER = "10.1.1.10", "10.2.0.10"
+DOCKER = """*filter
+:FORWARD DROP
+:DOCKER -
+:DOCKER-USER -
+-A FORWARD -j DOCKER-USER
+-A FORWARD -o docker0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+-A FORWARD -o docker0 -j DOCKER
+-A FORWARD -i docker0 ! -o docker0 -j ACCEPT
+-A FORWARD -m limit --limit 3/min -m comment --comment "not -j ACCEPT" -j LOG
+-A DOCKER -d 172.17.0.2 -p tcp --dport 80 -j ACCEPT
+-A DOCKER-USER -j RETURN
+"""
+
+
+def nft(rules: str, policy: str = "drop", *, family: str = "inet", before: str = "") -> str:
+    chain = f"chain pass {{ type filter hook forward priority 0; policy {policy}; {rules}\n}}"
+    return f"nft -f - <<END\ntable {family} own {{\n{before}\n{chain}\n}}\nEND"
+
+
+def docker(backend: str, more: str = "") -> str:
+    return f"iptables-{backend}-restore <<END\n{DOCKER}{more}\nCOMMIT\nEND"
+
+
+REPLIES = "ct state established,related accept"
+FIREWALLS = {
+    "policy": (nft("", family="ip"), "failed"),
+    "other family": (nft("", family="ip6"), ""),
+    "dormant": (nft("", before="flags dormant"), ""),
+    "no replies": (nft("iifname lan0 accept"), "failed"),
+    "ping only": (nft(f"{REPLIES}; icmp type echo-request accept; ip6 saddr ::/1 accept"), "failed"),
+    "wildcard": (nft('iifname "wg*" accept; oifname "wg*" counter accept'), ""),
+    "outbound only": (nft(f"{REPLIES}; iif lan0 accept"), "warning"),
+    "one port": (nft(f"{REPLIES}; udp dport 5000 accept"), "warning"),
+    "unknown match": (nft("meta mark and 1 == 0 accept"), "warning"),
+    "negation": (nft("ip saddr != 172.17.0.1-172.17.0.9 drop", "accept"), "failed"),
+    "set": (
+        nft(
+            "ip saddr @sites accept",
+            before="set sites { type ipv4_addr; flags interval; elements = { 10.0.0.0/8 }; }",
+        ),
+        "",
+    ),
+    "zones": (
+        nft(
+            "ct state vmap { established: accept, invalid: drop }; ct status dnat accept; goto public",
+            "accept",
+            before="chain public { oifname eth1 accept; reject; }",
+        ),
+        "failed",
+    ),
+    "docker": (docker("nft"), "failed"),
+    "legacy docker": (docker("legacy"), "failed"),
+    "docker with our sites": (
+        docker("nft", "-I DOCKER-USER -s 10.0.0.0/8 -m state ! --state INVALID -j ACCEPT"),
+        "",
+    ),
+}
+
+
+def shell(script: str) -> None:
+    subprocess.run(["sh", "-ec", script], check=True)
+
+
+def host_at(interface: str, address: str) -> socket.socket:
+    """Return a UDP socket in a new namespace behind an interface."""
+    router, gateway = address[:-1], Path("/proc/self").resolve().name
+
+    def create() -> socket.socket:
+        unshare(CLONE_NEWNET)
+        shell(
+            f"ip link add eth0 up type veth peer name {interface} netns {gateway}; "
+            f"ip address add {address}/24 dev eth0; ip route add default via {router}"
+        )
+        return socket.socket(type=socket.SOCK_DGRAM)
+
+    with ThreadPoolExecutor(1) as pool:
+        opened = pool.submit(create).result()
+    opened.bind((address, 5000))
+    shell(f"ip address add {router}/24 dev {interface}; ip link set {interface} up")
+    return opened
+
+
+@contextmanager
+def hosts(interface: str) -> Iterator[tuple[socket.socket, socket.socket]]:
+    Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+    with host_at("lan0", HOST) as host, host_at(interface, SERVER) as server:
+        assert connects(host, server)
+        yield host, server
+
+
+def connects(host: socket.socket, server: socket.socket, timeout_s: float = 30) -> bool:
+    for sender, receiver in ((host, server), (server, host)):
+        sender.sendto(b"x", receiver.getsockname())
+        receiver.settimeout(timeout_s)
+        try:
+            receiver.recv(1)
+        except TimeoutError:
+            return False
+    return True
+
+
+def results(pair: PairSpec = BRANCH) -> list[Result]:
+    tables = [*nft_tables(), *legacy_tables()]
+    return [result for traffic in traffic_of([pair]) for result in check_forwarding(tables, traffic)]
+
+
+@pytest.mark.parametrize("name", FIREWALLS)
+@in_namespace
+def test_a_failure_means_that_connections_fail_and_its_fix_restores_them(name: str) -> None:
+    script, status = FIREWALLS[name]
+    if not shutil.which(script.split()[0]):
+        pytest.skip(f"needs {script.split()[0]}")
+    with hosts("wg40001a") as ends:
+        shell(script)
+        found = results()
+        assert {result.status for result in found} == {status} - {""}
+        if status == "failed":
+            assert not connects(*ends, timeout_s=0.1)
+            assert ("DOCKER-USER" in found[0].fix) == ("docker" in name)
+            shell(found[0].fix.split("`")[1])
+            assert results() == []
+        assert connects(*ends)
+
+
+@in_namespace
+def test_rules_for_containers_do_not_hide_the_fault_at_a_headquarters() -> None:
+    add_wire("lan0", "10.2.0.1/24")
+    add_wire("docker0", "172.17.0.1/16")
+    shell(nft(f"iifname docker0 accept; oifname docker0 {REPLIES}"))
+    assert {result.status for result in results(parse_pair_spec(spec_of("b", "")))} == {"failed"}
+
+
+@in_namespace
+def test_local_break_out_is_checked_too() -> None:
+    pair = replace(BRANCH, internet=InternetPolicy("local"))
+    with hosts("eth1") as ends:
+        shell(FIREWALLS["wildcard"][0])
+        assert not connects(*ends, timeout_s=0.1)
+        for result in results(pair):
+            assert result.message.endswith(
+                "drops all TCP and UDP connections between the LAN and the Internet."
+            )
+            shell(result.fix.split("`")[1])
+        assert connects(*ends)
+        assert results(pair) == []
