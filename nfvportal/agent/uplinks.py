@@ -19,7 +19,7 @@ INTERNET: Final = {4: "0.0.0.0", 6: "::"}
 # What the agent installs is derived from uplinks. Reading it back would keep a router that is long gone.
 OWN_PROTOCOLS: Final = range(200, 220)
 TUNNEL_KINDS: Final = (b"wireguard", b"tun", b"vxlan")
-RTA_MULTIPATH, NHA_GROUP, PROTOCOL_KEEPALIVED = 9, 2, 18
+RTA_MULTIPATH, NHA_GROUP = 9, 2
 IFF_LOOPBACK, IFF_POINTOPOINT = 0x8, 0x10
 UNSTABLE_6: Final = 0x01 | 0x08 | 0x20 | 0x40  # temporary, duplicate, deprecated, tentative
 _LINK: Final = struct.Struct("=BBHiII")
@@ -41,7 +41,7 @@ class Uplink:
 
 
 class Port(NamedTuple):
-    """An interface with its global addresses, such as ``192.0.2.1/30``, except those that the agent manages."""
+    """An interface with its global addresses, such as ``192.0.2.1/30``, except those that the agent added."""
 
     name: str
     number: int
@@ -138,8 +138,7 @@ class _Kernel(Netlink):
             fields = dict(iter_attributes(payload[_ADDRESS.size :]))
             owner = fields.get(netlink.IFA_PROTO, b"\0")[0]
             is_stable = family == socket.AF_INET or (family == socket.AF_INET6 and not flags & UNSTABLE_6)
-            is_managed = owner in OWN_PROTOCOLS or owner == PROTOCOL_KEEPALIVED
-            if number in found and not scope and is_stable and not is_managed:
+            if number in found and not scope and is_stable and owner not in OWN_PROTOCOLS:
                 local = fields.get(netlink.IFA_LOCAL) or fields[netlink.IFA_ADDRESS]
                 found[number].addresses.append(f"{ip_address(local)}/{length}")
         return list(found.values())

@@ -119,8 +119,7 @@ def _take_interfaces(device: Device, reported: Sequence[ReportedInterface]) -> N
         interface.name = seen["name"]
         interface.mac = interface.mac or seen["mac"]
         is_learned = interface.is_learned or not interface.addresses
-        if is_learned:
-            interface.addresses = seen["addresses"] or interface.addresses
+        interface.addresses = interface.addresses or seen["addresses"]
         entity_save(entity=interface, actor=f"agent of {device.name}")
         Interface.objects.filter(pk=interface.pk).update(is_learned=is_learned)
 

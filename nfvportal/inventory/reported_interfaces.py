@@ -2,11 +2,13 @@
 
 import logging
 from collections.abc import Mapping, Sequence
+from pkgutil import resolve_name
 from typing import Any
 
 from django.core.exceptions import ValidationError
 from django.db import transaction
 
+from nfvportal.desired import SPECS
 from nfvportal.inventory.desired_states import device_announce
 from nfvportal.inventory.enrolment import MAX_INTERFACES
 from nfvportal.inventory.models import Device, Interface
@@ -27,20 +29,28 @@ def interfaces_report(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -
         held = {row.name: row for row in device.interfaces.select_for_update().order_by("pk")}
         # An inventory that is maintained entirely by users gets no new rows.
         may_add = any(row.is_learned for row in held.values())
+        shared = _shared_addresses(device)
         for name, mac, addresses in rows[:MAX_INTERFACES]:
             if str(name) not in held and may_add and len(held) < MAX_INTERFACES:
                 held[str(name)] = Interface(device=device, name=str(name), mac=str(mac))
             try:
                 validate_addresses(addresses)
                 if str(name) in held:
-                    _update(held[str(name)], addresses)
+                    _update(held[str(name)], addresses, shared)
             except (InvalidInputError, ValidationError) as error:
                 logger.warning("ignored interface %.40r of %s: %.200s", name, device.name, error)
 
 
-def _update(interface: Interface, reported: list[str]) -> None:
+def _shared_addresses(device: Device) -> set[str]:
+    functions = (SPECS[role].shared_addresses for role in device.roles if role in SPECS)
+    return {address for function in functions if function for address in resolve_name(function)(device)}
+
+
+def _update(interface: Interface, reported: list[str], shared: set[str]) -> None:
     is_learned = interface.is_learned or not interface.addresses
-    addresses = _merged(interface.addresses, reported) if is_learned else interface.addresses
+    addresses = interface.addresses
+    if is_learned and shared.isdisjoint(addresses):
+        addresses = _merged(addresses, [one for one in reported if one not in shared])
     if addresses != interface.addresses:
         interface.addresses = addresses
         entity_save(entity=interface, actor=f"agent of {interface.device.name}")

@@ -46,6 +46,8 @@ class AgentRole:
             the agent a virtual environment and installs them there. ``python_packages`` is then the fallback.
         programs: program -> the Debian package that enrolment installs if the program is missing. A system service
             of the program's name is then disabled, because the role starts its own instance.
+        shared_addresses: ``(device) -> set of addresses with prefix length`` that move between devices, as with VRRP.
+            The inventory ignores their coming and going.
         rolls_back: whether the agent returns to the previous spec when a new one cuts it off from the portal.
     """
 
@@ -62,6 +64,7 @@ class AgentRole:
     python_packages: Mapping[str, str] = field(default_factory=dict)
     pypi_packages: Mapping[str, str] = field(default_factory=dict)
     programs: Mapping[str, str] = field(default_factory=dict)
+    shared_addresses: str = ""
     rolls_back: bool = False
 
 

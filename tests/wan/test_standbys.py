@@ -14,6 +14,7 @@ from apps.wan.specs import gateway_spec, gateway_specs
 from apps.wan.tasks import reconcile_state, record_failover
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, DeviceMark
+from nfvportal.inventory.reported_interfaces import interfaces_report
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.demo import failed_event
 from tests.wan.test_alarms import _lasting
@@ -42,6 +43,14 @@ def tell(name: str, is_active: bool, ago_s: int = 0) -> None:
 
 def spec_of(name: str) -> Any:
     return gateway_spec(Device.objects.get(name=name))
+
+
+def test_a_takeover_leaves_the_shared_addresses_in_the_inventory(standby: Standby) -> None:
+    standby.gateway.interfaces.update(is_learned=True)
+    columns = {"name": ["wan-lte"], "mac": [""], "addresses": [["172.31.1.2/24"]]}
+    interfaces_report(device_id=standby.gateway_id, columns=columns)
+    row = standby.gateway.interfaces.get(name="wan-lte")
+    assert (row.addresses, row.reported_addresses) == (["192.0.2.9/30"], ["172.31.1.2/24"])
 
 
 def test_both_get_the_same_pairs_and_each_other_s_key(standby: Standby) -> None:

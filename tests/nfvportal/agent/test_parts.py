@@ -14,13 +14,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
-from websockets.asyncio.client import ClientConnection
 
 from nfvportal.agent import runner
 from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.outbox import Outbox
-from nfvportal.agent.portal import Portal
+from nfvportal.agent.portal import Opened, Portal
 from nfvportal.agent.role_host import Applied, HostedContext, RoleHost
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import AgentOptions
@@ -70,7 +69,7 @@ async def test_an_agent_that_gets_no_answer_waits_longer_each_time(
 class LeakingPortal(Portal):
     """Gives up as Python 3.11.2 does after a conversation that broke: the time-out comes out as a cancellation."""
 
-    async def open(self, token: str) -> ClientConnection:
+    async def connect(self, token: str) -> Opened:
         """Never connect."""
         del token
         raise asyncio.CancelledError
