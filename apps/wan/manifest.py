@@ -56,6 +56,7 @@ MANIFEST = AppManifest(
             bulk_spec="apps.wan.specs:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
             rolls_back=True,
+            shared_addresses="apps.wan.selectors.shared_addresses:shared_addresses",
             programs={
                 "wg": "wireguard-tools",
                 "wireguard-go": "wireguard-go",
