@@ -54,14 +54,18 @@ def test_alerts_of_both_directions_appear_live(
     rows = admin_page.locator("#alert-rows tr")
     # The sink's ICMP errors quote the payload, and so raise alerts too: look at the oldest of each signature.
     watch, guard = (
-        rows.filter(has_text=nf).last.locator("> :nth-child(n+2):nth-child(-n+7)")
+        rows.filter(has_text=nf).last.locator("> :nth-child(n+2):nth-child(-n+8)")
         for nf in ("watch", "guard")
     )
 
     send("dc-generator", SINK, "clean", "suspicious")
-    expect(watch).to_have_text([MARKUP, "not blocked", "udp", f"{GENERATOR}:4000", f"{SINK}:9", "watch"])
+    expect(watch).to_have_text(
+        [MARKUP, "medium", "not blocked", "udp", f"{GENERATOR}:4000", f"{SINK}:9", "watch"]
+    )
     send("dc-sink", GENERATOR, "evil")
-    expect(guard).to_have_text(["exploit", "blocked", "udp", f"{SINK}:4000", f"{GENERATOR}:9", "guard"])
+    expect(guard).to_have_text(
+        ["exploit", "medium", "blocked", "udp", f"{SINK}:4000", f"{GENERATOR}:9", "guard"]
+    )
 
     send("dc-generator", SINK, *["suspicious"] * 100, "evil")
     expect(rows.filter(has_text="exploit")).to_have_count(2)
