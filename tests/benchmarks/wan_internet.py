@@ -21,8 +21,7 @@ def internet_rows(options: BenchOptions) -> list[Row]:
             ("break_out_failover", SERVER, "up"),
             ("break_out_failover_by_tunnel", UNREACHABLE, "unverified"),
         ):
-            bed.configure("local", targets=[target])
-            times_ms = [_failover_ms(bed, state, at / count) for at in range(count)]
+            times_ms = [_failover_ms(bed, target, state, at / count) for at in range(count)]
             rows.append(
                 Row(
                     figure,
@@ -56,14 +55,18 @@ def internet_rows(options: BenchOptions) -> list[Row]:
     ]
 
 
-def _failover_ms(bed: InternetBed, state: str, phase_s: float) -> int:
+def _failover_ms(bed: InternetBed, target: str, state: str, phase_s: float) -> int:
+    bed.configure("off")  # ends the hold-down of the previous trial
+    bed.wait_providers()
+    bed.configure("local", targets=[target])
     bed.wait_providers(fiber=state, lte=state)
     time.sleep(2 + phase_s)
-    with bed.cut(bed.active()):
+    wait_until(lambda: bed.active() == "fiber", "the preferred provider is active")
+    with bed.cut("fiber"):
         began_s = time.monotonic()
         assert any(bed.source_seen(timeout_s=0.02) for _ in range(1000)), "no failover"
         elapsed_s = time.monotonic() - began_s
-        time.sleep(0.5)  # for the agent's report
+        time.sleep(2)  # a shorter outage would be learned as a stall
     return round(1000 * elapsed_s)
 
 

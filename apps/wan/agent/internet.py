@@ -8,6 +8,7 @@ from dataclasses import replace
 from ipaddress import ip_interface, ip_network
 from typing import Any, Final
 
+from apps.wan.agent.bgp import PROTOCOL as LEARNED_PROTOCOL
 from apps.wan.agent.echo_socket import EchoSocket
 from apps.wan.agent.gateway_spec import PairSpec, QueuedClass, Tunnel
 from apps.wan.agent.internet_rules import (
@@ -223,6 +224,7 @@ def _networks(pairs: Collection[PairSpec], managed: Collection[PairSpec]) -> Net
     """Return the gateway's networks, with the uplinks of the ``managed`` pairs."""
     with Netlink() as kernel:
         around = look_around(kernel)
+        learned = [route.prefix for route in kernel.routes(LEARNED_PROTOCOL)]
     links = [link for pair in pairs for link in pair.links]
     interfaces = frozenset(link.interface for link in links)
     underlays = {tunnel.underlay for pair in managed for tunnel in _internet_tunnels(pair).values()}
@@ -235,6 +237,7 @@ def _networks(pairs: Collection[PairSpec], managed: Collection[PairSpec]) -> Net
     nearby = frozenset(str(each.network) for name in uplinks for each in addresses[name])
     indexes = {around.interfaces.get(name) for name in uplinks}
     internal = {
+        *learned,
         *(around.connected - nearby),
         *(prefix for prefix, index in around.routed if index not in indexes),
     }

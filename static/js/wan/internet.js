@@ -6,7 +6,7 @@ import { call, failureWords } from "../rest.js";
 import { showRows } from "../rows.js";
 import { CLASS_LABELS } from "./words.js";
 
-const MODES = { local: "Local break-out", headquarters: "Through the headquarters", off: "Off" };
+const MODES = { local: "Local break-out", headquarters: "Via headquarters", off: "Off" };
 const SUMMARIES = {
   local: "Local break-out: hosts use the active provider, with NAT and failover.",
   headquarters: "Through the headquarters: hosts use its public address.",
@@ -32,7 +32,7 @@ function updateRow({ cells }, row, isStale) {
 
 /** Show the policy in force and the providers; isStale: the branch gateway is offline. */
 export function showInternet({ mode, classes, providers }, isStale) {
-  const exceptions = mode === "unmanaged" ? [] : classModes(classes).map(([name, own]) => `${CLASS_LABELS[name]}: ${MODES[own].toLowerCase()}.`);
+  const exceptions = mode === "unmanaged" ? [] : classModes(classes).map(([name, own]) => `${CLASS_LABELS[name]} traffic: ${MODES[own].toLowerCase()}.`);
   setText(find("#internet-summary"), [SUMMARIES[mode], ...exceptions].join(" "));
   find("#providers-box").hidden = !providers.length;
   showRows(find("#providers"), providers, { keyOf: (row) => row.link, build: buildRow, update: (element, row) => updateRow(element, row, isStale) });
@@ -63,7 +63,7 @@ export function openInternetForm(pairId) {
   const classes = Object.entries(CLASS_LABELS).filter(([name]) => name !== "other");
   find("#internet-modes").append(
     modeField("site", "Site default", { ...MODES, unmanaged: "Unmanaged" }, form.dataset.mode),
-    ...classes.map(([name, label]) => modeField(name, label, { "": "Site default", ...MODES }, chosen[name])),
+    ...classes.map(([name, label]) => modeField(name, `${label} traffic`, { "": "Site default", ...MODES }, chosen[name])),
   );
   const result = find("#internet-saved");
   form.addEventListener("input", () => setText(result, ""));

@@ -127,6 +127,7 @@ def test_break_out_needs_no_default_route_in_the_main_table(bed: InternetBed) ->
 
 
 def test_headquarters_leaks_no_private_traffic(bed: InternetBed) -> None:
+    bed.run("a", f"ip route add {SERVER} via 192.168.1.1 proto dhcp")  # as for a provider's name server
     bed.configure("headquarters", remote=["0.0.0.0/0"])
     with bed.open("host") as client, bed.open("net") as server:
         wait_until(lambda: datagram_source(client, server) == HEADQUARTERS, "the policy applies")

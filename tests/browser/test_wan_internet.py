@@ -1,0 +1,46 @@
+"""The Internet tab of a site pair."""
+
+from playwright.sync_api import Page, expect
+
+from tests.support.whole_portal import WholePortal
+
+SETUP = """
+import time
+from apps.wan.models import WanLink
+from nfvportal.inventory.models import Link
+for port, (name, state) in enumerate({"fiber": "down", "dsl": "up", "lte": "unverified"}.items(), 40100):
+    Link.objects.filter(name=name).update(tunnel_port=port)
+    report = {"state": state, "is_active": state == "up", "has_route": True, "since_s": time.time()}
+    WanLink.objects.filter(link__name=name).update(provider_report=report)
+"""
+RESTORE = """
+from apps.wan.models import SitePair
+from nfvportal.alarms.models import Alarm
+from nfvportal.inventory.models import Link
+SitePair.objects.update(internet_access="unmanaged", internet_classes=[], internet_targets=[])
+Link.objects.filter(name__in=["fiber", "dsl", "lte"]).update(tunnel_port=None)
+Alarm.objects.filter(kind="wan.provider_down").delete()
+"""
+
+
+def test_policy_is_saved_and_providers_appear(admin_page: Page, portal: WholePortal) -> None:
+    page = admin_page
+    portal.manage("shell", "--command", SETUP)
+    try:
+        page.goto(f"{portal.url.rstrip('/')}/wan/pairs/")
+        page.locator("tbody a[href^='/wan/pairs/']").first.click()
+        page.get_by_role("tab", name="Internet").click()
+        expect(page.locator("#internet-summary")).to_contain_text("Unmanaged")
+        page.locator("#internet-site").select_option("local")
+        page.locator("#internet-backup").select_option("off")
+        page.get_by_label("Health check targets").fill("192.0.2.6, 192.0.2.7")
+        page.get_by_role("button", name="Save policy").click()
+        expect(page.locator("#internet-summary")).to_contain_text("Backup traffic: off.")
+        expect(page.locator("#providers tr", has_text="fiber")).to_contain_text(
+            "No reply from 192.0.2.6, 192.0.2.7"
+        )
+        expect(page.locator("#providers tr", has_text="dsl")).to_contain_text("Active")
+        page.reload()
+        expect(page.locator("#internet-backup")).to_have_value("off")
+    finally:
+        portal.manage("shell", "--command", RESTORE)
