@@ -27,6 +27,7 @@ from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, PairSpec
 from apps.wan.agent.repairs import record_check
 from apps.wan.agent.sysctls import ensure_sysctl, read_sysctl
 from apps.wan.engine.addresses import is_within, of_version, version_of
+from apps.wan.engine.internet_policy import PRIVATE
 from apps.wan.engine.site_prefixes import containing
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import (
@@ -149,6 +150,11 @@ def _guards_of(pair: PairSpec, index: int, around: Surroundings) -> Iterable[Rou
         inner = {
             prefix for prefix, oif in around.routed if oif not in links and prefix not in pair.remote_prefixes
         }
+        if pair.internet:  # DHCP clients add routes to public name servers, which are not part of the site
+            uplinks = {around.interfaces.get(link.tunnel.underlay) for link in pair.links if link.tunnel}
+            inner -= {
+                prefix for prefix, oif in around.routed if oif in uplinks and not containing(prefix, PRIVATE)
+            }
         remote = of_version(version_of(pair.subnets[index]), pair.remote_prefixes)
         for prefix in around.connected | inner | set(pair.lan_prefixes).difference(remote):
             if containing(prefix, remote):
