@@ -103,9 +103,10 @@ class Replayer(threading.Thread):
         """Send again what left by a link since a moment (epoch seconds), where its subnets moved; returns at once."""
         links = {link.name: link for link in pair.links}
         targets = tuple(
-            (ip_network(pair.subnets[move.index]), links[move.to_link])
+            (ip_network(prefix), links[move.to_link])
             for move in moves
             if move.from_link == link_name and move.to_link in links
+            for prefix in pair.prefixes_of(move.index)
         )
         if targets and pair.has_disjoint_paths:
             # Subflows of any other subnet may have been on the link too. The first match counts.
