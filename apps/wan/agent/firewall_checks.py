@@ -140,12 +140,13 @@ def check_forwarding(tables: Sequence[Table], traffic: Traffic) -> Iterator[Resu
         ]
         if any("drop" in request | reply for request, reply in directions):
             is_blocked = all({"drop"} in direction for direction in directions)
+            advice = "To allow them" if is_blocked else "Unless that is intended"
             effect = "drops all" if is_blocked else "may drop some"
             yield Result(
                 "firewall",
                 "failed" if is_blocked else "warning",
                 f"{_title(table, chain)} {effect} TCP and UDP connections between the LAN and {traffic.far_end}.",
-                f"{'To allow them' if is_blocked else 'Unless that is intended'}, run `{_forward_commands(table, chain, traffic)}`. {PERSIST}",
+                f"{advice}, run `{_forward_commands(table, chain, traffic)}`. {PERSIST}",
                 (traffic.link,),
             )
 

@@ -19,14 +19,19 @@ RESOLV_CONF = Path("/etc/resolv.conf")
 MAX_RESOLVERS: Final = 3  # the C library ignores the rest
 PING_COUNT: Final = 3
 TIMEOUT_S = 1.0
+IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3
+HEADER_BYTES: Final = 24  # IPv4, and ICMP up to its checksum
 # IP version -> protocol, and the types of echo request and reply.
 ICMP: Final = {4: (socket.IPPROTO_ICMP, 8, 0), 6: (socket.IPPROTO_ICMPV6, 128, 129)}
 # A recursive query for the root's name servers, without its ID. Every resolver can answer it.
 ROOT_QUERY: Final = struct.pack("!5HxHH", 0x0100, 1, 0, 0, 0, 2, 1)
 
 
-def ping(address: str, *, source: str = "", interface: str = "") -> list[float]:
+def ping(address: str, *, source: str = "", interface: str = "", size_bytes: int = 84) -> list[float]:
     """Send ``PING_COUNT`` echo requests and return the RTT in ms of each that got a reply.
+
+    Args:
+        size_bytes: of an IPv4 packet, which is never fragmented; rounded down to an even number.
 
     Raises:
         OSError: there is no route.
@@ -35,17 +40,19 @@ def ping(address: str, *, source: str = "", interface: str = "") -> list[float]:
     protocol, request, reply = ICMP[version]
     with socket.socket(family_of(address), socket.SOCK_RAW, protocol) as opened:
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, interface.encode())
+        if version == 4:
+            opened.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
         if source:
             opened.bind((source, 0))
         opened.connect((address, 0))
         for _ in range(PING_COUNT):
-            body, sent_s = os.urandom(20), time.monotonic()
+            body, sent_s = os.urandom((size_bytes - HEADER_BYTES) & ~1), time.monotonic()
             checksum = -((request << 8) + int.from_bytes(body)) % 0xFFFF
             with contextlib.suppress(OSError):  # a timeout or an ICMP error: no reply
                 opened.send(struct.pack("!BxH", request, checksum) + body)
                 while (left_s := sent_s + TIMEOUT_S - time.monotonic()) > 0:
                     opened.settimeout(left_s)
-                    message = opened.recv(1500)[-len(body) - 4 :]
+                    message = opened.recv(65_535)[-len(body) - 4 :]
                     if message[4:] == body and message[0] == reply:
                         rtts_ms.append(1000 * (time.monotonic() - sent_s))
                         break

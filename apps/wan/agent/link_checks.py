@@ -130,7 +130,11 @@ def check_mtu(seen: ObservedLink) -> Iterator[Result]:
         interface = netlink.link(seen.link.interface)
     if interface is None or not seen.is_working:
         yield Result("mtu", "skipped", "The path MTU is measured only while the link works.")
-    elif seen.mtu_bytes and seen.mtu_bytes < interface.mtu_bytes:
+    elif (
+        seen.mtu_bytes
+        and seen.mtu_bytes < interface.mtu_bytes
+        and not _carries(seen.link, interface.mtu_bytes)
+    ):
         yield Result(
             "mtu",
             "warning",
@@ -139,6 +143,11 @@ def check_mtu(seen: ObservedLink) -> Iterator[Result]:
         )
     else:
         yield Result("mtu", "ok", f"Probes found no limit below the MTU of {interface.mtu_bytes} bytes.")
+
+
+def _carries(link: GatewayLink, size_bytes: int) -> bool:
+    """Whether a ping of this size passes. Lost probes can lower their estimate of the path MTU for a moment."""
+    return bool(ping(link.peer, source=link.local, interface=link.interface, size_bytes=size_bytes))
 
 
 def _handshake_s(seen: ObservedLink) -> float:

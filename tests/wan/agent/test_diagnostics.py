@@ -13,7 +13,8 @@ import pytest
 
 from apps.wan.agent import diagnostics, host_checks
 from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.link_checks import check_uplink
+from apps.wan.agent.gateway_spec import parse_pair_spec
+from apps.wan.agent.link_checks import ObservedLink, check_mtu, check_uplink
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import wait_until
 from tests.wan.agent import test_tunnels
@@ -96,6 +97,9 @@ def test_faults_at_a_headquarters_are_named_with_their_fixes(tmp_path: Path) -> 
         hub.expect("ping failed []: 10.1.2.7 replied to 0 of 3", host="10.1.2.7", **lan)
         hub.expect("ping failed []: The gateway has no route to 198.51.100.1", host="198.51.100.1")
         hub.expect("no limit below the MTU of 1420 bytes")
+        pair = parse_pair_spec(hub.spec)
+        underestimated = ObservedLink(pair, pair.links[0], "up", None, mtu_bytes=1320)
+        wait_until(lambda: next(check_mtu(underestimated)).status == "ok", "a ping overrules the probes")
         inside(router, "nft -f -", text=nft("meta length > 1400 drop", "accept").split("END")[1])
         hub.expect("mtu warning ['fiber")
         assert "firewall ok" in hub.run(), "our own tables are no finding"
