@@ -142,6 +142,8 @@ class Bgp:
             "address": neighbour.address,
             "is_established": session.is_established,
             "message": message,
+            # Causes a new report if the portal forgets the prefixes, as when the neighbour is recreated.
+            "accepted_count": len(neighbour.accepted),
             "prefixes": sorted({*usable, *self._filtered.get(name, ())}),
         }
 
