@@ -55,8 +55,6 @@ ID_BASE = 0x4E460000
 BLACK_HOLE_METRIC = 1 << 31
 # Of routes to prefixes learned by BGP: the administrator's own route to the same prefix stays, and wins.
 LEARNED_METRIC = 2000
-# Of the routes to this site's LAN routers; see ``bgp.py``.
-LEARNED_PROTOCOL = 209
 PRIORITY_BASE = 10_000
 LEAST_MTU_6 = 1280
 # Settings by interface; not there on a device without IPv6.
@@ -234,7 +232,7 @@ def main_routes(kernel: Netlink) -> list[Route]:
 
 def look_around(kernel: Netlink) -> Surroundings:
     """Return what there is on the device."""
-    main = [*main_routes(kernel), *kernel.routes(LEARNED_PROTOCOL)]
+    main = main_routes(kernel)
     return Surroundings(
         {name: number for number, name in socket.if_nameindex()},
         frozenset(route.prefix for route in main if route.protocol == PROTOCOL_KERNEL),
