@@ -146,7 +146,8 @@ def iptables_tables(program: str, family: str, text: str) -> list[Table]:
 
 def _iptables_rule(words: Iterator[str], table: Table) -> Rule | None:
     """Return a rule; ``None`` if it has no verdict."""
-    matches, is_negated = [], False
+    matches: list[Match] = []
+    is_negated = False
     for word in words:
         if word in ("-j", "-g"):
             target = next(words, "")
