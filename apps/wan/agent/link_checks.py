@@ -3,6 +3,7 @@
 import contextlib
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -15,6 +16,7 @@ from apps.wan.engine.diagnosis import Result, is_private, private_endpoint
 from apps.wan.engine.pair_verdict import WORKING
 from nfvportal.agent.netlink import Netlink
 from nfvportal.agent.uplinks import find_uplink, interface_addresses
+from nfvportal.lib.probe_codec import SIZES
 
 RECEIVING: Final = WORKING | {"hold_down"}
 ARP: Final = Path("/proc/thread-self/net/arp")
@@ -125,29 +127,37 @@ def check_tunnel(seen: ObservedLink) -> Iterator[Result]:
 
 
 def check_mtu(seen: ObservedLink) -> Iterator[Result]:
-    """Report the path MTU, which padded probes measure continuously."""
+    """Measure the path MTU by ping. The probes' estimate, which can lag, counts only if the peer ignores pings."""
     with Netlink() as netlink:
         interface = netlink.link(seen.link.interface)
     if interface is None or not seen.is_working:
         yield Result("mtu", "skipped", "The path MTU is measured only while the link works.")
-    elif (
-        seen.mtu_bytes
-        and seen.mtu_bytes < interface.mtu_bytes
-        and not _carries(seen.link, interface.mtu_bytes)
-    ):
+        return
+    full_bytes = interface.mtu_bytes
+    path_bytes = _largest_ping(seen.link, full_bytes) or seen.mtu_bytes or full_bytes
+    if path_bytes < full_bytes:
+        fix = f"If transfers stall, lower the MTU of {seen.path[0]} by {full_bytes - path_bytes} bytes."
         yield Result(
-            "mtu",
-            "warning",
-            f"The path carries {seen.mtu_bytes} of {interface.mtu_bytes} bytes. The gateway signals this to hosts.",
-            f"If transfers stall, lower the MTU of {seen.path[0]} by {interface.mtu_bytes - seen.mtu_bytes} bytes.",
+            "mtu", "warning", f"The path carries packets of {path_bytes} bytes, but not {full_bytes}.", fix
         )
     else:
-        yield Result("mtu", "ok", f"Probes found no limit below the MTU of {interface.mtu_bytes} bytes.")
+        yield Result("mtu", "ok", f"Found no limit below the MTU of {full_bytes} bytes.")
 
 
-def _carries(link: GatewayLink, size_bytes: int) -> bool:
-    """Whether a ping of this size passes. Lost probes can lower their estimate of the path MTU for a moment."""
-    return bool(ping(link.peer, source=link.local, interface=link.interface, size_bytes=size_bytes))
+def _largest_ping(link: GatewayLink, full_bytes: int) -> int:
+    """Return the largest common packet size to which the peer replies; 0 if it replies to none."""
+
+    def passed(size_bytes: int) -> int:
+        return (
+            size_bytes
+            if ping(link.peer, source=link.local, interface=link.interface, size_bytes=size_bytes)
+            else 0
+        )
+
+    with ThreadPoolExecutor(len(SIZES)) as pool:
+        return passed(full_bytes) or max(
+            pool.map(passed, (size for size in SIZES if size <= full_bytes)), default=0
+        )
 
 
 def _handshake_s(seen: ObservedLink) -> float:

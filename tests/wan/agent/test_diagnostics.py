@@ -101,7 +101,7 @@ def test_faults_at_a_headquarters_are_named_with_their_fixes(tmp_path: Path) -> 
         underestimated = ObservedLink(pair, pair.links[0], "up", None, mtu_bytes=1320)
         wait_until(lambda: next(check_mtu(underestimated)).status == "ok", "a ping overrules the probes")
         inside(router, "nft -f -", text=nft("meta length > 1400 drop", "accept").split("END")[1])
-        hub.expect("mtu warning ['fiber")
+        hub.expect("The path carries packets of 1320 bytes, but not 1420.")
         assert "firewall ok" in hub.run(), "our own tables are no finding"
         shell(nft(""))
         wait_until(
