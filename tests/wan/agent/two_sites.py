@@ -73,7 +73,7 @@ class Site:
         return json.loads((self.folder / f"{self.side}.json").read_text())
 
     def is_healthy(self) -> bool:
-        """Whether both links work, and each carries its own subnet. A link stays "pausing" for a minute after a stall."""
+        """Whether both links work, and each carries its own subnet. "pausing" lasts for a minute after a stall."""
         report = self.report()
         is_up = [link["state"] in ("up", "pausing") for link in report["links"]] == [True, True]
         return is_up and report["map"] == {"1": "fiber", "2": "lte"} and not report["problem"]
