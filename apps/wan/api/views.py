@@ -367,7 +367,7 @@ class HostSettingsView(APIView):
         ],
     )
     def get(self, request: Request) -> Response:
-        """Return system, path and text of each file."""
+        """Return system, path, text and mode of each file."""
         check_filters(request, ("device",), paged=False)
         devices = within_sites(Device.objects.all(), request.user, "site")
         device = get_object_or_404(devices, name=text_filter(request, "device"))
