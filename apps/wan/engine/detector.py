@@ -68,6 +68,8 @@ CRAWL_S = 2.0
 
 # A link that single-path traffic had to leave is called pausing for so long.
 PAUSING_S = 60.0
+# The same after a single stall of an otherwise stable link, such as an interface that was reset.
+SINGLE_STALL_S = 10.0
 
 # Metered links are probed often once another one is silent for this share of what it may be, and for a while after.
 DOUBTFUL_SHARE = 0.8
@@ -538,7 +540,11 @@ class Detector:
         told = link.state
         if not link.is_told and told != LinkState.UNKNOWN:
             since_s = max([now_s - PAUSING_S, *link.failures_s[-1:]])
-            is_pausing = told != LinkState.UP or any(at_s > since_s for at_s in link.left_s)
+            stalls_s = [at_s for at_s in link.left_s if at_s > since_s]
+            is_over = (
+                len(stalls_s) == 1 and now_s - stalls_s[0] > SINGLE_STALL_S and not link.habit.is_frequent
+            )
+            is_pausing = told != LinkState.UP or (bool(stalls_s) and not is_over)
             told = LinkState.PAUSING if is_pausing else LinkState.UP
             told = LinkState.LOSSY if self._is_lossy(link) else told
         if told != link.told:

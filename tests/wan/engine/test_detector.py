@@ -192,3 +192,12 @@ def test_a_link_that_fails_again_and_again_is_told_each_time() -> None:
         action for _, _, actions in live(config, history) for action in actions if type(action) is LinkDown
     ]
     assert [action.link for action in downs] == ["a"] * 6
+
+
+@pytest.mark.parametrize(("stall_count", "state"), [(1, "up"), (2, "pausing")])
+def test_a_single_stall_is_forgotten_sooner(stall_count: int, state: str) -> None:
+    # After two short outages, a shorter one is a stall and not a failure.
+    learned = "2" * 50 + ("b" * 40 + "2" * 100) * 2 + "2" * 6000
+    history = learned + ("b" * 20 + "2" * 100) * stall_count
+    assert after(CONFIG, history)[0].snapshot()["a"]["state"] == "pausing"
+    assert after(CONFIG, history + "2" * 1000)[0].snapshot()["a"]["state"] == state
