@@ -175,7 +175,9 @@ class Diagnostics:
             for link in pair.links:
                 if (state := self.link_states.get(link.name, "unknown")) not in RECEIVING:
                     seen = ObservedLink(pair, link, state, facts.get(link.name))
-                    uplink = uplink_of(*seen.path)
+                    name, target, router = seen.path
+                    # Once per interface at a headquarters: a route lookup for each of its peers is quadratic.
+                    uplink = uplink_of(name, target if pair.side == "a" else "", router)
                     causes = [uplink] if uplink.status == "failed" else _obstacles(seen, tables)
                     yield from (replace(each, links=(link.name,)) for each in causes)
 
