@@ -1,6 +1,9 @@
 """What goes wrong around a branch router on consumer Internet lines, with a whole portal and enrolled agents."""
 
+import contextlib
+import os
 import re
+from pathlib import Path
 
 import pytest
 
@@ -14,12 +17,13 @@ from tests.internet.network import (
     renumber,
     second_provider_route,
 )
-from tests.sites.network import inside, ip, run
+from tests.sites.network import PREFIX, inside, ip, run
 from tests.sites.site_operator import traffic, wait_answered
 from tests.support.examples import IS_LONG_RUN
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.lab
+long_run = pytest.mark.skipif(not IS_LONG_RUN, reason="waits for several timeouts: make test-long")
 
 
 def wait_seen_as(host, server, address):
@@ -50,6 +54,15 @@ def test_each_tunnel_uses_its_own_provider_and_sites_keep_their_addresses(operat
     for site in ("b1", "b2"):
         wait_seen_as(f"{site}-host", HOSTS["hq"], HOSTS[site])
         wait_seen_as("hq-host", HOSTS[site], HOSTS["hq"])
+
+
+def test_tunnels_run_with_the_scheduling_policy_of_their_agent(operator):
+    policies = {}
+    for pid in run("ip", "netns", "pids", f"{PREFIX}b1-gw").split():
+        with contextlib.suppress(OSError):  # a short-lived command
+            if re.match(r"wireguard-go|\S+\0nfvportal.agent\0", Path(f"/proc/{pid}/cmdline").read_text()):
+                policies[pid] = os.sched_getscheduler(int(pid))
+    assert len(set(policies.values())) == 1, policies
 
 
 def test_sites_break_out_and_management_survive_a_black_hole(operator):
@@ -89,6 +102,7 @@ def test_a_link_works_after_its_interface_flapped(operator):
         wait_answered("b1-host", HOSTS["hq"])
 
 
+@long_run
 def test_a_forward_chain_that_drops_is_named(operator):
     nft("b2-gw", "table ip filter { chain FORWARD { type filter hook forward priority 0; policy drop; }; }")
     try:
@@ -98,7 +112,7 @@ def test_a_forward_chain_that_drops_is_named(operator):
     wait_alarm(operator, "FORWARD", is_open=False)
 
 
-@pytest.mark.skipif(not IS_LONG_RUN, reason="waits for several timeouts: make test-long")
+@long_run
 def test_a_headquarters_behind_one_to_one_nat(operator):
     def enter_address(address):
         operator.change("inventory/interfaces", {"device": "hq-gw", "name": "wan1"}, addresses=[address])

@@ -8,6 +8,7 @@ import sys
 import time
 from collections import ChainMap, Counter
 from collections.abc import Awaitable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, replace
 from functools import partial
 from operator import attrgetter
@@ -479,4 +480,6 @@ def _prepare_process() -> None:
     """Make the process punctual."""
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     gc.freeze()
-    use_realtime(MAIN_PRIORITY)
+    if use_realtime(MAIN_PRIORITY):
+        # Existing worker threads keep their normal priority, and would pass it on to wireguard-go.
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor())
