@@ -7,6 +7,7 @@
 ``net`` has no default route, so only packets for the portal leave the namespaces.
 """
 
+from apps.wan.engine.internet_policy import DEFAULT_TARGETS
 from tests.sites.network import (
     LANS,
     MANAGEMENT,
@@ -69,6 +70,8 @@ def make_internet():
     ip("net", "address add 10.255.7.2/30 dev portal")
     ip("net", "link set portal up")
     _masquerade("net", "portal")
+    for target in DEFAULT_TARGETS:
+        ip("net", f"address add {target}/32 dev lo")
     _attach("web", "eth0", f"{WEB}/30", "net", "web", "192.0.2.5")
     _attach("hq-gw", "wan1", f"{HEADQUARTERS}/30", "net", "hq", "203.0.113.1")
     for number, (provider, address) in enumerate(PUBLIC.items(), 1):

@@ -151,7 +151,7 @@ class Bird:
             control.connect(str(self._folder / "bird2.ctl"))
             replies.readline()  # the greeting
             control.sendall(f"{command}\n".encode())
-            lines = []
+            lines: list[str] = []
             for line in replies:
                 if line.startswith(("8", "9")):
                     raise OSError(f"BIRD rejected `{command}`: {line[5:].strip()}")
