@@ -1,0 +1,1 @@
+"""Role ``cluster.server``: runs the members of clusters that the portal deploys."""

@@ -1,0 +1,160 @@
+"""Starts an etcd member, joins it to its cluster and keeps the cluster configured."""
+
+import math
+import platform
+import shlex
+import ssl
+import time
+from base64 import b64decode
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+from apps.cluster.agent.server.etcd_admin import EtcdAdmin
+from apps.cluster.agent.server.spec import PEER_NAME, ServerSpec, Status
+from apps.cluster.agent.values import RefusedError
+from nfvportal.agent.commands import ProgramMissingError, find_program, run_command
+
+RECONCILE_EVERY_S: Final = 60.0
+# The leader's agent applies changes. The others step in after this time, in case it is down.
+TAKE_OVER_AFTER_S: Final = 3.0
+MISSING: Final = (
+    "etcd is not installed: enrol the device again, or run "
+    "apt-get install etcd-server && systemctl disable --now etcd"
+)
+
+
+class EtcdBackend:
+    """See ``role.Backend``."""
+
+    def __init__(self, folder: Path, tls: ssl.SSLContext) -> None:
+        self.log_path = folder / "data" / "member" / "wal"
+        # etcd 3.4 does not start on 64-bit Arm without this.
+        self.environment = {"ETCD_UNSUPPORTED_ARCH": "arm64"} if platform.machine() == "aarch64" else {}
+        self._folder, self._tls = folder, tls
+        self._status = Status("joining")
+        self._reconcile_at_s, self._take_over_at_s = 0.0, math.inf
+
+    def files(self, spec: ServerSpec) -> dict[str, bytes]:
+        """Return the revocation list, which etcd reads at every handshake, and the settings for ``etcdctl``."""
+        variables = {
+            "ENDPOINTS": spec.client_url(spec.address),
+            "CACERT": f"{self._folder}/ca.crt",
+            "CERT": f"{self._folder}/server.crt",
+            "KEY": f"{self._folder}/server.key",
+            "USER": f"root:{spec.secret}",
+        }
+        lines = (f"export ETCDCTL_{name}={shlex.quote(value)}\n" for name, value in variables.items())
+        return {"revoked.crl": b64decode(spec.revocations), "etcdctl.env": "".join(lines).encode()}
+
+    def prepare(self, spec: ServerSpec) -> list[str]:
+        """Return the command line. A new member of an existing cluster is first added as a learner."""
+        try:
+            program = find_program("etcd")
+        except ProgramMissingError as error:
+            raise OSError(MISSING) from error
+        is_old = run_command([program, "--version"]).startswith(("etcd Version: 3.4.", "etcd Version: 3.5."))
+        is_founder, folder = spec.name in spec.founders, self._folder
+        client, peer = spec.client_url(spec.address), spec.peer_url(spec.address)
+        if is_founder:
+            peers = {name: spec.peer_url(address) for name, address in spec.founders.items()}
+        else:
+            peers = {spec.name: peer} if self.log_path.exists() else self._join(spec)
+        options = {
+            "name": spec.name,
+            "data-dir": folder / "data",
+            "listen-client-urls": client,
+            "advertise-client-urls": client,
+            "listen-peer-urls": peer,
+            "initial-advertise-peer-urls": peer,
+            "initial-cluster": ",".join(f"{name}={url}" for name, url in peers.items()),
+            "initial-cluster-state": "new" if is_founder else "existing",
+            "initial-cluster-token": spec.token,
+            "trusted-ca-file": folder / "ca.crt",
+            "cert-file": folder / "server.crt",
+            "key-file": folder / "server.key",
+            "client-cert-auth": "true",
+            "client-crl-file": folder / "revoked.crl",
+            "peer-trusted-ca-file": folder / "ca.crt",
+            "peer-cert-file": folder / "peer.crt",
+            "peer-key-file": folder / "peer.key",
+            "peer-client-cert-auth": "true",
+            "peer-cert-allowed-cn": PEER_NAME,
+            # A host with several addresses may connect from one that is not in its certificate.
+            f"{'experimental-' if is_old else ''}peer-skip-client-san-verification": "true",
+            "bcrypt-cost": 4,  # passwords are 256 random bits, so a slow hash would only delay logins
+            "pre-vote": "true",
+            "election-timeout": 1000,
+            "auto-compaction-retention": "1h",
+            "snapshot-count": 10_000,
+            "logger": "zap",
+            "log-level": "warn",
+        }
+        return [program, *(f"--{name}={value}" for name, value in options.items())]
+
+    def check(self, spec: ServerSpec) -> Status:
+        """Return the member's status, after reconciling the cluster if that is due."""
+        own_id, leader_id = EtcdAdmin(spec, spec.address, self._tls).identity()
+        if not leader_id:
+            raise RefusedError(
+                f"no leader: a majority must be running and reachable on TCP port {spec.port + 1}"
+            )
+        if self._status.revision != spec.revision or time.monotonic() >= self._reconcile_at_s:
+            try:
+                self._reconcile(spec, own_id, leader_id)
+            except RefusedError as error:
+                return replace(self._status, detail=str(error))
+        return self._status
+
+    def _reconcile(self, spec: ServerSpec, own_id: int, leader_id: int) -> None:
+        leader = self._leader(spec)
+        voters = {int(member["ID"]) for member in leader.members() if not member.get("isLearner")}
+        if own_id not in voters:
+            leader.current_roles()
+            leader.post("cluster/member/promote", {"ID": str(own_id)})  # fails until it has caught up
+        self._status = Status("running", "", self._status.revision, len({own_id, *voters}))
+        self._take_over_at_s = min(self._take_over_at_s, time.monotonic() + TAKE_OVER_AFTER_S)
+        for change in leader.changes():
+            if own_id != leader_id and time.monotonic() < self._take_over_at_s:
+                return
+            leader.post(*change)
+        voter_count = sum(not member.get("isLearner") for member in leader.members())
+        self._status = Status("running", "", spec.revision, voter_count)
+        self._reconcile_at_s, self._take_over_at_s = time.monotonic() + RECONCILE_EVERY_S, math.inf
+
+    def _leader(self, spec: ServerSpec) -> EtcdAdmin:
+        """Return a root session with the leader: followers lag, and forward promotions without the token."""
+        # A replaced member whose agent is down may still lead, and is not in the spec.
+        for address in dict.fromkeys([spec.address, *spec.members.values(), *self._listed_addresses(spec)]):
+            admin = EtcdAdmin(spec, address, self._tls)
+            with suppress(RefusedError):
+                member_id, leader_id = admin.identity()
+                if member_id == leader_id:
+                    break
+        else:
+            raise RefusedError(f"no leader is reachable on TCP port {spec.port}")
+        admin.log_in()
+        return admin
+
+    def _listed_addresses(self, spec: ServerSpec) -> list[str]:
+        local = EtcdAdmin(spec, spec.address, self._tls)
+        with suppress(RefusedError):
+            local.log_in()
+            return [urlsplit(member["peerURLs"][0]).hostname for member in local.members()]
+        return []
+
+    def _join(self, spec: ServerSpec) -> dict[str, str]:
+        """Add this member as a learner, which cannot cost the quorum. Return all peer URLs by name."""
+        leader, url = self._leader(spec), spec.peer_url(spec.address)
+        if next(leader.changes(), None):
+            raise RefusedError("the other members have not applied the change yet")
+        others = {member["peerURLs"][0]: member.get("name") or member["ID"] for member in leader.members()}
+        if others.pop(url, None) is None:
+            try:
+                leader.post("cluster/member/add", {"peerURLs": [url], "isLearner": True})
+            except RefusedError as error:
+                rule = "etcd admits one member at a time, after all others have been connected for 5 s"
+                raise RefusedError(f"{rule} ({error})") from error
+        return {spec.name: url} | {name: peer for peer, name in others.items()}

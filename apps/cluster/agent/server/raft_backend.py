@@ -1,0 +1,46 @@
+"""Starts a member of the network-assisted Raft."""
+
+import json
+import ssl
+import sys
+from pathlib import Path
+
+import nfvportal
+from apps.cluster.agent.adapters import endpoint_ask
+from apps.cluster.agent.server.spec import ServerSpec, Status
+from apps.cluster.agent.values import RefusedError
+
+
+class RaftBackend:
+    """See ``role.Backend``."""
+
+    def __init__(self, folder: Path, tls: ssl.SSLContext) -> None:
+        self.log_path = folder / "data" / "raft.log"
+        # The source tree, or the agent's archive.
+        self.environment = {"PYTHONPATH": str(Path(nfvportal.__file__).absolute().parents[1])}
+        self._folder, self._tls = folder, tls
+
+    def files(self, spec: ServerSpec) -> dict[str, bytes]:
+        """Return the settings of ``raft_main``."""
+        settings = {
+            "cluster": spec.token,
+            "endpoint": f"{spec.address}:{spec.port}",
+            "names": {f"{address}:{spec.port}": name for name, address in spec.founders.items()},
+            "key": spec.secret,
+            "offloads": spec.offloads,
+        }
+        return {"raft.json": json.dumps(settings).encode()}
+
+    def prepare(self, spec: ServerSpec) -> list[str]:
+        """Return the command line."""
+        return [sys.executable, "-m", "apps.cluster.agent.server.raft_main", str(self._folder / "raft.json")]
+
+    def check(self, spec: ServerSpec) -> Status:
+        """Return the member's status, with the offloads that it runs without."""
+        status = endpoint_ask("raft", spec.client_url(spec.address), spec.access, self._tls)
+        if isinstance(status, str):
+            raise RefusedError(status)
+        if not status["leader"]:
+            raise RefusedError(f"no leader: a majority must be running and reachable on UDP port {spec.port}")
+        faults = (f"the offload {name} is off: {why}" for name, why in status["offload_faults"].items())
+        return Status("running", "; ".join(faults), spec.revision, len(status["members"]))

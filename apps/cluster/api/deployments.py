@@ -1,0 +1,168 @@
+"""REST for deployed clusters and their clients."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from django.db.models import QuerySet
+from drf_spectacular.types import OpenApiTypes
+from drf_spectacular.utils import extend_schema
+from rest_framework import serializers
+from rest_framework.decorators import action
+from rest_framework.request import Request
+from rest_framework.response import Response
+
+from apps.cluster.deployment_specs import deployment_list, deployment_status
+from apps.cluster.models import Deployment, DeploymentClient
+from apps.cluster.services import deployments
+from apps.cluster.services.deployment_clients import client_issue, client_revoke, connection_download
+from nfvportal.inventory.models import Device
+from nfvportal.rest.fields import PortField
+from nfvportal.rest.permissions import ViewerReadsAdminWrites
+from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer, check_filters
+from nfvportal.rest.views import EditViewSet, tagged
+
+
+class ClusterServerSerializer(StrictSerializer):
+    """Where a member runs."""
+
+    device = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
+    address = serializers.IPAddressField(
+        protocol="IPv4", required=False, help_text="Default: the device's only IPv4 address."
+    )
+
+    def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
+        """Require the device in a partial update too."""
+        if "device" not in attrs:
+            raise serializers.ValidationError({"device": "is required"})
+        return attrs
+
+
+class ClusterReplacementSerializer(ClusterServerSerializer):
+    """Replaces a member by an empty one on `device`, which may be the same."""
+
+    member = serializers.SlugRelatedField(
+        slug_field="name", queryset=Device.objects.all(), help_text="The device of the member to replace."
+    )
+
+
+class ClusterDeploymentSerializer(StrictModelSerializer):
+    """A cluster that the portal runs on devices. Only `members` and `is_protected` can be changed."""
+
+    name = serializers.SlugField(max_length=64)
+    backend = serializers.ChoiceField(
+        choices=deployments.BACKENDS, required=False, help_text="Default: etcd. raft is experimental."
+    )
+    members = ClusterServerSerializer(many=True, help_text="3 to 7 devices.")
+    port = PortField(
+        required=False,
+        max_value=65_534,
+        help_text="Client port; etcd's peers use the next one. Allocated from 2379 (etcd) or 4750 (raft) if omitted.",
+    )
+    offloads = serializers.ListField(
+        child=serializers.ChoiceField(choices=deployments.OFFLOADS),
+        required=False,
+        help_text="Kernel offloads of the backend raft. Default: quorum.",
+    )
+
+    class Meta:
+        model = Deployment
+        fields: tuple[str, ...] = ("id", "cluster", *deployments.FIXED, "members", "is_protected")
+        read_only_fields = ("cluster",)
+
+    def validate_offloads(self, names: list[str]) -> list[str]:
+        """Return them as they are stored."""
+        return sorted(set(names))
+
+
+class ClusterServerStatusSerializer(serializers.Serializer[Any]):
+    """The state of a deployed member."""
+
+    name = serializers.CharField(source="member.name")
+    device = serializers.CharField(source="member.device.name")
+    state = serializers.CharField(help_text="waiting, joining, running, failed or unknown.")
+    detail = serializers.CharField()
+
+
+class ClusterDeploymentStatusSerializer(serializers.Serializer[Any]):
+    """The progress of a deployment."""
+
+    is_ready = serializers.BooleanField(help_text="Whether all members run and the last change is in force.")
+    members = ClusterServerStatusSerializer(many=True)
+
+
+class ClusterClientSerializer(StrictModelSerializer):
+    """A client of a deployed cluster."""
+
+    cluster = serializers.SlugRelatedField(
+        source="deployment", slug_field="cluster__name", queryset=Deployment.objects.select_related("cluster")
+    )
+
+    class Meta:
+        model = DeploymentClient
+        fields = ("id", "cluster", "name", "prefix", "is_read_only", "allows_nfs")
+        validators = ()  # the service reports a duplicate name
+
+
+class DeploymentViewSet(EditViewSet):
+    """Clusters that the portal runs on devices. Deleting one stops its members and leaves their data."""
+
+    permission_classes = (ViewerReadsAdminWrites,)
+    serializer_class = ClusterDeploymentSerializer
+
+    def get_queryset(self) -> QuerySet[Deployment]:
+        """Return all deployments."""
+        return deployment_list()
+
+    def save_fields(self, entity: Deployment, fields: Mapping[str, Any]) -> Deployment:
+        """Deploy or change the cluster."""
+        if entity.pk is None:
+            return deployments.deployment_create(**fields, actor=self.request.user)
+        return deployments.deployment_update(deployment=entity, fields=fields, actor=self.request.user)
+
+    def delete_entity(self, entity: Deployment) -> None:
+        """Stop the cluster."""
+        deployments.deployment_delete(deployment=entity, actor=self.request.user)
+
+    @extend_schema(responses=ClusterDeploymentStatusSerializer)
+    @action(detail=True)
+    def status(self, request: Request, pk: str) -> Response:
+        """Return whether the cluster is ready, and the state of each member."""
+        check_filters(request, (), paged=False)
+        return Response(ClusterDeploymentStatusSerializer(deployment_status(self.get_object())).data)
+
+    @extend_schema(request=ClusterReplacementSerializer, responses=ClusterDeploymentSerializer)
+    @action(detail=True, methods=["post"])
+    def replace(self, request: Request, pk: str) -> Response:
+        """Replace a running or dead etcd member."""
+        given = ClusterReplacementSerializer(data=request.data)
+        given.is_valid(raise_exception=True)
+        row = deployments.member_replace(
+            deployment=self.get_object(), **given.validated_data, actor=request.user
+        )
+        return tagged(self.get_serializer(row).data)
+
+
+class ClientViewSet(EditViewSet):
+    """Clients of deployed clusters. Deleting an etcd client revokes its credentials."""
+
+    http_method_names = ("get", "head", "options", "post", "delete")
+    permission_classes = (ViewerReadsAdminWrites,)
+    serializer_class = ClusterClientSerializer
+
+    def get_queryset(self) -> QuerySet[DeploymentClient]:
+        """Return all clients."""
+        return DeploymentClient.objects.select_related("deployment__cluster")
+
+    def save_fields(self, entity: DeploymentClient, fields: Mapping[str, Any]) -> DeploymentClient:
+        """Issue credentials."""
+        return client_issue(**fields, actor=self.request.user)
+
+    def delete_entity(self, entity: DeploymentClient) -> None:
+        """Revoke the credentials."""
+        client_revoke(client=entity, actor=self.request.user)
+
+    @extend_schema(request=None, responses=OpenApiTypes.OBJECT)
+    @action(detail=True, methods=["post"])
+    def connection(self, request: Request, pk: str) -> Response:
+        """Return the client's connection file. It holds secrets, so a read-only token cannot request it."""
+        return Response(connection_download(client=self.get_object(), actor=request.user))

@@ -1,0 +1,100 @@
+"""Configuration sections for deployed clusters and their clients. Credentials are generated, and never exported."""
+
+from django.db.models import QuerySet
+from rest_framework import serializers
+
+from apps.cluster.api.deployments import ClusterClientSerializer, ClusterDeploymentSerializer
+from apps.cluster.deployment_specs import deployment_list
+from apps.cluster.engine.repairs import CARRIED_OUT
+from apps.cluster.models import Deployment, DeploymentClient
+from apps.cluster.services.clusters import probe_port_set, probe_ports_free
+from apps.cluster.services.deployment_clients import client_issue, client_revoke
+from apps.cluster.services.deployments import ROLES, deployment_create, deployment_delete, deployment_update
+from apps.cluster.services.repairs import repair_allow
+from apps.cluster.specs import probe_port
+from nfvportal.config.section import Data, Section
+from nfvportal.lib.errors import InvalidInputError
+
+
+class DeploymentConfigSerializer(ClusterDeploymentSerializer):
+    """A deployed cluster with the settings of its monitoring."""
+
+    automatic_repairs = serializers.ListField(
+        child=serializers.ChoiceField(choices=[kind.action for kind in CARRIED_OUT]),
+        required=False,
+        help_text="As in cluster.clusters.",
+    )
+    probe_port = serializers.IntegerField(required=False, help_text="As in cluster.clusters.")
+
+    class Meta(ClusterDeploymentSerializer.Meta):
+        fields = (*ClusterDeploymentSerializer.Meta.fields, "automatic_repairs", "probe_port")
+
+
+class Deployments(Section):
+    """Clusters that the portal runs on devices."""
+
+    serializer = DeploymentConfigSerializer
+    key_lookup = "cluster__name"
+    unordered = ("offloads", "automatic_repairs")
+    covers = ("cluster.DeploymentMember",)
+
+    def rows(self) -> QuerySet[Deployment]:
+        """Return all deployments."""
+        return deployment_list()
+
+    def represent(self, row: Deployment) -> Data:
+        """Return the deployment with the settings of its monitoring."""
+        repairs = [kind.action for kind in CARRIED_OUT if kind in row.cluster.automatic]
+        return {**super().represent(row), "automatic_repairs": repairs, "probe_port": probe_port(row.cluster)}
+
+    def save(self, row: Deployment | None, fields: Data) -> Deployment:
+        """Deploy or change the cluster."""
+        # If the roles were added here, the next apply of the devices would remove them and stop the cluster.
+        for member in fields.get("members", ()):
+            if not set(ROLES) <= set(member["device"].roles):
+                raise InvalidInputError(
+                    "members", f"{member['device']} needs the roles {' and '.join(ROLES)}"
+                )
+        repairs, port = fields.pop("automatic_repairs", None), fields.pop("probe_port", None)
+        if row is None:
+            row = deployment_create(**fields, actor=self.actor)
+            # The default follows from the row's ID, which differs between a diff and the apply.
+            port = min(probe_ports_free(row.cluster), default=None) if port is None else port
+        else:
+            row = deployment_update(deployment=row, fields=fields, actor=self.actor)
+        if port is not None:
+            probe_port_set(cluster=row.cluster, port=port, actor=self.actor)
+        if repairs is not None:
+            for kind in CARRIED_OUT:
+                is_allowed = kind.action in repairs
+                repair_allow(cluster=row.cluster, repair=kind.value, is_allowed=is_allowed, actor=self.actor)
+        return row
+
+    def delete(self, row: Deployment) -> None:
+        """Stop the cluster, unless it is protected."""
+        deployment_delete(deployment=row, actor=self.actor)
+
+
+class Clients(Section):
+    """Clients of deployed clusters."""
+
+    serializer = ClusterClientSerializer
+    key = ("cluster", "name")
+    key_lookup = "deployment__cluster__name"
+
+    def rows(self) -> QuerySet[DeploymentClient]:
+        """Return all clients."""
+        return DeploymentClient.objects.select_related("deployment__cluster")
+
+    def save(self, row: DeploymentClient | None, fields: Data) -> DeploymentClient:
+        """Issue credentials."""
+        if row is None:
+            return client_issue(**fields, actor=self.actor)
+        for name, value in fields.items():
+            if value != getattr(row, name):
+                raise InvalidInputError(name, "cannot be changed: add a client with another name")
+        return row
+
+    def delete(self, row: DeploymentClient) -> None:
+        """Revoke the credentials."""
+        client_revoke(client=row, actor=self.actor)

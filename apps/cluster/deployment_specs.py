@@ -1,0 +1,124 @@
+"""What is derived from a deployment: its members' specs, its clients' connection files, and its status."""
+
+from dataclasses import asdict, dataclass
+from datetime import timedelta
+from typing import Any, Final
+
+from django.db.models import QuerySet
+from django.urls import reverse
+from django.utils import timezone
+
+from apps.cluster.agent.server.spec import ServerSpec
+from apps.cluster.models import ClusterKind, Deployment, DeploymentClient, DeploymentMember
+from nfvportal.desired import Spec, Words
+from nfvportal.inventory.models import DesiredState, Device
+
+SERVER_ROLE: Final = "cluster.server"
+FRESH_FOR: Final = timedelta(seconds=15)
+
+
+@dataclass(frozen=True, slots=True)
+class MemberStatus:
+    """A member's state as in ``Status``, or ``unknown`` without a recent report."""
+
+    member: DeploymentMember
+    state: str
+    detail: str
+
+
+@dataclass(frozen=True, slots=True)
+class DeploymentStatus:
+    """``is_ready``: all members run, and the last change is in force."""
+
+    members: list[MemberStatus]
+    is_ready: bool
+
+
+def deployment_list() -> QuerySet[Deployment]:
+    """Return all deployments with their clusters and members."""
+    return Deployment.objects.select_related("cluster").prefetch_related("members__device")
+
+
+def deployment_status(deployment: Deployment) -> DeploymentStatus:
+    """Return the status as the agents report it."""
+    members = [_member_status(member) for member in deployment.members.all()]
+    is_ready = all(one.state == "running" and one.member.revision == deployment.revision for one in members)
+    return DeploymentStatus(members, is_ready)
+
+
+def _member_status(member: DeploymentMember) -> MemberStatus:
+    if SERVER_ROLE not in member.device.roles:
+        return MemberStatus(member, "failed", f"the device has lost the role {SERVER_ROLE}: add it again")
+    if member.reported_at and timezone.now() - member.reported_at < FRESH_FOR:
+        return MemberStatus(member, member.state, member.detail)
+    if not member.device.token_hash:
+        return MemberStatus(member, "unknown", "the device is not enrolled")
+    if DesiredState.objects.filter(device=member.device, role=SERVER_ROLE, applied_ok=False).exists():
+        return MemberStatus(member, "unknown", "the agent rejected the role: update it on the device's page")
+    return MemberStatus(member, "unknown", "the agent is not reporting")
+
+
+def server_spec(device: Device) -> Spec | None:
+    """Return the spec of ``cluster.server``."""
+    # The revision is read before members and clients, so that it never labels an older state than its own.
+    servers = [
+        asdict(_server(deployment, member))
+        for deployment in deployment_list().filter(members__device=device).order_by("pk")
+        for member in deployment.members.all()
+        if member.device_id == device.pk
+    ]
+    return {"servers": servers} if servers else None
+
+
+def _server(deployment: Deployment, member: DeploymentMember) -> ServerSpec:
+    clients = [
+        {
+            "user": client.secrets["user"],
+            "password": client.secrets["password"],
+            "prefix": client.prefix,
+            "is_read_only": client.is_read_only,
+        }
+        for client in deployment.clients.all()
+        if client.secrets
+    ]
+    return ServerSpec(
+        token=deployment.token,
+        backend=deployment.backend,
+        revision=deployment.revision,
+        name=member.name,
+        port=deployment.port,
+        members={one.name: one.address for one in deployment.members.all()},
+        founders=deployment.founders,
+        has_joined=member.has_joined,
+        offloads=deployment.offloads,
+        revocations=deployment.revocations,
+        certificates={"ca.crt": deployment.cluster.ca_certificate, **member.secrets},
+        secret=deployment.secrets["secret"],
+        clients=clients,
+    )
+
+
+def server_summary(device: Device, spec: Spec | None) -> Words:
+    """Describe the spec of ``cluster.server``."""
+    rows = Deployment.objects.filter(members__device=device).values_list("cluster__name", "pk")
+    pages = {name: reverse("cluster_deployment", args=[pk]) for name, pk in rows}
+    if spec is None or not pages:
+        return Words("Idle: no cluster is deployed on this device")
+    return Words(f"Runs a member of {', '.join(pages)}", pages)
+
+
+def connection_of(client: DeploymentClient) -> dict[str, Any]:
+    """Return a client's connection file, with its secrets."""
+    deployment, cluster = client.deployment, client.deployment.cluster
+    head = {"version": 1, "backend": deployment.backend, "cluster": cluster.name, "client": client.name}
+    if deployment.backend == ClusterKind.RAFT:
+        endpoints = [url.removeprefix("https://") for url in cluster.endpoints]
+        return {**head, "endpoints": endpoints, "key": deployment.secrets["secret"]}
+    return {
+        **head,
+        "endpoints": cluster.endpoints,
+        "prefix": client.prefix,
+        "is_read_only": client.is_read_only,
+        "ca_certificate": cluster.ca_certificate,
+        **client.secrets,
+    }

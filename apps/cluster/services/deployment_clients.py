@@ -1,0 +1,80 @@
+"""Issues and revokes the credentials of a deployed cluster's clients."""
+
+import secrets
+from typing import Any, Final
+
+from django.db import transaction
+
+from apps.cluster.agent.server.spec import CLIENT_USER_PREFIX
+from apps.cluster.deployment_specs import connection_of
+from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
+from apps.cluster.services.clusters import Actor
+from apps.cluster.services.deployments import authority_of, deployment_lock, deployment_publish
+from nfvportal.audit.services import audit_record
+from nfvportal.lib.errors import InvalidInputError
+
+CLIENTS_MAX: Final = 200
+
+
+@transaction.atomic
+def client_issue(
+    *,
+    deployment: Deployment,
+    name: str,
+    prefix: str = "",
+    is_read_only: bool = False,
+    allows_nfs: bool = False,
+    actor: Actor,
+) -> DeploymentClient:
+    """Create a client. With etcd it gets its own certificate, user and password.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    deployment = deployment_lock(deployment)
+    if deployment.clients.filter(name=name).exists():
+        raise InvalidInputError("name", f"{deployment.name} already has a client {name}")
+    if deployment.clients.count() >= CLIENTS_MAX:
+        raise InvalidInputError("cluster", f"already has the maximum of {CLIENTS_MAX} clients")
+    credentials = {}
+    if deployment.backend == ClusterKind.ETCD:
+        credentials["client_certificate"], credentials["client_key"] = authority_of(deployment).issue()
+        credentials["user"] = f"{CLIENT_USER_PREFIX}{name}-{secrets.token_hex(4)}"
+        credentials["password"] = secrets.token_hex(32)
+    elif prefix or is_read_only:
+        field = "prefix" if prefix else "is_read_only"
+        raise InvalidInputError(
+            field, "needs the backend etcd: all Raft clients share one key with full access"
+        )
+    client = deployment.clients.create(
+        name=name, prefix=prefix, is_read_only=is_read_only, allows_nfs=allows_nfs, secrets=credentials
+    )
+    deployment_publish(deployment)
+    audit_record(
+        actor=actor, action="cluster.client_create", subject=str(client), before=None, after=_fields(client)
+    )
+    return client
+
+
+@transaction.atomic
+def client_revoke(*, client: DeploymentClient, actor: Actor) -> None:
+    """Delete a client. With etcd, this revokes its certificate and deletes its user."""
+    deployment = deployment_lock(client.deployment)
+    if certificate := client.secrets.get("client_certificate"):
+        deployment.revocations = authority_of(deployment).revocation_list(deployment.revocations, certificate)
+        deployment.save(update_fields=["revocations"])
+    audit_record(
+        actor=actor, action="cluster.client_delete", subject=str(client), before=_fields(client), after=None
+    )
+    client.delete()
+    deployment_publish(deployment)
+
+
+def connection_download(*, client: DeploymentClient, actor: Actor) -> dict[str, Any]:
+    """Return a client's connection file, with an audit entry."""
+    audit_record(actor=actor, action="cluster.client_download", subject=str(client), before=None, after=None)
+    return connection_of(client)
+
+
+def _fields(client: DeploymentClient) -> dict[str, Any]:
+    return {"prefix": client.prefix, "is_read_only": client.is_read_only, "allows_nfs": client.allows_nfs}

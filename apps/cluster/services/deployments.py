@@ -1,0 +1,295 @@
+"""Deploys clusters on devices, changes their members, and records what their agents report."""
+
+import secrets
+import time
+from collections.abc import Collection, Mapping, Sequence
+from datetime import UTC, datetime
+from itertools import count
+from typing import Any, Final
+
+from django.db import transaction
+from django.utils import timezone
+
+from apps.cluster.agent.server.spec import PEER_NAME, SERVERS_MAX
+from apps.cluster.deployment_specs import SERVER_ROLE, deployment_list, deployment_status
+from apps.cluster.models import Cluster, ClusterKind, Deployment, DeploymentMember
+from apps.cluster.services.certificates import Authority
+from apps.cluster.services.clusters import Actor, cluster_delete, cluster_save, clusters_announce
+from apps.cluster.specs import ROLE
+from nfvportal.audit.services import audit_record
+from nfvportal.inventory.desired_states import devices_mark
+from nfvportal.inventory.models import Device
+from nfvportal.inventory.services import fields_save
+from nfvportal.lib.checks import choice_of, number_of, text_of, whole_of
+from nfvportal.lib.errors import InvalidInputError
+
+ROLES: Final = (SERVER_ROLE, ROLE)
+MEMBERS_MIN: Final = 3
+MEMBERS_MAX: Final = 7
+DEFAULT_PORTS: Final = {"etcd": 2379, "raft": 4750}
+BACKENDS: Final = [(name, ClusterKind(name).label) for name in DEFAULT_PORTS]
+OFFLOADS: Final = ("copies", "quorum")
+FIXED: Final = ("name", "backend", "port", "offloads")
+# Each has a ``device``, and optionally an ``address``.
+Members = Sequence[Mapping[str, Any]]
+
+
+@transaction.atomic
+def deployment_create(
+    *,
+    name: str,
+    members: Members,
+    backend: str = "etcd",
+    port: int | None = None,
+    offloads: Collection[str] | None = None,
+    is_protected: bool = True,
+    actor: Actor,
+) -> Deployment:
+    """Start a cluster on devices, which get the roles that they need, and monitor it.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    is_etcd = backend == ClusterKind.ETCD
+    if is_etcd and offloads:
+        raise InvalidInputError("offloads", "must be empty: only the backend raft has kernel offloads")
+    if offloads is None:
+        offloads = () if is_etcd else ("quorum",)
+    addresses = _addresses(members, {})
+    port = port or next(one for one in count(DEFAULT_PORTS[backend], 2) if not _port_user(addresses, one))
+    authority, secret = Authority.create(), secrets.token_hex(32)
+    certificate, key = authority.issue()
+    cluster = Cluster(
+        name=name,
+        kind=backend,
+        endpoints=_endpoints(addresses, port),
+        ca_certificate=authority.certificate,
+        client_certificate=certificate,
+        user="root" if is_etcd else "",
+        tries_writes=is_etcd,
+    )
+    deployment = Deployment.objects.create(
+        cluster=cluster_save(cluster=cluster, secrets={"client_key": key, "password": secret}, actor=actor),
+        port=port,
+        offloads=sorted(set(offloads)),
+        is_protected=is_protected,
+        token=f"{name}-{secrets.token_hex(4)}",
+        founders={device.name: address for device, address in addresses.items()},
+        revocations=authority.revocation_list(),
+        secrets={"ca_key": authority.key, "secret": secret},
+    )
+    for device, address in addresses.items():
+        _member_add(deployment, device, address, device.name, actor)
+    deployment_publish(deployment)
+    _audit("create", deployment, None, _fields(deployment), actor)
+    return deployment
+
+
+@transaction.atomic
+def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], actor: Actor) -> Deployment:
+    """Change ``members`` or ``is_protected``. Other fields may only repeat their value.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    deployment = deployment_lock(deployment)
+    before = _fields(deployment)
+    for name in FIXED:
+        if fields.get(name, before[name]) != before[name]:
+            raise InvalidInputError(name, "cannot be changed after deployment")
+    deployment.is_protected = fields.get("is_protected", deployment.is_protected)
+    deployment.save(update_fields=["is_protected"])
+    if "members" in fields:
+        _members_set(deployment, fields["members"], None, actor)
+    _audit("update", deployment, before, _fields(deployment), actor)
+    return deployment_list().get(pk=deployment.pk)
+
+
+@transaction.atomic
+def member_replace(
+    *, deployment: Deployment, member: Device, device: Device, address: str = "", actor: Actor
+) -> Deployment:
+    """Replace the member on one device by an empty one on ``device``, which may be the same.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    deployment = deployment_lock(deployment)
+    before, devices = _fields(deployment), [row.device for row in deployment.members.all()]
+    choice_of("member", member.name, (one.name for one in devices))
+    others = [{"device": one} for one in devices if one != member]
+    _members_set(deployment, [*others, {"device": device, "address": address}], member, actor)
+    _audit("update", deployment, before, _fields(deployment), actor)
+    return deployment_list().get(pk=deployment.pk)
+
+
+@transaction.atomic
+def deployment_delete(*, deployment: Deployment, actor: Actor) -> None:
+    """Stop the members and delete the cluster from the portal. The data stays on the devices.
+
+    Raises:
+        InvalidInputError: it is protected.
+    """
+    deployment = deployment_lock(deployment)
+    if deployment.is_protected:
+        raise InvalidInputError(
+            "is_protected", f"must be set to false before {deployment.name} can be deleted"
+        )
+    _audit("delete", deployment, _fields(deployment), None, actor)
+    devices_mark(member.device_id for member in deployment.members.all())
+    deployment.delete()
+    cluster_delete(cluster=deployment.cluster, actor=actor)
+
+
+def deployment_lock(deployment: Deployment) -> Deployment:
+    """Return the current row, locked until the transaction ends."""
+    return deployment_list().select_for_update(of=("self",)).get(pk=deployment.pk)
+
+
+def deployment_publish(deployment: Deployment) -> None:
+    """Send a new revision to the members. It follows the clock, so that it also grows after a database restore."""
+    deployment.revision = max(deployment.revision + 1, int(time.time()))
+    deployment.save(update_fields=["revision"])
+    devices_mark(deployment.members.values_list("device", flat=True))
+    clusters_announce()
+
+
+def authority_of(deployment: Deployment) -> Authority:
+    """Return the deployment's CA."""
+    return Authority(deployment.cluster.ca_certificate, deployment.secrets["ca_key"])
+
+
+@transaction.atomic
+def server_reports_store(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
+    """Record the status of a device's own members, unless a newer one is stored."""
+    members = DeploymentMember.objects.select_for_update(of=("self",)).filter(device=device_id)
+    for values in zip(*columns.values(), strict=True):
+        row = dict(zip(columns, values, strict=True))
+        member = members.filter(deployment__token=row["token"], name=row["name"]).first()
+        at = min(datetime.fromtimestamp(number_of("at_s", row["at_s"], 0, 1e11), UTC), timezone.now())
+        if member is None or (member.reported_at and member.reported_at >= at):
+            continue
+        status = {
+            "state": text_of("state", row["state"], 20),
+            "detail": text_of("detail", row["detail"][:500], 500),
+            "revision": whole_of("revision", row["revision"], 0, 2**62),
+            "voter_count": whole_of("voter_count", row["voter_count"], 0, 1000),
+            "has_joined": member.has_joined or row["state"] == "running",
+        }
+        DeploymentMember.objects.filter(pk=member.pk).update(reported_at=at, **status)
+        if status["has_joined"] != member.has_joined:
+            devices_mark([device_id])
+        if any(getattr(member, name) != value for name, value in status.items()):
+            clusters_announce()
+
+
+def _members_set(deployment: Deployment, members: Members, replaced: Device | None, actor: Actor) -> None:
+    rows = list(deployment.members.all())
+    addresses = _addresses(members, {row.device: row.address for row in rows})
+    kept = {row.device for row in rows if addresses.get(row.device) == row.address and row.device != replaced}
+    if len(kept) == len(rows) == len(addresses):
+        return
+    if deployment.backend != ClusterKind.ETCD:
+        raise InvalidInputError("members", "can be changed only with the backend etcd")
+    _quorum_check(deployment, kept)
+    devices_mark(row.device_id for row in rows)
+    deployment.members.exclude(device__in=kept).delete()
+    deployment.generation += 1
+    deployment.save(update_fields=["generation"])
+    for device, address in addresses.items():
+        if device not in kept:
+            _member_add(deployment, device, address, f"{device.name}+{deployment.generation}", actor)
+    # Not by ``cluster_save``, for which other endpoints mean another cluster.
+    Cluster.objects.filter(pk=deployment.cluster_id).update(endpoints=_endpoints(addresses, deployment.port))
+    deployment_publish(deployment)
+
+
+def _quorum_check(deployment: Deployment, kept: Collection[Device]) -> None:
+    """A former member stops at once, so those that stay must be a majority of all that may have a vote."""
+    members = deployment_status(deployment).members
+    running = [one.member for one in members if one.state == "running" and one.member.device in kept]
+    voter_count = sum(
+        one.member.has_joined or one.state == "joining" or one.member.name in deployment.founders
+        for one in members
+    )
+    # Members also count those whose removal is still pending.
+    quorum = max([voter_count, *(member.voter_count for member in running)]) // 2 + 1
+    if len(running) < quorum:
+        names = ", ".join(member.device.name for member in running) or "none"
+        raise InvalidInputError(
+            "members",
+            f"must keep {quorum} running members for a quorum, but would keep: {names}. "
+            "Restore or replace failed members first, one at a time",
+        )
+
+
+def _member_add(deployment: Deployment, device: Device, address: str, name: str, actor: Actor) -> None:
+    device = Device.objects.select_for_update().get(pk=device.pk)
+    if other := _port_user([device], deployment.port):
+        raise InvalidInputError("port", f"{deployment.port} overlaps the ports of {other}")
+    if DeploymentMember.objects.filter(device=device).count() >= SERVERS_MAX:
+        raise InvalidInputError("members", f"{device.name} already runs the maximum of {SERVERS_MAX} members")
+    fields_save(entity=device, fields={"roles": list(dict.fromkeys([*device.roles, *ROLES]))}, actor=actor)
+    authority, files = authority_of(deployment), {}
+    files["server.crt"], files["server.key"] = authority.issue(address=address)
+    files["peer.crt"], files["peer.key"] = authority.issue(address=address, common_name=PEER_NAME)
+    DeploymentMember.objects.create(
+        deployment=deployment, device=device, name=name, address=address, secrets=files
+    )
+
+
+def _addresses(members: Members, current: Mapping[Device, str]) -> dict[Device, str]:
+    if not MEMBERS_MIN <= len(members) <= MEMBERS_MAX:
+        raise InvalidInputError("members", f"must be {MEMBERS_MIN} to {MEMBERS_MAX} devices")
+    addresses = {
+        row["device"]: _address(row["device"], row.get("address", ""), current.get(row["device"], ""))
+        for row in members
+    }
+    if len(set(addresses.values())) < len(members):
+        raise InvalidInputError("members", "must not repeat a device or an address")
+    return addresses
+
+
+def _address(device: Device, given: str, current: str) -> str:
+    """Return a member's address. Any is accepted for a device whose addresses are not known yet."""
+    if current and given in ("", current):
+        return current
+    rows = device.interfaces.values_list("addresses", flat=True)
+    known = sorted({address.partition("/")[0] for row in rows for address in row if ":" not in address})
+    if given and (given in known or not known):
+        return given
+    if not given and len(known) == 1:
+        return known[0]
+    needed = (
+        f"one of its IPv4 addresses: {', '.join(known)}" if known else "an IPv4 address: none is known yet"
+    )
+    raise InvalidInputError("members", f"{device.name} must be listed with {needed}")
+
+
+def _port_user(devices: Collection[Device], port: int) -> DeploymentMember | None:
+    """Return a member on one of the devices whose two ports overlap those that start at ``port``."""
+    rows = DeploymentMember.objects.filter(
+        device__in=list(devices), deployment__port__range=(port - 1, port + 1)
+    )
+    return rows.first()
+
+
+def _endpoints(addresses: Mapping[Device, str], port: int) -> list[str]:
+    return sorted(f"https://{address}:{port}" for address in addresses.values())
+
+
+def _fields(deployment: Deployment) -> dict[str, Any]:
+    fields = {name: getattr(deployment, name) for name in (*FIXED, "is_protected")}
+    return {**fields, "members": dict(deployment.members.values_list("name", "address"))}
+
+
+def _audit(
+    verb: str,
+    deployment: Deployment,
+    before: dict[str, Any] | None,
+    after: dict[str, Any] | None,
+    actor: Actor,
+) -> None:
+    if before != after:
+        action = f"cluster.deployment_{verb}"
+        audit_record(actor=actor, action=action, subject=deployment.name, before=before, after=after)

@@ -1,0 +1,173 @@
+"""Deployed clusters on real agents. The etcd on PATH is used, or else that of the virtual environment."""
+
+import asyncio
+import json
+import shutil
+import signal
+import socket
+import subprocess
+from base64 import b64decode, b64encode
+from contextlib import closing
+from http.client import HTTPException, HTTPSConnection
+
+import pytest
+
+from apps.cluster.agent.connection import tls_context
+from apps.cluster.agent.raft_client import MapClient
+from apps.cluster.agent.server.etcd_admin import EtcdAdmin
+from apps.cluster.agent.server.spec import parse_server_spec
+from apps.cluster.agent.values import Access, RefusedError
+from apps.cluster.models import Cluster, DeploymentClient
+from apps.cluster.services.readings import clusters_read
+from nfvportal.agent.commands import find_program
+from tests.support.consensus import API, NAMES, deployed
+from tests.support.devices import desired_spec
+from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+NO_CONNECTION = {"message": "no connection"}
+
+
+def request(file, address, path, body=None, token="", port=2379):
+    tls = tls_context(Access(file["ca_certificate"], file["client_certificate"], file["client_key"]))
+    with closing(HTTPSConnection(address, port, context=tls, timeout=10)) as connection:
+        try:
+            headers = {"Authorization": token} if token else {}
+            connection.request("POST" if body else "GET", path, body and json.dumps(body), headers)
+            return json.load(connection.getresponse())
+        except (OSError, HTTPException):
+            return NO_CONNECTION
+
+
+def kv(file, address, verb, **fields):
+    """Return the value that was read, "ok" for a write, or the error."""
+    response = {"token": ""}
+    if file["user"]:
+        login = {"name": file["user"], "password": file["password"]}
+        response = request(file, address, "/v3/auth/authenticate", login)
+    if "token" in response:
+        body = {name: b64encode(text.encode()).decode() for name, text in fields.items()}
+        response = request(file, address, f"/v3/kv/{verb}", body, response["token"])
+    return (
+        b64decode(response["kvs"][0]["value"]).decode()
+        if "kvs" in response
+        else response.get("message", "ok")
+    )
+
+
+def expect(text, *arguments, **fields):
+    """Repeat a request until it has this result; an election may interrupt any."""
+    wait_until(lambda: text in kv(*arguments, **fields), text, every_s=0.2)
+
+
+def wait_monitored(service, names):
+    """Wait until the portal shows a healthy cluster of these members; return the leader."""
+    state = {}
+
+    def is_up(_):
+        clusters_read()
+        state.update(service.api.get(f"{API}clusters/{Cluster.objects.get().pk}/state/").json())
+        voters = [one["name"] for one in state["members"] if not one["is_learner"] and not one["problem"]]
+        return state["state"] == "up" and state["leader"] and voters == sorted(names)
+
+    service.wait(is_up, "the portal shows the cluster as up")
+    return state["leader"]
+
+
+def check_credentials(service, writer):
+    address = service.addresses["m1"]
+    reader = service.connection("reader", is_read_only=True)
+    expect("kept", reader, address, "range", key="app/a")
+    expect("permission denied", reader, address, "put", key="app/a")
+    expect("permission denied", writer, address, "put", key="app0")
+    expect("user name is empty", {**writer, "user": ""}, address, "range", key="app/a")
+    assert "etcdserver" in request(reader, address, "/version")
+    assert request({**reader, "client_certificate": ""}, address, "/version") == NO_CONNECTION
+    assert request(reader, address, "/version", port=2380) == NO_CONNECTION
+
+    (outdated,) = parse_server_spec(desired_spec("m1", "cluster.server"))
+    service.change("delete", f"{API}clients/{DeploymentClient.objects.get(name='reader').pk}/")
+    service.wait_ready()
+    assert request(reader, address, "/version") == NO_CONNECTION
+    login = {name: reader[name] for name in ("user", "password")}
+    expect("authentication failed", writer | login, address, "range", key="app/a")
+
+    def is_fenced():
+        admin = EtcdAdmin(outdated, address, tls_context(outdated.access))
+        with pytest.raises(RefusedError) as caught:
+            admin.log_in() or next(admin.changes())
+        return "newer configuration" in str(caught.value)
+
+    wait_until(is_fenced, "an outdated spec cannot restore the client")
+
+
+def test_the_life_of_an_etcd_cluster(tmp_path):
+    with deployed("etcd", tmp_path) as service:
+        writer, addresses = service.connection("writer", prefix="app/"), service.addresses
+        expect("ok", writer, addresses["m2"], "put", key="app/a", value="kept")
+        leader = wait_monitored(service, NAMES)
+        check_credentials(service, writer)
+
+        # The leader's machine dies.
+        first, second = (name for name in NAMES if name != leader)
+        service.stop_agent(leader)
+        service.kill(leader)
+        service.add_device("m4")
+        service.post(f"{service.url}replace/", {"member": leader, "device": "m4"})
+        service.wait_ready()
+        expect("kept", writer, addresses["m4"], "range", key="app/a")
+
+        # Another loses its disk, and is rebuilt in place.
+        service.stop_agent(first)
+        service.kill(first)
+        shutil.rmtree(service.folder(first))
+        service.start_agent(first)
+        service.wait(
+            lambda status: "data is missing" in str(status) and str(status).count("'running'") == 2,
+            "it does not start empty",
+        )
+        service.post(f"{service.url}replace/", {"member": first, "device": first})
+        service.wait_ready()
+        service.kill("m4")
+        for name in (first, second, "m4"):
+            expect("kept", writer, addresses[name], "range", key="app/a")
+        wait_monitored(service, [f"{first}+2", second, "m4+1"])
+
+        backup = f". ./etcdctl.env && {find_program('etcdctl')} snapshot save backup.db"
+        subprocess.run(["sh", "-c", backup], cwd=service.folder(second), check=True, timeout=PATIENCE_S)
+
+
+def test_the_life_of_a_raft_cluster(tmp_path):
+    async def call(method, *arguments):
+        async with (
+            asyncio.timeout(PATIENCE_S),
+            MapClient(file["endpoints"], bytes.fromhex(file["key"])) as client,
+        ):
+            return await getattr(client, method)(*arguments)
+
+    with deployed("raft", tmp_path) as service:
+        file = service.connection()
+        asyncio.run(call("write", "a", "kept"))
+        wait_monitored(service, NAMES)
+
+        pid = service.pid("m1")
+        service.stop_agent("m1", signal.SIGTERM)
+        service.start_agent("m1")
+        service.connection("second")
+        assert service.pid("m1") == pid
+
+        service.stop_agent("m3")
+        for name in NAMES:
+            service.kill(name)
+        assert asyncio.run(call("read", "a")).text == "kept"
+        with socket.create_server((service.addresses["m3"], 4750)):
+            service.start_agent("m3")
+            service.wait(
+                lambda status: "already in use" in status["members"][2]["detail"], "the cause is shown"
+            )
+
+        service.change("patch", service.url, {"is_protected": False})
+        service.change("delete", service.url)
+        service.sync()
+        wait_until(lambda: not any(map(service.pid, NAMES)), "all servers have stopped")
+        assert b"kept" in b"".join((service.folder(name) / "data/raft.log").read_bytes() for name in NAMES)

@@ -1,0 +1,150 @@
+"""Deployments in the portal: input, guards, pages and configuration files."""
+
+import json
+import time
+
+import pytest
+
+from apps.cluster.deployment_specs import connection_of
+from apps.cluster.models import Cluster, Deployment, DeploymentMember
+from apps.cluster.services.deployments import server_reports_store
+from nfvportal.audit.models import AuditEntry
+from nfvportal.config.services import config_export
+from nfvportal.inventory.models import Device, Interface
+from tests.support.configuration import apply, assert_no_change, rejected
+from tests.support.consensus import API, NAMES, client_make, device_make
+from tests.support.devices import desired_spec, device_id
+from tests.support.people import session_client
+
+pytestmark = pytest.mark.django_db
+SECTION = "cluster.deployments"
+
+
+@pytest.fixture
+def shared():
+    device_make("m4", "127.9.9.4")
+    return client_make().deployment
+
+
+@pytest.fixture
+def admin():
+    return session_client("admin")
+
+
+def members(*names):
+    return [{"device": name} for name in names]
+
+
+def send(admin, method, path, body=None):
+    headers = {} if method == "post" else {"If-Match": admin.get(API + path)["ETag"]}
+    return getattr(admin, method)(API + path, body, content_type="application/json", headers=headers)
+
+
+def report(deployment, name, state="running", age_s=0, sender=""):
+    row = {"at_s": time.time() - age_s, "token": deployment.token, "name": name, "state": state, "detail": ""}
+    row |= {"revision": deployment.revision, "voter_count": 3}
+    server_reports_store(device_id=device_id(sender or name), columns={key: [row[key]] for key in row})
+
+
+def test_bad_input_names_its_cause(shared, admin):
+    Interface.objects.create(device_id=device_id("m4"), name="eth1", addresses=["127.9.8.4/24"])
+    for fields, message in [
+        ({"name": "shared"}, "already exists"),
+        ({"members": members("m1", "m2")}, "3 to 7 devices"),
+        ({"members": members("m1", "m2", "m2")}, "must not repeat"),
+        ({"members": members("m1", "m2", "m4")}, "127.9.8.4, 127.9.9.4"),
+        (
+            {"members": [*members("m1", "m2"), {"device": "m3", "address": "127.9.9.7"}]},
+            "addresses: 127.9.9.3",
+        ),
+        ({"port": 2380}, "overlaps the ports of member m1 of shared"),
+        ({"offloads": ["quorum"]}, "only the backend raft"),
+    ]:
+        response = send(admin, "post", "deployments/", {"name": "new", "members": members(*NAMES), **fields})
+        assert (response.status_code, message in response.text) == (400, True), response.text
+    assert "cannot be changed" in send(admin, "patch", f"deployments/{shared.pk}/", {"port": 9}).text
+    assert "is required" in send(admin, "patch", f"deployments/{shared.pk}/", {"members": [{}]}).text
+    assert "already has" in send(admin, "post", "clients/", {"cluster": "shared", "name": "firewalls"}).text
+    assert (
+        send(admin, "post", "deployments/", {"name": "new", "members": members(*NAMES)}).json()["port"]
+        == 2381
+    )
+
+
+def test_a_replacement_must_keep_a_quorum(shared, admin):
+    def replace(name):
+        return send(admin, "post", f"deployments/{shared.pk}/replace/", {"member": name, "device": "m4"})
+
+    report(shared, "m1")
+    report(shared, "m2")
+    report(shared, "m2", "failed", age_s=5)  # late
+    report(shared, "m3", age_s=600)
+    report(shared, "m3", sender="m1")
+    assert "must keep 2 running members for a quorum, but would keep: m2." in replace("m1").text
+    assert desired_spec("m3", "cluster.server")
+    assert replace("m3").status_code == 200
+    assert desired_spec("m3", "cluster.server") is None
+    assert Cluster.objects.get().endpoints == [f"https://127.9.9.{host}:2379" for host in (1, 2, 4)]
+
+
+def test_a_cluster_is_not_deleted_by_accident(shared, admin):
+    assert "is_protected" in send(admin, "delete", f"deployments/{shared.pk}/").text
+    assert "its deployment" in send(admin, "delete", f"clusters/{shared.cluster_id}/").text
+    assert "its deployment" in send(admin, "patch", f"clusters/{shared.cluster_id}/", {"user": ""}).text
+    assert "must be set to false" in rejected({SECTION: [], "cluster.clients": []}, prune=True)
+    assert_no_change({"cluster.clusters": []}, prune=True)
+    admin.post(f"/cluster/{shared.cluster_id}/edit/", {"delete": "1"})
+    page = f"/cluster/deployments/{shared.pk}/change/"
+    assert "Type shared" in admin.post(page, {"action": "delete", "confirmation": "yes"}).text
+    assert desired_spec("m1", "cluster.server")
+    admin.post(page, {"action": "delete", "confirmation": "shared"})
+    assert (Cluster.objects.count(), desired_spec("m1", "cluster.server")) == (0, None)
+
+
+def test_only_the_connection_file_shows_secrets(shared, admin):
+    page = f"/cluster/deployments/{shared.pk}/"
+    file = admin.post(f"{page}change/", {"action": "download", "client": "firewalls"}).json()
+    assert file == connection_of(shared.clients.get())
+    assert desired_spec("m1", "cluster.server")
+    device = f"devices/{device_id('m1')}/"
+    paths = (page, f"/{device}", f"/api/v1/inventory/{device}", f"{API}deployments/", f"{API}clients/")
+    shown = [*(admin.get(path).text for path in paths), config_export(), list(AuditEntry.objects.values())]
+    for secret in (file["password"], shared.secrets["secret"], "PRIVATE KEY"):
+        assert secret not in json.dumps(shown, default=str)
+
+
+def test_the_forms_deploy_on_new_devices_and_manage_the_cluster(admin):
+    device_make("m1", "127.9.9.1")
+    form = {"name": "shared", "backend": "etcd", "members": "m1\r\n\r\nm2\t127.9.9.2\r\nm3, 127.9.9.3"}
+    assert "There is no device m2" in admin.post("/cluster/deploy/", form).text
+    assert "one device per line" in admin.post("/cluster/deploy/", {**form, "members": "m1 m2 m3"}).text
+    assert 'data-enrolment="m3"' in admin.post("/cluster/deploy/", {**form, "site": "north"}).text
+    assert Device.objects.get(name="m1").roles == ["cluster.server", "cluster.member"]
+    shared = Deployment.objects.get()
+    page, replacement = f"/cluster/deployments/{shared.pk}/change/", {"member": "m3", "device": "m3"}
+    assert "would keep: none" in admin.post(page, {"action": "replace", **replacement}).text
+    report(shared, "m1")
+    report(shared, "m2")
+    assert "m3+1" in admin.post(page, {"action": "replace", **replacement}, follow=True).text
+    assert (
+        "&lt;b&gt;" in admin.post(page, {"action": "issue", "name": "a", "prefix": "<b>"}, follow=True).text
+    )
+    assert "No clients yet" in admin.post(page, {"action": "revoke", "client": "a"}, follow=True).text
+
+
+def test_a_configuration_file_changes_members_and_clients(shared):
+    def document(*names, **fields):
+        return {SECTION: [{"name": "shared", "members": members(*names), **fields}]}
+
+    assert_no_change(document("m3", "m2", "m1"))
+    assert "m4 needs the roles" in rejected(document(*NAMES, "m4"))
+    Device.objects.update(roles=["cluster.server", "cluster.member"])
+    for name in NAMES:
+        report(shared, name)
+    assert apply(document("m1", "m2", "m4")) == [f"update {SECTION} shared"]
+    assert [*DeploymentMember.objects.values_list("name", flat=True)] == ["m1", "m2", "m4+1"]
+    client = {"cluster": "shared", "name": "firewalls", "prefix": "a"}
+    assert "prefix: cannot be changed" in rejected({"cluster.clients": [client]})
+    apply(document(*NAMES, name="fast", backend="raft"))
+    assert "only with the backend etcd" in rejected(document("m1", "m2", "m4", name="fast"))
+    assert "needs the backend etcd" in rejected({"cluster.clients": [{**client, "cluster": "fast"}]})
