@@ -61,8 +61,8 @@ class Clusters(Section):
     unordered = ("automatic_repairs",)
 
     def rows(self) -> QuerySet[Cluster]:
-        """Return all clusters."""
-        return Cluster.objects.all()
+        """Return the clusters that the portal did not deploy."""
+        return Cluster.objects.filter(deployment=None)
 
     def represent(self, row: Cluster) -> Data:
         """Return the cluster with the secrets that it has."""
@@ -104,7 +104,7 @@ class Clusters(Section):
     def check(self) -> None:
         """Warn about clusters with the same probe port."""
         names = defaultdict(list)
-        for cluster in self.rows():
+        for cluster in Cluster.objects.all():
             names[probe_port(cluster)].append(cluster.name)
         self.warnings += [
             f"{', '.join(sharing)} have the same probe_port {port}, so they must not share a host"

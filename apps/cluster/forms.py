@@ -8,7 +8,7 @@ from django.urls import reverse
 
 from apps.cluster.agent.relay import PORT as RELAY_PORT
 from apps.cluster.mapping import SWITCH_ROLE, missing_links
-from apps.cluster.models import Cluster
+from apps.cluster.models import Cluster, ClusterKind
 from apps.cluster.services.clusters import EDITABLE, SECRETS, cluster_check, cluster_save
 from apps.cluster.specs import ROLE, probe_port
 from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
@@ -57,6 +57,9 @@ class ClusterForm(forms.ModelForm[Cluster]):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
+        if isinstance(kind := self.fields.get("kind"), forms.ChoiceField):
+            # Only deployed members of this kind have a status port.
+            kind.choices = [choice for choice in ClusterKind.choices if choice[0] != ClusterKind.RAFT]
         if self.instance.pk:
             for name in SECRETS:
                 self.fields[name].help_text = "Leave empty to keep the stored value."

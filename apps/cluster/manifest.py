@@ -39,6 +39,15 @@ MANIFEST = AppManifest(
             "and relays their traffic as a repair.",
             requires="An interface with the member's IPv4 address. VXLAN and `iproute2` for relays.",
         ),
+        "cluster.server": AgentRole(
+            "apps.cluster.agent.server.role:Server",
+            spec="apps.cluster.deployment_specs:server_spec",
+            summary="apps.cluster.deployment_specs:server_summary",
+            samples_task="cluster.ingest_server_samples",
+            programs={"etcd": "etcd-server"},
+            description="Runs and supervises the members of clusters that the portal deploys.",
+            requires="`etcd-server` 3.4 or newer for the backend etcd, and a fixed IPv4 address.",
+        ),
         "cluster.switch": AgentRole(
             "apps.cluster.agent.switch:Switch",
             spec="apps.cluster.specs:switch_spec",
@@ -109,10 +118,15 @@ MANIFEST = AppManifest(
     jobs={"cluster.gameday": JobKind("apps.cluster.services.gamedays:run", "Game day")},
     config_sections={
         "cluster.clusters": "apps.cluster.config:Clusters",
+        "cluster.deployments": "apps.cluster.deployment_config:Deployments",
+        "cluster.clients": "apps.cluster.deployment_config:Clients",
         "cluster.route_protections": "apps.cluster.config:RouteProtections",
     },
     bounded_tables={
-        **dict.fromkeys(["cluster.Cluster"], "users create and delete the rows"),
+        **dict.fromkeys(
+            ["cluster.Cluster", "cluster.Deployment", "cluster.DeploymentMember", "cluster.DeploymentClient"],
+            "users create and delete the rows",
+        ),
         **dict.fromkeys(
             ["cluster.ClusterMember", "cluster.MemberReport", "cluster.Protection"],
             "one row per object, deleted with it",

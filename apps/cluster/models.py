@@ -2,6 +2,8 @@
 
 from django.db import models
 
+from nfvportal.accounts.fields import SealedJSONField
+
 
 class ClusterKind(models.TextChoices):
     """What can be watched; how is in ``agent/adapters.py``."""
@@ -10,6 +12,7 @@ class ClusterKind(models.TextChoices):
     OVSDB = "ovsdb", "OVSDB (OVN, Open vSwitch)"
     ONOS = "onos", "ONOS (untested on a real controller)"
     OPENDAYLIGHT = "opendaylight", "OpenDaylight (untested on a real controller)"
+    RAFT = "raft", "Network-assisted Raft (experimental)"
 
 
 class Cluster(models.Model):
@@ -139,3 +142,83 @@ class MemberReport(models.Model):
 
     def __str__(self) -> str:
         return f"{self.device} of {self.cluster}"
+
+
+class Deployment(models.Model):
+    """A cluster that the portal runs on devices. ``agent/server/spec.py`` explains most fields."""
+
+    cluster = models.OneToOneField(Cluster, on_delete=models.PROTECT, related_name="deployment")
+    port = models.PositiveIntegerField()
+    offloads = models.JSONField(default=list)
+    is_protected = models.BooleanField(default=True, help_text="While true, the cluster cannot be deleted.")
+    token = models.CharField(max_length=80, unique=True)
+    founders = models.JSONField()
+    generation = models.PositiveIntegerField(default=0)  # counts membership changes, to name new members
+    revision = models.BigIntegerField(default=0)
+    revocations = models.TextField()
+    secrets = SealedJSONField(editable=False)  # ca_key, secret
+
+    def __str__(self) -> str:
+        return f"deployment {self.name}"
+
+    @property
+    def name(self) -> str:
+        """The name of the cluster."""
+        return self.cluster.name
+
+    @property
+    def backend(self) -> str:
+        """``etcd`` or ``raft``."""
+        return self.cluster.kind
+
+
+class DeploymentMember(models.Model):
+    """A member that a device shall run, and the last ``Status`` that its agent reported."""
+
+    deployment = models.ForeignKey(Deployment, on_delete=models.CASCADE, related_name="members")
+    device = models.ForeignKey("inventory.Device", on_delete=models.PROTECT, related_name="+")
+    name = models.CharField(max_length=80)
+    address = models.GenericIPAddressField(protocol="IPv4")
+    secrets = SealedJSONField(editable=False)  # certificates and keys by file name
+    has_joined = models.BooleanField(default=False)
+    reported_at = models.DateTimeField(null=True)
+    state = models.CharField(max_length=20, blank=True)
+    detail = models.CharField(max_length=500, blank=True)
+    revision = models.BigIntegerField(default=0)
+    voter_count = models.PositiveSmallIntegerField(default=0)
+
+    class Meta:
+        ordering = ("name",)
+        constraints = (
+            models.UniqueConstraint(fields=("deployment", "device"), name="one_server_per_device"),
+        )
+
+    def __str__(self) -> str:
+        return f"member {self.name} of {self.deployment.name}"
+
+
+class DeploymentClient(models.Model):
+    """A script or NF with credentials for a deployed cluster."""
+
+    deployment = models.ForeignKey(Deployment, on_delete=models.CASCADE, related_name="clients")
+    name = models.SlugField(max_length=64, db_index=False)
+    prefix = models.CharField(
+        "key prefix",
+        max_length=200,
+        blank=True,
+        help_text="Limits access to keys that start with it. Empty: all keys.",
+    )
+    is_read_only = models.BooleanField("read-only", default=False)
+    allows_nfs = models.BooleanField(
+        "available to network functions",
+        default=False,
+        help_text="Any user who edits chains can then use it.",
+    )
+    secrets = SealedJSONField(editable=False)  # the credentials of its connection file
+
+    class Meta:
+        ordering = ("name",)
+        constraints = (models.UniqueConstraint(fields=("deployment", "name"), name="one_client_per_name"),)
+
+    def __str__(self) -> str:
+        return f"client {self.name} of {self.deployment.name}"

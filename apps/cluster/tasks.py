@@ -5,6 +5,7 @@ from typing import Any
 
 from celery import shared_task
 
+from apps.cluster.services.deployments import server_reports_store
 from apps.cluster.services.protections import requested_protections_apply
 from apps.cluster.services.readings import clusters_read, reports_take
 from nfvportal.live.publish import publish
@@ -28,3 +29,9 @@ def refresh_faults(event_id: int) -> None:
     """Have open pages show which links of the lab are cut."""
     del event_id
     publish("clusters", "changed", {})
+
+
+@shared_task(name="cluster.ingest_server_samples")
+def ingest_server_samples(device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
+    """Record the status of deployed members."""
+    server_reports_store(device_id=device_id, columns=columns)

@@ -113,6 +113,8 @@ def links_add(request: HttpRequest) -> HttpResponse:
 def cluster_edit(request: HttpRequest, pk: int) -> HttpResponse:
     """Change a cluster's endpoints and credentials, or delete it."""
     row = get_object_or_404(Cluster, pk=pk)
+    if hasattr(row, "deployment"):
+        return redirect("cluster_deployment", row.deployment.pk)
     if "delete" in request.POST:
         cluster_delete(cluster=row, actor=request.user)
         return redirect("cluster")

@@ -168,6 +168,13 @@ REST: dict[str, dict[str, Rule]] = {
         )
         for name, rule in (("export", READ), ("import", {"POST": Rule(ADMIN, 400)}))
     },
+    "/api/v1/cluster/deployments/": LISTED,
+    "/api/v1/cluster/deployments/{pk}/": EDITED,
+    "/api/v1/cluster/deployments/{pk}/status/": READ,
+    "/api/v1/cluster/deployments/{pk}/replace/": {"POST": Rule(ADMIN, 400)},
+    "/api/v1/cluster/clients/": LISTED,
+    "/api/v1/cluster/clients/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(ADMIN, 428)},
+    "/api/v1/cluster/clients/{pk}/connection/": {"POST": Rule(ADMIN)},
     "/api/v1/cluster/clusters/": LISTED,
     "/api/v1/cluster/clusters/{pk}/": EDITED,
     "/api/v1/cluster/clusters/{pk}/gameday/": {"POST": Rule(OPERATOR, 400)},
@@ -318,10 +325,12 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/mptcp/captures/{capture_id}/": READ,
     "/mptcp/connections/{connection_id}/": READ,
     "/cluster/": READ,
+    "/cluster/deployments/{pk}/": READ,
+    "/cluster/deployments/{pk}/change/": {"POST": Rule(ADMIN)},
     "/cluster/{pk}/": READ,
     **{
         f"/cluster/{path}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)}
-        for path in ("add", "devices/add", "links/add", "{pk}/edit")
+        for path in ("add", "deploy", "devices/add", "links/add", "{pk}/edit")
     },
     "/cluster/{pk}/protection/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
 }

@@ -49,6 +49,7 @@ from nfvportal.netbox.models import Source
 from nfvportal.notices.models import Notice, Recipient, Silence
 from tests.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule, deprecated_notices_path
 from tests.support.alarms import alarm_make
+from tests.support.consensus import client_make
 from tests.support.demo import failed_event, failover_make
 from tests.support.people import session_client, token_client
 from tests.support.routes import Route, routes
@@ -132,6 +133,8 @@ def address(pair: SitePair) -> Address:
     ids["/api/v1/netbox/sources/"] = ids["/config/netbox/"]
     ids["/sites/"] = ids["/api/v1/inventory/sites/"]
     ids["/jobs/"] = ids["/api/v1/jobs/"]
+    ids["/api/v1/cluster/clients/"] = store_client = client_make()
+    ids["/api/v1/cluster/deployments/"] = ids["/cluster/deployments/"] = store_client.deployment
     ids["/cluster/"] = ids["/api/v1/cluster/clusters/"]
     ids["/devices/"] = ids["/api/v1/inventory/devices/"]
     ids |= _chain_things() | _mptcp_things() | _automation_things()

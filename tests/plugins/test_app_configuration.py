@@ -44,6 +44,7 @@ from nfvportal.layout import IMPORT_ROOT
 from nfvportal.plugins.discovery import DEFAULT_APPS
 from tests.support.chains import box_make, deployed, type_body
 from tests.support.configuration import EXAMPLES, apply, assert_no_change, example, traces
+from tests.support.consensus import client_make
 from tests.support.etcd import Authority
 from tests.support.services import _test_database_url
 
@@ -165,6 +166,10 @@ def cluster_fill(actor):
     cluster_save(cluster=cluster, secrets={"client_key": key, "password": PASSWORD}, actor=actor)
     for kind in CARRIED_OUT:
         repair_allow(cluster=cluster, repair=kind.value, is_allowed=True, actor=actor)
+    client_make(prefix="blocked/", is_read_only=True, allows_nfs=True)
+    members = [{"device": name} for name in ("m1", "m2", "m3")]
+    raft = {"name": "fast", "backend": "raft", "members": members, "automatic_repairs": ["relay"]}
+    apply({"cluster.deployments": [raft]})
     protection_apply(cluster=members_discover(), failures=1, extra_ms=25.5, actor=actor)
     return {
         "SECRET_CLUSTER_CLUSTERS__ODL__CLIENT_KEY": key,
@@ -186,6 +191,8 @@ def specs():
     devices_reconcile()
     found = {}
     for state in DesiredState.objects.select_related("device").exclude(size_bytes=0, problem=""):
+        if "cluster.server" in state.device.roles:  # a new deployment has new certificates
+            continue
         spec = state.spec or {}
         for item in (*spec.get("pairs", ()), *spec.get("clusters", ())):
             del item["number"]

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any, Final
 
-from apps.cluster.agent import etcd, onos, opendaylight, ovsdb
+from apps.cluster.agent import etcd, onos, opendaylight, ovsdb, raft_status
 from apps.cluster.agent.connection import Talk, member_ask, not_one, tls_context
 from apps.cluster.agent.values import Access, Answer, Told
 from apps.cluster.engine.values import Variant
@@ -61,6 +61,14 @@ ADAPTERS: Final[Mapping[str, Adapter]] = {
     ),
     "onos": Adapter("ONOS", WEB, 8181, onos.ask, onos.answer, tells_leader=False),
     "opendaylight": Adapter("OpenDaylight", WEB, 8181, opendaylight.ask, opendaylight.answer),
+    "raft": Adapter(
+        "Raft",
+        WEB,
+        4750,
+        raft_status.ask,
+        raft_status.answer,
+        variant=Variant(sticky=True, check_quorum=True),
+    ),
 }
 
 

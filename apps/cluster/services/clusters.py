@@ -13,7 +13,7 @@ from django.db import transaction
 from apps.cluster.agent.adapters import ADAPTERS, Adapter, tls_of
 from apps.cluster.agent.values import Access
 from apps.cluster.mapping import access_of
-from apps.cluster.models import Cluster
+from apps.cluster.models import Cluster, Deployment
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, devices_of, probe_port
 from nfvportal.accounts.sealing import seal
 from nfvportal.alarms.services import alarms_clear_where
@@ -70,6 +70,7 @@ def cluster_save(*, cluster: Cluster, secrets: Mapping[str, str], actor: Actor |
 
 def cluster_check(*, cluster: Cluster, secrets: Mapping[str, str]) -> None:
     """Check what was entered and seal the secrets into the row, without saving it. See ``cluster_save``."""
+    _reject_deployed(cluster)
     stored = Cluster.objects.filter(pk=cluster.pk).first()
     known = access_of(stored) if stored and not all(secrets.get(name) for name in SECRETS) else Access()
     cluster.endpoints = _endpoints(cluster.endpoints, ADAPTERS[cluster.kind])
@@ -129,6 +130,7 @@ def _probe_port_allocate(cluster: Cluster) -> None:
 def cluster_delete(*, cluster: Cluster, actor: Actor) -> None:
     """Delete a cluster here; nothing happens to the cluster itself."""
     with transaction.atomic():
+        _reject_deployed(cluster)
         # Readings lock the cluster before its alarms too.
         before = cluster_fields(Cluster.objects.select_for_update().get(pk=cluster.pk))
         alarms_clear_where(about=f"cluster:{cluster.pk}")
@@ -138,6 +140,11 @@ def cluster_delete(*, cluster: Cluster, actor: Actor) -> None:
             actor=actor, action="cluster.cluster_delete", subject=cluster.name, before=before, after=None
         )
         clusters_announce()
+
+
+def _reject_deployed(cluster: Cluster) -> None:
+    if cluster.pk and Deployment.objects.filter(cluster=cluster.pk).exists():
+        raise InvalidInputError("", "the portal runs this cluster: change or delete its deployment instead")
 
 
 def cluster_fields(cluster: Cluster) -> dict[str, Any]:
