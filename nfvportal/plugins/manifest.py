@@ -326,6 +326,8 @@ class AppManifest:
     queries: Mapping[str, Query] = field(default_factory=dict)
     actions: Mapping[str, Action] = field(default_factory=dict)
     rules: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    store_backends: Mapping[str, str] = field(default_factory=dict)
+    store_connection: str = ""
 
     # Background work
     reactions: Mapping[str, Sequence[str]] = field(default_factory=dict)

@@ -15,8 +15,10 @@ from typing import Any, ClassVar, Final, Literal, NamedTuple
 
 from nfvportal.lib.checks import choice_of, text_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.sdk.nf_parameters import Schema, checked_params
+from nfvportal.sdk.nf_parameters import Schema, checked_params, store_names
 from nfvportal.sdk.nf_state import State
+from nfvportal.sdk.store.contract import KEY_MAX
+from nfvportal.sdk.store.view import StoreView
 
 __all__ = [
     "ALL_FIELDS", "FIVE_TUPLE", "InvalidInputError", "NetworkFunction", "Packet", "Profile", "Verdict", "View",
@@ -132,6 +134,10 @@ class ViewSource:
         output = self._outputs.get(json.loads(key)[0])
         return ViewResult() if output is None else ViewResult(output, time.time())
 
+    def open_store(self, name: str, prefix: str) -> StoreView:
+        """Return a view of a store. Here, the output with the store's name holds its keys and values."""
+        return StoreView(prefix, self._outputs.get(name, {}))
+
 
 class View:
     """A local copy of a query's output. Reading it never waits, and it keeps its value while the portal is down."""
@@ -177,7 +183,7 @@ class NetworkFunction:
         counters, alerts, events: what the NF reported, for unit tests. An agent empties them after each packet.
 
     Args:
-        views: in unit tests, query name -> its output.
+        views: in unit tests, query name -> its output, and store name -> its keys and values.
     """
 
     title: ClassVar[str] = ""
@@ -200,7 +206,9 @@ class NetworkFunction:
         self.events: list[tuple[str, dict[str, Any]]] = []
         self.__views = views if isinstance(views, ViewSource) else ViewSource({} if views is None else views)
         self.__counter_names: set[str] = set()
+        self.__is_set_up = False
         self.setup()
+        self.__is_set_up = True
 
     def setup(self) -> None:
         """Prepare for packets; runs again after each restart. Raise ``InvalidInputError`` to reject the parameters."""
@@ -237,6 +245,15 @@ class NetworkFunction:
             raise ValueError(f"{query} is not listed in {type(self).__name__}.queries")
         key = json.dumps([query, arguments], sort_keys=True, default=str)
         return View(self.__views, text_of("a view's arguments", key, VIEW_KEY_MAX))
+
+    def open_store(self, parameter: str, prefix: str = "") -> StoreView:
+        """Return a view of the keys under a prefix, in the store that a parameter names. Call it in ``setup``."""
+        name = store_names(self.parameters, self.params).get(parameter)
+        if name is None:
+            raise InvalidInputError(f"params.{parameter}", 'must be set, and declared with "format": "store"')
+        if self.__is_set_up:
+            raise RuntimeError("open_store may wait, so call it in setup")
+        return self.__views.open_store(name, text_of("prefix", prefix, KEY_MAX))
 
 
 def _name_of(kind: str, name: str) -> str:

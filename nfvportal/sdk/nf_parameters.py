@@ -39,6 +39,7 @@ _KEYWORDS: Final = {
 }
 _FORMATS: Final[dict[str, tuple[Callable[[str], object], str]]] = {
     "multiline": (str, "text"),
+    "store": (str, "the name of a store"),
     "ipv4": (ipaddress.IPv4Address, "an IPv4 address"),
     "ipv6": (ipaddress.IPv6Address, "an IPv6 address"),
     "ip-address": (ipaddress.ip_address, "an IPv4 or IPv6 address"),
@@ -62,6 +63,14 @@ def example_params(schema: Schema) -> dict[str, Any]:
     """Return the first example of each parameter that has one."""
     return {
         name: one["examples"][0] for name, one in schema.get("properties", {}).items() if one.get("examples")
+    }
+
+
+def store_names(schema: Schema, params: Mapping[str, Any]) -> dict[str, str]:
+    """Return the values of the top-level parameters that have the format ``store`` and are set."""
+    stores = {name: one for name, one in schema.get("properties", {}).items() if one.get("format") == "store"}
+    return {
+        name: str(value) for name, one in stores.items() if (value := params.get(name, one.get("default")))
     }
 
 

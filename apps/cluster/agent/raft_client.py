@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Any, Final, Self
 
 from apps.cluster.agent.raft_wire import Kind, Wire
-from apps.cluster.engine.map_server import KEY_MAX, write_of
+from apps.cluster.engine.map_server import KEY_MAX, PREFIX_WAIT_S, write_of
 from apps.cluster.engine.replicated_map import Value, Written
 from nfvportal.lib.checks import text_of
 
@@ -82,6 +82,22 @@ class MapClient:
         """Return what stands at a key: at least all that was written before this was called."""
         text_of("key", key, KEY_MAX)
         return Value(*(await self._ask({"read": key}))["value"])
+
+    async def read_prefix(self, prefix: str, known: str | None = None) -> dict[str, Value] | None:
+        """Return the values under a prefix, or ``None`` if ``known`` is still their ``fingerprint_of``."""
+        values = (await self._ask({"prefix": text_of("prefix", prefix, KEY_MAX), "known": known}))["values"]
+        return None if values is None else {key: Value(*value) for key, value in values.items()}
+
+    async def wait_for_prefix(self, prefix: str, known: str | None) -> None:
+        """Wait until a prefix may have changed, for at most ``PREFIX_WAIT_S``."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(PREFIX_WAIT_S):
+                await self._ask({"prefix": prefix, "known": known, "wait": True}, WATCH_AGAIN_S)
+
+    @property
+    def has_session(self) -> bool:
+        """Whether the cluster has opened a session for this client's writes."""
+        return bool(self._session)
 
     async def write(
         self, key: str, text: str | None, *, if_version: int | None = None, ttl_s: float | None = None
@@ -184,24 +200,27 @@ class MapClient:
         try:
             while True:
                 self._answers[number] = asyncio.get_running_loop().create_future()
-                self._wire.send(Kind.REQUEST, self._leader, data, 0)
+                member = self._leader
+                self._wire.send(Kind.REQUEST, member, data, 0)
                 try:
                     async with asyncio.timeout(again_s):
                         answer = await self._answers[number]
                 except TimeoutError:
-                    self._try_next()
+                    self._try_next(member)
                     continue
                 if "leader" not in answer or "is_over" in answer:
                     return answer
                 if answer["leader"] is None:
-                    self._try_next()
+                    self._try_next(member)
                     await asyncio.sleep(ASK_AGAIN_S / 10)
                 else:
                     self._leader = answer["leader"]
         finally:
             del self._answers[number]
 
-    def _try_next(self) -> None:
+    def _try_next(self, failed: str) -> None:
+        if self._leader != failed:  # a concurrent request has moved on already
+            return
         place = self._members.index(self._leader) if self._leader in self._members else -1
         self._leader = self._members[(place + 1) % len(self._members)]
 

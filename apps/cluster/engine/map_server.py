@@ -6,6 +6,8 @@
 | ``{"write": [session, number, key, text, if_version, ttl_s]}`` | ``{"is_done": true, "value": VALUE}`` |
 | ``{"read": key}`` | ``{"value": VALUE}`` |
 | ``{"read": key, "unlike": version}`` | the same, once the key has another version |
+| ``{"prefix": text, "known": fingerprint}`` | ``{"values": {key: VALUE}}``; null if the fingerprint is current |
+| the same with ``"wait": true`` | ``{}`` once the prefix may have changed; nothing after ``PREFIX_WAIT_S`` |
 | ``{"members": [name, ...]}`` | ``{"members": [name, ...]}``: those in force; ask until they are the wanted |
 | any, where nobody can answer it | ``{"leader": name or null, "why": sentence}`` |
 
@@ -18,7 +20,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from apps.cluster.engine.raft.protocol import ChangeMembers, Entry, LogSnapshot, Propose, Read
-from apps.cluster.engine.replicated_map import ReplicatedMap, Value, Write
+from apps.cluster.engine.replicated_map import ReplicatedMap, Value, Write, fingerprint_of
 from nfvportal.lib.checks import list_of, number_of, text_of, whole_of
 
 KEY_MAX: Final = 256
@@ -26,6 +28,7 @@ TEXT_MAX: Final = 8192
 COUNT_MAX: Final = 2**63
 WAITING_MAX: Final = 10_000
 WATCH_S: Final = 10.0  # clients ask again earlier
+PREFIX_WAIT_S: Final = 1.0
 
 Client = tuple[str, int]  # address, start
 
@@ -43,6 +46,7 @@ class _Asked(NamedTuple):
     key: str = ""
     unlike: int | None = None
     until_s: float = 0.0
+    known: str | None = None  # a fingerprint, if ``key`` is a prefix
 
 
 class MapServer:
@@ -77,14 +81,9 @@ class MapServer:
             return ChangeMembers(
                 tuple(text_of("members", name, 64) for name in list_of("", request["members"], 1, 9))
             )
-        if "read" in request:
-            unlike = request.get("unlike")
+        if "read" in request or "prefix" in request:
             self._read_count += 1
-            self._reads[self._read_count] = asked._replace(
-                key=text_of("read", request["read"], KEY_MAX),
-                unlike=None if unlike is None else whole_of("unlike", unlike, 0, COUNT_MAX),
-                until_s=now_s + WATCH_S,
-            )
+            self._reads[self._read_count] = _read_of(asked, request, now_s)
             _bound(self._reads)
             return Read(self._read_count)
         if "open" in request:
@@ -127,11 +126,24 @@ class MapServer:
         for key in keys:
             if (asked := self._reads.pop(key, None)) is None:
                 continue
+            if asked.known is not None:
+                yield from self._read_prefix(asked)
+                continue
             value = self.map.values.get(asked.key, Value())
             if value.version == asked.unlike:
                 self._watches[asked.client, asked.id] = asked
             else:
                 yield Answer(asked.client, {"id": asked.id, "value": value})
+
+    def _read_prefix(self, asked: _Asked) -> Iterator[Answer]:
+        values = {key: value for key, value in self.map.values.items() if key.startswith(asked.key)}
+        is_known = fingerprint_of(values) == asked.known
+        if not asked.until_s:
+            yield Answer(asked.client, {"id": asked.id, "values": None if is_known else values})
+        elif is_known:
+            self._watches[asked.client, asked.id] = asked
+        else:
+            yield Answer(asked.client, {"id": asked.id})
 
     def refused(self, keys: Sequence[int], leader: str | None, why: str) -> Iterator[Answer]:
         """Tell who wanted to read whom to ask instead."""
@@ -160,9 +172,27 @@ class MapServer:
     def _tell_watchers(self, key: str) -> Iterator[Answer]:
         value = self.map.values.get(key, Value())
         for who, asked in list(self._watches.items()):
-            if asked.key == key and asked.unlike != value.version:
+            if asked.known is not None and key.startswith(asked.key):
+                del self._watches[who]
+                yield Answer(asked.client, {"id": asked.id})
+            elif asked.key == key and asked.unlike != value.version:
                 del self._watches[who]
                 yield Answer(asked.client, {"id": asked.id, "value": value})
+
+
+def _read_of(asked: _Asked, request: Mapping[str, Any], now_s: float) -> _Asked:
+    if "prefix" in request:
+        return asked._replace(
+            key=text_of("prefix", request["prefix"], KEY_MAX),
+            known=text_of("known", request.get("known") or "", 64),
+            until_s=now_s + PREFIX_WAIT_S if request.get("wait") else 0.0,
+        )
+    unlike = request.get("unlike")
+    return asked._replace(
+        key=text_of("read", request["read"], KEY_MAX),
+        unlike=None if unlike is None else whole_of("unlike", unlike, 0, COUNT_MAX),
+        until_s=now_s + WATCH_S,
+    )
 
 
 def write_of(fields: Sequence[Any]) -> Write:

@@ -8,6 +8,7 @@ locks that whoever is protected by them can check.
 """
 
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -26,6 +27,11 @@ class Value(NamedTuple):
     text: str | None = None
     version: int = 0
     ttl_s: float | None = None
+
+
+def fingerprint_of(values: Mapping[str, Value]) -> str:
+    """Identify the state of a prefix: a write raises its highest version, and deletes alone lower its count."""
+    return f"{len(values)} {max((value.version for value in values.values()), default=0)}"
 
 
 class Written(NamedTuple):

@@ -1,0 +1,1 @@
+"""A replicated map with watches and locks. Import its public names from ``nfvportal.sdk``."""
