@@ -189,7 +189,7 @@ MANIFEST = AppManifest(
                 "fault": Field(
                     "string",
                     "What went wrong. The last four are actions that its profile does not declare.",
-                    choices=["start", "error", "crash", "hang", "write", "read", "drop", "state"],
+                    choices=["start", "error", "crash", "hang", "store", "write", "read", "drop", "state"],
                 ),
                 "reason": Field("string", "The cause, and its effect on packets."),
             },
@@ -261,7 +261,8 @@ MANIFEST = AppManifest(
             "/chains/{chain}/",
             flaps=0,
             silence_s=120,
-            description="An NF from a Python package did not start, crashed, hung or broke its action profile. "
+            description="An NF from a Python package did not start, crashed, hung, cannot use its store "
+            "or broke its action profile. "
             "The agent's log has the traceback. The alarm closes two minutes after the last report.",
         ),
         "chains.packets_lost": AlarmKind(

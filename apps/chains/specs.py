@@ -29,6 +29,7 @@ from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.streams.profile import reassembly_to_json
 from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
 from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
+from apps.chains.store_specs import store_views
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.selectors import links_of
@@ -228,19 +229,22 @@ def server_spec(device: Device) -> dict[str, Any]:
         **_fabric_spec(device, SERVER_ROLE),
         "paths": [_path_spec(row, fabric, device) for row in rows],
         "nfs": [processes[key] for key in sorted(processes)],
-        **_views_spec(device, {nf["instance"] for nf in processes.values() if nf.get("is_plugin")}),
+        **_views_spec(device, [nf for nf in processes.values() if nf.get("is_plugin")]),
         "has_trials": not is_demo() or device.name == DEMO_TRIAL_SERVER,
     }
 
 
-def _views_spec(device: Device, instances: set[str]) -> dict[str, Any]:
-    """Return the results of these instances' views, see ``services/nf_views.py``."""
+def _views_spec(device: Device, nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """Return the results of these NFs' views, see ``services/nf_views.py``, and the credentials of their stores."""
+    instances = {nf["instance"] for nf in nfs}
     stored = (
         ServerReport.objects.filter(device=device).values_list("views", flat=True).first()
         if instances
         else None
     )
     views = {instance: rows for instance, rows in (stored or {}).items() if instance in instances}
+    for instance, rows in store_views(nfs).items():
+        views[instance] = views.get(instance, {}) | rows
     return {"views": views} if views else {}
 
 

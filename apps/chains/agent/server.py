@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from apps.chains.agent.foreign_programs import foreign_nfs_check, is_foreign, start_timeout_s
 from apps.chains.agent.installed_types import TypeScanner
+from apps.chains.agent.packages.store_folders import assign_folders
 from apps.chains.agent.plane_process import PlaneRole
 from apps.chains.agent.programs.live import is_running, merge_live
 from apps.chains.agent.specs import NfSpec, differs_only_in_views, parse_server_spec
@@ -46,6 +47,7 @@ class Server(PlaneRole):
         """
         if self._reports is None:
             self._reports = asyncio.create_task(self._keep_reporting(), name="chains NF types")
+        spec = assign_folders(spec, self._context.state_dir / "nf-stores")
         running, self._running = self._running, None
         if differs_only_in_views(spec, running):
             await self._send(spec)
@@ -61,6 +63,11 @@ class Server(PlaneRole):
         if self._trials is None and spec.get("has_trials"):
             self._trials = asyncio.create_task(self._keep_trying(), name="chains trials")
         await self._wait_until_started(merge_live(parsed.nfs))
+
+    async def withdraw(self) -> None:
+        """Also delete the saved copies of stores."""
+        assign_folders({}, self._context.state_dir / "nf-stores")
+        await super().withdraw()
 
     async def close(self) -> None:
         """End all processes."""

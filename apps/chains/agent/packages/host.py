@@ -163,6 +163,8 @@ class PackageHost(FunctionHost):
         is_skipping = kind in ("error", "crash", "hang", "start")
         effect = "Affected packets pass uninspected." if self._is_passive else "Affected packets are dropped."
         advice = effect if is_skipping else "Correct the NF or its profile."
+        if kind == "store":
+            advice = "The NF keeps running with its local copy."
         self._emit_about("nf_failed", {"fault": kind, "reason": f"{message}. {advice}"})
 
     def _emit_about(self, event: str, data: dict[str, object]) -> None:
@@ -193,7 +195,11 @@ class PackageHost(FunctionHost):
         end.set_inheritable(False)
         sys.stdout = os.fdopen(2, "w", buffering=1, closefd=False)  # print reaches the log at once
         importlib.invalidate_caches()  # the package may be newer than the forwarder
-        views = DeviceViews(self.board, lambda key, until_s: say(end, b"V", json.dumps({key: until_s})))
+        views = DeviceViews(
+            self.board,
+            lambda key, until_s: say(end, b"V", json.dumps({key: until_s})),
+            lambda message: self._send_store_fault(message, end),
+        )
         self._nf.views = views
         try:
             self._nf.prepare()
@@ -227,6 +233,11 @@ class PackageHost(FunctionHost):
                 logger.error("%s %s", self.instances[0].spec.instance, message, exc_info=error)
                 say(end, b"X", json.dumps([kind, message]))
         self._nf.faults.clear()
+
+    def _send_store_fault(self, message: str, end: socket.socket) -> None:
+        if self._is_due("store"):
+            logger.error("%s %s", self.instances[0].spec.instance, message)
+            say(end, b"X", json.dumps(["store", message[:500]]))
 
     def _send_events(self, end: socket.socket) -> None:
         for name, details in self._nf.events:

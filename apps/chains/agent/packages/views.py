@@ -13,6 +13,8 @@ import zlib
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from apps.chains.agent.packages.store_folders import STORE_VIEW
+from apps.chains.agent.packages.stores import DeviceStoreView
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.sdk.nf import ViewResult, ViewSource
 
@@ -59,13 +61,16 @@ class DeviceViews(ViewSource):
 
     Args:
         request: asks the forwarder for a view, until a time of the monotonic clock.
+        report: raises the NF's alarm about a store.
 
     Attributes:
         lifetime_s: of the views that are requested from now on; those of ``setup`` never end.
     """
 
-    def __init__(self, board: ViewBoard, request: Callable[[str, float], None]) -> None:
-        self._board, self._request = board, request
+    def __init__(
+        self, board: ViewBoard, request: Callable[[str, float], None], report: Callable[[str], None]
+    ) -> None:
+        self._board, self._request, self._report = board, request, report
         self.lifetime_s = math.inf
         self._until_s: dict[str, float] = {}
 
@@ -81,6 +86,14 @@ class DeviceViews(ViewSource):
             del self._until_s[oldest]
         self._until_s[key] = now_s + self.lifetime_s
         self._request(key, self._until_s[key])
+
+    def open_store(self, name: str, prefix: str) -> DeviceStoreView:
+        """Start to copy a store, with the credentials that the portal delivers as a view."""
+
+        def settings() -> Mapping[str, Any]:
+            return self._board.read().get(STORE_VIEW + name, _UNKNOWN).value or {}
+
+        return DeviceStoreView(name, prefix, settings, self._report)
 
     def result(self, key: str) -> ViewResult:
         """Return what is known now."""

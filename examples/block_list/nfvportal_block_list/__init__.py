@@ -1,0 +1,1 @@
+"""A block list that firewalls at several sites share."""
