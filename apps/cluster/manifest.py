@@ -63,6 +63,8 @@ MANIFEST = AppManifest(
         "apps.cluster.formats",
     ],
     queries=declarations.QUERIES,
+    store_backends={"raft": "apps.cluster.agent.raft_backend:RaftBackend"},
+    store_connection="apps.cluster.stores:nf_connection",
     rules=declarations.RULES,
     events={
         **declarations.EVENTS,

@@ -88,7 +88,7 @@ FIRST = (
 # those that empty the database come last.
 WHOLE_FILES = re.compile(
     r"tests/(architecture|compatibility|demo|lab|package|plugins)/|/(engine|management)/|_in_lab\.py"
-    r"|/test_(enforcer|ovsdb|pausing_links|production|prometheus|real_traffic|tcp_proxy|up)\.py"
+    r"|/test_(enforcer|ovsdb|pausing_links|production|prometheus|real_traffic|store_client|tcp_proxy|up)\.py"
 )
 
 
