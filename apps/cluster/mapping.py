@@ -11,10 +11,13 @@ from urllib.parse import urlsplit
 
 from apps.cluster.agent.adapters import ADAPTERS
 from apps.cluster.agent.values import Access
-from apps.cluster.engine.reachability import PathWord, paths_of, silent_of
+from apps.cluster.engine.evidence import Observations
+from apps.cluster.engine.peer_checks import check_from
+from apps.cluster.engine.reachability import PathWord, silent_of
 from apps.cluster.engine.recurrence import Past
 from apps.cluster.engine.routes.values import ControlLink, ControlNetwork, RoutedPort, Routes
-from apps.cluster.engine.values import MAX_MEMBERS, Member, Pair, PathState, Snapshot
+from apps.cluster.engine.values import MAX_MEMBERS, Member, Pair, PathState, Snapshot, Variant
+from apps.cluster.engine.weighing import Probes, weighed_paths
 from apps.cluster.models import Cluster, ClusterMember, MemberReport, Protection
 from nfvportal.accounts.sealing import unseal
 from nfvportal.inventory.models import Interface, Link
@@ -24,6 +27,9 @@ from nfvportal.lib.errors import InvalidInputError
 FRESH_FOR: Final = timedelta(seconds=6)
 # Longer than an election takes, once it has begun.
 LEADERLESS_FOR: Final = timedelta(seconds=1.2)
+# A log is stalled when it has not advanced for this many election timeouts, and at least as many seconds.
+STALL_TIMEOUTS: Final = 3
+STALLED: Final = "the leader has log entries that are not being committed there"
 SWITCH_ROLE: Final = "cluster.switch"
 DELAY_MS: Final = 1.0  # of a link of which nobody entered it
 
@@ -45,7 +51,7 @@ def snapshot_of(cluster: Cluster, now: datetime) -> Snapshot | None:
     for ``LEADERLESS_FOR``, they tell whose is behind. Where not all tell terms of entries, as etcd, which tells only
     what is committed, the longer log is taken for the newer.
     """
-    rows, reports = list(cluster.members.all()), cluster.reports.all()
+    rows = list(cluster.members.all())
     is_stuck = (
         not cluster.leader
         and cluster.leader_since is not None
@@ -64,7 +70,7 @@ def snapshot_of(cluster: Cluster, now: datetime) -> Snapshot | None:
             term=row.term,
             leader=row.leader or None,
             is_answering=not row.problem,
-            refuses=row.refuses,
+            refuses=row.refuses or (STALLED if _is_stalled(row) else ""),
         )
         for row in voters
     )
@@ -74,10 +80,65 @@ def snapshot_of(cluster: Cluster, now: datetime) -> Snapshot | None:
     adapter = ADAPTERS[cluster.kind]
     timeouts_ms = [row.election_timeout_ms for row in voters if row.election_timeout_ms is not None]
     variant = replace(adapter.variant, pre_vote=pre_vote, election_timeout_ms=min(timeouts_ms, default=None))
-    words = words_between(voters, reports, now)
-    rtts_ms = [word.rtt_ms for told in words.values() for word in told.values() if word.rtt_ms is not None]
-    paths = _paths_told(voters) | paths_of(words)
+    probes = _probes_of(cluster, now)
+    rtts_ms = [
+        word.rtt_ms for told in probes.words.values() for word in told.values() if word.rtt_ms is not None
+    ]
+    paths = weighed_paths(members, probes, _paths_told(voters))
     return Snapshot(members, paths, variant, max(rtts_ms, default=None), adapter.tells_leader)
+
+
+def _is_stalled(row: ClusterMember) -> bool:
+    if row.behind_since is None or row.answered_at is None:
+        return False
+    timeout_s = max(1.0, Variant(election_timeout_ms=row.election_timeout_ms).election_timeout_s)
+    return (row.answered_at - row.behind_since).total_seconds() > STALL_TIMEOUTS * timeout_s
+
+
+def _probes_of(cluster: Cluster, now: datetime) -> Probes:
+    voters = [row for row in cluster.members.all() if not row.is_learner]
+    checks = {
+        (name, peer): check_from(sent)
+        for name, report in _reports_of(cluster).items()
+        if now - report.at < FRESH_FOR
+        for peer, sent in report.checks.items()
+    }
+    return Probes(words_between(voters, cluster.reports.all(), now), checks)
+
+
+def _reports_of(cluster: Cluster) -> dict[str, MemberReport]:
+    """Return the newest report on each voting member."""
+    names = {row.url: row.name for row in cluster.members.all() if not row.is_learner}
+    reports = sorted(cluster.reports.all(), key=lambda report: report.at)
+    return {names[report.url]: report for report in reports if report.url in names}
+
+
+def observations_of(cluster: Cluster, now: datetime) -> Observations:
+    """Return the observations behind ``snapshot_of``."""
+    rows, tells_leader = cluster.members.all(), ADAPTERS[cluster.kind].tells_leader
+    return Observations(
+        _probes_of(cluster, now),
+        {row.name: (_status(row, tells_leader), (row.observed_at or now).timestamp()) for row in rows},
+        {row.name: row.address for row in rows},
+        {name: report.at.timestamp() for name, report in _reports_of(cluster).items()},
+        (now - (cluster.failing_since or now)).total_seconds(),
+    )
+
+
+def _status(row: ClusterMember, tells_leader: bool) -> str:
+    if row.problem:
+        return row.problem
+    parts = [f"leader {row.leader}" if row.leader else "no leader" if tells_leader else "responding"]
+    if row.term is not None:
+        parts.append(f"term {row.term}")
+    if row.log_index is not None:
+        parts.append(f"log {'stalled at ' if _is_stalled(row) else ''}index {row.log_index}")
+    if (row.last_index or 0) > (row.log_index or 0):
+        parts.append(f"uncommitted entries up to {row.last_index}")
+    parts += [f"no contact with {peer}" for peer, is_heard in row.hears.items() if not is_heard]
+    if row.refuses:
+        parts.append(row.refuses.partition(". ")[0])
+    return ", ".join(parts)
 
 
 def past_of(cluster: Cluster, since_s: float = 0.0) -> Past:

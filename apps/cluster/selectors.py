@@ -12,7 +12,8 @@ from django.utils import timezone
 
 from apps.cluster.agent.adapters import ADAPTERS
 from apps.cluster.charts import Picture, control_picture
-from apps.cluster.engine.diagnosis import diagnose, sentence
+from apps.cluster.engine.diagnosis import sentence
+from apps.cluster.engine.evidence import CAUSES, Observations, assess
 from apps.cluster.engine.outlook import Outlook, outlook
 from apps.cluster.engine.repairs import CARRIED_OUT, Repair, RepairKind, repairs
 from apps.cluster.engine.routes.harmful_cuts import without_links
@@ -23,6 +24,7 @@ from apps.cluster.engine.values import Finding, FindingKind, Pair, PathState, Sn
 from apps.cluster.mapping import (
     SWITCH_ROLE,
     control_wiring,
+    observations_of,
     past_of,
     protected_routes,
     relayed,
@@ -40,6 +42,7 @@ from nfvportal.lib.time_axis import Span
 from nfvportal.testbed.services import lab, lab_links
 
 STALE_AFTER: Final = timedelta(seconds=30)
+POLL_OVERDUE_AFTER: Final = timedelta(seconds=12)  # two missed polls
 STATES: Final = ("down", "unknown", "degraded", "up")  # worst first
 PAST_MINUTES: Final = 60
 EVENTS_READ: Final = 500
@@ -192,22 +195,46 @@ def cluster_line(cluster: Cluster, since_s: float = 0.0) -> ClusterLine:
             "unknown",
             "The cluster has not been polled recently. Check that the portal's workers are running.",
         )
+        snapshot = None
     elif not members:
         state, words = "unknown", "No endpoint has returned a member list."
     elif snapshot is None:
         state = "up" if cluster.leader else "down"
         words = f"Leader: {cluster.leader or 'none'}. Clusters of this size are not diagnosed."
     else:
-        findings = diagnose(snapshot, past_of(cluster, since_s), now.timestamp())
-        words = sentence(snapshot, findings)
+        seen = observations_of(cluster, now)
+        findings = assess(snapshot, seen, past_of(cluster, since_s), now.timestamp())
+        state, words = _state(members, findings), sentence(snapshot, findings)
+        if stale := _why_stale(seen, state, now - cluster.read_at):
+            state, words = "unknown", stale
+            findings = tuple(finding for finding in findings if not finding.is_urgent)
         offers = _offers(cluster, snapshot, findings)
-        is_silent = any(member.problem for member in members)
-        state = "down" if findings and findings[0].is_urgent else "degraded" if is_silent else "up"
-        if all(member.problem for member in members):
-            state = "unknown"
     known = {member.url for member in members}
     problems = [(url, why) for url, why in cluster.problems.items() if url not in known]
     return ClusterLine(cluster, members, state, words, findings, _paths(snapshot), offers, problems)
+
+
+def _state(members: Sequence[ClusterMember], findings: Sequence[Finding]) -> str:
+    if all(member.problem for member in members):
+        return "unknown"
+    if any(finding.is_urgent for finding in findings):
+        return "down"
+    is_degraded = any(member.problem for member in members) or any(one.kind in CAUSES for one in findings)
+    return "degraded" if is_degraded else "up"
+
+
+def _why_stale(seen: Observations, state: str, poll_age: timedelta) -> str:
+    """Return why the data is too old for this state; empty if it is not. A fault that members report now stands."""
+    is_overdue = poll_age > POLL_OVERDUE_AFTER
+    if not seen.probed_at_s or seen.probes.words or (state != "up" and not is_overdue):
+        return ""
+    members = (
+        "The members' status is stale" if is_overdue else "The members reported no fault at the last poll"
+    )
+    return (
+        f"No agent has reported recently, so connectivity is unknown. {members}. "
+        "Check that the agents are online and that the portal is not overloaded."
+    )
 
 
 def cluster_lines() -> list[ClusterLine]:

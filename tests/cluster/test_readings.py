@@ -92,7 +92,7 @@ def test_a_full_database_refuses_clients_while_somebody_leads() -> None:
         own = str(int(row.members.get().member_id, 16))
         member.post("/v3/maintenance/alarm", {"action": "ACTIVATE", "memberID": own, "alarm": "NOSPACE"})
         clusters_read()
-        assert _lasting(row) == {"cluster.clients_refused"}
+        assert _lasting(row) == {"cluster.writes_failing"}
         line = cluster_line(cluster_list().get())
         assert (line.state, line.findings[0].kind) == ("down", "writes refused")
         assert (line.label, list(line.failing)) == ("down", ["a"])

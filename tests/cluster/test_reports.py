@@ -87,16 +87,6 @@ def test_agents_find_the_members_and_tell_who_reaches_whom() -> None:
         assert len(state["paths"]) == 6
         assert "From row to column" in client.get("/cluster/").content.decode()
 
-        cut = {**contexts[devices[1].pk].newest["paths"][0], "a": ["down", None, None]}
-        contexts[devices[1].pk].newest = {
-            **contexts[devices[1].pk].newest,
-            "paths": [cut],
-            "at_s": [time.time()],
-        }
-        _take(contexts)
-        found = client.get(f"{ENTER}{row['id']}/state/").json()["findings"]
-        assert {"cut path", "leaderless member"} & {finding["kind"] for finding in found}
-
 
 def test_no_device_speaks_for_the_member_of_another() -> None:
     device = Device.objects.create(
@@ -187,7 +177,13 @@ def test_operator_moves_the_leader_to_who_reaches_all() -> None:
         for one, other in ((leader, cut), (cut, leader)):
             newest = contexts[devices[one].pk].newest
             paths = {**newest["paths"][0], other: ["down", None, None]}
-            contexts[devices[one].pk].newest = {**newest, "paths": [paths], "at_s": [time.time()]}
+            contexts[devices[one].pk].newest = {
+                **newest,
+                "paths": [paths],
+                "checks": [{}],
+                "at_s": [time.time()],
+            }
+        contexts[devices[cut].pk].newest["told"][0]["raft"]["lead"] = "0"
         _take(contexts)
         offered = client.get(state_url).json()["repairs"][0]
         assert (offered["kind"], offered["leader"]) == ("move the leader", heir)

@@ -8,17 +8,17 @@ cluster instead of a leader on this device, ``"relays": {"3": {"b": "c"}}`` that
 see ``relay.py``. A cluster's ``ask_every_s``, 1 to 2, is the time between two requests to its member.
 
 Each sample is one cluster: its number, what the member told, and what is known of the path to each peer. It goes out at
-once when something changed, else every ``REPORT_EVERY_S``: who is silent for longer is not known to run.
+once when something changed, else every ``REPORT_EVERY_S``: who is silent for longer is not known to run. ``paths`` are
+the results of the UDP probes, ``checks`` those of ``peer_probe.py``.
 """
 
 import asyncio
 import contextlib
 import logging
 import secrets
-import socket
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, fields
+from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
 from apps.cluster.agent.adapters import (
@@ -30,8 +30,10 @@ from apps.cluster.agent.adapters import (
     tls_of,
     write_try,
 )
+from apps.cluster.agent.peer_probe import PeerProbe, Resolver
 from apps.cluster.agent.relay import relay_of, relays_apply
-from apps.cluster.agent.values import Access, Told
+from apps.cluster.agent.values import NOT_POLLED, Access, Told
+from apps.cluster.engine.peer_checks import PortState
 from apps.cluster.engine.reachability import INTERVAL_S, PathWatch, PathWord
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.agent.role import RoleContext
@@ -45,7 +47,8 @@ CLUSTERS_MAX: Final = 20
 PEERS_MAX: Final = 50
 ASK_EVERY_S: Final = 1.0  # etcd stops for a moment to count its memory
 REPORT_EVERY_S: Final = 2.0
-OPEN_EVERY_S: Final = 5.0
+# After a path has changed, the member's own view decides, so it is polled at every probe interval for this long.
+ALERT_FOR_S: Final = 2.0
 WRITE_EVERY_S: Final = 5.0
 REQUIRED: Final = ("number", "url", "access", "member", "address", "port", "key", "peers")
 
@@ -161,12 +164,16 @@ class _Watch:
     def __init__(self, spec: MemberSpec, context: RoleContext) -> None:
         self._spec = spec
         self._context = context
-        self._told: Told = "it has not been polled yet"
-        now_s = time.monotonic()
-        start = Start(time.time_ns(), secrets.randbits(60), secrets.randbits(16))
-        self._paths = {name: PathWatch(spec.key, spec.member, name, start, now_s) for name, _ in spec.peers}
+        self._told: Told = NOT_POLLED
+        self._own = Resolver(spec.address)
+        self._peers = {name: PeerProbe(address) for name, address in spec.peers}
+        self._paths: dict[str, PathWatch] = {}
         self._sockets: dict[str, ProbeSocket] = {}
-        self._next_open_s = self._next_probe_s = now_s
+        self._ends: dict[str, _Path] = {}
+        self._cut: set[str] = set()
+        self._path_changed = asyncio.Event()
+        self._path_changed_s = self._polled_s = 0.0
+        self._next_probe_s = time.monotonic()
         self._reported: object = None
         self._reported_s = 0.0
         self._tls = tls_of(spec.kind, spec.access)
@@ -181,6 +188,9 @@ class _Watch:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         for opened in self._sockets.values():
             opened.close()
+        for peer in self._peers.values():
+            peer.close()
+        self._own.close()
 
     async def hand_over(self, heirs: Mapping[str, Any]) -> None:
         """Let the heir lead if the member here does; see ``Member.apply``."""
@@ -211,8 +221,23 @@ class _Watch:
         spec = self._spec
         told = await asyncio.to_thread(endpoint_ask, spec.kind, spec.url, spec.access, self._tls)
         self._told = told if isinstance(told, str) else {**told, "write": self._refusal}
+        self._polled_s = time.monotonic()
+        self._ports_learn()
+        self._receive()
         self._report()
-        await asyncio.sleep(spec.ask_every_s)
+        self._path_changed.clear()
+        is_alert = self._polled_s - self._path_changed_s < ALERT_FOR_S
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(INTERVAL_S if is_alert else spec.ask_every_s):
+                await self._path_changed.wait()
+
+    def _ports_learn(self) -> None:
+        """Take the peers' ports from the member's own list. The portal appends the ID to names that repeat."""
+        answer = answer_of(self._spec.kind, self._spec.url, self._told)
+        for listed in () if isinstance(answer, str) else answer.members:
+            peer = self._peers.get(listed.name) or self._peers.get(f"{listed.name} ({listed.member_id})")
+            if peer and listed.peer_port:
+                peer.port_set(listed.peer_port)
 
     async def _write(self) -> None:
         """Try a write, beside all else: one that hangs holds up no news."""
@@ -225,45 +250,71 @@ class _Watch:
     async def _probe(self) -> None:
         """Exchange probes. They are read only when it is time to send: the kernel notes when each arrived."""
         now_s = time.monotonic()
-        if len(self._sockets) < len(self._paths) and now_s >= self._next_open_s:
-            self._next_open_s = now_s + OPEN_EVERY_S
-            await self._open_missing()
+        self._sockets_open()
+        self._receive()
         for name, opened in self._sockets.items():
-            for at_s, data in opened.drain():
-                self._paths[name].receive(at_s, data)
             opened.send(self._paths[name].send(time.monotonic()))
         self._report()
         self._next_probe_s = max(self._next_probe_s + INTERVAL_S, now_s)
         await asyncio.sleep(self._next_probe_s - time.monotonic())
 
-    async def _open_missing(self) -> None:
-        """Open sockets to peers whose address is known by now."""
-        for name, address in self._spec.peers:
-            if name not in self._sockets:
-                with contextlib.suppress(InvalidInputError, OSError):
-                    local = await asyncio.to_thread(socket.gethostbyname, self._spec.address)
-                    peer = await asyncio.to_thread(socket.gethostbyname, address)
-                    self._sockets[name] = ProbeSocket(_Path("", local, peer), self._spec.port)
+    def _receive(self) -> None:
+        for name, opened in self._sockets.items():
+            for at_s, data in opened.drain():
+                self._paths[name].receive(at_s, data)
+
+    def _sockets_open(self) -> None:
+        """Open sockets to peers whose address is new. Without a socket, a path is unknown."""
+        spec = self._spec
+        for name, peer in self._peers.items():
+            ends = _Path("", self._own.address, peer.resolver.address)
+            if not ends.local or not ends.peer or ends == self._ends.get(name):
+                continue
+            with contextlib.suppress(InvalidInputError, OSError):
+                opened = ProbeSocket(ends, spec.port)
+                if name in self._sockets:
+                    self._sockets[name].close()
+                self._sockets[name], self._ends[name] = opened, ends
+                start = Start(time.time_ns(), secrets.randbits(60), secrets.randbits(16))
+                self._paths[name] = PathWatch(spec.key, spec.member, name, start, time.monotonic())
+
+    def _changes_check(self, words: Mapping[str, PathWord | None], now_s: float) -> None:
+        """Probe the peer port and poll the member at once when UDP probes stop or resume."""
+        cut = {name for name, word in words.items() if word and word.is_cut}
+        for name in cut ^ self._cut:
+            self._peers[name].restart()
+            self._path_changed_s = now_s
+            self._path_changed.set()
+        self._cut = cut
 
     def _report(self) -> None:
         """Send what is known, at once when it is news."""
         now_s = time.monotonic()
         words = {name: path.word(now_s) for name, path in self._paths.items()}
+        self._changes_check(words, now_s)
+        checks = {name: peer.check for name, peer in self._peers.items()}
+        is_pending = any(check.tcp is PortState.PENDING for check in checks.values())
+        # A port that is open responds before the next report, and lost UDP probes are then no outage.
+        if self._told == NOT_POLLED or (is_pending and now_s - self._path_changed_s < INTERVAL_S * 0.9):
+            return
         news = (
             news_of(self._spec.kind, self._spec.url, self._told),
             {name: word and (word.heard, word.hears_us) for name, word in words.items()},
+            checks,
         )
         if news == self._reported and now_s - self._reported_s < REPORT_EVERY_S:
             return
         self._reported, self._reported_s = news, now_s
         paths = {name: _columns(word) for name, word in words.items() if word is not None}
+        told = self._told if isinstance(self._told, str) else {**self._told, "age_s": now_s - self._polled_s}
         self._context.sample(
             {
                 "at_s": [time.time()],
                 "cluster": [self._spec.number],
                 "url": [self._spec.url],
-                "told": [self._told],
+                "told": [told],
                 "paths": [paths],
+                "checks": [{name: asdict(check) for name, check in checks.items()}],
             }
         )
 

@@ -3,6 +3,7 @@
 The portal asks members that it reaches; agents on members ask their own and send what it said (``Told``) as it is.
 """
 
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -48,13 +49,16 @@ def cluster_read(
     is_encrypted = all(url.startswith(ENCRYPTED) for url in endpoints)
     is_afar = not any(_is_own_host(url) for url in endpoints)
     heard = {url: answer_of(kind, url, answer) for url, answer in (told or {}).items()}
+    observed_at_s: dict[str, float] = {}
 
     def ask(url: str) -> Answer | str:
         if is_encrypted and not url.startswith(ENCRYPTED):
             return f"it advertises a URL without TLS, unlike the configured endpoints: {ADVERTISED}"
         if is_afar and _is_own_host(url):
             return OWN_HOST.format(url)
+        started_s = time.time()
         told = endpoint_ask(kind, url, access, context)
+        observed_at_s[url] = started_s if isinstance(told, str) else time.time()
         if tries_writes and not isinstance(told, str):
             told = {**told, "write": write_try(kind, url, access, context, told)}
         return answer_of(kind, url, told)
@@ -90,7 +94,9 @@ def cluster_read(
             for url in endpoints
             if isinstance(heard[url], str) and url not in urls
         }
-    return Reading(tuple(_with_answer(member, said, leader_id) for member in members), problems)
+    return Reading(
+        tuple(_with_answer(member, said, leader_id) for member in members), problems, observed_at_s
+    )
 
 
 def _is_own_host(url: str) -> bool:
@@ -132,6 +138,7 @@ def _with_answer(member: MemberReading, heard: Mapping[str, Answer | str], leade
                 term=answer.term,
                 log_index=answer.log_index,
                 log_term=answer.log_term,
+                last_index=answer.last_index,
                 leader_id=leader_id if answer.leader_id is None else answer.leader_id,
                 has_pre_vote=answer.has_pre_vote,
                 election_timeout_ms=answer.election_timeout_ms,

@@ -6,6 +6,8 @@ from typing import Any
 
 # What a member answered, parsed but not checked; text: why it told nothing.
 Told = Mapping[str, Any] | str
+# What older agents report before their first poll.
+NOT_POLLED = "it has not been polled yet"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +36,8 @@ class MemberReading:
         election_timeout_ms: how long it waits for a leader before it calls an election; ``None``: not known.
         hears: IDs of other members -> whether it hears them, as far as it says so.
         refuses: why its clients cannot write though somebody leads, with what helps; empty: nothing is known of that.
+        peer_port: the TCP port on which other members connect to it; ``None``: not known.
+        last_index: for a leader, the end of its log including uncommitted entries; ``None``: not known.
     """
 
     member_id: str
@@ -50,6 +54,8 @@ class MemberReading:
     election_timeout_ms: int | None = None
     hears: Mapping[str, bool] = field(default_factory=dict)
     refuses: str = ""
+    peer_port: int | None = None
+    last_index: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,14 +82,19 @@ class Answer:
     hears: Mapping[str, bool] = field(default_factory=dict)
     refuses: str = ""
     lists_all: bool = True
+    last_index: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What was heard at one moment; no members: nobody told who they are. ``problems``: URL -> why it told nothing."""
+    """What was heard at one moment; no members: nobody told who they are. ``problems``: URL -> why it told nothing.
+
+    ``observed_at_s``: URL -> when it responded, or when the failed request began, in epoch seconds.
+    """
 
     members: tuple[MemberReading, ...]
     problems: Mapping[str, str]
+    observed_at_s: Mapping[str, float] = field(default_factory=dict, compare=False)
 
 
 class RefusedError(Exception):

@@ -55,7 +55,12 @@ def diagnose(snapshot: Snapshot, past: Past = NOTHING, now_s: float = 0.0) -> tu
     found += _inflated(snapshot, leader)
     seen = {finding.kind for finding in found}  # what is seen now says more than what was
     found += [finding for finding in recurring(snapshot, past, now_s) if finding.kind not in seen]
-    return tuple(sorted(found, key=lambda finding: (not finding.is_urgent, KINDS.index(finding.kind))))
+    return worst_first(found)
+
+
+def worst_first(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Return findings in the order in which they are shown."""
+    return tuple(sorted(findings, key=lambda finding: (not finding.is_urgent, KINDS.index(finding.kind))))
 
 
 def sentence(snapshot: Snapshot, findings: Sequence[Finding]) -> str:
@@ -113,7 +118,7 @@ def _leaderless_cluster(snapshot: Snapshot, prediction: Prediction) -> Iterator[
         yield Finding(FindingKind.NO_QUORUM, snapshot.names, prediction.behind, says, False, True)
     elif prediction.can_elect is False:
         says = (
-            f"No leader can be elected: {_listed(connected)} {_verb(connected, 'reaches', 'reach')} a quorum but "
+            f"No leader can be elected: {listed(connected)} {_verb(connected, 'reaches', 'reach')} a quorum but "
             f"{_verb(connected, 'lacks', 'lack')} log entries that other members have. "
             f"All client requests fail. {cure}"
         )
@@ -125,16 +130,16 @@ def _leaderless_cluster(snapshot: Snapshot, prediction: Prediction) -> Iterator[
     ):
         yield _oscillating(snapshot, able)
     elif prediction.can_elect:
-        says = f"The cluster has no leader. Client requests fail until {_listed(able, 'or')} is elected."
+        says = f"The cluster has no leader. Client requests fail until {listed(able, 'or')} is elected."
         yield Finding(FindingKind.NO_LEADER, snapshot.names, (), says, True, True)
     else:
         silent = [name for name in snapshot.names if name not in answering]
         runs = _verb(silent, "it is", "they are")
         why = "too few paths are probed"
         if silent:
-            why = f"no response from {_listed(silent)}. Check that {runs} running"
+            why = f"no response from {listed(silent)}. Check that {runs} running"
         says = (
-            f"No leader is known. Client requests to {_listed(answering)} fail. "
+            f"No leader is known. Client requests to {listed(answering)} fail. "
             f"It is unknown whether an election can succeed: {why}."
         )
         yield Finding(FindingKind.NO_LEADER, answering, (), says, None, True)
@@ -182,7 +187,7 @@ def _refusing(snapshot: Snapshot, leader: str) -> Iterator[Finding]:
             whose.setdefault(member.refuses, []).append(member.name)
     for why, names in whose.items():
         if why:
-            says = f"Writes to {_listed(names)} fail: {why}."
+            says = f"Writes to {listed(names)} fail: {why}."
             yield Finding(FindingKind.WRITES_REFUSED, tuple(names), (), says, None, True)
 
 
@@ -197,10 +202,10 @@ def _oscillating(snapshot: Snapshot, leaders: Sequence[str]) -> Finding:
         rebel = _verb(rebels, "loses contact with {} and forces", "lose contact with {} and force").format(
             leaders[0]
         )
-        why = f"{_listed(rebels)} {rebel} elections"
+        why = f"{listed(rebels)} {rebel} elections"
     else:
         why = "no candidate reaches all members, and those that it does not reach force elections"
-    end = f" until {_listed(calm, 'or')} is elected" if calm else ""
+    end = f" until {listed(calm, 'or')} is elected" if calm else ""
     says = f"The leader changes repeatedly{end}: {why}. Client requests fail during each election."
     pairs = _down(snapshot, ((leader, name) for leader in leaders for name in rebels))
     return Finding(FindingKind.OSCILLATING_LEADERSHIP, tuple(rebels), pairs, says, bool(calm), True)
@@ -226,7 +231,7 @@ def _one_failure_away(snapshot: Snapshot, leader: str | None) -> Iterator[Findin
     members, links = _critical(snapshot, leader)
     if members or links:
         whose = [*members, *(f"the path {_between([link])}" for link in links)]
-        says = f"If {_listed(whose, 'or')} also fails, no leader can be elected."
+        says = f"If {listed(whose, 'or')} also fails, no leader can be elected."
         pairs = tuple(pair for link in links for pair in (link, link[::-1]))
         yield Finding(FindingKind.ONE_FAILURE_AWAY, members, pairs, says, False, False)
 
@@ -349,16 +354,16 @@ def _paths(snapshot: Snapshot, leader: str | None) -> Iterator[Finding]:
             says += f" Clients are not affected while {leader} is the leader."
         yield _path_finding(FindingKind.CUT_PATH, cut, says, False)
     if one_way:
-        says = f"One-way connectivity: no packets arrive {_from_to(one_way)}. Raft needs both directions."
+        says = f"One-way connectivity: no packets arrive {from_to(one_way)}. Raft needs both directions."
         yield _path_finding(FindingKind.ONE_WAY_PATH, one_way, says, False)
     if lossy:
-        says = f"Packet loss {_from_to(lossy)}: writes slow down, and unnecessary elections may start."
+        says = f"Packet loss {from_to(lossy)}: writes slow down, and unnecessary elections may start."
         yield _path_finding(FindingKind.LOSSY_PATH, lossy, says, None)
     if len(unknown) == len(state) > 0:
-        says = "Connectivity between members is unknown: no agent probes it."
+        says = "Connectivity between members is unknown: no agent reports usable probe results."
         yield _path_finding(FindingKind.UNKNOWN_PATH, unknown, says, None)
     elif unknown:
-        says = f"Connectivity {_between(unknown)} is unknown: no agent probes it."
+        says = f"Connectivity {_between(unknown)} is unknown: no agent reports usable probe results."
         yield _path_finding(FindingKind.UNKNOWN_PATH, unknown, says, None)
 
 
@@ -377,22 +382,25 @@ def _down(snapshot: Snapshot, links: Iterable[Pair]) -> tuple[Pair, ...]:
 def _between(pairs: Iterable[Pair]) -> str:
     """Return the links in words; from five on only their number."""
     links = {frozenset(pair): f"between {pair[0]} and {pair[1]}" for pair in reversed([*pairs])}
-    return _listed([*links.values()][::-1]) if len(links) < 5 else f"between {len(links)} pairs of members"
+    return listed([*links.values()][::-1]) if len(links) < 5 else f"between {len(links)} pairs of members"
 
 
-def _from_to(pairs: Sequence[Pair]) -> str:
-    """Return the directed pairs in words; from five on only their number."""
-    words = [f"from {start} to {end}" for start, end in pairs]
-    return _listed(words) if len(words) < 5 else f"on {len(words)} paths"
+def from_to(pairs: Sequence[Pair]) -> str:
+    """Return the directed pairs in words; from five on their number, and the member that all have in common."""
+    if len(pairs) < 5:
+        return listed([f"from {start} to {end}" for start, end in pairs])
+    common = [name for name in pairs[0] if all(name in pair for pair in pairs)]
+    return f"on {len(pairs)} paths" + (f" of {common[0]}" if common else "")
 
 
 def _members(names: Sequence[str]) -> str:
-    return f"{_verb(names, 'Member', 'Members')} {_listed(names)}"
+    return f"{_verb(names, 'Member', 'Members')} {listed(names)}"
 
 
 def _verb(names: Sequence[str], one: str, several: str) -> str:
     return one if len(names) == 1 else several
 
 
-def _listed(names: Sequence[str], word: str = "and") -> str:
+def listed(names: Sequence[str], word: str = "and") -> str:
+    """Return names as a list in a sentence."""
     return f" {word} ".join([", ".join(names[:-1]), names[-1]] if len(names) > 1 else names)

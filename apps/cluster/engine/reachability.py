@@ -33,6 +33,11 @@ class PathWord:
     hears_us: bool | None = None
     rtt_ms: float | None = None
 
+    @property
+    def is_cut(self) -> bool:
+        """Whether probes are lost entirely in either direction."""
+        return self.heard is PathState.DOWN or self.hears_us is False
+
 
 class PathWatch:
     """Exchanges probes with one other member and judges both directions.

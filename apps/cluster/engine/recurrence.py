@@ -12,6 +12,7 @@ from apps.cluster.engine.values import Finding, FindingKind, Pair, Snapshot
 
 WINDOW_S: Final = 60.0
 OFTEN: Final = 3
+FLAP_WITHIN_S: Final = 20.0  # two outages this close are flapping already
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +29,7 @@ class Past:
 
 
 def recurring(snapshot: Snapshot, past: Past, now_s: float) -> Iterator[Finding]:
-    """Yield what happened at least three times within the last minute and goes on. Complexity: linear."""
+    """Yield what happened repeatedly within the last minute and goes on. Complexity: linear."""
     since_s = now_s - WINDOW_S
     led = [(at_s, name) for at_s, name in past.led if since_s < at_s <= now_s]
     leaders = [name for _, name in led]
@@ -44,21 +45,25 @@ def recurring(snapshot: Snapshot, past: Past, now_s: float) -> Iterator[Finding]
         for pair, falls in past.falls.items()
         if {*pair} <= {*snapshot.names}
     }
-    often = {pair: len(falls) for pair, falls in lately.items() if _goes_on(falls, now_s)}
+    often = {pair: len(falls) for pair, falls in lately.items() if _flaps(falls, now_s)}
     if often:
         # Whoever has the trouble is on most of the paths that come and go; the others are only its peers.
         counts = {name: sum(name in pair for pair in often) for name in snapshot.names}
         worst = tuple(name for name, count in counts.items() if count == max(counts.values()))
         pairs = tuple(pair for pair in often if {*pair} & {*worst})
-        says = (
-            f"Connectivity of {' and '.join(worst)} is flapping: {max(often.values())} outages within a minute. "
-            "Without pre-vote, a member that rejoins forces an election."
-        )
+        says = f"Connectivity of {' and '.join(worst)} is flapping: {max(often.values())} outages within a minute."
+        if not snapshot.variant.pre_vote:
+            says += " Without pre-vote, a member that rejoins forces an election."
         yield Finding(FindingKind.FLAPPING_MEMBER, worst, pairs, says, False, False)
 
 
-def _goes_on(moments: Sequence[float], now_s: float) -> bool:
+def _flaps(falls: Sequence[float], now_s: float) -> bool:
+    is_rapid = len(falls) == 2 and falls[1] - falls[0] <= FLAP_WITHIN_S
+    return _goes_on(falls, now_s, 2 if is_rapid else OFTEN)
+
+
+def _goes_on(moments: Sequence[float], now_s: float, often: int = OFTEN) -> bool:
     """Return whether something happens often; it is over after twice the longest pause that it made."""
-    if len(moments) < OFTEN:
+    if len(moments) < often:
         return False
     return now_s - moments[-1] <= 2 * max(later - earlier for earlier, later in pairwise(moments))

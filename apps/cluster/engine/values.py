@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from enum import StrEnum
 
 from nfvportal.lib.errors import InvalidInputError
@@ -29,6 +30,9 @@ class FindingKind(StrEnum):
     WRITES_REFUSED = "writes refused"
     LEADERLESS_MEMBER = "leaderless member"
     FLAPPING_MEMBER = "flapping member"
+    PEER_PORT_BLOCKED = "peer port blocked"
+    LARGE_PACKETS_DROPPED = "large packets dropped"
+    NAME_UNRESOLVED = "name resolution failing"
     TERM_INFLATION = "term inflation"
     ONE_FAILURE_AWAY = "quorum one failure away"
     SINGLE_LINK = "single link to quorum"
@@ -38,6 +42,7 @@ class FindingKind(StrEnum):
     ONE_WAY_PATH = "one-way path"
     LOSSY_PATH = "lossy path"
     DANGEROUS_SETTINGS = "dangerous settings"
+    PROBES_BLOCKED = "probes blocked"
     UNKNOWN_PATH = "unknown path"
 
     @property
@@ -73,6 +78,11 @@ class Variant:
     check_quorum: bool | None = None
     sticky: bool | None = None
     election_timeout_ms: int | None = None
+
+    @property
+    def election_timeout_s(self) -> float:
+        """The election timeout; if it is not known, the default of etcd and OVSDB."""
+        return (self.election_timeout_ms or 1000) / 1000
 
     @property
     def is_sticky(self) -> bool | None:
@@ -138,6 +148,33 @@ class Snapshot:
         return PathState.UP if start == end else self.paths.get((start, end), PathState.UNKNOWN)
 
 
+class EvidenceSource(StrEnum):
+    """Where an observation comes from."""
+
+    MEMBER = "member"
+    PROBE = "probe"
+    HISTORY = "history"
+
+    @property
+    def label(self) -> str:
+        """Its name on pages."""
+        return "Member status" if self is EvidenceSource.MEMBER else self.value.capitalize()
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """An observation on which a finding rests, made at ``at_s`` in epoch seconds."""
+
+    source: EvidenceSource
+    says: str
+    at_s: float
+
+    @property
+    def at(self) -> datetime:
+        """When it was observed."""
+        return datetime.fromtimestamp(self.at_s, UTC)
+
+
 @dataclass(frozen=True, slots=True)
 class Finding:
     """One thing that is wrong or may become so.
@@ -148,6 +185,7 @@ class Finding:
         says: one or more whole sentences for an operator.
         heals_itself: whether it ends without anybody's hand while the network stays as it is; ``None``: not known.
         is_urgent: clients are refused now, or may be at any moment.
+        evidence: what was observed; empty for a hypothetical cluster.
     """
 
     kind: FindingKind
@@ -156,3 +194,4 @@ class Finding:
     says: str
     heals_itself: bool | None
     is_urgent: bool
+    evidence: tuple[Evidence, ...] = ()

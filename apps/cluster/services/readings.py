@@ -1,27 +1,32 @@
 """Asks all clusters how they are, keeps the last word of each member, and reports what is an alarm."""
 
 import time
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from itertools import chain, repeat
 from operator import itemgetter
 from typing import Any, Final
 
 from django.db import connection, transaction
+from django.db.models import prefetch_related_objects
 from django.utils import timezone
 
 from apps.cluster.agent.adapters import ADAPTERS, news_of
 from apps.cluster.agent.reading import cluster_read
-from apps.cluster.agent.values import MemberReading, Reading
+from apps.cluster.agent.values import NOT_POLLED, MemberReading, Reading
 from apps.cluster.engine.diagnosis import leader_of
+from apps.cluster.engine.peer_checks import PortState, check_from
 from apps.cluster.engine.prediction import predict
 from apps.cluster.engine.recurrence import recurring
+from apps.cluster.engine.values import FindingKind
 from apps.cluster.mapping import FRESH_FOR, access_of, host_of, past_of, snapshot_of
 from apps.cluster.models import Cluster, ClusterMember, MemberReport
-from apps.cluster.selectors import STALE_AFTER, cluster_line, cluster_list
+from apps.cluster.selectors import STALE_AFTER, ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.leader_events import last_seen_leader, leader_event_publish
+from apps.cluster.services.member_rows import members_store
 from apps.cluster.services.repairs import cluster_repair
 from apps.cluster.specs import ROLE, devices_of
 from nfvportal.alarms.models import Alarm
@@ -42,6 +47,7 @@ LAB_STARTUP: Final = timedelta(seconds=60)
 IN_LAB: Final = "it runs in the lab, and its agent is not reporting"
 READ: Final = (
     "read_at", "problems", "leader", "leader_term", "leader_since", "leader_changes", "heir", "heir_at",
+    "failing_since",
 )  # fmt: skip
 _LOCK: Final = 0x636C  # "cl", apart from other advisory locks
 # Cluster -> seconds that may go into looking at it at once: one whose members flap must leave workers to alarms and
@@ -80,59 +86,75 @@ def reports_take(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> Non
     state = DesiredState.objects.filter(device_id=device_id, role=ROLE).first()
     asked = {(one["number"], one["url"]) for one in ((state and state.spec) or {}).get("clusters", ())}
     names = ("at_s", "cluster", "url", "told", "paths")
+    all_checks = chain(columns.get("checks", ()), repeat({}))  # older agents send none
     rows = [
         row
-        for row in zip(*(columns.get(name, ()) for name in names), strict=False)
+        for row in zip(*(columns.get(name, ()) for name in names), all_checks, strict=False)
         if row[1:3] in asked
         and isinstance(row[0], int | float)
         and isinstance(row[3], dict | str)
+        and row[3] != NOT_POLLED
         and isinstance(row[4], dict)
+        and isinstance(row[5], dict)
     ]
-    newest = {row[1]: row for row in sorted(rows, key=itemgetter(0))}
-    for at_s, number, url, told, paths in newest.values():
+    series = defaultdict(list)
+    for at_s, number, url, told, paths, checks in sorted(rows, key=itemgetter(0)):
         at = min(datetime.fromtimestamp(at_s, UTC), timezone.now())
-        report = MemberReport(cluster_id=number, device_id=device_id, url=url, told=told, paths=paths, at=at)
-        if _report_store(report):
+        series[number].append(
+            MemberReport(
+                cluster_id=number, device_id=device_id, url=url, told=told, paths=paths, checks=checks, at=at
+            )
+        )
+    for number, reports in series.items():
+        if _report_store(reports):
             cluster_look(cluster_id=number)
             publish("clusters", "changed", {})
 
 
-def _report_store(report: MemberReport) -> bool:
-    """Store a report unless a newer one is there; return whether it is news."""
+def _report_store(reports: Sequence[MemberReport]) -> bool:
+    """Store the last report, with the outages in all, unless a newer one is there; return whether it is news."""
+    report = reports[-1]
     with transaction.atomic():
         cluster = Cluster.objects.select_for_update().filter(pk=report.cluster_id).first()
         known = MemberReport.objects.filter(cluster=report.cluster_id, device=report.device_id).first()
         if cluster is None or (known is not None and known.at >= report.at):
             return False
+        report.falls = _falls(known or reports[0], reports)
         is_news = (
             known is None
             or report.at - known.at > FRESH_FOR  # until now its member counted as silent
+            or report.falls != known.falls
             or _news(cluster.kind, known) != _news(cluster.kind, report)
         )
         report.pk = known.pk if known else None
         report.changed_at = known.changed_at if known and not is_news else timezone.now()
-        report.falls = _falls(known, report.paths, report.at) if known else {}
         report.save(force_update=known is not None)
     return is_news
 
 
-def _falls(known: MemberReport, paths: Mapping[str, Any], at: datetime) -> dict[str, list[float]]:
-    """Return when the way from each peer broke down, up to now."""
-    falls = {peer: moments for peer, moments in known.falls.items() if peer in paths}
-    for peer in paths:
-        if _is_down(paths[peer]) and not _is_down(known.paths.get(peer, ["down"])):
-            falls[peer] = [*falls.get(peer, ()), at.timestamp()][-CHANGES_KEPT:]
-    return falls
+def _falls(known: MemberReport, reports: Sequence[MemberReport]) -> dict[str, list[float]]:
+    """Return when the path from each peer went down, up to the last report."""
+    falls, previous = dict(known.falls), known
+    for report in (one for one in reports if one.at > known.at):
+        for peer in report.paths.keys() & previous.paths.keys():
+            if _is_down(report, peer) and not _is_down(previous, peer):
+                falls[peer] = [*falls.get(peer, ()), report.at.timestamp()][-CHANGES_KEPT:]
+        previous = report
+    return {peer: moments for peer, moments in falls.items() if peer in reports[-1].paths}
 
 
-def _is_down(word: Any) -> bool:
-    return isinstance(word, list) and word[:1] == ["down"]
+def _is_down(report: MemberReport, peer: str) -> bool:
+    """An open peer port outranks lost UDP probes, and a refusal shows that the network works too."""
+    word, check = report.paths[peer], check_from(report.checks.get(peer))
+    if check.tcp in (None, PortState.PENDING):
+        return isinstance(word, list) and word[:1] == ["down"]
+    return check.tcp not in (PortState.OPEN, PortState.REFUSED)
 
 
 def _news(kind: str, report: MemberReport) -> object:
     """Return what of a report means something new; round-trip times and the log change all the time."""
     heard = {peer: word[:2] if isinstance(word, list) else None for peer, word in report.paths.items()}
-    return report.url, news_of(kind, report.url, report.told), heard
+    return report.url, news_of(kind, report.url, report.told), heard, report.checks
 
 
 def cluster_look(*, cluster_id: int) -> None:
@@ -165,36 +187,38 @@ def _read_all() -> None:
     """Ask side by side, so that one that is silent holds up no other; nothing but the asking runs in threads."""
     clusters = list(cluster_list())
     with ThreadPoolExecutor(CLUSTERS_AT_ONCE) as pool:
-        readings = {cluster.pk: pool.submit(_read, cluster) for cluster in clusters}
+        readings = {cluster: pool.submit(_read, cluster) for cluster in clusters}
+        owners = {future: cluster for cluster, future in readings.items()}
         for_each(
-            clusters,
-            lambda cluster: reading_store(cluster=cluster, reading=readings[cluster.pk].result()),
+            (owners[future] for future in as_completed(owners)),
+            lambda cluster: reading_store(cluster=cluster, reading=readings[cluster].result()),
             task="cluster.read",
         )
 
 
 def reading_store(*, cluster: Cluster, reading: Reading) -> None:
-    """Keep what was heard, unless somebody deleted the cluster or entered other endpoints meanwhile."""
-    now = timezone.now()
+    """Keep what was heard, unless somebody deleted the cluster or entered other endpoints meanwhile.
+
+    Args:
+        cluster: the row as it was when the reading began.
+    """
     with transaction.atomic():
         row = Cluster.objects.select_for_update().filter(pk=cluster.pk, endpoints=cluster.endpoints).first()
         if row is None:
             return
         before, previous_leader = _shown(row), last_seen_leader(row)
-        if reading.members:
-            places = _places(row)
-            _members_store(row, reading, now)
-            if _places(row) != places:  # each member's agent shall know the others
-                devices_mark(devices_of(row))
-        else:
-            for member in row.members.all():
-                member.problem = reading.problems.get(member.url, "no member lists it")[:500]
-                member.save(update_fields=["problem"])
+        now, places, is_overtaken = timezone.now(), _places(row), row.read_at != cluster.read_at
+        members_store(row, reading, now, is_overtaken=is_overtaken)
+        if _places(row) != places:  # each member's agent shall know the others
+            devices_mark(devices_of(row))
+        _former_agents_forget(cluster, now)
+        prefetch_related_objects([row], "members", "reports")
         if row.read_at and now - row.read_at > STALE_AFTER:
             _change_note(row, row.read_at, None, None)
         row.read_at = now
-        row.problems = {url: why for url, why in reading.problems.items() if url in row.endpoints}
         members = list(row.members.all())
+        failing = {*row.endpoints} - {member.url for member in members if not member.problem}
+        row.problems = {url: why for url, why in reading.problems.items() if url in failing}
         _leader_note(row, members, now)
         leader_event_publish(row, previous_leader, members)
         if row.heir and row.heir_at and (row.leader == row.heir or now - row.heir_at > HEIR_FOR):
@@ -202,12 +226,27 @@ def reading_store(*, cluster: Cluster, reading: Reading) -> None:
             devices_mark(devices_of(row))
         if row.relays:  # those over a member that fell silent rest until it is back
             devices_mark(devices_of(row))
+        line, was_failing = cluster_line(row), row.failing_since is not None
+        row.failing_since = (row.failing_since or now) if line.state == "down" else None
         row.save(update_fields=READ)
         if not _awaits_lab(row, members, now):
-            _alarms_compare(row, members)
-        if _shown(row) != before or _lately(cluster, now) != _lately(cluster, cluster.read_at or now):
+            _alarms_compare(line)
+        # The diagnosis of a failure also changes as time passes.
+        if (
+            was_failing
+            or row.failing_since
+            or _shown(row) != before
+            or _lately(cluster, now) != _lately(cluster, cluster.read_at or now)
+        ):
             transaction.on_commit(lambda: publish("clusters", "changed", {}), robust=True)
     cluster_repair(cluster_id=cluster.pk)
+
+
+def _former_agents_forget(cluster: Cluster, now: datetime) -> None:
+    """Delete stale reports of devices that no longer monitor the cluster: no newer ones are due."""
+    stale = {report.device_id for report in cluster.reports.all() if now - report.at > FRESH_FOR}
+    if stale and (former := stale - devices_of(cluster)):
+        cluster.reports.filter(device__in=former).delete()
 
 
 def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
@@ -215,13 +254,17 @@ def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
     rows = cluster.members.all()
     # On this machine's own network, the lab's addresses may belong to other hosts.
     in_lab = [f"http://{address}:{CLIENT_PORT}" for address in lab_addresses()] if _is_in_lab(cluster) else []
-    told = {**dict.fromkeys(in_lab, IN_LAB), **(silent or {})} | {
-        report.url: report.told for report in cluster.reports.all() if report.at > oldest
+    unpolled = {**dict.fromkeys(in_lab, IN_LAB), **(silent or {})}
+    reports = [report for report in cluster.reports.all() if report.at > oldest]
+    told = unpolled | {report.url: report.told for report in reports}
+    # A problem that is only carried over must not outrank a response that arrives meanwhile.
+    observed_at_s = dict.fromkeys(unpolled, oldest.timestamp()) | {
+        one.url: _polled_at_s(one) for one in reports
     }
     known = [
         MemberReading(row.member_id, row.name, row.url, row.is_learner, address=row.address) for row in rows
     ]
-    return cluster_read(
+    reading = cluster_read(
         cluster.endpoints,
         access_of(cluster),
         known,
@@ -229,6 +272,14 @@ def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
         kind=cluster.kind,
         tries_writes=cluster.tries_writes,
     )
+    return replace(reading, observed_at_s={**observed_at_s, **reading.observed_at_s})
+
+
+def _polled_at_s(report: MemberReport) -> float:
+    """Return when the agent polled its member; it repeats that response until the next one."""
+    age_s = report.told.get("age_s") if isinstance(report.told, dict) else None
+    is_valid = isinstance(age_s, int | float) and 0 <= age_s <= STALE_AFTER.total_seconds()
+    return report.at.timestamp() - (report.told["age_s"] if is_valid else 0.0)
 
 
 def _is_in_lab(cluster: Cluster) -> bool:
@@ -259,39 +310,14 @@ def _shown(row: Cluster) -> object:
     )
 
 
-def _lately(cluster: Cluster, at: datetime) -> list[str]:
-    """Return what was found of the past at a moment: it ends without anything new."""
+def _lately(cluster: Cluster, at: datetime) -> object:
+    """Return what expires without anything new: findings about the past, and paths."""
     snapshot = snapshot_of(cluster, at)
-    return [one.says for one in recurring(snapshot, past_of(cluster), at.timestamp())] if snapshot else []
+    return snapshot and ([*recurring(snapshot, past_of(cluster), at.timestamp())], snapshot.paths)
 
 
 def _places(row: Cluster) -> set[tuple[str, str, str]]:
     return {*row.members.values_list("name", "url", "address")}
-
-
-def _members_store(row: Cluster, reading: Reading, now: datetime) -> None:
-    """Make the rows those of the cluster's own list. Who is silent keeps what it said last."""
-    count = Counter(member.name for member in reading.members)
-    names = {
-        member.member_id: member.name if count[member.name] == 1 else f"{member.name} ({member.member_id})"
-        for member in reading.members
-    }
-    row.members.exclude(member_id__in=names).delete()
-    for member in reading.members:
-        told = {
-            "name": names[member.member_id],
-            "url": member.url,
-            "is_learner": member.is_learner,
-            "problem": member.problem[:500],
-            "address": member.address,
-        }
-        if not member.problem:
-            leader = names.get(member.leader_id, member.leader_id)
-            told |= {"term": member.term, "log_index": member.log_index, "leader": leader, "answered_at": now}
-            told |= {"log_term": member.log_term, "has_pre_vote": member.has_pre_vote}
-            told |= {"election_timeout_ms": member.election_timeout_ms, "refuses": member.refuses[:500]}
-            told["hears"] = {names.get(peer, peer): heard for peer, heard in member.hears.items()}
-        ClusterMember.objects.update_or_create(cluster=row, member_id=member.member_id, defaults=told)
 
 
 def _leader_note(row: Cluster, members: Sequence[ClusterMember], now: datetime) -> None:
@@ -305,6 +331,11 @@ def _leader_note(row: Cluster, members: Sequence[ClusterMember], now: datetime) 
     else:
         leader = max(claims, default=(0, ""))[1]
     term = max((term for term, name in claims if name == leader), default=None)
+    if term is not None and any(
+        term < (newer or 0) and now.timestamp() - at_s < FRESH_FOR.total_seconds()
+        for at_s, _, newer in row.leader_changes
+    ):
+        return None  # from members whose status predates the last election; a restored cluster outlasts this
     if (leader, term) != (row.leader, row.leader_term):
         row.leader, row.leader_term, row.leader_since = leader, term, now
     return _change_note(row, now, leader, term)
@@ -316,9 +347,10 @@ def _change_note(row: Cluster, at: datetime, leader: str | None, term: int | Non
         row.leader_changes = [*row.leader_changes[1 - CHANGES_KEPT :], [at.timestamp(), leader, term]]
 
 
-def _alarms_compare(row: Cluster, members: Sequence[ClusterMember]) -> None:
+def _alarms_compare(line: ClusterLine) -> None:
     """Report what is wrong and clear what is no more, also of members that were removed."""
-    causes = {(cause.kind, cause.key): cause for cause in _causes(row, members)}
+    row = line.cluster
+    causes = {(cause.kind, cause.key): cause for cause in _causes(line)}
     known = Alarm.objects.filter(about_filter(f"cluster:{row.pk}"), kind__startswith="cluster.", lasts=True)
     for kind, key in set(known.values_list("kind", "key")) - causes.keys():
         alarm_clear(kind=kind, key=key)
@@ -326,8 +358,9 @@ def _alarms_compare(row: Cluster, members: Sequence[ClusterMember]) -> None:
         alarm_report(kind=cause.kind, key=cause.key, subject=cause.subject, words=cause.words)
 
 
-def _causes(row: Cluster, members: Sequence[ClusterMember]) -> Iterator[Cause]:
+def _causes(line: ClusterLine) -> Iterator[Cause]:
     """Yield a cluster that refuses clients, and members that do not answer; all of them silent are one cause."""
+    row, members = line.cluster, line.members
     key = f"cluster:{row.pk}"
     silent = [member for member in members if member.problem]
     if len(silent) == len(members):
@@ -335,14 +368,21 @@ def _causes(row: Cluster, members: Sequence[ClusterMember]) -> Iterator[Cause]:
         words = f"No member responds. It is unknown whether the cluster serves its clients. Cause: {whys}."
         yield Cause("cluster.silent", key, row.name, words)
         return
-    urgent = [finding.says for finding in cluster_line(row).findings if finding.is_urgent]
+    urgent = [finding.says for finding in line.findings if finding.is_urgent]
     if not row.leader and ADAPTERS[row.kind].tells_leader:
         words = (
             "No responding member reports a leader, so client requests fail. Restore the unreachable members."
         )
         yield Cause("cluster.no_leader", key, row.name, urgent[0] if urgent else words)
     elif urgent:
-        yield Cause("cluster.clients_refused", key, row.name, " ".join(urgent))
+        kind = "cluster.writes_failing" if _accepts_no_writes(line) else "cluster.clients_refused"
+        yield Cause(kind, key, row.name, " ".join(urgent))
     for member in silent:
         words = f"{member.url or 'No address'}: {member.problem}."
         yield Cause("cluster.member_silent", f"{key}/{member.pk}", f"{member.name} of {row.name}", words)
+
+
+def _accepts_no_writes(line: ClusterLine) -> bool:
+    kinds = FindingKind.WRITES_REFUSED, FindingKind.LEADERLESS_MEMBER
+    failing = {name for finding in line.findings if finding.kind in kinds for name in finding.members}
+    return all(member.name in failing or member.problem or member.is_learner for member in line.members)
