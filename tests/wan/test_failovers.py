@@ -319,7 +319,9 @@ def test_a_state_takes_as_few_queries_of_a_large_headquarters_be_it_news_or_not(
     branches_make([1], headquarters)
     few = query_counts(headquarters)
     branches_make(range(2, 8), headquarters)
-    assert query_counts(headquarters) == few
+    many = query_counts(headquarters)
+    assert many[0] <= few[0]  # a gateway's first report also creates its own rows
+    assert many[1] == few[1]
 
 
 def test_gateway_that_comes_back_closes_its_open_failover(pair: SitePair) -> None:
