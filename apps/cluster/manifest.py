@@ -21,7 +21,10 @@ MANIFEST = AppManifest(
     django_app="apps.cluster",
     pages="apps.cluster.urls",
     api="apps.cluster.api.urls",
-    api_enums={"ClusterRepairActionEnum": "apps.cluster.api.serializers.REPAIR_ACTIONS"},
+    api_enums={
+        "ClusterEvidenceSourceEnum": "apps.cluster.api.serializers.EVIDENCE_SOURCES",
+        "ClusterRepairActionEnum": "apps.cluster.api.serializers.REPAIR_ACTIONS",
+    },
     navigation=[NavItem("Cluster", "/cluster/", key="r")],
     first_steps=[NavItem("Add a cluster", "/cluster/add/")],
     tile="apps.cluster.overview:tile",
@@ -86,13 +89,22 @@ MANIFEST = AppManifest(
             PAGE,
             description="Members respond, but no leader has a quorum. The cluster's page shows the cause and repairs.",
         ),
+        "cluster.writes_failing": AlarmKind(
+            "Cluster accepts no writes",
+            "critical",
+            10,
+            10,
+            PAGE,
+            description="There is a leader, but writes fail on every responding member: the database is full or "
+            "corrupt, or replication has stalled. The cluster's page shows the cause.",
+        ),
         "cluster.clients_refused": AlarmKind(
             "Cluster fails client requests",
             "warning",
             10,
             30,
             PAGE,
-            description="A member is cut off from the leader, elections repeat, or writes fail. "
+            description="A member is cut off from the leader, elections repeat, or writes fail on some members. "
             "The cluster's page shows the cause and repairs.",
         ),
         "cluster.silent": AlarmKind(

@@ -48,6 +48,8 @@ class Cluster(models.Model):
     leader = models.CharField(max_length=150, blank=True, editable=False)
     leader_term = models.BigIntegerField(null=True, editable=False)
     leader_since = models.DateTimeField(null=True, editable=False)
+    # Since when client requests fail on some member; null while they do not.
+    failing_since = models.DateTimeField(null=True, editable=False)
     # Who shall lead instead, since an operator asked for it; over when it does, or after some seconds.
     heir = models.CharField(max_length=150, blank=True, editable=False)
     heir_at = models.DateTimeField(null=True, editable=False)
@@ -90,6 +92,12 @@ class ClusterMember(models.Model):
     # names of others -> whether it hears them, as far as it says so
     hears = models.JSONField("peer reachability", default=dict)
     refuses = models.CharField("write error", max_length=500, blank=True, help_text="Why writes to it fail.")
+    # When the stored response or ``problem`` was observed.
+    observed_at = models.DateTimeField(null=True, editable=False)
+    # For a leader, the end of its log including uncommitted entries.
+    last_index = models.BigIntegerField(null=True, editable=False)
+    # Since when ``log_index`` has stood still below the leader's ``last_index``.
+    behind_since = models.DateTimeField(null=True, editable=False)
 
     class Meta:
         ordering = ("name",)
@@ -131,6 +139,7 @@ class MemberReport(models.Model):
     url = models.CharField(max_length=500)
     told = models.JSONField()
     paths = models.JSONField(default=dict)
+    checks = models.JSONField(default=dict)  # peer -> the fields of ``PeerCheck``
     falls = models.JSONField(default=dict)
     at = models.DateTimeField()
     changed_at = models.DateTimeField()

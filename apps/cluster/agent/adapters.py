@@ -136,4 +136,6 @@ def answer_of(kind: str, url: str, told: Told) -> Answer | str:
 def news_of(kind: str, url: str, told: Told) -> object:
     """Return what of an answer people wait for; its log grows all the time."""
     answer = answer_of(kind, url, told)
-    return answer if isinstance(answer, str) else replace(answer, log_index=None, log_term=None)
+    return (
+        answer if isinstance(answer, str) else replace(answer, log_index=None, log_term=None, last_index=None)
+    )

@@ -120,6 +120,9 @@ def answer(url: str, told: Mapping[str, Any]) -> Answer:
         members=tuple(_member(row) for row in told["members"][:MEMBERS_MAX]),
         term=count_of(told["raft"]["term"]),
         log_index=count_of(told["raft"]["commit"]),
+        last_index=max(
+            (count_of(one["match"]) for one in told["raft"].get("progress", {}).values()), default=None
+        ),
         leader_id=f"{leader:x}" if leader else "",
         has_pre_vote=_has_pre_vote(str(told["version"]), told["options"]),
         election_timeout_ms=_election_timeout_ms(told["options"]),
@@ -194,13 +197,14 @@ def _ask(web: Web, method: str, path: str, body: object) -> Any:
 def _member(row: Mapping[str, Any]) -> MemberReading:
     urls = [str(url)[:500] for url in row.get("clientURLs", ())]
     member_id = _hexadecimal(row["ID"])
-    address = next((urlsplit(str(url)[:500]).hostname for url in row.get("peerURLs", ())), None)
+    peer = urlsplit(str(next(iter(row.get("peerURLs", ())), ""))[:500])
     return MemberReading(
         member_id,
         text_from(row.get("name", ""), 100) or member_id,
         urls[0] if urls else "",
         bool(row.get("isLearner")),
-        address=(address or "")[:255],
+        address=(peer.hostname or "")[:255],
+        peer_port=peer.port,
     )
 
 

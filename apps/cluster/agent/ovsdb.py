@@ -30,7 +30,7 @@ CONTROL_SOCKETS: Final = (
 )
 CONTROL_WITHIN_S: Final = 0.5
 _FIELD = re.compile(r"^(Term|Leader|Election timer|Log): (.+)$", re.MULTILINE)
-_SERVER = re.compile(r"^ +\w+ \((\w+) at (?:tcp|ssl):(.+):\d+\)", re.MULTILINE)
+_SERVER = re.compile(r"^ +\w+ \((\w+) at (?:tcp|ssl):(.+):(\d+)\)", re.MULTILINE)
 
 
 def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]:
@@ -75,10 +75,14 @@ def answer(url: str, told: Mapping[str, Any]) -> Answer:
 def _servers(status: str, url: str) -> Iterator[MemberReading]:
     """Yield the servers that a status lists. Clients are taken to reach all at the same port."""
     parts = urlsplit(url)
-    for server_id, host in _SERVER.findall(status)[:SERVERS_MAX]:
+    for server_id, host, port in _SERVER.findall(status)[:SERVERS_MAX]:
         name = _short(server_id)
         yield MemberReading(
-            name, name, f"{parts.scheme}://{host}:{parts.port}"[:500], address=host.strip("[]")[:255]
+            name,
+            name,
+            f"{parts.scheme}://{host}:{parts.port}"[:500],
+            address=host.strip("[]")[:255],
+            peer_port=count_of(port, 2**16),
         )
 
 

@@ -6,7 +6,7 @@ from drf_spectacular.utils import extend_schema_field, extend_schema_serializer
 from rest_framework import serializers
 
 from apps.cluster.engine.repairs import CARRIED_OUT, RepairKind
-from apps.cluster.engine.values import FindingKind, PathState
+from apps.cluster.engine.values import EvidenceSource, FindingKind, PathState
 from apps.cluster.formats.gameday import gamedays
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import ClusterLine
@@ -15,6 +15,7 @@ from apps.cluster.services.protections import FAILURES
 from nfvportal.rest.renamed import renamed_fields
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
 
+EVIDENCE_SOURCES: Final = [source.value for source in EvidenceSource]
 REPAIR_ACTIONS: Final = [kind.action for kind in RepairKind]
 AUTOMATIC_REPAIRS: Final = {kind.action: kind for kind in CARRIED_OUT} | {
     kind.value: kind for kind in CARRIED_OUT
@@ -50,6 +51,14 @@ class MemberSerializer(serializers.Serializer[Any]):
     write_error = serializers.CharField(source="refuses", help_text="Why writes to it fail, if known.")
 
 
+class FindingEvidenceSerializer(serializers.Serializer[Any]):
+    """An observation on which a finding rests."""
+
+    origin = serializers.ChoiceField(source="source", choices=EVIDENCE_SOURCES)
+    message = serializers.CharField(source="says")
+    observed_at = serializers.DateTimeField(source="at")
+
+
 @renamed_fields(says="message", heals_itself="is_transient")
 class FindingSerializer(serializers.Serializer[Any]):
     """A fault or a risk that the diagnosis found."""
@@ -63,6 +72,7 @@ class FindingSerializer(serializers.Serializer[Any]):
         help_text="Whether automatic recovery is expected; null if unknown.",
     )
     is_urgent = serializers.BooleanField(help_text="Whether client requests fail now, or may at any moment.")
+    evidence = FindingEvidenceSerializer(many=True)
 
 
 class PathSerializer(serializers.Serializer[Any]):
