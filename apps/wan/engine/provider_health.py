@@ -17,7 +17,8 @@ INTERVAL_S: Final = {(False, True): TICK_S, (False, False): 1.0, (True, True): 1
 RETRY_S, BACKOFF_S = 1.0, 2.0
 # A cellular modem needs time to leave its idle state.
 METERED_TIMEOUT_S: Final = 2.0
-HOLD_DOWN_S: Final = 10.0
+# The hold-down after each failure of a series. The series ends once the provider has worked for the longest of them.
+HOLD_DOWNS_S: Final = (5.0, 5.0, 10.0, 20.0, 30.0)
 # Moving a connection changes its public address, which ends it. So it waits longer than new connections do.
 GRACE_S, GRACE_WITH_TUNNEL_S = 1.5, 5.0
 TUNNEL_WORKS: Final = frozenset({"up", "pausing", "lossy", "hold_down"})
@@ -47,6 +48,8 @@ class Provider:
     sent_s: float = -inf
     waiting_since_s: float = inf
     held_until_s: float = -inf
+    recovered_s: float = -inf
+    flap_count: int = 0
 
     def due_targets(self, targets: Sequence[str], now_s: float) -> Sequence[str]:
         """Return the targets to ping now, and record the request."""
@@ -90,7 +93,9 @@ def evaluate(providers: Collection[Provider], tunnels: Mapping[str, str], now_s:
         state = _state(each, tunnels.get(each.link, UNKNOWN), now_s, targets_work=targets_work)
         if state != each.state:
             if each.state == DOWN:
-                each.held_until_s = now_s + HOLD_DOWN_S
+                is_flap = each.since_s - each.recovered_s < HOLD_DOWNS_S[-1]
+                each.flap_count = min(each.flap_count + 1, len(HOLD_DOWNS_S) - 1) if is_flap else 0
+                each.recovered_s, each.held_until_s = now_s, now_s + HOLD_DOWNS_S[each.flap_count]
             each.state, each.since_s = state, now_s
     active = min(
         (each for each in providers if each.has_route), key=lambda each: _rank(each, now_s), default=None

@@ -38,7 +38,7 @@ def test_new_connections_move_before_open_ones_and_return_after_the_hold_down() 
     assert site.a.is_usable
     site.run(5, a="")
     assert not site.a.is_usable
-    assert site.run(9) == "up up b"
+    assert site.run(4) == "up up b"
     assert site.run(4) == "up up a"
     assert site.b.is_usable
 
@@ -84,3 +84,18 @@ def test_drained_provider_is_a_last_resort() -> None:
     site.a.is_drained = True
     assert site.run(5) == "up up b"
     assert site.run(1, b="") == "up down a"
+
+
+def test_the_hold_down_grows_while_a_provider_flaps_and_is_reset_when_it_is_stable() -> None:
+    def hold_down_s() -> float:
+        site.run(1, a="")
+        return TICK_S * [site.run(TICK_S) for _ in range(100)].count("up up b")
+
+    site = Site()
+    site.run(5)
+    assert [hold_down_s() for _ in range(4)] == [5, 5, 10, 20]
+    for _ in range(3):
+        hold_down_s()
+        assert not site.a.is_active
+    site.run(10)
+    assert hold_down_s() == 5
