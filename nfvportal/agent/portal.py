@@ -19,7 +19,7 @@ from websockets.exceptions import InvalidHandshake
 
 from nfvportal.agent.netlink import family_of
 from nfvportal.agent.portal_names import PortalNames
-from nfvportal.agent.portal_routes import NetworkPath, PortalRoutes
+from nfvportal.agent.portal_routes import ROUTES, NetworkPath
 from nfvportal.agent.uplinks import all_uplinks, ports
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
@@ -64,7 +64,7 @@ class Portal:
         self._host = self._url.hostname or ""
         if not (self.is_local or (self._url.scheme in {"ws", "wss"} and self._host)):
             raise InvalidInputError("portal", "must be unix:/path/to/socket, ws://host:port or wss://host")
-        self.routes = PortalRoutes()
+        self.routes = ROUTES
         self.names = PortalNames(self._host, self.routes)
         self.failed_source = ""
         self.responded_s = -math.inf

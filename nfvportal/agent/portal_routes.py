@@ -67,6 +67,7 @@ class PortalRoutes:
         """Remove all rules and routes."""
         self._used_s = {}
         self.reconcile(None)
+        self._is_clean = False  # the next user checks the kernel again
 
     def _install(self) -> None:
         routes, rules = {}, set()
@@ -87,3 +88,7 @@ class PortalRoutes:
                 *map(netlink.pack_rule_add, rules - held_rules),
             ]
             kernel.send_all(messages, ignore=EXISTS | GONE)
+
+
+# One per process: each instance removes the routes that it does not know.
+ROUTES: Final = PortalRoutes()

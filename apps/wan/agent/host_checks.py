@@ -6,6 +6,7 @@ import socket
 import struct
 import time
 from collections.abc import Iterator, Sequence
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +18,7 @@ from nfvportal.agent.uplinks import interface_addresses
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 MAX_RESOLVERS: Final = 3  # the C library ignores the rest
+SERVFAIL: Final = 2
 PING_COUNT: Final = 3
 TIMEOUT_S = 1.0
 IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3
@@ -86,8 +88,12 @@ def check_ping(pair: PairSpec, host: str, lan_prefixes: Sequence[str]) -> Iterat
     yield Result("ping", "warning" if fix else "ok", f"{message}, RTT {min(rtts_ms):.1f} ms.", fix)
 
 
-def check_dns(pair: PairSpec, lan_prefixes: Sequence[str]) -> Iterator[Result]:
-    """Query the gateway's own name servers, and those that it announces by DHCP."""
+def check_dns(pair: PairSpec, lan_prefixes: Sequence[str], cut_off: Sequence[str] = ()) -> Iterator[Result]:
+    """Query the gateway's own name servers, and those that it announces by DHCP.
+
+    Args:
+        cut_off: the uplinks whose providers are down.
+    """
     lines = RESOLV_CONF.read_text(errors="replace").splitlines() if RESOLV_CONF.exists() else []
     own = [words[1] for words in map(str.split, lines) if len(words) > 1 and words[0] == "nameserver"]
     if not own:
@@ -100,13 +106,35 @@ def check_dns(pair: PairSpec, lan_prefixes: Sequence[str]) -> Iterator[Result]:
         code = _response_code(server, source)
         if code == 0:
             yield Result("dns", "ok", f"Name server {server} responds.")
+        elif code in (None, SERVFAIL) and not source and (uplink := _uplink_to(server, cut_off)):
+            yield Result(
+                "dns",
+                "skipped",
+                f"Name server {server} cannot be checked while the provider of {uplink} is down.",
+            )
         elif code is None:
             fix = f"Check that it is reachable on UDP port 53, or replace it in {origin}."
             yield Result("dns", "failed", f"Name server {server} does not respond.", fix)
         else:
-            name = {2: "SERVFAIL", 3: "NXDOMAIN", 5: "REFUSED"}.get(code, f"error {code}")
+            name = {SERVFAIL: "SERVFAIL", 3: "NXDOMAIN", 5: "REFUSED"}.get(code, f"error {code}")
             fix = f"Check its upstream servers and access list, or replace it in {origin}."
             yield Result("dns", "warning", f"Name server {server} returns {name} for the DNS root.", fix)
+
+
+def _uplink_to(server: str, uplinks: Sequence[str]) -> str:
+    """Return the one of ``uplinks`` that a name server depends on, if any. A local resolver may depend on each."""
+    with (
+        contextlib.suppress(OSError, ValueError),
+        socket.socket(family_of(server), socket.SOCK_DGRAM) as opened,
+    ):
+        opened.connect((server, 53))
+        source, held = opened.getsockname()[0], interface_addresses()
+        for name in uplinks:
+            if ip_address(server).is_loopback or any(
+                each.startswith(f"{source}/") for each in held.get(name, ())
+            ):
+                return name
+    return ""
 
 
 def _response_code(server: str, source: str) -> int | None:

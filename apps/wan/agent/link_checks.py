@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -83,6 +83,17 @@ def check_uplink(name: str, target: str, router: str, *, pings_router: bool = Fa
     return Result("uplink", "ok", f"{name} is up with address {uplink.source} and router {uplink.router}.")
 
 
+def check_endpoint_name(seen: ObservedLink, unresolved: Collection[str]) -> Iterator[Result]:
+    """Report a DNS name of the headquarters whose last lookup failed."""
+    if (tunnel := seen.link.tunnel) and tunnel.endpoint_name in unresolved:
+        yield Result(
+            "dns",
+            "warning" if seen.is_working else "failed",
+            f"{tunnel.endpoint_name} cannot be resolved over any uplink, so the tunnel still uses {tunnel.endpoint}.",
+            "Check the DNS record, and that a working uplink reaches a name server.",
+        )
+
+
 def check_nat(seen: ObservedLink, outside: str) -> Iterator[Result]:
     """Compare the gateway's addresses with ``outside``, the one that the other end uses for it."""
     tunnel = seen.link.tunnel
@@ -121,8 +132,10 @@ def check_tunnel(seen: ObservedLink) -> Iterator[Result]:
         message = (
             f"Probes do not pass.{handshake}" if handshake or tunnel.source else "No WireGuard handshake."
         )
-        place = tunnel.endpoint or "this gateway"
-        fix = f"Check the provider, and that UDP port {tunnel.port} of {place} is reachable from the other site."
+        place, origin = (tunnel.endpoint, "this") if tunnel.endpoint else ("this gateway", "the other")
+        fix = (
+            f"Check the provider, and that UDP port {tunnel.port} of {place} is reachable from {origin} site."
+        )
         yield Result("tunnel", "failed", message, fix)
 
 

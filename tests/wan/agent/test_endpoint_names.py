@@ -2,21 +2,33 @@
 
 import asyncio
 import queue
+import shutil
 import socket
+import subprocess
+import threading
+
+import pytest
 
 from apps.wan.agent import endpoint_names
 from apps.wan.agent import gateway as gateway_module
 from apps.wan.agent.endpoint_names import EndpointNames
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.gateway_spec import parse_gateway_spec
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace
+from nfvportal.agent import portal_names
+from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import eventually
 from tests.wan.agent.specs import changed
-from tests.wan.agent.test_tunnels import HEADQUARTERS, Kept, spec_of, tunnels
+from tests.wan.agent.test_tunnels import HEADQUARTERS, Kept, elsewhere, inside, spec_of, tunnels
 from tests.wan.agent.test_tunnels import pytestmark as needs_wireguard
 
 
+@pytest.fixture(autouse=True)
+def no_system_name_servers(monkeypatch):
+    monkeypatch.setattr(portal_names, "RESOLVER_FILES", ())
+
+
+@in_namespace
 def test_the_last_good_address_survives_failures_and_restarts(tmp_path, monkeypatch):
     lookups = queue.Queue()
 
@@ -44,13 +56,16 @@ def test_the_last_good_address_survives_failures_and_restarts(tmp_path, monkeypa
             (["192.0.2.6", "192.0.2.7"], "192.0.2.7"),
             (["192.0.2.8"], "192.0.2.8"),
         ):
-            lookups.get(timeout=PATIENCE_S).put(response)
+            await eventually(lookups.qsize)
+            lookups.get().put(response)
             await eventually(lambda: endpoint(names) and lookups.qsize())
             assert endpoint(names) == expected
+            assert bool(names.unresolved) == (response in ([], ["127.0.0.1"]))
         assert len(changes) == 3
         assert endpoint(EndpointNames(tmp_path, lambda: None)) == "192.0.2.8"
         for _ in range(2):
-            lookups.get(timeout=PATIENCE_S).put([])
+            await eventually(lookups.qsize)
+            lookups.get().put([])
 
     (tmp_path / "endpoint-names.json").write_text("[damaged")
     asyncio.run(scenario())
@@ -83,3 +98,35 @@ def test_the_tunnel_follows_the_name(tmp_path, monkeypatch):
             await gateway.close()
 
     asyncio.run(scenario())
+
+
+@pytest.mark.skipif(not shutil.which("dnsmasq"), reason="needs dnsmasq-base")
+@in_namespace
+def test_the_second_provider_resolves_the_name_while_the_first_drops_everything(tmp_path, monkeypatch):
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: threading.Event().wait(3) or [])
+    for module in (endpoint_names, portal_names):
+        monkeypatch.setattr(module, "RESOLVE_WITHIN_S", 0.3)
+    monkeypatch.setattr(endpoint_names, "RESOLVE_EVERY_S", 0)
+    spec = changed(spec_of("a", ""), ("links", 0, "tunnel", "endpoint_name"), "hq.example.com")
+    asked = dict(enumerate(parse_gateway_spec(spec)))
+
+    async def scenario():
+        names = EndpointNames(tmp_path, lambda: None)
+        await eventually(lambda: names.resolved(asked)[0].spec.links[0].tunnel.endpoint == "192.0.2.9")
+        assert not names.unresolved
+        await names.close()
+
+    with elsewhere(lambda wait: wait()) as (router, start_router):
+        start_router()
+        add_wire("eth1", "192.168.1.2/24")
+        ip(f"link add eth2 up type veth peer name down0 netns {router}")
+        inside(router, "ip address add 192.168.2.1/24 dev down0", "ip link set down0 up")
+        ip("address add 192.168.2.2/24 dev eth2")
+        for at in (1, 2):
+            ip(f"route add default via 192.168.{at}.1 metric {at}")
+        command = f"nsenter -t {router} -n dnsmasq --no-daemon --conf-file=/dev/null --no-resolv"
+        with subprocess.Popen([*command.split(), "--host-record=hq.example.com,192.0.2.9"]) as server:
+            try:
+                asyncio.run(scenario())
+            finally:
+                server.terminate()
