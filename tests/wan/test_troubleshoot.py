@@ -131,7 +131,10 @@ def test_the_host_is_one_address_or_name(operator: Client) -> None:
 
 def test_a_dropping_firewall_is_an_alarm_while_all_links_are_up() -> None:
     first = report("gw-b", health={"findings": [DROP]})
-    assert Alarm.objects.get(lasts=True).words == "gw-b: <b> drops. Run `x`."
+    assert (
+        Alarm.objects.get(lasts=True).words
+        == "gw-b: <b> drops. Add these rules, also to the saved configuration: x"
+    )
     report("gw-b", health={"findings": None})
     assert _lasting() == {"wan.forwarding_blocked": "branch-hq"}, "a restart of the agent does not end it"
     report("gw-b", health={"findings": []})
@@ -180,3 +183,38 @@ def test_alarms_of_links_that_fail_in_turn_follow_the_state(monkeypatch: pytest.
     assert texts_after(1) == {"dsl": "dsl was down.", "lte": "lte is down, traffic uses fiber and dsl."}
     assert {row.count for row in Alarm.objects.all()} == {1}
     assert Event.objects.filter(type__startswith="alarms.", data__kind="wan.link_down").count() == 2
+
+
+def test_the_firewall_alarm_has_all_commands_and_never_a_part_of_them() -> None:
+    more = [{**DROP, "message": "Internet.", "fix": f"Run `y; {name}`.", "links": [name]} for name in PORTS]
+    report("gw-a", health={"findings": [DROP, *more]})
+    commands = message("wan.forwarding_blocked").rpartition(": ")[2]
+    assert sorted(commands.split("; ")) == ["dsl", "fiber", "lte", "x", "y"]
+    report("gw-a", health={"findings": [DROP, {**DROP, "fix": f"Run `{'y' * 450}`."}]})
+    assert message("wan.forwarding_blocked").endswith("Troubleshoot page to list all rules to add.")
+
+
+def test_a_failing_lookup_is_named_in_the_alarm() -> None:
+    _say("unknown", direction="rx")
+    lookup = {**DROP, "check": "dns", "message": "No address."}
+    report("gw-a", health={"findings": [{**DROP, "check": "uplink"}, lookup]})
+    assert message("wan.site_cut_off").endswith("No address. Run x.")
+
+
+def test_an_offline_agent_is_named_instead_of_a_port() -> None:
+    LinkState.objects.filter(device__name="gw-b").update(state="unknown", direction="rx")
+    assert "port" not in message("wan.site_cut_off")
+    Device.objects.filter(name="gw-a").update(status="offline")
+    tunnels_lead_to("203.0.113.2", is_up=False)
+    assert message("wan.site_cut_off").startswith("The agent of gw-a is offline")
+    assert "port" not in message("wan.site_cut_off")
+
+
+def test_a_failed_link_that_becomes_unknown_has_not_recovered() -> None:
+    _say("down", "dsl")
+    _lasting()
+    _say("unknown", direction="rx")
+    assert message("wan.link_down") == "dsl was down. No recovery has been reported; its state is unknown."
+    assert Alarm.objects.get(kind="wan.site_cut_off").count == 1
+    _say("up")
+    assert _lasting() == {}

@@ -100,7 +100,10 @@ def _silence(gateways: tuple[str, str], port: int, links: Sequence[ToldLink]) ->
         )
     for name, peer in (gateways, gateways[::-1]):
         if name in deaf:
-            return f"{name} receives no probes from {peer}; check that UDP port {port} is open."
+            # A peer that runs and is not heard reports that. Without its report, nothing points to a firewall.
+            if any(link.told.get(peer) == ("unknown", "tx") for link in links):
+                return f"{name} receives no probes from {peer}; check that UDP port {port} is open."
+            return f"{name} receives no probes from {peer}, whose agent may have stopped or lost all uplinks."
     return ""
 
 

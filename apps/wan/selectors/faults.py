@@ -1,19 +1,45 @@
 """Causes and fixes for the alarms of a site pair, from what its gateways report unasked. No queries."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
 from apps.wan.engine.diagnosis import address_of, is_private, private_endpoint
 from apps.wan.mapping import at_work
 from apps.wan.models import SitePair, TunnelEnd, WanLink
 from apps.wan.selectors.diagnoses import Findings
+from nfvportal.alarms.services import MAX_MESSAGE_LENGTH
 from nfvportal.inventory.models import Device, DeviceStatus
 
 
 def forwarding_faults(pair: SitePair, findings: Findings) -> Iterator[tuple[Device, str]]:
     """Yield each gateway whose firewall drops the pair's traffic, with cause and fix."""
     for gateway in _gateways(pair):
-        if fault := _first(gateway, pair.links.all(), findings, "firewall"):
-            yield gateway, fault
+        if found := _findings(gateway, pair.links.all(), findings, "firewall"):
+            yield gateway, _forwarding_message(gateway, found)
+
+
+def _forwarding_message(gateway: Device, found: Sequence[Mapping[str, Any]]) -> str:
+    """Return one message with the commands of all findings, or none of them if they would be truncated."""
+    scripts = (script for each in found for script in each["fix"].split("`")[1::2])
+    commands = "; ".join(dict.fromkeys(command for script in scripts for command in script.split("; ")))
+    causes = {each["message"] for each in found}
+    cause = causes.pop() if len(causes) == 1 else "A firewall drops the hosts' connections."
+    message = f"{gateway.name}: {cause} Add these rules, also to the saved configuration: {commands}"
+    if len(message) > MAX_MESSAGE_LENGTH:
+        return f"{gateway.name}: {cause} Run the checks on the Troubleshoot page to list all rules to add."
+    return message
+
+
+def offline_fault(pair: SitePair) -> str:
+    """Return what offline agents mean for a pair that receives no probes; empty if none is offline."""
+    names = [gateway.name for gateway in _gateways(pair) if gateway.status == DeviceStatus.OFFLINE]
+    if not names:
+        return ""
+    who = f"agent of {names[0]} is" if len(names) == 1 else f"agents of {' and '.join(names)} are"
+    return (
+        f"The {who} offline: stopped, or the site has lost power or all uplinks. "
+        "If only the agent has stopped, traffic may still pass, but without failover."
+    )
 
 
 def link_fault(pair: SitePair, row: WanLink, findings: Findings) -> str:
@@ -63,13 +89,16 @@ def _ends(pair: SitePair, row: WanLink) -> tuple[TunnelEnd, TunnelEnd] | None:
 
 
 def _local_fault(pair: SitePair, row: WanLink, findings: Findings) -> str:
-    branch, hub = (_first(gateway, [row], findings, "uplink", "tunnel") for gateway in _gateways(pair))
-    return branch or hub
-
-
-def _first(gateway: Device, rows: Iterable[WanLink], findings: Findings, *checks: str) -> str:
-    for row in rows:
-        for finding in findings.get((gateway.pk, row.link.name), ()):
-            if finding["check"] in checks:
-                return f"{gateway.name}: {finding['message']} {finding['fix']}"
+    for gateway in _gateways(pair):
+        local = _findings(gateway, [row], findings, "uplink", "tunnel")[:1]
+        if found := local + _findings(gateway, [row], findings, "dns"):
+            text = " ".join(f"{each['message']} {each['fix']}" for each in found)
+            return f"{gateway.name}: {text.replace('`', '')}"  # alarms are plain text
     return ""
+
+
+def _findings(
+    gateway: Device, rows: Iterable[WanLink], findings: Findings, *checks: str
+) -> list[Mapping[str, Any]]:
+    found = (each for row in rows for each in findings.get((gateway.pk, row.link.name), ()))
+    return [each for each in found if each["check"] in checks]

@@ -13,8 +13,8 @@ from apps.wan.mapping import worst_state
 from apps.wan.models import LinkLatest, SitePair, WanLink
 from apps.wan.selectors import FRESH, is_drilled, pair_data
 from apps.wan.selectors.diagnoses import Findings, findings_of
-from apps.wan.selectors.faults import forwarding_faults, link_fault, private_endpoint_fault
-from apps.wan.selectors.internet import provider_faults
+from apps.wan.selectors.faults import forwarding_faults, link_fault, offline_fault, private_endpoint_fault
+from apps.wan.selectors.internet import provider_data, provider_faults
 from apps.wan.specs import interfaces_of, pair_problem, proxy_problem
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import MAX_MESSAGE_LENGTH, alarm_clear, alarm_report, alarm_reword
@@ -75,7 +75,7 @@ def alarms_compare(pairs: Iterable[SitePair]) -> None:
         (kind, key): (subject, words) for kind, key, subject, words in known if key.split("/")[0] in rows
     }
     for (kind, key), (subject, words) in lasting.items():
-        cause = causes.get((kind, key))
+        cause = causes.get((kind, key)) or _unrecovered(rows[key.split("/")[0]], kind, key)
         if cause is None:
             if kind in ENDED:
                 alarm_reword(kind=kind, key=key, subject=subject, words=ENDED[kind].format(subject))
@@ -94,6 +94,21 @@ def alarms_compare(pairs: Iterable[SitePair]) -> None:
             data={"pair": pair.name, "sites": [pair.gateway_a.site_id, pair.gateway_b.site_id]},
             site_id=pair.gateway_a.site_id,
         )  # fmt: skip
+
+
+def _unrecovered(pair: SitePair, kind: str, key: str) -> Cause | None:
+    """Return the cause that keeps a link's alarm active while its state is unknown."""
+    row = next((row for row in pair.links.all() if key.endswith(f"/{row.pk}")), None)
+    if (
+        row is None
+        or kind not in ENDED
+        or ((state := worst_state(row.states.all())) and state.state != "unknown")
+    ):
+        return None
+    if kind == "wan.provider_down" and not ((data := provider_data(row)) and data["state"] == "unknown"):
+        return None
+    words = f"{ENDED[kind].format(row.link.name)} No recovery has been reported; its state is unknown."
+    return Cause(kind, key, row.link.name, words)
 
 
 def _starting_devices() -> set[int | None]:
@@ -137,6 +152,8 @@ def causes_of(
         origins = (f"the address of {pair.gateway_b.name}",)
         yield Cause("wan.private_endpoint", key, pair.name, words, origins=origins)
     faults = {row: fault for row in failed if (fault := link_fault(pair, row, findings))}
+    if seen["state"] == "unknown" and (offline := offline_fault(pair)):
+        seen["message"], faults = offline, {}
     for row in faults.keys() - bad.keys() if seen["state"] == "degraded" else ():  # it has never been up
         yield Cause("wan.link_down", f"{key}/{row.pk}", row.link.name, f"{seen['message']} {faults[row]}")
     for row in bad.keys() - drilled:

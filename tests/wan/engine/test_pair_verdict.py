@@ -54,7 +54,7 @@ CASES = {
     "one end deaf": (
         [link("dsl", "unknown", **DEAF), link("lte", "unknown", **DEAF)],
         "unknown",
-        "Failover is suspended: hq-gw receives no probes from b1-gw; check that UDP port 3784 is open.",
+        "Failover is suspended: hq-gw receives no probes from b1-gw, whose agent may have stopped or lost all uplinks.",
     ),
     "one end deaf, both say so": (
         [link("dsl", "unknown", **UNHEARD), link("lte", "unknown", **UNHEARD)],
