@@ -98,10 +98,18 @@ function updateBox(box, alarm, operator) {
   updateHistory(box, alarm);
 }
 
+/** An alarm opens some time after its fault began, and its count includes faults that ended before that time. */
+export function timesOf(alarm) {
+  const since = `Since ${moment(Math.min(alarm.opened_at_s, alarm.began_at_s ?? Infinity))}`;
+  if (alarm.count <= 1) return since;
+  if (alarm.began_at_s > alarm.opened_at_s) return `${since} · ${alarm.count} occurrences, last at ${moment(alarm.began_at_s)}`;
+  const isFirst = !alarm.history.some((step) => step.action === "closed");
+  return `${since} · ${alarm.count - 1} earlier ${alarm.count > 2 ? "occurrences" : "occurrence"}${isFirst ? " too short for an alarm" : ""}`;
+}
+
 function factsOf(alarm) {
-  const times = alarm.count > 1 ? ` · ${alarm.count} occurrences, last at ${moment(alarm.began_at_s)}` : "";
   const now = alarm.is_active ? "" : " · currently clear";
-  return `Since ${moment(alarm.opened_at_s)}${times}${now} · ${alarm.acknowledged_by ? `acknowledged by ${alarm.acknowledged_by} at ${moment(alarm.acknowledged_at_s)}` : "not acknowledged"}`;
+  return `${timesOf(alarm)}${now} · ${alarm.acknowledged_by ? `acknowledged by ${alarm.acknowledged_by} at ${moment(alarm.acknowledged_at_s)}` : "not acknowledged"}`;
 }
 
 const historyOf = () => make("details", { class: "alarm-history small" }, make("summary", null, "History"), make("ol"));

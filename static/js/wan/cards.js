@@ -3,7 +3,7 @@
 import { find, make, setData, setState, setText, stateChip } from "../dom.js";
 import { clock, milliseconds, moment, percent, rate, span } from "../format.js";
 import { showRows } from "../rows.js";
-import { linkLabel } from "./words.js";
+import { linkLabel, staleLinkLabel } from "./words.js";
 
 const SUBFLOWS_SHOWN = 6;
 const SATURATED_RATIO = 0.95;
@@ -119,7 +119,7 @@ function staleWords(link, nowS, streamStale) {
 function update(card, link, nowS, streamStale) {
   setData(card, "state", link.state);
   const isOld = streamStale || link.isStale;
-  setState(find(".state", card), isOld ? "stale" : link.state, `${isOld ? "was " : ""}${linkLabel(link.state)}`);
+  setState(find(".state", card), isOld ? "stale" : link.state, isOld ? staleLinkLabel(link.state) : linkLabel(link.state));
   setText(find(".since", card), sinceWords(link, nowS));
   setText(find(".tunnel", card), tunnelWords(link));
   setText(find(".metering", card), meteringWords(link));

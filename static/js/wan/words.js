@@ -7,6 +7,7 @@ const CHIPS = { down: ["down", "down"], unknown: ["warning", "no failover"], deg
 const LINK_LABELS = { pausing: "stalling", hold_down: "hold-down" };
 
 export const linkLabel = (state) => LINK_LABELS[state] ?? state;
+export const staleLinkLabel = (state) => (state === "unknown" ? state : `was ${linkLabel(state)}`);
 export const agentOf = (row) => ({ device: row.device, status: row.status, lastSeenS: row.last_seen_s ?? null });
 
 /**
