@@ -1,4 +1,4 @@
-"""Reading ONOS and OpenDaylight, against answers like those in their documentation: neither runs here."""
+"""Reading ONOS and OpenDaylight, against answers like those in their source or documentation: neither runs here."""
 
 import json
 import threading
@@ -59,12 +59,10 @@ def controllers_run(tell: Tell, hosts: tuple[str, ...] = HOSTS) -> Iterator[tupl
 def onos_tells(host: str, path: str, cut: Collection[str] = ()) -> object:
     """Answer as an ONOS controller; those of ``cut`` do not hear each other."""
     nodes = [
-        {
-            "id": f"onos-{one[-1]}", "ip": one, "tcpPort": 9876,
-            "status": "INACTIVE" if one != host and {one, host} <= {*cut} else "READY",
-        }
+        {"id": f"onos-{one[-1]}", "ip": one, "tcpPort": 9876, "status": "READY"}
         for one in HOSTS
-    ]  # fmt: skip
+        if one == host or not {one, host} <= {*cut}
+    ]
     answers: Mapping[str, object] = {
         "/onos/v1/cluster": {"nodes": nodes},
         "/onos/v1/system": {"node": host, "version": "2.7.0", "clusterId": "onos", "nodes": 3, "devices": 9},
@@ -100,7 +98,7 @@ def test_onos_tells_its_controllers_but_no_leader() -> None:
             (f"onos-{url.split(':')[1][-1]}", url, "") for url in urls
         ]
         assert {member.leader_id for member in reading.members} == {""}
-        assert {*heard} == {"GET /onos/v1/system", "GET /onos/v1/cluster"}
+        assert {*heard} == {"GET /onos/v1/cluster"}
         assert "authentication failed" in cluster_read(urls[:1], Access(), kind="onos").problems[urls[0]]
 
 

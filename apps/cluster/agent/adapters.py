@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any, Final
 
-from apps.cluster.agent import etcd, onos, opendaylight, ovsdb, raft_status
+from apps.cluster.agent import atomix, etcd, onos, opendaylight, ovsdb, raft_status
 from apps.cluster.agent.connection import Talk, member_ask, not_one, tls_context
-from apps.cluster.agent.values import Access, Answer, Told
+from apps.cluster.agent.values import Access, Answer, RefusedError, Told
 from apps.cluster.engine.values import Variant
 
 NOTHING_KNOWN: Final = Variant()
@@ -31,6 +31,7 @@ class Adapter:
         variant: protections that all its members have; what members tell themselves is in their answers.
         tells_leader: whether anybody says who leads.
         names_hosts: whether members' certificates are made for their addresses; else being signed by the CA is enough.
+        is_raft: whether the members vote; otherwise they are clients of a separate Raft cluster.
     """
 
     product: str
@@ -43,6 +44,7 @@ class Adapter:
     variant: Variant = NOTHING_KNOWN
     tells_leader: bool = True
     names_hosts: bool = True
+    is_raft: bool = True
 
 
 WEB: Final = ("http", "https")
@@ -59,7 +61,8 @@ ADAPTERS: Final[Mapping[str, Adapter]] = {
         variant=Variant(sticky=True, check_quorum=True),
         names_hosts=False,
     ),
-    "onos": Adapter("ONOS", WEB, 8181, onos.ask, onos.answer, tells_leader=False),
+    "onos": Adapter("ONOS", WEB, 8181, onos.ask, onos.answer, tells_leader=False, is_raft=False),
+    "atomix": Adapter("Atomix", WEB, 5678, atomix.ask, atomix.answer, tells_leader=False),
     "opendaylight": Adapter("OpenDaylight", WEB, 8181, opendaylight.ask, opendaylight.answer),
     "raft": Adapter(
         "Raft",
@@ -112,11 +115,17 @@ def write_try(kind: str, url: str, access: Access, context: ssl.SSLContext, told
     Args:
         told: what it has just said: who follows no leader need not be tried.
     """
-    write, answer = ADAPTERS[kind].write, answer_of(kind, url, told)
-    if write is None or isinstance(answer, str) or not answer.leader_id:
+    answer = answer_of(kind, url, told)
+    return "" if isinstance(answer, str) or not answer.leader_id else write_test(kind, url, access, context)
+
+
+def write_test(kind: str, url: str, access: Access, context: ssl.SSLContext) -> str:
+    """Make a test write, where the software allows one, and return why it failed; empty: it did not."""
+    write = ADAPTERS[kind].write
+    if write is None:
         return ""
     told = _talk(kind, url, context, lambda connected: write(connected, url, access))
-    return "" if isinstance(told, str) else str(told["refuses"])
+    return f"a test write failed ({told})" if isinstance(told, str) else str(told["refuses"])
 
 
 def _talk(kind: str, url: str, context: ssl.SSLContext, talk: Talk) -> Told:
@@ -129,6 +138,8 @@ def answer_of(kind: str, url: str, told: Told) -> Answer | str:
         return told
     try:
         return ADAPTERS[kind].answer(url, told)
+    except RefusedError as error:
+        return str(error)
     except (ValueError, KeyError, TypeError, AttributeError, IndexError):
         return not_one(ADAPTERS[kind].product)
 

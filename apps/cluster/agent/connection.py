@@ -43,6 +43,8 @@ def tls_context(access: Access) -> ssl.SSLContext:
         context = ssl.create_default_context(cadata=access.ca_certificate or None)
     except (ssl.SSLError, ValueError) as error:
         raise ValueError("the CA certificate is not in PEM format") from error
+    # Python 3.13 sets this flag, which rejects certificates from ovs-pki that the members themselves accept.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if access.client_certificate:
         # OpenSSL takes a file only: this one is in memory, so that the key never is on a disk.
         with os.fdopen(os.memfd_create("client"), "w") as file:

@@ -8,10 +8,11 @@ import json
 import re
 import socket
 from base64 import b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from apps.cluster.agent.etcd_settings import settings_find
 from apps.cluster.agent.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
 from apps.cluster.agent.web import Web
 
@@ -22,7 +23,9 @@ ALLOWED: Final = re.compile(
 )
 MOVES: Final = re.compile("POST /v3/(auth/authenticate|maintenance/transfer-leadership)")
 WRITES: Final = re.compile("POST /v3/kv/txn")
-OPTIONS: Final = ("-pre-vote", "-election-timeout", "-config")
+TOKENS_MAX: Final = 1000
+# Errors that a login cures. A JWT has an old revision after any change to users or roles.
+LOGIN_ERRORS: Final = ("user name is empty", "invalid auth token", "revision of auth store is old")
 KEY: Final = b64encode(b"nfvportal").decode()
 # Puts the key if its version is below 0, which it never is: etcd takes this through its log and stores nothing.
 NO_CHANGE: Final = {
@@ -45,37 +48,38 @@ NO_GATEWAY: Final = (
     "if this is the client port, set enable-grpc-gateway to true and restart it"
 )
 GRPC_ONLY: Final = "this port serves only gRPC: use the port of --listen-client-http-urls"
+_tokens: dict[tuple[str, Access], str] = {}
+
+
+class LoginRequiredError(RefusedError):
+    """The request had no valid token."""
 
 
 def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]:
     """Ask a member for everything, on one connection."""
     web = Web(connected, url, ALLOWED, {})
-    try:
-        members, status = _members(web), _ask(web, "POST", "/v3/maintenance/status", {})
-    except RefusedError:
-        # A password is sent only where it is asked for: each check costs etcd much time, and needs a leader.
-        if not access.user:
-            raise
-        _log_in(web, access)
-        members, status = _members(web), _ask(web, "POST", "/v3/maintenance/status", {})
+    members, status = _authenticated(
+        web, url, access, lambda: (_members(web), _ask(web, "POST", "/v3/maintenance/status", {}))
+    )
     variables = _ask(web, "GET", "/debug/vars", None)
+    settings, has_defaults = settings_find(connected, variables.get("cmdline", ()))
     return {
         "members": members,
         "header": status["header"],
         "errors": status.get("errors", ()),
         "version": status.get("version"),
         "raft": variables["raft.status"],
-        "options": _options(variables.get("cmdline", ())),
+        "options": [f"--{name}={value}" for name, value in settings.items()],
+        "has_defaults": has_defaults,
     }
 
 
 def move(connected: socket.socket, url: str, access: Access, member_id: str) -> Mapping[str, Any]:
     """Have the leader hand over to another member. Sent only when an operator asks for it."""
     web = Web(connected, url, MOVES, {})
-    if access.user:
-        _log_in(web, access)
     body = {"targetID": str(int(member_id, 16))}
-    return {"moved": _ask(web, "POST", "/v3/maintenance/transfer-leadership", body)}
+    path = "/v3/maintenance/transfer-leadership"
+    return {"moved": _authenticated(web, url, access, lambda: _ask(web, "POST", path, body))}
 
 
 def write(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]:
@@ -90,7 +94,7 @@ def write(connected: socket.socket, url: str, access: Access) -> Mapping[str, An
     except TimeoutError:
         why = f"a test write timed out after {WRITE_WITHIN_S} s. Check for slow disks and packet loss between members"
         return {"refuses": why}
-    why = "" if status == http.client.OK else str(json.loads(content)["error"])[:200]
+    why = "" if status == http.client.OK else error_message(content) or f"HTTP status {status}"
     is_taken = not why or "permission denied" in why or "user name is empty" in why
     return {"refuses": "" if is_taken else f"etcd reports {why}"}
 
@@ -105,9 +109,34 @@ def _members(web: Web) -> Any:
         raise
 
 
-def _log_in(web: Web, access: Access) -> None:
+def error_message(content: bytes) -> str:
+    """Return the text of an error response. Since 3.6 it has only ``code`` and ``message``."""
+    body = json.loads(content)
+    return text_from(body.get("error") or body["message"], 200)
+
+
+def _authenticated(web: Web, url: str, access: Access, request: Callable[[], Any]) -> Any:
+    """Make a request with the last token, and log in only on demand: a login runs bcrypt and needs a leader."""
+    key = url, access
+    if token := _tokens.get(key):
+        web.headers["Authorization"] = token
+    try:
+        return request()
+    except LoginRequiredError:
+        if not access.user:
+            raise
+    except (OSError, http.client.HTTPException):
+        _tokens.pop(key, None)  # some releases close the connection on an invalid token (etcd issue 20332)
+        raise
+    _tokens.pop(key, None)
+    if len(_tokens) >= TOKENS_MAX:
+        _tokens.clear()
+    web.headers.pop("Authorization", None)
     login = {"name": access.user, "password": access.password}
-    web.headers["Authorization"] = str(_ask(web, "POST", "/v3/auth/authenticate", login)["token"])
+    web.headers["Authorization"] = _tokens[key] = str(
+        _ask(web, "POST", "/v3/auth/authenticate", login)["token"]
+    )
+    return request()
 
 
 def answer(url: str, told: Mapping[str, Any]) -> Answer:
@@ -124,7 +153,7 @@ def answer(url: str, told: Mapping[str, Any]) -> Answer:
             (count_of(one["match"]) for one in told["raft"].get("progress", {}).values()), default=None
         ),
         leader_id=f"{leader:x}" if leader else "",
-        has_pre_vote=_has_pre_vote(str(told["version"]), told["options"]),
+        has_pre_vote=_has_pre_vote(str(told["version"]), told["options"], told.get("has_defaults", True)),
         election_timeout_ms=_election_timeout_ms(told["options"]),
         refuses=_refuses(told),
         lists_all=bool(told["members"]),
@@ -138,34 +167,25 @@ def _refuses(told: Mapping[str, Any]) -> str:
     return next(alarms, text_from(told.get("write", ""), 300))
 
 
-def _options(words: Sequence[str]) -> list[str]:
-    """Return the options of a command line that matter, each as ``--name=value``."""
-    joined = [
-        f"{word}={after}" if "=" not in word and not after.startswith("-") else word
-        for word, after in zip(words, [*words[1:], "-"], strict=True)
-    ]
-    return [word for word in joined if any(name in word.partition("=")[0] for name in OPTIONS)]
-
-
 def _settings(options: Sequence[str]) -> dict[str, str]:
     pairs = (str(option).lstrip("-").partition("=") for option in options)
     return {name: value for name, _, value in pairs}
 
 
-def _has_pre_vote(version: str, options: Sequence[str]) -> bool | None:
+def _has_pre_vote(version: str, options: Sequence[str], has_defaults: bool) -> bool | None:
     """Return whether a member asks before it calls an election: since 3.5 unless somebody turned it off."""
     settings = _settings(options)
     if "pre-vote" in settings:
-        return settings["pre-vote"] not in ("false", "0", "f", "F", "FALSE", "False")
-    if "config-file" in settings:
+        return settings["pre-vote"].lower() not in ("false", "0", "f", "no", "n", "off")
+    if not has_defaults or "config-file" in settings:  # older agents send that flag
         return None
     release = [int(part) for part in version.split(".")[:2] if part.isdecimal()]
     return release >= [3, 5] if len(release) == 2 else None
 
 
 def _election_timeout_ms(options: Sequence[str]) -> int | None:
-    value = _settings(options).get("election-timeout")
-    return None if value is None else count_of(value, 2**31)
+    value = _settings(options).get("election-timeout", "")
+    return count_of(value, 2**31) if value.isdecimal() else None
 
 
 def _ask(web: Web, method: str, path: str, body: object) -> Any:
@@ -183,7 +203,7 @@ def _ask(web: Web, method: str, path: str, body: object) -> Any:
     for sign, words in GATEWAY_WORDS.items():
         if sign.encode() in content:
             raise RefusedError(words)
-    why = str(json.loads(content)["error"])[:200]
+    why = error_message(content)
     if "invalid user ID or password" in why:
         raise RefusedError("authentication failed: check the user name and password")
     if status == http.client.SERVICE_UNAVAILABLE and not why.startswith("etcdserver"):
@@ -191,7 +211,10 @@ def _ask(web: Web, method: str, path: str, body: object) -> Any:
             f"its HTTP gateway cannot connect to etcd ({why}): "
             "reissue its certificate so that it is also valid for clients (extendedKeyUsage clientAuth)"
         )
-    raise RefusedError(f"the status request was denied ({why}): configure a user who may read the status")
+    denied = f"the request was denied ({why}): configure a user; etcd 3.6 requires one with the role root"
+    if any(sign in why for sign in LOGIN_ERRORS):
+        raise LoginRequiredError(denied)
+    raise RefusedError(denied if "permission denied" in why else f"the request failed ({why})")
 
 
 def _member(row: Mapping[str, Any]) -> MemberReading:

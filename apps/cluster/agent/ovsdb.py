@@ -29,6 +29,9 @@ CONTROL_SOCKETS: Final = (
     "/run/openvswitch/ovsdb-server.*.ctl",
 )
 CONTROL_WITHIN_S: Final = 0.5
+# A server that has not joined has no cluster ID or one of zeros, and no log index.
+UNSET: Final = (["set", []], ["uuid", "00000000-0000-0000-0000-000000000000"])
+JOINING: Final = "it has not joined the cluster yet: check that it reaches the Raft port of a member"
 _FIELD = re.compile(r"^(Term|Leader|Election timer|Log): (.+)$", re.MULTILINE)
 _SERVER = re.compile(r"^ +\w+ \((\w+) at (?:tcp|ssl):(.+):(\d+)\)", re.MULTILINE)
 
@@ -48,6 +51,8 @@ def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]
 def answer(url: str, told: Mapping[str, Any]) -> Answer:
     """Return what a server said, checked. See ``Adapter``."""
     database, fields = told["database"], dict(_FIELD.findall(str(told["status"])))
+    if database["cid"] in UNSET or database["index"] in UNSET:
+        raise RefusedError(JOINING)
     own_id = _short(database["sid"][1])
     own = MemberReading(own_id, own_id, url, address=urlsplit(url).hostname or "")
     cluster_id = str(database["cid"][1])
