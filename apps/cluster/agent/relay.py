@@ -14,10 +14,12 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, Final
 
-from nfvportal.agent.commands import run_command
+from apps.cluster.engine.repair_results import RELAY_PORT
+from nfvportal.agent.commands import ProgramMissingError, find_program, run_command
 from nfvportal.lib.errors import InvalidInputError
 
-PORT: Final = 4799
+PORT: Final = RELAY_PORT
+CAP_NET_ADMIN: Final = 12
 PREFIX: Final = "nfvrelay"
 TABLE_BASE: Final = 0x44000000
 # What comes by the relay goes to a member or nowhere. Values: table and name of the interface.
@@ -45,7 +47,25 @@ class Relay:
     @property
     def name(self) -> str:
         """The network interface."""
-        return f"{PREFIX}{self.number % 10**7}"
+        return interface_name(self.number)
+
+
+def interface_name(number: int) -> str:
+    """Return the relay interface of a cluster."""
+    return f"{PREFIX}{number % 10**7}"
+
+
+def relay_lack() -> str:
+    """Return what this host lacks for a relay; empty if nothing is known."""
+    capabilities = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
+    if not int(capabilities, 16) >> CAP_NET_ADMIN & 1:
+        return "the agent lacks CAP_NET_ADMIN"
+    try:
+        for program in ("ip", "bridge"):
+            find_program(program)
+    except ProgramMissingError:
+        return "iproute2 is not installed"
+    return ""
 
 
 def relay_of(number: int, own: str, peers: Mapping[str, str], over: Mapping[str, Any]) -> Relay:
@@ -111,8 +131,13 @@ def _make(relay: Relay, mark: str) -> None:
     _run("ip -batch -", "\n".join([*lines, f"link set {name} alias {mark}", ""]))
 
 
+def hardware_address(address: str) -> bytes:
+    """Return the MAC address of a member's relay interface."""
+    return b"\2\0" + IPv4Address(address).packed
+
+
 def _hardware(address: str) -> str:
-    return ":".join(["02", "00", *(f"{byte:02x}" for byte in IPv4Address(address).packed)])
+    return hardware_address(address).hex(":")
 
 
 def _run(command: str, text: str = "") -> str:

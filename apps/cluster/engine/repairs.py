@@ -60,6 +60,11 @@ DEPOSING: Final = {
     FindingKind.FLAPPING_MEMBER,
     FindingKind.TERM_INFLATION,
 }
+# Faults that drop only some packets -> the remedy. Switches see no failed link, so they would not reroute.
+FILTERS: Final = {
+    FindingKind.PEER_PORT_BLOCKED: "Allow the peer port between {}.",
+    FindingKind.LARGE_PACKETS_DROPPED: "Correct the MTU between {}.",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +97,8 @@ def repairs(
     findings = diagnose(snapshot) if findings is None else findings
     urgent = [finding for finding in findings if finding.is_urgent]
     ways = relays(snapshot, able, relayed)
-    ladder = _ladder(snapshot, urgent, ways if ways != relayed else NOTHING) if urgent else ()
+    filtered = {frozenset(pair): one.kind for one in findings if one.kind in FILTERS for pair in one.pairs}
+    ladder = _ladder(snapshot, urgent, ways if ways != relayed else NOTHING, filtered) if urgent else ()
     return (*ladder, *_settings({finding.kind for finding in findings}, snapshot.variant))
 
 
@@ -103,7 +109,7 @@ def relays(snapshot: Snapshot, able: Collection[str], relayed: Mapping[Pair, str
     reach each other.
 
     Args:
-        able: members that can pass packets on.
+        able: members that can pass packets on, the preferred ones first.
         relayed: what is in force. It stays where packets pass.
     """
     ways = {pair: over for pair, over in relayed.items() if is_linked(snapshot, *pair) is not False}
@@ -120,9 +126,17 @@ def relays(snapshot: Snapshot, able: Collection[str], relayed: Mapping[Pair, str
     return ways
 
 
-def _ladder(snapshot: Snapshot, findings: list[Finding], over: Mapping[Pair, str]) -> Iterator[Repair]:
+def _ladder(
+    snapshot: Snapshot,
+    findings: list[Finding],
+    over: Mapping[Pair, str],
+    filtered: Mapping[frozenset[str], FindingKind],
+) -> Iterator[Repair]:
     if all(finding.heals_itself for finding in findings):
         yield Repair(RepairKind.WAIT, "The cluster is expected to recover within seconds.")
+        return
+    pairs = {frozenset(pair): filtered.get(frozenset(pair)) for one in findings for pair in one.pairs}
+    if not pairs:  # no path is at fault, so neither another leader nor another route helps
         return
     leader = leader_of(snapshot, predict(snapshot))
     if leader is not None:
@@ -131,8 +145,7 @@ def _ladder(snapshot: Snapshot, findings: list[Finding], over: Mapping[Pair, str
         after = sentence(led := led_by(snapshot, heir), diagnose(led))
         says = f"Transfer leadership from {leader} to {heir}; writes pause for less than a second. {EXPECTED}{after}"
         yield Repair(RepairKind.MOVE_LEADER, says, heir)
-    if pairs := {frozenset(pair) for finding in findings for pair in finding.pairs}:
-        yield from _ways_around(snapshot, leader, pairs, over)
+    yield from _ways_around(snapshot, leader, pairs, over)
 
 
 def _without_write_errors_of_cuts(snapshot: Snapshot, leader: str) -> Snapshot:
@@ -163,18 +176,27 @@ def _settings(kinds: Collection[FindingKind], variant: Variant) -> Iterator[Repa
 
 
 def _ways_around(
-    snapshot: Snapshot, leader: str | None, pairs: Collection[frozenset[str]], over: Mapping[Pair, str]
+    snapshot: Snapshot,
+    leader: str | None,
+    pairs: Mapping[frozenset[str], FindingKind | None],
+    over: Mapping[Pair, str],
 ) -> Iterator[Repair]:
-    cut = ", ".join(sorted(" and ".join(sorted(pair)) for pair in pairs))
-    if over:
-        joined = _joined(snapshot, over, leader)
+    """Yield the repairs for cut pairs, each given with its key in ``FILTERS``, or ``None`` if no packet passes."""
+    joined = _joined(snapshot, over, leader)
+    reconnects = any(frozenset(pair) in pairs for pair in over)
+    if over and (reconnects if leader else predict(joined).can_elect is not False):
         hubs = " and ".join(sorted({*over.values()}))
         says = f"Relay traffic between the disconnected members through {hubs}. {EXPECTED}"
         yield Repair(RepairKind.RELAY, says + sentence(joined, diagnose(joined)))
-    whole = _joined(snapshot, permutations(snapshot.names, 2), leader)
-    says = f"Reroute traffic between {cut} over other links, if any remain. {EXPECTED}"
-    yield Repair(RepairKind.PROTECT, says + sentence(whole, diagnose(whole)))
-    yield Repair(RepairKind.MEND_PATHS, f"Restore connectivity between {cut}.")
+    for cause in (None, *FILTERS):
+        cut = ", ".join(sorted(" and ".join(sorted(pair)) for pair in pairs if pairs[pair] is cause))
+        if cut and cause:
+            yield Repair(RepairKind.MEND_PATHS, FILTERS[cause].format(cut))
+        elif cut:
+            whole = _joined(snapshot, permutations(snapshot.names, 2), leader)
+            says = f"Reroute traffic between {cut} over other links, if any remain. {EXPECTED}"
+            yield Repair(RepairKind.PROTECT, says + sentence(whole, diagnose(whole)))
+            yield Repair(RepairKind.MEND_PATHS, f"Restore connectivity between {cut}.")
 
 
 def _heir(snapshot: Snapshot, leader: str) -> str | None:
@@ -182,9 +204,12 @@ def _heir(snapshot: Snapshot, leader: str) -> str | None:
     terms = {member.name: member.term or 0 for member in snapshot.members}
     if not snapshot.variant.pre_vote and max(terms.values()) >= terms[leader] + INFLATED_BY:
         return None
+    responding = [member.name for member in snapshot.members if member.is_answering]
+    if leader not in responding:
+        return None
     harm = {
         name: _harm(led_by(snapshot, name))
-        for name in snapshot.names
+        for name in responding
         if name != leader and is_linked(snapshot, leader, name) and predict(snapshot).has_quorum[name]
     }
     best = min(harm, key=lambda name: (harm[name], name), default=None)

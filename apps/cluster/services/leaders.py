@@ -4,10 +4,12 @@ from django.db import transaction
 from django.utils import timezone
 
 from apps.cluster.agent.adapters import leader_move, tls_of
+from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.mapping import FRESH_FOR, access_of
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import cluster_line
 from apps.cluster.services.clusters import Actor
+from apps.cluster.services.verification import verification_cancel, verification_start
 from apps.cluster.specs import devices_of
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
@@ -36,6 +38,7 @@ def leader_ask(*, cluster: Cluster, heir: str, actor: Actor) -> None:
             actor=actor, action="cluster.leader_move", subject=cluster.name,
             before={"leader": cluster.leader}, after={"leader": heir},
         )  # fmt: skip
+        verification_start(cluster_id=cluster.pk, kind=RepairKind.MOVE_LEADER)
         if has_agent:
             Cluster.objects.filter(pk=cluster.pk).update(heir=heir, heir_at=timezone.now())
             devices_mark(devices_of(cluster))
@@ -44,4 +47,5 @@ def leader_ask(*, cluster: Cluster, heir: str, actor: Actor) -> None:
         if why := leader_move(
             cluster.kind, url, access, tls_of(cluster.kind, access), members[heir].member_id
         ):
+            verification_cancel(cluster_id=cluster.pk, kind=RepairKind.MOVE_LEADER)
             raise InvalidInputError("leader", f"{cluster.leader} is still the leader: {why}")

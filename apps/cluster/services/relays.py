@@ -7,10 +7,12 @@ from django.utils import timezone
 
 from apps.cluster.engine.repairs import RepairKind, relays
 from apps.cluster.engine.values import Pair
-from apps.cluster.mapping import relay_rows, relayed, snapshot_of, words_between
+from apps.cluster.mapping import relay_rows, relayed, snapshot_of
 from apps.cluster.models import Cluster
+from apps.cluster.repair_state import relay_members
 from apps.cluster.selectors import cluster_line
 from apps.cluster.services.clusters import Actor, clusters_announce
+from apps.cluster.services.verification import verification_cancel, verification_start
 from apps.cluster.specs import devices_of
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
@@ -27,18 +29,21 @@ def relays_apply(*, cluster: Cluster, actor: Actor) -> None:
         InvalidInputError: it would not help now.
     """
     now = timezone.now()
-    snapshot = snapshot_of(cluster, now)
-    if snapshot is None or all(one.kind is not RepairKind.RELAY for one in cluster_line(cluster).repairs):
-        raise InvalidInputError(
-            "relays", "would not help now: no member with an agent reaches two disconnected members"
+    snapshot, line = snapshot_of(cluster, now), cluster_line(cluster)
+    if snapshot is None or all(one.kind is not RepairKind.RELAY for one in line.repairs):
+        why = line.why_no_relay or "no member with an agent reaches two disconnected members"
+        raise InvalidInputError("relays", f"would not help now: {why}")
+    with transaction.atomic():
+        _store(
+            cluster, relays(snapshot, relay_members(cluster, now), relayed(cluster)), "cluster.relay", actor
         )
-    words = words_between(cluster.members.all(), cluster.reports.all(), now)
-    _store(cluster, relays(snapshot, sorted(words), relayed(cluster)), "cluster.relay", actor)
+        verification_start(cluster_id=cluster.pk, kind=RepairKind.RELAY)
 
 
 def relays_undo(*, cluster: Cluster, actor: Actor) -> None:
     """Let packets take their own ways again."""
     _store(cluster, {}, "cluster.unrelay", actor)
+    verification_cancel(cluster_id=cluster.pk, kind=RepairKind.RELAY)
 
 
 def _store(cluster: Cluster, ways: Mapping[Pair, str], action: str, actor: Actor) -> None:

@@ -8,18 +8,22 @@ from django.contrib.auth.models import AnonymousUser
 from django.db import transaction
 from django.utils import timezone
 
+from apps.cluster.engine.repair_results import Outcome
 from apps.cluster.engine.repairs import CARRIED_OUT, Repair, RepairKind
 from apps.cluster.models import Cluster
+from apps.cluster.repair_state import attempt_of
 from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.clusters import Actor, clusters_announce
 from apps.cluster.services.leaders import leader_ask
 from apps.cluster.services.protections import protection_apply
 from apps.cluster.services.relays import relays_apply
+from apps.cluster.services.verification import verification_advance
 from nfvportal.audit.services import audit_record
 from nfvportal.lib.checks import choice_of
 from nfvportal.lib.errors import InvalidInputError
 
 HELPS_WITHIN: Final = timedelta(seconds=15)
+RETRY_AFTER_S: Final = 60.0
 logger = logging.getLogger(__name__)
 
 
@@ -47,7 +51,9 @@ def cluster_repair(*, cluster_id: int) -> None:
     """Carry out the least disruptive repair that helps now and is allowed; the audit names no actor then.
 
     One at a time: each has ``HELPS_WITHIN`` to show that it helps. Once it has, the next trouble is repaired at once.
+    A kind that has failed leaves the next ``RETRY_AFTER_S`` to the others.
     """
+    verification_advance(cluster_id=cluster_id)
     with transaction.atomic():
         now = timezone.now()
         for cluster in cluster_list().select_for_update().filter(pk=cluster_id).exclude(automatic=[]):
@@ -56,11 +62,18 @@ def cluster_repair(*, cluster_id: int) -> None:
             if not any(finding.is_urgent for finding in line.findings):
                 repaired_at = None
             elif repaired_at is None or now - repaired_at > HELPS_WITHIN:
-                offered = (one for one in line.repairs if one.kind in cluster.automatic)
+                offered = (one for one in line.repairs if _is_due(cluster, one.kind, now.timestamp()))
                 if any(_carried_out(cluster, repair) for repair in offered):
                     repaired_at = now
             if repaired_at != cluster.repaired_at:
                 Cluster.objects.filter(pk=cluster_id).update(repaired_at=repaired_at)
+
+
+def _is_due(cluster: Cluster, kind: RepairKind, now_s: float) -> bool:
+    attempt = attempt_of(cluster)
+    if kind not in cluster.automatic or (attempt and attempt.outcome is Outcome.VERIFYING):
+        return False
+    return attempt is None or now_s - attempt.failed_at_s.get(kind, 0.0) > RETRY_AFTER_S
 
 
 def _carried_out(cluster: Cluster, repair: Repair) -> bool:

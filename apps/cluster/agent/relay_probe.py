@@ -1,0 +1,61 @@
+"""Tests the hops of a relay: sends each member a packet that is addressed back to the sender.
+
+Its arrival at the member shows that VXLAN passes in that direction; its return shows that the member forwards. A packet
+socket sees both before the host's firewall does.
+"""
+
+import socket
+import struct
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+from apps.cluster.agent.relay import hardware_address
+from nfvportal.plane.packet_filter import Op, Step, assembled, attach
+
+ETH_P_IP: Final = 0x0800
+DISCARD_PORT: Final = 9
+_HEADER: Final = struct.Struct("!BxH4xBBH4s4s")
+_BODY: Final = struct.Struct("!HHH2x4s")  # a UDP header and the address of the probed member
+_SIZE_BYTES: Final = _HEADER.size + _BODY.size
+_ONLY_PROBES: Final = assembled(
+    [
+        Step(Op.LOAD_HALF, _HEADER.size + 2),
+        Step(Op.IF_EQUAL, DISCARD_PORT, no="drop"),
+        Step(Op.RETURN, _SIZE_BYTES),
+        Step(Op.RETURN, 0, label="drop"),
+    ]
+)
+
+
+def hops_probe(
+    interface: str, own: str, members: Iterable[str], listen_s: float
+) -> tuple[set[str], set[str]]:
+    """Return the addresses of the members from which probes arrived, and of those that returned ours.
+
+    Raises:
+        OSError: the interface does not exist, or the agent lacks ``CAP_NET_RAW``.
+    """
+    received, returned = set(), set()
+    with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as tunnel:
+        attach(tunnel, _ONLY_PROBES)
+        tunnel.bind((interface, ETH_P_IP))
+        for member in members:
+            tunnel.sendto(_probe(own, member), (interface, ETH_P_IP, 0, 0, hardware_address(member)))
+        until_s = time.monotonic() + listen_s
+        with suppress(TimeoutError):
+            while (left_s := until_s - time.monotonic()) > 0:
+                tunnel.settimeout(left_s)
+                packet, (*_, sender) = tunnel.recvfrom(_SIZE_BYTES)
+                received.add(socket.inet_ntoa(sender[-4:]))
+                if _HEADER.unpack_from(packet)[-1] == socket.inet_aton(own):
+                    returned.add(socket.inet_ntoa(packet[-4:]))
+    return received, returned
+
+
+def _probe(own: str, member: str) -> bytes:
+    fields, ends = (0x45, _SIZE_BYTES, 8, socket.IPPROTO_UDP), [socket.inet_aton(own)] * 2
+    checksum = -int.from_bytes(_HEADER.pack(*fields, 0, *ends)) % 0xFFFF
+    body = _BODY.pack(DISCARD_PORT, DISCARD_PORT, _BODY.size, socket.inet_aton(member))
+    return _HEADER.pack(*fields, checksum, *ends) + body

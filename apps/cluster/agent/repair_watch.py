@@ -1,0 +1,188 @@
+"""A member's part in verifying a repair: it resets stalled peer connections, tests writes and tests the relay.
+
+The portal requests this with ``{"id": 17, "cut": ["b"], "for_s": 15}``; ``cut`` names the peers that were unreachable.
+The checks block, so each has a thread.
+"""
+
+import logging
+import socket
+import threading
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from apps.cluster.agent.relay import interface_name
+from apps.cluster.agent.relay_probe import hops_probe
+from apps.cluster.agent.syn_probes import port_probe
+from apps.cluster.agent.tcp_sockets import (
+    ESTABLISHED,
+    FIN_WAIT1,
+    LAST_ACK,
+    SYN_SENT,
+    TcpSocket,
+    connections_reset,
+    tcp_sockets,
+)
+from apps.cluster.agent.values import Answer
+from apps.cluster.engine.peer_checks import PortState
+from apps.cluster.engine.repair_results import RepairReport
+from nfvportal.lib.checks import fields_of, list_of, number_of, text_of, whole_of
+
+logger = logging.getLogger(__name__)
+ROUND_S: Final = 0.25
+# A hop counts as blocked after this many probes without a response.
+HOP_ROUNDS: Final = 12
+STALLED_AFTER_S: Final = 1.0
+STALLED_RETRANSMISSIONS: Final = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """See the module."""
+
+    id: int
+    cut: frozenset[str]
+    for_s: float
+
+
+def request_of(value: object) -> Request:
+    """Return the checked request.
+
+    Raises:
+        InvalidInputError: naming the field and its limit.
+    """
+    row = fields_of("verify", value, required=("id", "cut", "for_s"))
+    return Request(
+        whole_of("verify.id", row["id"], 1, 2**63 - 1),
+        frozenset(text_of("verify.cut", name, 150) for name in list_of("verify.cut", row["cut"], 0, 50)),
+        number_of("verify.for_s", row["for_s"], 0, 600),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class LocalMember:
+    """The member on this host.
+
+    Args:
+        number: of its cluster.
+        peers: name -> address.
+        status: returns its last response, or why there was none.
+        write: tries a write and returns why it failed; ``None`` if its software has no write probe.
+    """
+
+    number: int
+    address: str
+    peers: Mapping[str, str]
+    status: Callable[[], Answer | str]
+    write: Callable[[], str] | None
+
+
+class RepairWatch:
+    """Works on one request until it expires or is closed."""
+
+    def __init__(self, request: Request, member: LocalMember) -> None:
+        self.request, self._member = request, member
+        self._until_s = time.monotonic() + request.for_s
+        self._closed = threading.Event()
+        self._write_error: str | None = None
+        self._reset_error = ""
+        self._received: frozenset[str] = frozenset()
+        self._returned: frozenset[str] = frozenset()
+        self._hop_rounds = 0
+        for work in (
+            self._write,
+            self._probe_hops,
+            *(partial(self._reconnect, peer) for peer in member.peers),
+        ):
+            threading.Thread(target=work, name="verify repair", daemon=True).start()
+
+    @property
+    def report(self) -> RepairReport:
+        """The results so far."""
+        peers = self._member.peers if self._hop_rounds >= HOP_ROUNDS else {}
+        return RepairReport(
+            self.request.id,
+            self._write_error,
+            self._reset_error,
+            {name: address in self._received for name, address in peers.items()},
+            {name: address in self._returned for name, address in peers.items()},
+        )
+
+    def close(self) -> None:
+        """Stop checking."""
+        self._closed.set()
+
+    def _is_active(self, after_s: float = 0.0) -> bool:
+        return not self._closed.wait(after_s) and time.monotonic() < self._until_s
+
+    def _write(self) -> None:
+        while self._member.write and self._is_active(ROUND_S):
+            self._write_error = self._member.write()
+
+    def _probe_hops(self) -> None:
+        member = self._member
+        while self._is_active():
+            try:
+                received, returned = hops_probe(
+                    interface_name(member.number), member.address, member.peers.values(), ROUND_S
+                )
+            except OSError:  # there is no relay, or not yet
+                self._closed.wait(ROUND_S)
+            else:
+                self._received |= received
+                self._returned |= returned
+                self._hop_rounds += 1
+
+    def _reconnect(self, peer: str) -> None:
+        """Reset the stalled connections to a peer once it is reachable: earlier, the resets would be lost too."""
+        pause_s = 0.0
+        while self._is_active(pause_s):
+            pause_s, host = ROUND_S, self._member.peers[peer]
+            own_port, port = _peer_ports(self._member.status(), host)
+            try:
+                address = socket.gethostbyname(host)
+                if not port or port_probe((address, port)).state is not PortState.OPEN:
+                    continue
+            except (OSError, UnicodeError):  # the diagnosis reports names that do not resolve
+                continue
+            try:
+                count = stalled_reset((address, port), own_port, was_cut=peer in self.request.cut)
+            except OSError as error:
+                self._reset_error = str(error)
+            else:
+                logger.info("reset %d stalled connections to %s", count, peer)
+            return
+
+
+def stalled_reset(peer: tuple[str, int], own_port: int | None, *, was_cut: bool) -> int:
+    """Reset the stalled connections to and from a peer port, and return their number.
+
+    Raises:
+        OSError: the kernel or the agent's privileges do not allow it.
+    """
+    stalled = [
+        one
+        for one in tcp_sockets(ESTABLISHED, SYN_SENT, FIN_WAIT1, LAST_ACK)
+        if (one.remote == peer or (one.remote[0], one.local[1]) == (peer[0], own_port))
+        and _is_stalled(one, was_cut)
+    ]
+    connections_reset(stalled)
+    return len(stalled)
+
+
+def _is_stalled(connection: TcpSocket, was_cut: bool) -> bool:
+    """The receiving end of a stalled connection only looks idle, which counts if the path is known to have failed."""
+    is_backing_off = connection.retransmissions >= STALLED_RETRANSMISSIONS
+    if connection.state == SYN_SENT:
+        return is_backing_off
+    return is_backing_off or (was_cut and connection.idle_s > STALLED_AFTER_S)
+
+
+def _peer_ports(status: Answer | str, host: str) -> tuple[int | None, int | None]:
+    """Return the peer ports of this member and of the one on a host; an unlisted one is assumed to use the same."""
+    if isinstance(status, str):
+        return None, None
+    own = next((one.peer_port for one in status.members if one.member_id == status.member_id), None)
+    return own, next((one.peer_port for one in status.members if one.address == host), own)
