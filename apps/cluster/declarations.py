@@ -20,8 +20,19 @@ HEALTH = {
     "term": TERM,
     "members": Field("object", "All members.", fields=MEMBER, is_list=True),
 }
+REPAIR = {
+    "cluster": CLUSTER,
+    "repair": Field("string", "The repair.", choices=("transfer_leadership", "relay", "protect")),
+    "message": Field("string", "Which members accept writes again, or the obstacle."),
+}
 
 EVENTS = {
+    "cluster.repair_verified": EventType(
+        "Cluster repair verified", "{cluster} is repaired. {message}", data=REPAIR
+    ),
+    "cluster.repair_failed": EventType(
+        "Cluster repair failed", "A repair of {cluster} failed. {message}", severity="warning", data=REPAIR
+    ),
     "cluster.leader_changed": EventType(
         "Cluster leader changed",
         "{leader} is now the leader of {cluster}.",

@@ -52,6 +52,11 @@ class ClusterForm(forms.ModelForm[Cluster]):
     class Meta:
         model = Cluster
         fields = EDITABLE
+        help_texts: ClassVar = {
+            "kind": "etcd 3.6, ONOS and Atomix are tested only against responses rebuilt from their source code. "
+            "To monitor the quorum of ONOS, add its Atomix nodes as a second cluster.",
+            "user": "With authentication enabled, etcd 3.6 reports its status only to users with the role root.",
+        }
         field_classes: ClassVar = {"endpoints": WordsField}
         widgets: ClassVar = {"ca_certificate": _pem_box(), "client_certificate": _pem_box()}
 

@@ -11,6 +11,7 @@ class ClusterKind(models.TextChoices):
     ETCD = "etcd", "etcd"
     OVSDB = "ovsdb", "OVSDB (OVN, Open vSwitch)"
     ONOS = "onos", "ONOS (untested on a real controller)"
+    ATOMIX = "atomix", "Atomix, the Raft store of ONOS (untested on a real node)"
     OPENDAYLIGHT = "opendaylight", "OpenDaylight (untested on a real controller)"
     RAFT = "raft", "Network-assisted Raft (experimental)"
 
@@ -24,8 +25,8 @@ class Cluster(models.Model):
     name = models.SlugField(max_length=64, unique=True)
     kind = models.CharField(max_length=20, choices=ClusterKind, default=ClusterKind.ETCD)
     endpoints = models.JSONField(
-        help_text="Client URLs, such as https://10.0.0.1:2379. One is enough, except for OVSDB: list every server, "
-        "such as ssl:10.0.0.1:6641."
+        help_text="Client URLs, such as https://10.0.0.1:2379. One is enough, except for OVSDB and Atomix: "
+        "list every server, such as ssl:10.0.0.1:6641."
     )
     ca_certificate = models.TextField(
         "CA certificate",
@@ -56,6 +57,8 @@ class Cluster(models.Model):
     # What the portal may do by itself when clients are refused: values of ``CARRIED_OUT`` in ``engine/repairs.py``.
     automatic = models.JSONField(default=list, editable=False)
     repaired_at = models.DateTimeField(null=True, editable=False)  # by the portal itself
+    # The fields of ``Attempt`` in ``engine/repair_results.py``; empty before the first repair.
+    last_repair = models.JSONField(default=dict, editable=False)
     # [one, other, over]: members that pass on packets between others that do not reach each other
     relays = models.JSONField(default=list, editable=False)
     # [epoch seconds, leader or "", term], newest last; leader null: from then on nobody looked, or no member answered

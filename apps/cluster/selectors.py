@@ -12,9 +12,11 @@ from django.utils import timezone
 
 from apps.cluster.agent.adapters import ADAPTERS
 from apps.cluster.charts import Picture, control_picture
+from apps.cluster.engine.controllers import controller_findings
 from apps.cluster.engine.diagnosis import sentence
 from apps.cluster.engine.evidence import CAUSES, Observations, assess
 from apps.cluster.engine.outlook import Outlook, outlook
+from apps.cluster.engine.repair_results import Attempt
 from apps.cluster.engine.repairs import CARRIED_OUT, Repair, RepairKind, repairs
 from apps.cluster.engine.routes.harmful_cuts import without_links
 from apps.cluster.engine.routes.planner import arborescence_routes
@@ -29,9 +31,9 @@ from apps.cluster.mapping import (
     protected_routes,
     relayed,
     snapshot_of,
-    words_between,
 )
 from apps.cluster.models import Cluster, ClusterMember, Protection
+from apps.cluster.repair_state import attempt_of, relay_lacks, relay_members
 from nfvportal.alarms.selectors import alarm_list, alarm_spans
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event
@@ -44,6 +46,7 @@ from nfvportal.testbed.services import lab, lab_links
 STALE_AFTER: Final = timedelta(seconds=30)
 POLL_OVERDUE_AFTER: Final = timedelta(seconds=12)  # two missed polls
 STATES: Final = ("down", "unknown", "degraded", "up")  # worst first
+REPAIR_SHOWN_FOR: Final = timedelta(minutes=10)
 PAST_MINUTES: Final = 60
 EVENTS_READ: Final = 500
 SAME_FALL_S: Final = 2.0  # members notice one cut at different moments
@@ -130,6 +133,30 @@ class ClusterLine:
         return [(kind, kind in self.cluster.automatic) for kind in carried_out(self.cluster)]
 
     @property
+    def last_repair(self) -> Attempt | None:
+        """The last repair and its result."""
+        return attempt_of(self.cluster)
+
+    @property
+    def recent_repair(self) -> Attempt | None:
+        """The last repair, if it is recent or was made during the current outage."""
+        attempt, now = self.last_repair, timezone.now()
+        since = min(now - REPAIR_SHOWN_FOR, self.cluster.failing_since or now)
+        return attempt if attempt and attempt.started_at >= since else None
+
+    @property
+    def why_no_relay(self) -> str:
+        """The unmet preconditions of a relay, if a path is cut and none is offered."""
+        kinds = {repair.kind for repair in self.repairs}
+        if RepairKind.RELAY in kinds or RepairKind.MEND_PATHS not in kinds:
+            return ""
+        lacks = relay_lacks(self.cluster, timezone.now())
+        return "; ".join(
+            f"{lack} ({', '.join(name for name in lacks if lacks[name] == lack)})"
+            for lack in sorted({*lacks.values()} - {""})
+        )
+
+    @property
     def protection(self) -> "ProtectionLine | None":
         """What protects the cluster now; asked of the database when it is needed."""
         return protection_line(self.cluster)
@@ -204,7 +231,11 @@ def cluster_line(cluster: Cluster, since_s: float = 0.0) -> ClusterLine:
     else:
         seen = observations_of(cluster, now)
         findings = assess(snapshot, seen, past_of(cluster, since_s), now.timestamp())
+        if not ADAPTERS[cluster.kind].is_raft:
+            findings = tuple(controller_findings(findings))
         state, words = _state(members, findings), sentence(snapshot, findings)
+        if state == "up" and not snapshot.tells_leader and PathState.DOWN in snapshot.paths.values():
+            state = "degraded"  # without a known leader, any cut may affect clients
         if stale := _why_stale(seen, state, now - cluster.read_at):
             state, words = "unknown", stale
             findings = tuple(finding for finding in findings if not finding.is_urgent)
@@ -252,13 +283,19 @@ def member_agents(line: ClusterLine) -> list[tuple[ClusterMember, Device | None,
 
 def _offers(cluster: Cluster, snapshot: Snapshot, findings: Sequence[Finding]) -> tuple[Repair, ...]:
     """Return what helps now, without what cannot be done to such a cluster or has been done."""
-    words = words_between(cluster.members.all(), cluster.reports.all(), timezone.now())
-    offers = repairs(snapshot, sorted(words), relayed(cluster), findings)
-    if any(one.kind is RepairKind.PROTECT for one in offers):
-        line = protection_line(cluster)
-        if line is not None and not line.outdated:
-            offers = tuple(one for one in offers if one.kind is not RepairKind.PROTECT)
+    offers = repairs(snapshot, relay_members(cluster, timezone.now()), relayed(cluster), findings)
+    if any(one.kind is RepairKind.PROTECT for one in offers) and not _can_protect(cluster):
+        offers = tuple(one for one in offers if one.kind is not RepairKind.PROTECT)
     return tuple(one for one in offers if one.kind in carried_out(cluster) or one.kind not in CARRIED_OUT)
+
+
+def _can_protect(cluster: Cluster) -> bool:
+    """Whether the inventory describes the control network, and no current plan is in force."""
+    try:
+        network = control_wiring(cluster).row()
+    except InvalidInputError:
+        return False
+    return not Protection.objects.filter(cluster=cluster, network=network).exists()
 
 
 def carried_out(cluster: Cluster) -> tuple[RepairKind, ...]:

@@ -11,6 +11,7 @@ from django.utils.crypto import salted_hmac
 
 from apps.cluster.mapping import access_of, host_of, relays_in_force
 from apps.cluster.models import Cluster, ClusterKind, ClusterMember, Protection
+from apps.cluster.repair_state import verify_request
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.testbed.demo import is_demo
@@ -62,11 +63,18 @@ def member_spec(device: Device) -> Spec | None:
         for spec in clusters
         if spec["number"] in ways and spec["member"]
     }
+    names = {spec["number"]: spec["member"] for spec in clusters}
+    verify = {
+        str(cluster.pk): request
+        for cluster in Cluster.objects.filter(pk__in=names).exclude(last_repair={})
+        if (request := verify_request(cluster, names[cluster.pk], timezone.now()))
+    }
     # Agents of before know none of these.
     return {
         "clusters": clusters,
         **({"heirs": heirs} if heirs else {}),
         **({"relays": relays} if relays else {}),
+        **({"verify": verify} if verify else {}),
     }
 
 

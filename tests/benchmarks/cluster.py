@@ -13,6 +13,7 @@ from nfvportal.bench.rows import BenchOptions, Row
 from tests.benchmarks.cluster_assist import raft_assist
 from tests.benchmarks.cluster_protection import protection
 from tests.benchmarks.cluster_raft import raft_node
+from tests.benchmarks.cluster_relay import relay
 from tests.benchmarks.cluster_repair import repair
 from tests.cluster.engine.raft.random_steps import VARIANTS, Report, run_steps
 from tests.cluster.engine.routes.networks import SIXTEEN_LINKS
@@ -116,6 +117,7 @@ PARTS: Mapping[str, Callable[[BenchOptions], Sequence[Row]]] = {
     "gamedays": gamedays,
     "protection": protection,
     "repair": repair,
+    "relay": relay,
     "quiet": quiet,
     "routes": routes,
     "raft": raft,

@@ -6,6 +6,7 @@ has the fields of ``Access``. A cluster that is not of etcd has its ``kind`` too
 whose member writes are tried has ``"tries_writes": true``. ``"heirs": {"3": "<member id>"}`` says who shall lead a
 cluster instead of a leader on this device, ``"relays": {"3": {"b": "c"}}`` that packets to member b go over member c,
 see ``relay.py``. A cluster's ``ask_every_s``, 1 to 2, is the time between two requests to its member.
+``"verify": {"3": REQUEST}`` starts the checks of ``repair_watch.py``; their results are ``repair`` in ``told``.
 
 Each sample is one cluster: its number, what the member told, and what is known of the path to each peer. It goes out at
 once when something changed, else every ``REPORT_EVERY_S``: who is silent for longer is not known to run. ``paths`` are
@@ -19,6 +20,7 @@ import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict, dataclass, fields
+from functools import partial
 from typing import Any, Final
 
 from apps.cluster.agent.adapters import (
@@ -28,13 +30,16 @@ from apps.cluster.agent.adapters import (
     leader_move,
     news_of,
     tls_of,
+    write_test,
     write_try,
 )
 from apps.cluster.agent.peer_probe import PeerProbe, Resolver
-from apps.cluster.agent.relay import relay_of, relays_apply
+from apps.cluster.agent.relay import relay_lack, relay_of, relays_apply
+from apps.cluster.agent.repair_watch import LocalMember, RepairWatch, request_of
 from apps.cluster.agent.values import NOT_POLLED, Access, Told
 from apps.cluster.engine.peer_checks import PortState
 from apps.cluster.engine.reachability import INTERVAL_S, PathWatch, PathWord
+from apps.cluster.engine.repair_results import RepairReport
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.checks import fields_of, flag_of, list_of, number_of, object_of, text_of, whole_of
@@ -76,7 +81,7 @@ def parse_member_spec(spec: Mapping[str, Any]) -> tuple[MemberSpec, ...]:
     Raises:
         InvalidInputError: naming the field and its limit.
     """
-    rows = fields_of("", spec, optional=("clusters", "heirs", "relays")).get("clusters", [])
+    rows = fields_of("", spec, optional=("clusters", "heirs", "relays", "verify")).get("clusters", [])
     return tuple(
         _cluster_of(f"clusters.{index}", row)
         for index, row in enumerate(list_of("clusters", rows, 0, CLUSTERS_MAX))
@@ -134,6 +139,7 @@ class Member:
                 self._watches[new] = _Watch(new, self._context)
         heirs = object_of("heirs", spec.get("heirs", {}))
         for watch in self._watches.values():
+            watch.verify(object_of("verify", spec.get("verify", {})))
             await watch.hand_over(heirs)
         relays = object_of("relays", spec.get("relays", {}))
         wishes = [
@@ -178,11 +184,14 @@ class _Watch:
         self._reported_s = 0.0
         self._tls = tls_of(spec.kind, spec.access)
         self._refusal = ""
+        self._repair: RepairWatch | None = None
+        self._relay_lack = relay_lack()
         works = (self._ask, self._probe, *((self._write,) if spec.tries_writes else ()))
         self._tasks = [asyncio.create_task(self._repeat(work)) for work in works]
 
     async def close(self) -> None:
         """End the tasks and close the sockets."""
+        self.verify({})
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -191,6 +200,24 @@ class _Watch:
         for peer in self._peers.values():
             peer.close()
         self._own.close()
+
+    def verify(self, requests: Mapping[str, Any]) -> None:
+        """Start, continue or end the verification of a repair."""
+        spec = self._spec
+        request = request_of(requests[str(spec.number)]) if str(spec.number) in requests else None
+        if self._repair and self._repair.request != request:
+            self._repair.close()
+            self._repair = None
+        if request and not self._repair:
+            write = partial(write_test, spec.kind, spec.url, spec.access, self._tls)
+            member = LocalMember(
+                spec.number,
+                spec.address,
+                dict(spec.peers),
+                lambda: answer_of(spec.kind, spec.url, self._told),
+                write if ADAPTERS[spec.kind].write else None,
+            )
+            self._repair = RepairWatch(request, member)
 
     async def hand_over(self, heirs: Mapping[str, Any]) -> None:
         """Let the heir lead if the member here does; see ``Member.apply``."""
@@ -297,7 +324,9 @@ class _Watch:
         # A port that is open responds before the next report, and lost UDP probes are then no outage.
         if self._told == NOT_POLLED or (is_pending and now_s - self._path_changed_s < INTERVAL_S * 0.9):
             return
+        repair = self._repair.report if self._repair else RepairReport()
         news = (
+            repair,
             news_of(self._spec.kind, self._spec.url, self._told),
             {name: word and (word.heard, word.hears_us) for name, word in words.items()},
             checks,
@@ -307,6 +336,9 @@ class _Watch:
         self._reported, self._reported_s = news, now_s
         paths = {name: _columns(word) for name, word in words.items() if word is not None}
         told = self._told if isinstance(self._told, str) else {**self._told, "age_s": now_s - self._polled_s}
+        if not isinstance(told, str):
+            self._relay_lack = self._relay_lack and relay_lack()
+            told = {**told, "repair": asdict(repair) | {"cannot_relay": self._relay_lack}}
         self._context.sample(
             {
                 "at_s": [time.time()],

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.adapters import answer_of, endpoint_ask, tls_of, write_try
+from apps.cluster.agent.adapters import ADAPTERS, answer_of, endpoint_ask, tls_of, write_try
 from apps.cluster.agent.connection import ENCRYPTED
 from apps.cluster.agent.values import Access, Answer, MemberReading, Reading, Told
 
@@ -74,7 +74,7 @@ def cluster_read(
     ask_all(member.url for member in _members(heard, known) if member.member_id not in found)
     members = _members(heard, known)
     own = _cluster(heard)
-    if own and len(members) <= 1 and not own[0].lists_all:
+    if own and len(members) <= 1 and not own[0].lists_all and ADAPTERS[kind].is_raft:
         members, own = [], []
     stranger = "it belongs to another cluster: remove this endpoint" if own else ALONE
     said = {
@@ -85,6 +85,11 @@ def cluster_read(
         url: REMOVED
         for url, answer in said.items()
         if isinstance(answer, Answer) and answer.member_id not in ids
+    }
+    said |= {
+        url: replace(answer, hears={peer: answer.hears.get(peer, False) for peer in ids - {answer.member_id}})
+        for url, answer in said.items()
+        if isinstance(answer, Answer) and answer.omits_unreachable
     }
     leader_id = _leader_of(members, own)
     problems = {url: answer for url, answer in said.items() if isinstance(answer, str)}

@@ -65,7 +65,8 @@ class Answer:
     Args:
         members: all that it knows of, itself included; none: it tells of nobody.
         leader_id: ``None``: it tells only whether it leads itself, and it does not.
-        lists_all: whether ``members`` are all; else it tells at most of itself.
+        lists_all: whether ``members`` are all; else the lists of all members are merged.
+        omits_unreachable: whether it does not reach the members that are missing in ``hears``.
 
     The others are as in ``MemberReading``.
     """
@@ -82,6 +83,7 @@ class Answer:
     hears: Mapping[str, bool] = field(default_factory=dict)
     refuses: str = ""
     lists_all: bool = True
+    omits_unreachable: bool = False
     last_index: int | None = None
 
 

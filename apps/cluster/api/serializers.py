@@ -94,6 +94,15 @@ class RepairSerializer(serializers.Serializer[Any]):
     kind = serializers.ChoiceField(choices=[kind.value for kind in RepairKind])
 
 
+class RepairResultSerializer(serializers.Serializer[Any]):
+    """A repair that was carried out."""
+
+    action = serializers.ChoiceField(source="kind.action", choices=REPAIR_ACTIONS)
+    started_at = serializers.DateTimeField()
+    outcome = serializers.CharField(help_text="One of verifying, verified and failed.")
+    message = serializers.CharField(help_text="Which members accept writes again, or the obstacle.")
+
+
 @extend_schema_serializer(deprecate_fields=["automatic"])
 @renamed_fields(sentence="summary")
 class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
@@ -107,6 +116,7 @@ class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
     members = MemberSerializer(many=True)
     findings = FindingSerializer(many=True)
     repairs = RepairSerializer(many=True)
+    last_repair = RepairResultSerializer(allow_null=True)
     automatic_repairs = serializers.SerializerMethodField(
         help_text="The repair actions that the portal applies automatically when client requests fail."
     )

@@ -192,6 +192,7 @@ def _forget(cluster: Cluster) -> None:
         "leader_since": None,
         "automatic": [],
         "relays": [],
+        "last_repair": {},
     }
     Cluster.objects.filter(pk=cluster.pk).update(**blank)
 

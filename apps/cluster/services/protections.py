@@ -7,6 +7,7 @@ from typing import Any, Final
 from django.db import transaction
 from django.utils import timezone
 
+from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.routes.harmful_cuts import HarmfulCut, harmful_cuts
 from apps.cluster.engine.routes.planner import EFFORT, arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
@@ -15,6 +16,7 @@ from apps.cluster.engine.routes.verification import Certificate, verify
 from apps.cluster.mapping import ControlWiring, control_wiring, protected_routes, snapshot_of
 from apps.cluster.models import Cluster, ClusterMember, Protection
 from apps.cluster.services.clusters import Actor, clusters_announce
+from apps.cluster.services.verification import verification_cancel, verification_start
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
 from nfvportal.inventory.desired_states import devices_mark
@@ -116,6 +118,7 @@ def protection_apply(
         after, _ = Protection.objects.update_or_create(cluster=cluster, defaults=fields)
         Cluster.objects.filter(pk=cluster.pk).update(requested_protection=None)
         _record("protect", cluster, before, after, actor)
+        verification_start(cluster_id=cluster.pk, kind=RepairKind.PROTECT)
     return after
 
 
@@ -163,6 +166,7 @@ def protection_undo(*, cluster: Cluster, actor: Actor | str) -> None:
         if before := Protection.objects.filter(cluster=cluster).first():
             before.delete()
             _record("unprotect", cluster, before, None, actor)
+            verification_cancel(cluster_id=cluster.pk, kind=RepairKind.PROTECT)
 
 
 def _name(actor: Actor | str) -> str:

@@ -21,9 +21,11 @@ from apps.cluster.engine.diagnosis import leader_of
 from apps.cluster.engine.peer_checks import PortState, check_from
 from apps.cluster.engine.prediction import predict
 from apps.cluster.engine.recurrence import recurring
+from apps.cluster.engine.repair_results import report_from
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.mapping import FRESH_FOR, access_of, host_of, past_of, snapshot_of
 from apps.cluster.models import Cluster, ClusterMember, MemberReport
+from apps.cluster.repair_state import running_attempt
 from apps.cluster.selectors import STALE_AFTER, ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.leader_events import last_seen_leader, leader_event_publish
 from apps.cluster.services.member_rows import members_store
@@ -154,7 +156,7 @@ def _is_down(report: MemberReport, peer: str) -> bool:
 def _news(kind: str, report: MemberReport) -> object:
     """Return what of a report means something new; round-trip times and the log change all the time."""
     heard = {peer: word[:2] if isinstance(word, list) else None for peer, word in report.paths.items()}
-    return report.url, news_of(kind, report.url, report.told), heard, report.checks
+    return report.url, news_of(kind, report.url, report.told), heard, report.checks, report_from(report.told)
 
 
 def cluster_look(*, cluster_id: int) -> None:
@@ -270,7 +272,7 @@ def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
         known,
         told,
         kind=cluster.kind,
-        tries_writes=cluster.tries_writes,
+        tries_writes=cluster.tries_writes or running_attempt(cluster) is not None,
     )
     return replace(reading, observed_at_s={**observed_at_s, **reading.observed_at_s})
 
