@@ -121,3 +121,16 @@ def test_provider_failure_is_shown_and_raises_an_alarm_until_it_ends(branch: Sit
     assert alarms.get().words.endswith("Local break-out uses lyon-eth2.")
     report(branch.gateway_a, "up")
     assert not alarms.exists()
+
+
+def test_only_a_branch_with_internet_links_gets_the_longer_probe_interval(branch: SitePair) -> None:
+    direct, _ = branch_add(
+        name="nice",
+        headquarters=branch.gateway_b,
+        networks=["10.1.9.0/24"],
+        remote_networks=["10.200.0.0/24"],
+        uplinks=[Uplink(branch.gateway_b.interfaces.get(name="wan0"), 10**8)],
+        actor="test",
+    )
+    assert direct.probe_interval_ms == 10
+    assert specs_after(branch)[0].detector.interval_ms == 50

@@ -15,12 +15,15 @@ from ipaddress import ip_network
 from typing import Any
 
 from apps.wan.agent import firewall_checks
+from apps.wan.agent.endpoint_names import EndpointNames
 from apps.wan.agent.firewall_checks import check_forwarding, check_input, check_translation, traffic_of
 from apps.wan.agent.gateway_spec import MAX_LISTED, MAX_PAIR_NUMBER, MAX_PAIRS, AskedPair, PairSpec
 from apps.wan.agent.host_checks import check_dns, check_ping
+from apps.wan.agent.internet import InternetAccess
 from apps.wan.agent.link_checks import (
     RECEIVING,
     ObservedLink,
+    check_endpoint_name,
     check_mtu,
     check_nat,
     check_tunnel,
@@ -31,6 +34,7 @@ from apps.wan.agent.prober import Prober
 from apps.wan.agent.tunnels import Tunnels
 from apps.wan.engine.diagnosis import MAX_RESULTS, Result, parse_host
 from apps.wan.engine.firewall import Table
+from apps.wan.engine.provider_health import DOWN
 from nfvportal.agent.role import end_task
 from nfvportal.lib.checks import flag_of, list_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
@@ -87,9 +91,16 @@ def parse_requests(value: object) -> dict[int, Request]:
 class Diagnostics:
     """The checks of one gateway. The gateway keeps ``link_states`` current, so watching needs no lock of the prober."""
 
-    def __init__(self, due: Callable[[], Mapping[int, AskedPair]], tunnels: Tunnels) -> None:
+    def __init__(
+        self,
+        due: Callable[[], Mapping[int, AskedPair]],
+        tunnels: Tunnels,
+        names: EndpointNames,
+        internet: InternetAccess,
+    ) -> None:
         self.link_states: dict[str, str] = {}
         self._due, self._tunnels = due, tunnels
+        self._names, self._internet = names, internet
         self._requests: Mapping[int, Request] = {}
         self._results: Mapping[int, list[dict[str, Any]]] = {}
         self._findings: list[dict[str, Any]] | None = None
@@ -179,14 +190,17 @@ class Diagnostics:
                     # Once per interface at a headquarters: a route lookup for each of its peers is quadratic.
                     uplink = uplink_of(name, target if pair.side == "a" else "", router)
                     causes = [uplink] if uplink.status == "failed" else _obstacles(seen, tables)
+                    causes += check_endpoint_name(seen, self._names.unresolved)
                     yield from (replace(each, links=(link.name,)) for each in causes)
 
     def _check_all(self, pair: PairSpec, state: Mapping[str, Any], request: Request) -> list[Result]:
         facts = {each.link: each for each in self._tunnels.facts}
         states = {each["name"]: each for each in state.get("links", ())}
+        down = {each["link"] for each in self._internet.report if each["state"] == DOWN}
+        cut_off = [link.tunnel.underlay for link in pair.links if link.tunnel and link.name in down]
         # Generators: each runs when a worker reads it.
         checks = [
-            ("dns", iter([NO_DNS]) if request.is_lab else check_dns(pair, request.lan_prefixes)),
+            ("dns", iter([NO_DNS]) if request.is_lab else check_dns(pair, request.lan_prefixes, cut_off)),
             ("ping", check_ping(pair, request.host, request.lan_prefixes)),
             ("firewall", self._check_firewall(pair)),
         ]
@@ -195,19 +209,24 @@ class Diagnostics:
             seen = ObservedLink(
                 pair, link, row.get("state", "unknown"), facts.get(link.name), row.get("mtu_bytes")
             )
-            checks.append(("tunnel", self._check_link(seen, request.outside.get(link.name, ""))))
+            checks.append(("tunnel", self._check_link(seen, request.outside.get(link.name, ""), cut_off)))
         with ThreadPoolExecutor(len(checks)) as pool:
             return [
                 result for results in pool.map(lambda each: _completed(*each), checks) for result in results
             ]
 
-    def _check_link(self, seen: ObservedLink, outside: str) -> Iterator[Result]:
+    def _check_link(self, seen: ObservedLink, outside: str, cut_off: Collection[str]) -> Iterator[Result]:
         results = [check_uplink(*seen.path, pings_router=not seen.is_working)]
         if seen.is_working or results[0].status != "failed":
             obstacles = [] if seen.is_working else _obstacles(seen, self._readable_tables())
             results += [*check_nat(seen, outside), *(obstacles or check_tunnel(seen)), *check_mtu(seen)]
         else:
             results.append(Result("tunnel", "skipped", "NAT, tunnel and MTU checks need a working uplink."))
+        if seen.path[0] in cut_off and results[0].status != "failed":
+            message = f"{seen.path[0]} is up, but its provider does not reach the Internet."
+            fix = "Check the modem, the provider, and the health check targets on the Internet tab."
+            results[0] = Result("uplink", "failed", message, fix)
+        results += check_endpoint_name(seen, self._names.unresolved)
         yield from (replace(each, links=(seen.link.name,)) for each in results)
 
     def _check_firewall(self, pair: PairSpec) -> Iterator[Result]:

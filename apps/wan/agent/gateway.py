@@ -71,7 +71,6 @@ class Gateway:
         self._is_reconciled = False
         self._rerouter = Rerouter()
         self._tunnels = Tunnels()
-        self._diagnostics = Diagnostics(lambda: self._due, self._tunnels)
         self._kept = KeptHabits(context.state_dir)
         self._proxy = TcpProxy(context.sample)
         self._queues = ClassQueues()
@@ -97,6 +96,7 @@ class Gateway:
         self._bgp = Bgp(context.state_dir, self._news.set)
         self._neighbours: Sequence[Neighbour] = ()
         self._endpoints = EndpointNames(context.state_dir, self._news.set)
+        self._diagnostics = Diagnostics(lambda: self._due, self._tunnels, self._endpoints, self._internet)
         self._prober: Prober | None = None
         self._replayer: Replayer | None = None
         self._keeper: asyncio.Task[None] | None = None
@@ -196,6 +196,7 @@ class Gateway:
             return
         await end_task(self._keeper)
         await self._diagnostics.close()
+        await self._endpoints.close()
         await self._bgp.close()
         self._names.follow([])
         await self._internet.close()

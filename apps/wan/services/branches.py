@@ -18,6 +18,8 @@ from nfvportal.inventory.services import Actor, entity_save
 from nfvportal.lib.errors import InvalidInputError
 
 GATEWAY = "wan.gateway"
+# The jitter of Internet paths causes false failovers at the default interval, which suits leased lines.
+INTERNET_PROBE_INTERVAL_MS = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +108,8 @@ def _branch_create(
         gateway_b=headquarters,
         remote_prefixes=list(remote_networks),
     )
+    if any(uplink.over for uplink in uplinks):
+        pair.probe_interval_ms = INTERNET_PROBE_INTERVAL_MS
     defaults = {*of_version(4, networks)[:1], *of_version(6, networks)[:1]}
     subnets = [Subnet(number, prefix, prefix in defaults) for number, prefix in enumerate(networks, 1)]
     return pair_save(pair=pair, links=links, subnets=subnets, actor=actor)

@@ -11,10 +11,11 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent import diagnostics, host_checks
+from apps.wan.agent import diagnostics, endpoint_names, host_checks
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.gateway_spec import parse_pair_spec
 from apps.wan.agent.link_checks import ObservedLink, check_mtu, check_uplink
+from nfvportal.agent import portal_names
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import wait_until
 from tests.wan.agent import test_tunnels
@@ -137,11 +138,24 @@ def test_a_branch_names_a_private_headquarters_address_and_a_missing_route(
             "nat failed ['fiber']: The branch connects to the headquarters at 172.31.0.2, a private" in report
         )
         assert "tunnel failed ['fiber']: No WireGuard handshake." in report
-        assert f"UDP port {port} of 172.31.0.2" in report
+        assert f"UDP port {port} of 172.31.0.2 is reachable from this site" in report
         assert "3784" not in report
         wait_until(lambda: "['lte']: eth2 has no route to 172.31.0.2" in branch.findings(), "it is reported")
+        host_checks.RESOLV_CONF.write_text("nameserver 192.168.1.1")
+        branch.expect("dns failed []: Name server 192.168.1.1 does not respond.")
+        branch.spec["links"][0]["tunnel"]["endpoint_name"] = "hq.example.com"
+        branch.expect("dns failed ['fiber']: hq.example.com cannot be resolved over any uplink")
+        wait_until(lambda: "hq.example.com cannot" in branch.findings(), "the lookup is reported")
+        branch.spec["internet"] = {"mode": "local", "targets": ["192.168.1.1"]}
+        branch.run()
+        wait_until(lambda: "'up'" in str(branch.gateway.snapshot()["providers"]), "the provider replies")
+        inside(router, "sysctl -q net.ipv4.icmp_echo_ignore_all=1")
+        branch.expect("uplink failed ['fiber']: eth1 is up, but its provider does not reach the Internet.")
+        branch.expect("dns skipped []: Name server 192.168.1.1 cannot be checked while the provider of eth1")
 
     monkeypatch.setattr(test_tunnels, "HEADQUARTERS", "172.31.0.2")
+    monkeypatch.setattr(endpoint_names, "_from_system", lambda _: [])
+    monkeypatch.setattr(portal_names, "RESOLVER_FILES", ())
     (tmp_path / "b.pub").write_text("b" * 42 + "A=")
     with elsewhere(lambda wait: wait()) as (router, start_router):
         start_router()
