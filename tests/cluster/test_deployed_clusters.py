@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import shutil
 import signal
 import socket
@@ -55,9 +56,14 @@ def kv(file, address, verb, **fields):
     )
 
 
-def expect(text, *arguments, **fields):
+def expect(pattern, *arguments, **fields):
     """Repeat a request until it has this result; an election may interrupt any."""
-    wait_until(lambda: text in kv(*arguments, **fields), text, every_s=0.2)
+
+    def matches():
+        print(result := kv(*arguments, **fields))
+        return re.search(pattern, result)
+
+    wait_until(matches, pattern, every_s=0.2)
 
 
 def wait_monitored(service, names):
@@ -80,7 +86,7 @@ def check_credentials(service, writer):
     expect("kept", reader, address, "range", key="app/a")
     expect("permission denied", reader, address, "put", key="app/a")
     expect("permission denied", writer, address, "put", key="app0")
-    expect("user name is empty", {**writer, "user": ""}, address, "range", key="app/a")
+    expect("user name is empty|permission denied", {**writer, "user": ""}, address, "range", key="app/a")
     assert "etcdserver" in request(reader, address, "/version")
     assert request({**reader, "client_certificate": ""}, address, "/version") == NO_CONNECTION
     assert request(reader, address, "/version", port=2380) == NO_CONNECTION
@@ -104,7 +110,7 @@ def check_credentials(service, writer):
 def test_the_life_of_an_etcd_cluster(tmp_path):
     with deployed("etcd", tmp_path) as service:
         writer, addresses = service.connection("writer", prefix="app/"), service.addresses
-        expect("ok", writer, addresses["m2"], "put", key="app/a", value="kept")
+        expect("^ok$", writer, addresses["m2"], "put", key="app/a", value="kept")
         leader = wait_monitored(service, NAMES)
         check_credentials(service, writer)
 

@@ -111,7 +111,7 @@ class Service:
             status = self.api.get(f"{self.url}status/").json()
             if [status] != seen[-1:]:
                 seen.append(status)
-                print(what, status)
+                print(what, [(one["name"], one["state"], one["detail"]) for one in status["members"]])
             return condition(status)
 
         wait_until(is_met, what, every_s=0.2)
