@@ -3,6 +3,7 @@
 The kernel takes the first route whose link has a carrier, with nobody's help. One thread adds what kernels do not do: a
 carrier lost soon after another change counts at once, not up to a second later, and links that lose packets with
 their carrier on are known from probes. Both are moved behind all others until they have been clean for a while.
+The same thread runs fallback routing, for failures that the static routes do not cover.
 """
 
 import contextlib
@@ -15,7 +16,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from apps.cluster.agent.echo_socket import EchoSocket
+from apps.cluster.agent.switch_fallback import Fallback
 from apps.cluster.agent.switch_routes import (
+    SwitchRoutes,
     change_routes,
     interfaces_now,
     pack_changes,
@@ -33,6 +36,8 @@ from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S: Final = 5.0
+REPORT_CHANGES_EVERY_S: Final = 0.5
+REPORT_EVERY_S: Final = 5.0
 LOOKS_PER_PROBE: Final = 3  # carriers are looked at more often than probes are sent
 SETTINGS: Final = Path("/proc/sys/net/ipv4")
 
@@ -61,6 +66,10 @@ class Switch:
         self._moves: dict[str, tuple[list[bytes], list[bytes]]] = {}
         self._moves_for: object = None
         self._look_number = 0
+        self._fallback = Fallback()
+        self._detours = SwitchRoutes()
+        self._reported: object = None
+        self._reported_s = 0.0
         # Held while the thread or ``apply`` works, not while the thread waits.
         self._lock = threading.Lock()
         self._stopping = threading.Event()
@@ -104,8 +113,9 @@ class Switch:
         self._settings_path.unlink(missing_ok=True)
 
     async def close(self) -> None:
-        """Stop watching; the routes stay."""
+        """Stop watching; the static routes stay. Detours go, because they would outlast the failure that they avoid."""
         self._stop()
+        self._install_detours()
         self._kernel.close()
 
     def _stop(self) -> None:
@@ -115,10 +125,12 @@ class Switch:
         for link in self._links.values():
             link.echo.close()
         self._links = {}
+        self._fallback.close()
 
     def _run(self) -> None:
         logger.info("monitoring links, real-time priority %s", use_realtime())
         next_s = reconcile_s = time.monotonic()
+        report_s = next_s + REPORT_CHANGES_EVERY_S
         while not self._stopping.is_set():
             time.sleep(max(0.0, next_s - time.monotonic()))  # costs half of what waiting for the event does
             now_s = time.monotonic()
@@ -126,6 +138,10 @@ class Switch:
             try:
                 with self._lock:
                     self._look()
+                    self._reroute()
+                    if now_s >= report_s:
+                        report_s = now_s + REPORT_CHANGES_EVERY_S
+                        self._report(now_s)
                     if now_s >= reconcile_s:
                         reconcile_s = now_s + RECONCILE_EVERY_S
                         self._reconcile()
@@ -153,6 +169,23 @@ class Switch:
             event = "cluster.link_readmitted" if link.is_fit else "cluster.link_avoided"
             self._context.emit(event, {"link": link.name, "why": why})
 
+    def _reroute(self) -> None:
+        """Run one round of fallback routing."""
+        with_carrier = {port.interface for port, link in self._links.items() if link.has_carrier}
+        if self._fallback.exchange(time.monotonic(), with_carrier - self._unfit(), with_carrier):
+            self._install_detours()
+
+    def _install_detours(self) -> None:
+        before, self._detours = self._detours, SwitchRoutes(self._fallback.routes())
+        change_routes(self._kernel, pack_changes(before, self._detours))
+
+    def _report(self, now_s: float) -> None:
+        """Send the state of fallback routing to the portal if it has changed or is due."""
+        status = self._fallback.status()
+        if status and (status != self._reported or now_s - self._reported_s >= REPORT_EVERY_S):
+            self._reported, self._reported_s = status, now_s
+            self._context.sample({"cluster": [*status], "fallback": [*status.values()]})
+
     def _judge(self, link: _Link) -> bool:
         """Take a link's answers and look at its carrier; return whether it became fit or unfit."""
         for number, rtt_s in link.echo.answers():
@@ -175,6 +208,9 @@ class Switch:
                 port.interface: self._pack_moves(port.interface, interfaces) for port in self._links
             }
         wanted = wanted_routes(self._clusters, interfaces, self._unfit())
+        self._fallback.configure(self._clusters, interfaces)
+        self._detours = SwitchRoutes(self._fallback.routes())
+        wanted.routes.update(self._detours.routes)
         change_routes(self._kernel, pack_changes(read_routes(self._kernel), wanted))
         if self._clusters:
             self._set_settings()

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from apps.cluster.agent.switch_spec import ClusterRoutes
-from apps.cluster.engine.routes.values import FROM_MEMBER
+from apps.cluster.engine.routes.values import FROM_MEMBER, RoutedPort
 from nfvportal.agent import netlink
 from nfvportal.agent.netlink import EXISTS, GONE, Netlink, Route, Rule
 
@@ -26,6 +26,8 @@ PRIORITY_FIRST: Final = 5_000
 PRIORITIES: Final = 1_000
 # Added to the metrics of links that are not fit: they come after all others, and before nothing at all.
 LAST_RESORT: Final = 1_000
+# Detours precede the static routes of their table. Not 0: deleting a route without a metric deletes any route.
+DETOUR_METRIC: Final = 1
 ANY: Final = "0.0.0.0/0"
 
 
@@ -48,31 +50,39 @@ def wanted_routes(
     """
     wanted = SwitchRoutes()
     for cluster in clusters:
-        content = repr(
-            (cluster.number, cluster.source, cluster.members, cluster.ports, cluster.table)
-        ).encode()
-        first = TABLE_BASE + 256 * (zlib.crc32(content) % PLANS)
         priority = PRIORITY_FIRST + 2 * (cluster.number % PRIORITIES)
-        for table, (in_port, members) in enumerate(cluster.table.items(), first):
+        for in_port, table in _table_numbers(cluster).items():
             begins = in_port == FROM_MEMBER
-            iif = "" if begins else cluster.ports[in_port].interface
+            iif, source = ("", cluster.source) if begins else (cluster.ports[in_port].interface, "")
             wanted.rules.add(Rule(ANY, table, priority + begins, PROTOCOL, iif))
-            for member, out_ports in members.items():
-                for metric, port in enumerate((cluster.ports[name] for name in out_ports), 1):
-                    if port.interface in interfaces:
-                        wanted.routes.add(
-                            Route(
-                                f"{cluster.members[member]}/32",
-                                table,
-                                0,
-                                PROTOCOL,
-                                metric + LAST_RESORT * (port.interface in unfit),
-                                oif=interfaces[port.interface],
-                                gateway=port.next_hop,
-                                source=cluster.source if begins else "",
-                            )
-                        )
+            for member, out_ports in cluster.table[in_port].items():
+                for rank, port in enumerate((cluster.ports[name] for name in out_ports), DETOUR_METRIC + 1):
+                    if oif := interfaces.get(port.interface):
+                        metric = rank + LAST_RESORT * (port.interface in unfit)
+                        wanted.routes.add(_route(cluster.members[member], table, metric, port, oif, source))
     return wanted
+
+
+def detour_routes(
+    cluster: ClusterRoutes, interfaces: Mapping[str, int], detours: Mapping[tuple[str, str], str]
+) -> set[Route]:
+    """Return the routes that override static ones. ``detours``: (in-port, member's address) -> out-port."""
+    tables, routes = _table_numbers(cluster), set()
+    for (in_port, address), out_port in detours.items():
+        port, source = cluster.ports[out_port], cluster.source if in_port == FROM_MEMBER else ""
+        if oif := interfaces.get(port.interface):
+            routes.add(_route(address, tables[in_port], DETOUR_METRIC, port, oif, source))
+    return routes
+
+
+def _table_numbers(cluster: ClusterRoutes) -> dict[str, int]:
+    content = repr((cluster.number, cluster.source, cluster.members, cluster.ports, cluster.table)).encode()
+    first = TABLE_BASE + 256 * (zlib.crc32(content) % PLANS)
+    return {in_port: number for number, in_port in enumerate(cluster.table, first)}
+
+
+def _route(address: str, table: int, metric: int, port: RoutedPort, oif: int, source: str) -> Route:
+    return Route(f"{address}/32", table, 0, PROTOCOL, metric, oif=oif, gateway=port.next_hop, source=source)
 
 
 def read_routes(kernel: Netlink) -> SwitchRoutes:

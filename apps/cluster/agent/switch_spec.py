@@ -3,19 +3,49 @@
 CLUSTER = ``{"number": 3, "source": "", "members": {"a": "10.0.1.10"}, "ports": {"s1-s2": {"interface": "eth1",
 "next_hop": "10.1.0.2"}}, "table": {"": {"a": ["s1-s2"]}, "s1-s2": {"a": []}}}``; ``table`` is this switch's of
 ``engine/routes/values.py``, and ``source`` the address of the member that runs on the switch itself.
+
+The optional ``"fallback": {"switch_count": 6, "attached": ["b"], "links": {"s1-s2": {"address": "10.1.0.1", "cost_us":
+1000, "key": "..."}}}`` enables fallback routing. ``attached`` lists the members at this switch.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Address
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from apps.cluster.engine.routes.values import FROM_MEMBER, LINKS_MAX, RoutedPort, SwitchTable
+from apps.cluster.engine.routes.fallback import COST_MAX_US
+from apps.cluster.engine.routes.values import FROM_MEMBER, LINKS_MAX, SWITCHES_MAX, RoutedPort, SwitchTable
 from apps.cluster.engine.values import MAX_MEMBERS
-from nfvportal.lib.checks import fields_of, list_of, object_of, text_of, whole_of
+from nfvportal.lib.checks import choice_of, fields_of, list_of, object_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 
 CLUSTERS_MAX: Final = 100
+
+
+class LinkPath(NamedTuple):
+    """The interface of a link, and the addresses of its ends."""
+
+    interface: str
+    local: str
+    peer: str
+
+
+@dataclass(frozen=True, slots=True)
+class FallbackLink:
+    """A link on which advertisements are exchanged."""
+
+    path: LinkPath
+    cost_us: int
+    key: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class FallbackSpec:
+    """The fallback routing of one cluster at this switch; see the module."""
+
+    switch_count: int
+    attached: tuple[str, ...]
+    links: Mapping[str, FallbackLink]
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +57,7 @@ class ClusterRoutes:
     members: Mapping[str, str]
     ports: Mapping[str, RoutedPort]
     table: SwitchTable
+    fallback: FallbackSpec | None = None
 
 
 def parse_switch_spec(spec: Mapping[str, Any]) -> tuple[ClusterRoutes, ...]:
@@ -43,7 +74,9 @@ def parse_switch_spec(spec: Mapping[str, Any]) -> tuple[ClusterRoutes, ...]:
 
 
 def _cluster_of(field: str, value: object) -> ClusterRoutes:
-    row = fields_of(field, value, required=("number", "source", "members", "ports", "table"))
+    row = fields_of(
+        field, value, required=("number", "source", "members", "ports", "table"), optional=("fallback",)
+    )
     members = _named(f"{field}.members", row["members"], MAX_MEMBERS)
     ports = {
         name: _port_of(f"{field}.ports.{name}", port)
@@ -67,6 +100,28 @@ def _cluster_of(field: str, value: object) -> ClusterRoutes:
         {name: _address_of(f"{field}.members.{name}", address) for name, address in members.items()},
         ports,
         table,
+        _fallback_of(f"{field}.fallback", row["fallback"], members, ports) if "fallback" in row else None,
+    )
+
+
+def _fallback_of(
+    field: str, value: object, members: Mapping[str, str], ports: Mapping[str, RoutedPort]
+) -> FallbackSpec:
+    row = fields_of(field, value, required=("switch_count", "attached", "links"))
+    links = {}
+    for name, given in fields_of(f"{field}.links", row["links"], required=ports).items():
+        at, port = f"{field}.links.{name}", ports[name]
+        link = fields_of(at, given, required=("address", "cost_us", "key"))
+        links[name] = FallbackLink(
+            LinkPath(port.interface, _address_of(f"{at}.address", link["address"]), port.next_hop),
+            whole_of(f"{at}.cost_us", link["cost_us"], 1, COST_MAX_US),
+            text_of(f"{at}.key", link["key"], 128, 32).encode(),
+        )
+    attached = list_of(f"{field}.attached", row["attached"], 0, MAX_MEMBERS)
+    return FallbackSpec(
+        whole_of(f"{field}.switch_count", row["switch_count"], 1, SWITCHES_MAX),
+        tuple(choice_of(f"{field}.attached", member, members) for member in attached),
+        links,
     )
 
 

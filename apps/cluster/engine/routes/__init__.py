@@ -8,6 +8,7 @@ implemented. Arborescences, improved by a search, take its place; only ``verify`
 | Shortest paths lose connected pairs after one failure | ``shortest_path_routes`` | ``test_backbones.py`` |
 | Arc-disjoint arborescences tolerate connectivity - 1 failures | ``arborescence_routes`` | ``test_planner.py`` |
 | Link reversal delivers whenever a path exists (a model) | ``link_reversal_routes`` | ``test_link_reversal.py`` |
+| Fallback routing on the switches does the same | ``decide``, ``Adjacency`` | ``test_fallback.py`` |
 | Following only the failures that matter covers all sets | ``verify`` | ``test_verification.py`` |
 | Harmful cuts are known in advance | ``harmful_cuts`` | ``test_harmful_cuts.py`` |
 
