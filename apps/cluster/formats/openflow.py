@@ -19,14 +19,17 @@ class OpenFlowFiles(NamedTuple):
 
 
 def openflow_files(
-    table: SwitchTable, ports: Mapping[str, int], attached: Mapping[str, int], addresses: Mapping[str, str]
+    table: SwitchTable,
+    ports: Mapping[str, int | str],
+    attached: Mapping[str, int | str],
+    addresses: Mapping[str, str],
 ) -> OpenFlowFiles:
     """Return groups and flows.
 
     Args:
         table: of this switch, from ``Routes.tables``.
-        ports: link -> OpenFlow port number, for all links of the switch.
-        attached: member at this switch -> OpenFlow port number.
+        ports: link -> OpenFlow port number or quoted name, for all links of the switch.
+        attached: member at this switch -> its port, likewise.
         addresses: member -> its IPv4 address, for all members.
 
     >>> files = openflow_files({"ab": {"m2": ("ac", "ab")}}, {"ab": 1, "ac": 2}, {}, {"m2": "10.9.0.2"})
