@@ -55,8 +55,11 @@ MANIFEST = AppManifest(
             "apps.cluster.agent.switch:Switch",
             spec="apps.cluster.specs:switch_spec",
             summary="apps.cluster.specs:switch_words",
-            description="Installs fast-failover routes between cluster members, and bypasses failed links.",
-            requires="A Linux router with policy routing. Its neighbours must reply to ICMP echo requests.",
+            samples_task="cluster.ingest_switch_samples",
+            description="Installs fast-failover routes between cluster members, bypasses failed links, "
+            "and finds detours with its neighbours.",
+            requires="A Linux router with policy routing. Its neighbours must reply to ICMP echo requests "
+            "and accept UDP 4797.",
         ),
     },
     agent_modules=[
@@ -106,6 +109,16 @@ MANIFEST = AppManifest(
             PAGE,
             description="A member is cut off from the leader, elections repeat, or writes fail on some members. "
             "The cluster's page shows the cause and repairs.",
+        ),
+        "cluster.fallback_blocked": AlarmKind(
+            "Fallback routing blocked",
+            "warning",
+            30,
+            10,
+            PAGE,
+            flaps=0,
+            silence_s=30,
+            description="Neighbouring switches cannot exchange routing messages on a working link. Allow UDP 4797.",
         ),
         "cluster.silent": AlarmKind(
             "Cluster unreachable",

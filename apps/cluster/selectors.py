@@ -18,11 +18,12 @@ from apps.cluster.engine.evidence import CAUSES, Observations, assess
 from apps.cluster.engine.outlook import Outlook, outlook
 from apps.cluster.engine.repair_results import Attempt
 from apps.cluster.engine.repairs import CARRIED_OUT, Repair, RepairKind, repairs
+from apps.cluster.engine.routes.fallback import with_fallback
 from apps.cluster.engine.routes.harmful_cuts import without_links
-from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import ControlNetwork, Routes
 from apps.cluster.engine.values import Finding, FindingKind, Pair, PathState, Snapshot
+from apps.cluster.fallback import FallbackStatus, fallback_status
 from apps.cluster.mapping import (
     SWITCH_ROLE,
     control_wiring,
@@ -184,6 +185,11 @@ class ProtectionLine:
     switch_count: int
     ready_count: int
     outdated: str
+
+    @property
+    def fallback(self) -> FallbackStatus:
+        """The state of fallback routing."""
+        return fallback_status(self.protection)
 
 
 def protection_line(cluster: Cluster) -> ProtectionLine | None:
@@ -355,17 +361,20 @@ def control_line(cluster: Cluster, supposed: Collection[str] = ()) -> ControlLin
         InvalidInputError: the inventory is incomplete, or there is no such link.
     """
     wiring, snapshot = control_wiring(cluster), snapshot_of(cluster, timezone.now())
-    network, broken = wiring.network, lab_faults()
+    fallback = fallback_status(Protection.objects.filter(cluster=cluster).defer("specs").first())
+    network, broken = wiring.network, lab_faults() | fallback.down_links
     if unknown := {*supposed} - {link.name for link in network.links}:
         raise InvalidInputError(
             "without", f"is not a link between its switches: {', '.join(sorted(unknown))}"
         )
     if not supposed or snapshot is None:
         return ControlLine(network, broken, supposed, ())
-    protection = protected_routes(cluster, wiring)
+    protection, shortest = protected_routes(cluster, wiring), shortest_path_routes(network)
+    active = fallback.active_links if protection else {link.name for link in network.links}
+    protected = with_fallback(network, protection or shortest, active - {*supposed, *broken})
     choices = (
-        ("Shortest paths", protection is None, shortest_path_routes(network)),
-        ("Protected routes", protection is not None, protection or arborescence_routes(network)),
+        ("Shortest paths", protection is None, shortest),
+        ("Protected routes", protection is not None, protected),
     )
     suppositions = [
         Supposition(words, is_now, outlook(_without(network, routes, snapshot, {*supposed, *broken}, is_now)))

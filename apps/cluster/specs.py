@@ -9,6 +9,7 @@ from django.template.defaultfilters import pluralize
 from django.utils import timezone
 from django.utils.crypto import salted_hmac
 
+from apps.cluster.fallback import protection_spec
 from apps.cluster.mapping import access_of, host_of, relays_in_force
 from apps.cluster.models import Cluster, ClusterKind, ClusterMember, Protection
 from apps.cluster.repair_state import verify_request
@@ -89,11 +90,8 @@ def member_words(device: Device, spec: Spec | None) -> Words:
 
 def switch_spec(device: Device) -> Spec | None:
     """Return the spec of ``cluster.switch``: the planned routes of every protected cluster that it is a switch of."""
-    key = str(device.pk)
-    rows = (
-        Protection.objects.filter(specs__has_key=key).order_by("cluster_id").values_list("specs", flat=True)
-    )
-    return {"clusters": [specs[key] for specs in rows]} if rows else None
+    rows = Protection.objects.filter(specs__has_key=str(device.pk)).order_by("cluster_id")
+    return {"clusters": [protection_spec(row, device) for row in rows]} if rows else None
 
 
 def switch_words(device: Device, spec: Spec | None) -> Words:

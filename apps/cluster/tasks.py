@@ -8,6 +8,7 @@ from celery import shared_task
 from apps.cluster.services.deployments import server_reports_store
 from apps.cluster.services.protections import requested_protections_apply
 from apps.cluster.services.readings import clusters_read, reports_take
+from apps.cluster.services.switch_reports import switch_reports_store
 from nfvportal.live.publish import publish
 
 
@@ -22,6 +23,12 @@ def read() -> None:
 def ingest_member_samples(device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
     """What an agent beside a member knows."""
     reports_take(device_id=device_id, columns=columns)
+
+
+@shared_task(name="cluster.ingest_switch_samples")
+def ingest_switch_samples(device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
+    """Store the state of fallback routing on a switch."""
+    switch_reports_store(device_id=device_id, columns=columns)
 
 
 @shared_task(name="cluster.refresh_faults")

@@ -11,6 +11,7 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.verification import verify
 from nfvportal.bench.rows import BenchOptions, Row
 from tests.benchmarks.cluster_assist import raft_assist
+from tests.benchmarks.cluster_fallback import fallback
 from tests.benchmarks.cluster_protection import protection
 from tests.benchmarks.cluster_raft import raft_node
 from tests.benchmarks.cluster_relay import relay
@@ -116,6 +117,7 @@ def _median_s(work: Callable[[], object], count: int) -> float:
 PARTS: Mapping[str, Callable[[BenchOptions], Sequence[Row]]] = {
     "gamedays": gamedays,
     "protection": protection,
+    "fallback": fallback,
     "repair": repair,
     "relay": relay,
     "quiet": quiet,

@@ -60,6 +60,11 @@ def cut_repair_undo(page: Page) -> None:
     press(page, "link", "Protect control")
     press(page, "button", "Apply")
     expect(page.locator("#protection")).to_contain_text("installed on 6 of 6 switches")
+    expect(page.locator("#fallback")).to_contain_text("ready on 6 of 6 switches")
+    expect(page.locator("#fallback")).to_contain_text(", ".join(CUTS))
+    with page.expect_download() as download:
+        page.get_by_role("button", name="FRR").click()
+    assert download.value.suggested_filename == "control-frr.zip"
     # That leadership changed several times meanwhile is told for a minute longer.
     expect(verdict).not_to_contain_text("cannot reach")
     expect(page.locator('.wire[data-state="broken"]')).to_have_count(2)

@@ -190,6 +190,8 @@ REST: dict[str, dict[str, Rule]] = {
         "PUT": Rule(OPERATOR, 400),
         "DELETE": Rule(OPERATOR, 204),
     },
+    "/api/v1/cluster/clusters/{pk}/protection/export/": {"GET": Rule(VIEWER, 400)},
+    "/api/v1/cluster/clusters/{pk}/protection/switches/": READ,
     "/api/v1/cluster/clusters/{pk}/protection/plan/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/wan/site-pairs/": LISTED,
     "/api/v1/wan/site-pairs/{pk}/": EDITED,

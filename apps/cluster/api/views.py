@@ -15,6 +15,7 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
+from apps.cluster.api.route_views import RouteActions
 from apps.cluster.api.serializers import (
     AutomaticSerializer,
     ClusterSerializer,
@@ -51,7 +52,7 @@ PAST_MINUTES_MAX = 60 * 24 * 90
 MINUTES = OpenApiParameter("minutes", OpenApiTypes.INT, description="Length of the period; default 60.")
 
 
-class ClusterViewSet(EditViewSet):
+class ClusterViewSet(RouteActions, EditViewSet):
     """Monitored Raft clusters: etcd, OVSDB, OpenDaylight and ONOS."""
 
     permission_classes = (ViewerReadsAdminWrites,)
