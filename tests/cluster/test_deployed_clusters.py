@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 from base64 import b64decode, b64encode
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPException, HTTPSConnection
 
@@ -23,6 +24,7 @@ from apps.cluster.services.readings import clusters_read
 from nfvportal.agent.commands import find_program
 from tests.support.consensus import API, NAMES, deployed
 from tests.support.devices import desired_spec
+from tests.support.examples import IS_LONG_RUN
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
@@ -67,16 +69,16 @@ def expect(pattern, *arguments, **fields):
 
 
 def wait_monitored(service, names):
-    """Wait until the portal shows a healthy cluster of these members; return the leader."""
+    """Wait until the portal shows these members and a leader; return the leader."""
     state = {}
 
-    def is_up(_):
+    def is_shown(_):
         clusters_read()
         state.update(service.api.get(f"{API}clusters/{Cluster.objects.get().pk}/state/").json())
         voters = [one["name"] for one in state["members"] if not one["is_learner"] and not one["problem"]]
-        return state["state"] == "up" and state["leader"] and voters == sorted(names)
+        return state["leader"] in names and voters == sorted(names)
 
-    service.wait(is_up, "the portal shows the cluster as up")
+    service.wait(is_shown, "the portal monitors the cluster")
     return state["leader"]
 
 
@@ -114,11 +116,12 @@ def test_the_life_of_an_etcd_cluster(tmp_path):
         leader = wait_monitored(service, NAMES)
         check_credentials(service, writer)
 
+        service.add_device("m4")
+        service.wait_ready()
         # The leader's machine dies.
         first, second = (name for name in NAMES if name != leader)
         service.stop_agent(leader)
         service.kill(leader)
-        service.add_device("m4")
         service.post(f"{service.url}replace/", {"member": leader, "device": "m4"})
         service.wait_ready()
         expect("kept", writer, addresses["m4"], "range", key="app/a")
@@ -141,6 +144,45 @@ def test_the_life_of_an_etcd_cluster(tmp_path):
 
         backup = f". ./etcdctl.env && {find_program('etcdctl')} snapshot save backup.db"
         subprocess.run(["sh", "-c", backup], cwd=service.folder(second), check=True, timeout=PATIENCE_S)
+
+
+def fill(file, address, count):
+    tls = tls_context(Access(file["ca_certificate"], file["client_certificate"], file["client_key"]))
+    login = {"name": file["user"], "password": file["password"]}
+    headers = {"Authorization": request(file, address, "/v3/auth/authenticate", login)["token"]}
+    with closing(HTTPSConnection(address, 2379, context=tls, timeout=PATIENCE_S)) as connection:
+        for _ in range(count):
+            connection.request("POST", "/v3/kv/put", '{"key": "eA=="}', headers)
+            connection.getresponse().read()
+
+
+@pytest.mark.skipif(not IS_LONG_RUN, reason="only in make test-long")
+def test_etcd_grows_from_a_snapshot_and_drops_a_leader_without_an_agent(tmp_path):
+    with deployed("etcd", tmp_path) as service:
+        file, addresses = service.connection(), service.addresses
+        expect("^ok$", file, addresses["m1"], "put", key="a", value="kept")
+        with ThreadPoolExecutor(20) as pool:
+            list(pool.map(lambda _: fill(file, addresses["m1"], 520), range(20)))
+        wait_until(lambda: [*service.folder("m1").glob("data/member/snap/*.snap")], "the log is compacted")
+        service.add_device("m4")
+        service.add_device("m5")
+        service.wait_ready()
+        service.change("patch", service.url, {"members": [{"device": name} for name in addresses]})
+        service.wait_ready()
+        for address in addresses.values():
+            expect("^ok$", file, address, "put", key="b")
+            expect("kept", file, address, "range", key="a")
+            expect("user name is empty|permission denied", {**file, "user": ""}, address, "range", key="a")
+
+        leader = wait_monitored(service, [*NAMES, "m4+1", "m5+1"]).removesuffix("+1")
+        service.stop_agent(leader)
+        service.change("patch", service.url, {"members": [{"device": name} for name in service.agents]})
+        service.wait_ready()
+        wait_until(lambda: not service.pid(leader), "the removed member has stopped")
+        for name in service.agents:
+            service.kill(name)
+        for name in service.agents:
+            expect("kept", file, addresses[name], "range", key="a")
 
 
 def test_the_life_of_a_raft_cluster(tmp_path):

@@ -46,7 +46,7 @@ class ClusterReplacementSerializer(ClusterServerSerializer):
 
 
 class ClusterDeploymentSerializer(StrictModelSerializer):
-    """A cluster that the portal runs on devices. Only `members` and `is_protected` can be changed."""
+    """A cluster that the portal runs on devices. Its name, backend, port and offloads cannot be changed."""
 
     name = serializers.SlugField(max_length=64)
     backend = serializers.ChoiceField(
@@ -63,10 +63,18 @@ class ClusterDeploymentSerializer(StrictModelSerializer):
         required=False,
         help_text="Kernel offloads of the backend raft. Default: quorum.",
     )
+    tries_writes = serializers.BooleanField(required=False, help_text="The write probe; etcd only.")
 
     class Meta:
         model = Deployment
-        fields: tuple[str, ...] = ("id", "cluster", *deployments.FIXED, "members", "is_protected")
+        fields: tuple[str, ...] = (
+            "id",
+            "cluster",
+            *deployments.FIXED,
+            "members",
+            "is_protected",
+            "tries_writes",
+        )
         read_only_fields = ("cluster",)
 
     def validate_offloads(self, names: list[str]) -> list[str]:

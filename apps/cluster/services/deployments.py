@@ -43,6 +43,7 @@ def deployment_create(
     port: int | None = None,
     offloads: Collection[str] | None = None,
     is_protected: bool = True,
+    tries_writes: bool = False,
     actor: Actor,
 ) -> Deployment:
     """Start a cluster on devices, which get the roles that they need, and monitor it.
@@ -66,7 +67,7 @@ def deployment_create(
         ca_certificate=authority.certificate,
         client_certificate=certificate,
         user="root" if is_etcd else "",
-        tries_writes=is_etcd,
+        tries_writes=tries_writes,
     )
     deployment = Deployment.objects.create(
         cluster=cluster_save(cluster=cluster, secrets={"client_key": key, "password": secret}, actor=actor),
@@ -87,7 +88,7 @@ def deployment_create(
 
 @transaction.atomic
 def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], actor: Actor) -> Deployment:
-    """Change ``members`` or ``is_protected``. Other fields may only repeat their value.
+    """Change ``members``, ``is_protected`` or ``tries_writes``. Other fields may only repeat their value.
 
     Raises:
         InvalidInputError: names the field.
@@ -99,6 +100,12 @@ def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], acto
             raise InvalidInputError(name, "cannot be changed after deployment")
     deployment.is_protected = fields.get("is_protected", deployment.is_protected)
     deployment.save(update_fields=["is_protected"])
+    if fields.get("tries_writes", deployment.tries_writes) != deployment.tries_writes:
+        if deployment.backend != ClusterKind.ETCD:
+            raise InvalidInputError("tries_writes", "must be off: the write probe supports only etcd")
+        deployment.cluster.tries_writes = fields["tries_writes"]
+        deployment.cluster.save(update_fields=["tries_writes"])
+        devices_mark(member.device_id for member in deployment.members.all())
     if "members" in fields:
         _members_set(deployment, fields["members"], None, actor)
     _audit("update", deployment, before, _fields(deployment), actor)
@@ -279,7 +286,7 @@ def _endpoints(addresses: Mapping[Device, str], port: int) -> list[str]:
 
 
 def _fields(deployment: Deployment) -> dict[str, Any]:
-    fields = {name: getattr(deployment, name) for name in (*FIXED, "is_protected")}
+    fields = {name: getattr(deployment, name) for name in (*FIXED, "is_protected", "tries_writes")}
     return {**fields, "members": dict(deployment.members.values_list("name", "address"))}
 
 

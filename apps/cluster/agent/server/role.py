@@ -22,9 +22,7 @@ from nfvportal.agent.role import RoleContext
 logger = logging.getLogger(__name__)
 STEP_EVERY_S: Final = 0.5
 REPORT_EVERY_S: Final = 3.0
-DATA_LOST: Final = (
-    "its data is missing, and a member that has voted must not start empty: replace this member"
-)
+DATA_LOST: Final = "its data is missing, and a member that has voted must not start empty"
 
 
 class Backend(Protocol):
@@ -138,7 +136,7 @@ class _Supervisor:
 
     def _start(self, spec: ServerSpec) -> Status:
         if (spec.has_joined or self._has_joined) and not self._backend.log_path.exists():
-            return Status("failed", DATA_LOST)
+            return Status("failed", DATA_LOST + (": replace it" if spec.backend == "etcd" else ""))
         reason = self.process.exit_reason()
         if time.monotonic() >= self._start_at_s:
             self.process.start(self._backend.prepare(spec), self._backend.environment)
