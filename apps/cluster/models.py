@@ -183,6 +183,11 @@ class Deployment(models.Model):
         """``etcd`` or ``raft``."""
         return self.cluster.kind
 
+    @property
+    def tries_writes(self) -> bool:
+        """Whether the cluster's write probe is on."""
+        return self.cluster.tries_writes
+
 
 class DeploymentMember(models.Model):
     """A member that a device shall run, and the last ``Status`` that its agent reported."""

@@ -169,7 +169,7 @@ def cluster_fill(actor):
     client_make(prefix="blocked/", is_read_only=True, allows_nfs=True)
     members = [{"device": name} for name in ("m1", "m2", "m3")]
     raft = {"name": "fast", "backend": "raft", "members": members, "automatic_repairs": ["relay"]}
-    apply({"cluster.deployments": [raft]})
+    apply({"cluster.deployments": [raft, {"name": "shared", "tries_writes": True}]})
     protection_apply(cluster=members_discover(), failures=1, extra_ms=25.5, actor=actor)
     return {
         "SECRET_CLUSTER_CLUSTERS__ODL__CLIENT_KEY": key,
