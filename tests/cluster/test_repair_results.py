@@ -91,6 +91,18 @@ def test_a_failed_automatic_repair_is_explained_and_the_next_is_tried(cluster: C
     assert advanced().last_repair.kind is RepairKind.PROTECT
 
 
+def test_stale_data_does_not_fail_a_repair(cluster: Cluster) -> None:
+    reports_set(cluster, is_cut=True)
+    relay()
+    row = advanced().cluster.last_repair
+    Cluster.objects.update(
+        last_repair=row | {"timeout_s": 100, "started_at_s": row["started_at_s"] - 101},
+        read_at=timezone.now() - timedelta(minutes=1),
+    )
+    cluster_repair(cluster_id=cluster.pk)
+    assert Cluster.objects.get().last_repair["outcome"] == "verifying"
+
+
 def test_rerouting_is_not_offered_for_a_blocked_port(cluster: Cluster) -> None:
     reports_set(cluster, is_cut=True)
     snapshot = snapshot_of(cluster_list().get(), timezone.now())

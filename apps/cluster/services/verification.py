@@ -28,6 +28,8 @@ from nfvportal.inventory.models import DesiredState
 TIMEOUT_MIN_S: Final = 15.0
 TIMEOUT_MAX_S: Final = 600.0
 TIMEOUT_ELECTIONS: Final = 10
+# Stale data does not show that a repair has failed, so fresh data is awaited for this many timeouts.
+UNKNOWN_TIMEOUTS: Final = 4
 
 
 def verification_start(*, cluster_id: int, kind: RepairKind) -> None:
@@ -75,10 +77,8 @@ def verification_advance(*, cluster_id: int) -> None:
                 now,
             )
             return
-        relays, is_overdue = (
-            relayed(cluster) if attempt.kind is RepairKind.RELAY else {},
-            elapsed_s > attempt.timeout_s,
-        )
+        is_overdue = elapsed_s > attempt.timeout_s * (UNKNOWN_TIMEOUTS if line.state == "unknown" else 1)
+        relays = relayed(cluster) if attempt.kind is RepairKind.RELAY and line.state == "down" else {}
         dead = {pair: relay_obstacle(pair, relays, reports) for pair in relays if _is_cut(line, pair)}
         if not is_overdue and not (dead and all(dead.values())):
             return
