@@ -14,6 +14,8 @@ def client_context(ca_certificate: str, certificate: str, key: str) -> ssl.SSLCo
         context = ssl.create_default_context(cadata=ca_certificate or None)
     except (ssl.SSLError, ValueError, TypeError) as error:
         raise ValueError("the CA certificate is not in PEM format") from error
+    # Python 3.13 sets this flag, which rejects certificates from ovs-pki that the servers themselves accept.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if certificate:
         # OpenSSL takes a file only: this one is in memory, so that the key never is on a disk.
         with os.fdopen(os.memfd_create("client"), "w") as file:

@@ -1,5 +1,6 @@
 """The store as scripts use it."""
 
+import logging
 import math
 import time
 from collections.abc import Generator, Iterator
@@ -18,6 +19,8 @@ from nfvportal.sdk.store.contract import (
     checked_put,
 )
 from nfvportal.sdk.store.locks import Lock, holding
+
+logger = logging.getLogger(__name__)
 
 
 class Store:
@@ -81,9 +84,11 @@ class Store:
                     for update in updates:
                         was_reached = True
                         yield from update.apply(known)
-            except StoreUnavailableError:
+            except StoreUnavailableError as error:
                 if not was_reached:
                     raise
+                if not self._is_closed:
+                    logger.warning("reconnecting the watch of %r: %s", prefix, error)
                 time.sleep(RETRY_S)
 
     @contextmanager

@@ -19,7 +19,9 @@ def open_backend(connection: Connection) -> Backend:
     """Return a client without contacting a member, or raise ``InvalidInputError``. Unknown fields are ignored."""
     fields = connection if isinstance(connection, Mapping) else _read(Path(connection))
     if fields.get("version", 1) != 1:
-        raise InvalidInputError("version", "must be 1; a newer connection file needs a newer nfvportal")
+        raise InvalidInputError(
+            "version", "must be the number 1; a newer connection file needs a newer nfvportal"
+        )
     if "backend" not in fields:
         raise InvalidInputError("backend", "is required; download the client's connection file again")
     for endpoint in list_of("endpoints", fields.get("endpoints"), 1, 32):
