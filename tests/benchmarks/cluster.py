@@ -16,6 +16,7 @@ from tests.benchmarks.cluster_protection import protection
 from tests.benchmarks.cluster_raft import raft_node
 from tests.benchmarks.cluster_relay import relay
 from tests.benchmarks.cluster_repair import repair
+from tests.benchmarks.cluster_stores import stores
 from tests.cluster.engine.raft.random_steps import VARIANTS, Report, run_steps
 from tests.cluster.engine.routes.networks import SIXTEEN_LINKS
 from tests.support.whole_portal import WholePortal, whole_portal
@@ -125,4 +126,5 @@ PARTS: Mapping[str, Callable[[BenchOptions], Sequence[Row]]] = {
     "raft": raft,
     "raft-node": raft_node,
     "raft-assist": raft_assist,
+    "stores": stores,
 }

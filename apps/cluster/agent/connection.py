@@ -1,7 +1,6 @@
 """Asks one member over TCP or TLS: within a time, up to a size, and with words for whatever goes wrong."""
 
 import http.client
-import os
 import socket
 import ssl
 import threading
@@ -12,6 +11,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from apps.cluster.agent.values import Access, RefusedError, Told
+from nfvportal.lib.tls import client_context
 
 ANSWER_WITHIN_S: Final = 2.0
 ANSWER_MAX_BYTES: Final = 256_000
@@ -39,25 +39,7 @@ def tls_context(access: Access) -> ssl.SSLContext:
     Raises:
         ValueError: certificates or key cannot be used; says which.
     """
-    try:
-        context = ssl.create_default_context(cadata=access.ca_certificate or None)
-    except (ssl.SSLError, ValueError) as error:
-        raise ValueError("the CA certificate is not in PEM format") from error
-    # Python 3.13 sets this flag, which rejects certificates from ovs-pki that the members themselves accept.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    if access.client_certificate:
-        # OpenSSL takes a file only: this one is in memory, so that the key never is on a disk.
-        with os.fdopen(os.memfd_create("client"), "w") as file:
-            file.write(f"{access.client_certificate}\n{access.client_key}\n")
-            file.flush()
-            try:
-                # A key with a password would be asked for at the terminal.
-                context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
-            except (ssl.SSLError, ValueError) as error:
-                raise ValueError(
-                    "client certificate and key must be in PEM format, match, and have no passphrase"
-                ) from error
-    return context
+    return client_context(access.ca_certificate, access.client_certificate, access.client_key)
 
 
 def member_ask(url: str, context: ssl.SSLContext, talk: Talk, *, product: str, port: int) -> Told:
