@@ -59,8 +59,13 @@ def diagnose(snapshot: Snapshot, past: Past = NOTHING, now_s: float = 0.0) -> tu
 
 
 def worst_first(findings: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Return findings in the order in which they are shown."""
-    return tuple(sorted(findings, key=lambda finding: (not finding.is_urgent, KINDS.index(finding.kind))))
+    """Return findings in the order in which they are shown. Past elections do not hide a fault that lasts."""
+
+    def rank(finding: Finding) -> tuple[bool, bool, int]:
+        is_past = finding.kind is FindingKind.OSCILLATING_LEADERSHIP and not finding.pairs
+        return not finding.is_urgent, is_past, KINDS.index(finding.kind)
+
+    return tuple(sorted(findings, key=rank))
 
 
 def sentence(snapshot: Snapshot, findings: Sequence[Finding]) -> str:

@@ -49,3 +49,9 @@ def test_member_with_a_higher_term_is_a_danger_before_it_comes_back() -> None:
     assert FindingKind.TERM_INFLATION in kinds
     safe = replace(world, members=members, variant=replace(OFF, pre_vote=True))
     assert FindingKind.TERM_INFLATION not in {finding.kind for finding in diagnose(safe)}
+
+
+def test_past_elections_do_not_hide_a_member_that_is_cut_off() -> None:
+    past = Past([(950.0, "m1"), (960.0, "m3"), (980.0, "m1")])
+    kinds = [finding.kind for finding in diagnose(cluster(cut=[("m1", "m2")]), past, NOW_S)]
+    assert kinds == [FindingKind.LEADERLESS_MEMBER, FindingKind.OSCILLATING_LEADERSHIP]
