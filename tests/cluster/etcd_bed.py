@@ -34,6 +34,7 @@ from nfvportal.lab.programs import find_etcd
 from nfvportal.plane.linux import inside_network, new_network
 from nfvportal.supervise.tether import tether
 from tests.cluster.kernels import batch
+from tests.support.etcd import Authority
 from tests.support.waiting import wait_until
 
 NETWORK = "10.77."
@@ -61,6 +62,7 @@ class Bed:
     def __init__(self, stack: ExitStack, options: Sequence[str], peer_url: str) -> None:
         self._stack, self._options, self._peer_url = stack, options, peer_url
         self._folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="etcd-bed-")))
+        self._authority = Authority()
         self._cluster_id = 0
         self._polled_s = 0.0
         self._devices: dict[str, int] = {}
@@ -130,6 +132,11 @@ class Bed:
             "--initial-cluster", ",".join(f"{one}={self.peer_url(one)}" for one in self.hosts),
             *self._options, *options,
         ]  # fmt: skip
+        if peer.startswith("https"):
+            pems = self._authority.pem, *self._authority.issue(address=host.address)
+            for kind, pem in zip(("trusted-ca", "cert", "key"), pems, strict=True):
+                (host.folder / kind).write_text(pem)
+                command.append(f"--peer-{kind}-file={host.folder / kind}")
         with (host.folder / "etcd.log").open("ab") as log:
             host.etcd = self._spawn(name, command, stdout=log, stderr=log)
 
@@ -202,9 +209,10 @@ class Bed:
         with (host.folder / "samples").open("rb") as samples:
             samples.seek(host.taken_bytes)
             lines = [line for line in samples.read().splitlines(keepends=True) if line.endswith(b"\n")]
-        for line in lines:
-            host.taken_bytes += len(line)
-            reports_take(device_id=self._devices[name], columns=json.loads(line))
+        host.taken_bytes += sum(map(len, lines))
+        if frames := [json.loads(line) for line in lines]:  # as one frame, or a busy machine never catches up
+            columns = {key: [value for frame in frames for value in frame[key]] for key in frames[-1]}
+            reports_take(device_id=self._devices[name], columns=columns)
 
     def until(self, condition: Callable[[ClusterLine], object], what: str) -> ClusterLine:
         """Step until the diagnosis meets a condition, and return it."""

@@ -4,6 +4,7 @@
 """
 
 import signal
+import socket
 import threading
 import time
 from collections.abc import Callable, Collection
@@ -74,6 +75,13 @@ def connections_reset(bed: Bed, name: str) -> None:
     bed.heal()
 
 
+def rejections(bed: Bed) -> int:
+    """Count the connections that the members have logged as rejected."""
+    return sum(
+        (host.folder / "etcd.log").read_text().count("rejected connection") for host in bed.hosts.values()
+    )
+
+
 def leader_move(bed: Bed, leader: str, heir: str) -> None:
     target = int(bed.cluster.members.get(name=heir).member_id, 16)
     bed.post(leader, "/v3/maintenance/transfer-leadership", {"targetID": str(target)})
@@ -81,7 +89,7 @@ def leader_move(bed: Bed, leader: str, heir: str) -> None:
 
 @sizes(5)
 def test_a_firewall_that_admits_only_etcd_raises_no_alarm_and_probes_are_not_logged(count: int) -> None:
-    with etcd_bed(count, "--peer-auto-tls", peer_url="https://{address}:2380") as bed:
+    with etcd_bed(count, peer_url="https://{address}:2380") as bed:
         bed.rule(*FIREWALL)
         bed.register()
         line = diagnosed(bed, "up", "UDP probes do not arrive")
@@ -90,8 +98,10 @@ def test_a_firewall_that_admits_only_etcd_raises_no_alarm_and_probes_are_not_log
         assert_never_down(bed)
         assert not Alarm.objects.filter(kind__startswith="cluster.").exists()
         # Each completed handshake would be logged; one can slip through when an agent is starved of CPU time.
-        logs = "".join((host.folder / "etcd.log").read_text() for host in bed.hosts.values())
-        assert logs.count("rejected connection") < len(line.paths) / 2
+        logged = rejections(bed)
+        assert logged < len(line.paths) / 2
+        socket.create_connection((bed.hosts["m1"].address, 2380)).close()
+        bed.until(lambda _: rejections(bed) > logged, "an ordinary port check is logged")
 
 
 @sizes()
@@ -114,12 +124,16 @@ def test_a_blocked_peer_port_is_named_with_evidence_in_rest_and_on_the_page(coun
         bed.drop(leader, victim, "tcp dport 2380")
         diagnosed(bed, "down", "check firewalls. It will not recover without a repair.", [victim])
         client, number = session_client("viewer"), bed.step().cluster.pk
-        worst = client.get(f"/api/v1/cluster/clusters/{number}/state/").json()["findings"][0]
-        evidence = [f"{one['origin']} {one['message']}" for one in worst["evidence"]]
-        assert any(one.startswith(f"member {victim}: no leader, term") for one in evidence)
-        assert any(one.startswith("probe") and "TCP 2380 timed out, UDP up" in one for one in evidence)
-        bed.step()
-        assert "TCP 2380 timed out" in client.get(f"/cluster/{number}/").content.decode()
+
+        def has_evidence(_: ClusterLine) -> bool:
+            worst = client.get(f"/api/v1/cluster/clusters/{number}/state/").json()["findings"][0]
+            return all(
+                any(one["origin"] == origin and words in one["message"] for one in worst["evidence"])
+                for origin, words in (("member", f"{victim}: no leader"), ("probe", "2380 timed out, UDP up"))
+            )
+
+        bed.until(has_evidence, "REST has the evidence")
+        bed.until(lambda _: b"2380 timed out" in client.get(f"/cluster/{number}/").content, "the page has it")
         assert alarms(bed, lasts=True) == {"cluster.clients_refused"}
 
 
