@@ -8,7 +8,7 @@ from apps.cluster.deployment_specs import deployment_list
 from apps.cluster.engine.repairs import CARRIED_OUT
 from apps.cluster.models import Deployment, DeploymentClient
 from apps.cluster.services.clusters import probe_port_set, probe_ports_free
-from apps.cluster.services.deployment_clients import client_issue, client_revoke
+from apps.cluster.services.deployment_clients import client_issue, client_revoke, client_update
 from apps.cluster.services.deployments import ROLES, deployment_create, deployment_delete, deployment_update
 from apps.cluster.services.repairs import repair_allow
 from apps.cluster.specs import probe_port
@@ -87,13 +87,10 @@ class Clients(Section):
         return DeploymentClient.objects.select_related("deployment__cluster")
 
     def save(self, row: DeploymentClient | None, fields: Data) -> DeploymentClient:
-        """Issue credentials."""
+        """Issue credentials, or change the client."""
         if row is None:
             return client_issue(**fields, actor=self.actor)
-        for name, value in fields.items():
-            if value != getattr(row, name):
-                raise InvalidInputError(name, "cannot be changed: add a client with another name")
-        return row
+        return client_update(client=row, fields=fields, actor=self.actor)
 
     def delete(self, row: DeploymentClient) -> None:
         """Revoke the credentials."""

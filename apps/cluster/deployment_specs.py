@@ -100,11 +100,11 @@ def _server(deployment: Deployment, member: DeploymentMember) -> ServerSpec:
 
 def server_summary(device: Device, spec: Spec | None) -> Words:
     """Describe the spec of ``cluster.server``."""
+    if spec is None:
+        return Words("Idle: no cluster is deployed on this device")
     rows = Deployment.objects.filter(members__device=device).values_list("cluster__name", "pk")
     pages = {name: reverse("cluster_deployment", args=[pk]) for name, pk in rows}
-    if spec is None or not pages:
-        return Words("Idle: no cluster is deployed on this device")
-    return Words(f"Runs a member of {', '.join(pages)}", pages)
+    return Words(f"Runs a member of {', '.join(pages) or 'a deleted cluster'}", pages)
 
 
 def connection_of(client: DeploymentClient) -> dict[str, Any]:

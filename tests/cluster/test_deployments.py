@@ -148,3 +148,9 @@ def test_a_configuration_file_changes_members_and_clients(shared):
     apply(document(*NAMES, name="fast", backend="raft"))
     assert "only with the backend etcd" in rejected(document("m1", "m2", "m4", name="fast"))
     assert "needs the backend etcd" in rejected({"cluster.clients": [{**client, "cluster": "fast"}]})
+
+
+def test_a_client_is_made_available_to_nfs_with_the_same_credentials(shared, admin):
+    before = shared.clients.get()
+    send(admin, "patch", f"clients/{before.pk}/", {"allows_nfs": True})
+    assert (shared.clients.get().allows_nfs, shared.clients.get().secrets) == (True, before.secrets)

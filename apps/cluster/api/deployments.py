@@ -5,7 +5,7 @@ from typing import Any
 
 from django.db.models import QuerySet
 from drf_spectacular.types import OpenApiTypes
-from drf_spectacular.utils import extend_schema
+from drf_spectacular.utils import extend_schema, extend_schema_field
 from rest_framework import serializers
 from rest_framework.decorators import action
 from rest_framework.request import Request
@@ -14,7 +14,12 @@ from rest_framework.response import Response
 from apps.cluster.deployment_specs import deployment_list, deployment_status
 from apps.cluster.models import Deployment, DeploymentClient
 from apps.cluster.services import deployments
-from apps.cluster.services.deployment_clients import client_issue, client_revoke, connection_download
+from apps.cluster.services.deployment_clients import (
+    client_issue,
+    client_revoke,
+    client_update,
+    connection_download,
+)
 from nfvportal.inventory.models import Device
 from nfvportal.rest.fields import PortField
 from nfvportal.rest.permissions import ViewerReadsAdminWrites
@@ -98,10 +103,15 @@ class ClusterDeploymentStatusSerializer(serializers.Serializer[Any]):
     members = ClusterServerStatusSerializer(many=True)
 
 
-class ClusterClientSerializer(StrictModelSerializer):
-    """A client of a deployed cluster."""
+@extend_schema_field(OpenApiTypes.STR)
+class DeploymentNameField(serializers.SlugRelatedField[Deployment]):
+    """A deployment by the name of its cluster. The schema generator cannot derive the type across the relation."""
 
-    cluster = serializers.SlugRelatedField(
+
+class ClusterClientSerializer(StrictModelSerializer):
+    """A client of a deployed cluster. Only `allows_nfs` can be changed."""
+
+    cluster = DeploymentNameField(
         source="deployment", slug_field="cluster__name", queryset=Deployment.objects.select_related("cluster")
     )
 
@@ -153,7 +163,6 @@ class DeploymentViewSet(EditViewSet):
 class ClientViewSet(EditViewSet):
     """Clients of deployed clusters. Deleting an etcd client revokes its credentials."""
 
-    http_method_names = ("get", "head", "options", "post", "delete")
     permission_classes = (ViewerReadsAdminWrites,)
     serializer_class = ClusterClientSerializer
 
@@ -162,7 +171,9 @@ class ClientViewSet(EditViewSet):
         return DeploymentClient.objects.select_related("deployment__cluster")
 
     def save_fields(self, entity: DeploymentClient, fields: Mapping[str, Any]) -> DeploymentClient:
-        """Issue credentials."""
+        """Issue credentials, or change the client."""
+        if entity.pk:
+            return client_update(client=entity, fields=fields, actor=self.request.user)
         return client_issue(**fields, actor=self.request.user)
 
     def delete_entity(self, entity: DeploymentClient) -> None:

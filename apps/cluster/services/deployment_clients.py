@@ -1,6 +1,7 @@
 """Issues and revokes the credentials of a deployed cluster's clients."""
 
 import secrets
+from collections.abc import Mapping
 from typing import Any, Final
 
 from django.db import transaction
@@ -53,6 +54,28 @@ def client_issue(
     audit_record(
         actor=actor, action="cluster.client_create", subject=str(client), before=None, after=_fields(client)
     )
+    return client
+
+
+@transaction.atomic
+def client_update(*, client: DeploymentClient, fields: Mapping[str, Any], actor: Actor) -> DeploymentClient:
+    """Change ``allows_nfs``. Other fields are part of the connection file, and may only repeat their value.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    for name, value in fields.items():
+        if name != "allows_nfs" and value != getattr(client, name):
+            field = "cluster" if name == "deployment" else name
+            raise InvalidInputError(field, "cannot be changed: add a client with another name")
+    before = _fields(client)
+    client.allows_nfs = fields.get("allows_nfs", client.allows_nfs)
+    if (after := _fields(client)) != before:
+        client.save(update_fields=["allows_nfs"])
+        deployment_publish(deployment_lock(client.deployment))
+        audit_record(
+            actor=actor, action="cluster.client_update", subject=str(client), before=before, after=after
+        )
     return client
 
 
