@@ -173,7 +173,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/cluster/deployments/{pk}/status/": READ,
     "/api/v1/cluster/deployments/{pk}/replace/": {"POST": Rule(ADMIN, 400)},
     "/api/v1/cluster/clients/": LISTED,
-    "/api/v1/cluster/clients/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(ADMIN, 428)},
+    "/api/v1/cluster/clients/{pk}/": EDITED,
     "/api/v1/cluster/clients/{pk}/connection/": {"POST": Rule(ADMIN)},
     "/api/v1/cluster/clusters/": LISTED,
     "/api/v1/cluster/clusters/{pk}/": EDITED,
