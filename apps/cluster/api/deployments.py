@@ -133,7 +133,7 @@ class DeploymentViewSet(EditViewSet):
 
     def save_fields(self, entity: Deployment, fields: Mapping[str, Any]) -> Deployment:
         """Deploy or change the cluster."""
-        if entity.pk is None:
+        if not entity.pk:
             return deployments.deployment_create(**fields, actor=self.request.user)
         return deployments.deployment_update(deployment=entity, fields=fields, actor=self.request.user)
 

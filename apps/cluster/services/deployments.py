@@ -266,7 +266,7 @@ def _address(device: Device, given: str, current: str) -> str:
     if given and (given in known or not known):
         return given
     if not given and len(known) == 1:
-        return known[0]
+        return str(known[0])
     needed = (
         f"one of its IPv4 addresses: {', '.join(known)}" if known else "an IPv4 address: none is known yet"
     )
