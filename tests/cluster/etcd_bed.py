@@ -73,6 +73,8 @@ class Bed:
         with inside_network(self.router):
             Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         self.run("router", "nft", FIREWALL)
+        # Track connections from the start, or a stateful rule would break those that predate it.
+        self.run("router", "nft", "add chain ip bed tracking; add rule ip bed tracking ct state new accept")
 
     def _network(self) -> int:
         space = new_network()

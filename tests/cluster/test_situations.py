@@ -87,7 +87,7 @@ def leader_move(bed: Bed, leader: str, heir: str) -> None:
     bed.post(leader, "/v3/maintenance/transfer-leadership", {"targetID": str(target)})
 
 
-@sizes(5)
+@sizes(3)
 def test_a_firewall_that_admits_only_etcd_raises_no_alarm_and_probes_are_not_logged(count: int) -> None:
     with etcd_bed(count, peer_url="https://{address}:2380") as bed:
         bed.rule(*FIREWALL)
@@ -116,7 +116,7 @@ def test_udp_is_blocked_later_and_a_cut_is_still_found(count: int) -> None:
         diagnosed(bed, "down", f"{victim} cannot reach the leader {leader}", [victim])
 
 
-@sizes(3)
+@sizes(5)
 def test_a_blocked_peer_port_is_named_with_evidence_in_rest_and_on_the_page(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
