@@ -11,7 +11,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from apps.cluster.agent.values import Access, RefusedError, Told
-from nfvportal.lib.tls import client_context
+from nfvportal.sdk.tls import client_context
 
 ANSWER_WITHIN_S: Final = 2.0
 ANSWER_MAX_BYTES: Final = 256_000

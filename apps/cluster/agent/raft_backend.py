@@ -70,7 +70,8 @@ class RaftBackend:
 
     def items(self, prefix: str, timeout_s: float) -> dict[str, Entry]:
         """Read all keys under a prefix."""
-        return _entries(self._run(partial(self._client.read_prefix, prefix), timeout_s) or {})
+        values = self._run(partial(self._client.read_prefix, prefix), timeout_s)
+        return _entries(values or {})
 
     def write(self, write: Write, timeout_s: float) -> int:
         """Send a write until it is confirmed; its session keeps it from being applied twice."""

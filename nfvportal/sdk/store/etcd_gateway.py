@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 
 from nfvportal.lib.checks import text_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.tls import client_context
 from nfvportal.sdk.store.contract import RETRY_S, StoreAccessError, StoreUnavailableError, UncertainWriteError
+from nfvportal.sdk.tls import client_context
 
 ATTEMPT_S: Final = 3.0
 # A write on a connection that died silently is uncertain, whereas a new connection fails before anything is sent.
