@@ -91,11 +91,8 @@ class RepairWatch:
         self._received: frozenset[str] = frozenset()
         self._returned: frozenset[str] = frozenset()
         self._hop_rounds = 0
-        for work in (
-            self._write,
-            self._probe_hops,
-            *(partial(self._reconnect, peer) for peer in member.peers),
-        ):
+        checks: list[Callable[[], None]] = [partial(self._reconnect, peer) for peer in member.peers]
+        for work in (self._write, self._probe_hops, *checks):
             threading.Thread(target=work, name="verify repair", daemon=True).start()
 
     @property
