@@ -93,6 +93,7 @@ class Update(NamedTuple):
         changes = [Change(key, entry) for key, entry in self.entries.items() if known.get(key) != entry]
         if self.is_snapshot:
             changes += [Change(key, None) for key in known if key not in self.entries]
+            changes.sort(key=lambda change: change.entry.version if change.entry else 0)
         for key, entry in changes:
             if entry is None:
                 del known[key]

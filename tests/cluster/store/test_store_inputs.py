@@ -8,6 +8,7 @@ import pytest
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk import Store, StoreView, VersionConflictError
 from nfvportal.sdk.nf import Packet, Verdict
+from nfvportal.sdk.store.contract import Entry, Update
 from tests.package.installation import CHECKOUT
 
 ETCD = {"backend": "etcd", "endpoints": ["https://127.0.0.1:1"]}
@@ -61,3 +62,8 @@ def test_the_block_list_matches_networks_of_both_families():
     assert nf.counters == {"blocked_packets": 6, "invalid_entries": 1}
     with pytest.raises(RuntimeError, match="call it in setup"):
         nf.open_store("store")
+
+
+def test_a_snapshot_yields_its_changes_in_the_order_of_their_versions():
+    snapshot = Update({"a": Entry("", 6), "b": Entry("", 5)}, is_snapshot=True)
+    assert [change.key for change in snapshot.apply({"gone": Entry("", 1)})] == ["gone", "b", "a"]
