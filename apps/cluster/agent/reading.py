@@ -76,11 +76,23 @@ def cluster_read(
     own = _cluster(heard)
     if own and len(members) <= 1 and not own[0].lists_all and ADAPTERS[kind].is_raft:
         members, own = [], []
+    said = _of_members(heard, members, own)
+    leader_id = _leader_of(members, own)
+    problems = _problems(endpoints, members, heard, said)
+    return Reading(
+        tuple(_with_answer(member, said, leader_id) for member in members), problems, observed_at_s
+    )
+
+
+def _of_members(
+    heard: Mapping[str, Answer | str], members: Sequence[MemberReading], own: Sequence[Answer]
+) -> dict[str, Answer | str]:
+    """Replace the responses of other clusters and of removed members with the reason."""
     stranger = "it belongs to another cluster: remove this endpoint" if own else ALONE
     said = {
         url: answer if isinstance(answer, str) or answer in own else stranger for url, answer in heard.items()
     }
-    ids, urls = {member.member_id for member in members}, {member.url for member in members}
+    ids = {member.member_id for member in members}
     said |= {
         url: REMOVED
         for url, answer in said.items()
@@ -91,7 +103,17 @@ def cluster_read(
         for url, answer in said.items()
         if isinstance(answer, Answer) and answer.omits_unreachable
     }
-    leader_id = _leader_of(members, own)
+    return said
+
+
+def _problems(
+    endpoints: Sequence[str],
+    members: Sequence[MemberReading],
+    heard: Mapping[str, Answer | str],
+    said: Mapping[str, Answer | str],
+) -> dict[str, str]:
+    """Return URL -> why it gave no status; ``said`` is ``heard`` with responses of non-members rejected."""
+    urls = {member.url for member in members}
     problems = {url: answer for url, answer in said.items() if isinstance(answer, str)}
     if members:
         problems |= {
@@ -99,9 +121,7 @@ def cluster_read(
             for url in endpoints
             if isinstance(heard[url], str) and url not in urls
         }
-    return Reading(
-        tuple(_with_answer(member, said, leader_id) for member in members), problems, observed_at_s
-    )
+    return problems
 
 
 def _is_own_host(url: str) -> bool:
