@@ -198,6 +198,8 @@ def specs():
             del item["number"]
             item.pop("epoch", None)
             item.get("probe", item).pop("key", None)
+            for link in item.get("fallback", {}).get("links", {}).values():
+                del link["key"]
         text = json.dumps(spec, sort_keys=True)
         for name, path in Chain.objects.exclude(path=None).values_list("name", "path"):
             text = re.sub(rf'(?<="path": ){path}\b|"{path}"(?=: 1}})', name, text)
