@@ -1,0 +1,10 @@
+"""REST routes of ``slices``."""
+
+from django.urls import path
+from rest_framework.routers import SimpleRouter
+
+from apps.slices.api import views
+
+router = SimpleRouter()
+router.register("slices", views.SliceViewSet, basename="api-slice")
+urlpatterns = [*router.urls, path("templates/", views.TemplatesView.as_view(), name="api-slice-templates")]

@@ -1,0 +1,46 @@
+"""The section ``slices.slices`` of configuration files."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from django.db.models import QuerySet
+
+from apps.slices.api.serializers import SliceSerializer
+from apps.slices.models import Slice
+from apps.slices.services.lifecycle import slice_delete, slice_save, slices_lock
+from nfvportal.config.section import Data, Section
+from nfvportal.interfaces.contract import StateConflictError
+from nfvportal.lib.errors import InvalidInputError
+
+
+class Slices(Section):
+    """Network slices. One whose links or devices are not ready is stored, and admitted later."""
+
+    serializer = SliceSerializer
+
+    def rows(self) -> QuerySet[Slice]:
+        """Return all slices."""
+        return Slice.objects.select_related("source", "destination")
+
+    @contextmanager
+    def batch(self, count: int) -> Iterator[None]:
+        """Take the app's lock before any row is locked."""
+        slices_lock()
+        yield
+
+    def save(self, row: Slice | None, fields: Data) -> Slice:
+        """Create or change a slice."""
+        try:
+            saved = slice_save(row, fields, self.actor, may_wait=True)
+        except StateConflictError as error:
+            raise InvalidInputError("", str(error)) from error
+        if saved.plan is None and saved.problem:
+            self.warnings.append(f"{saved} is {saved.state} ({saved.problem})")
+        return saved
+
+    def delete(self, row: Slice) -> None:
+        """Delete a slice."""
+        try:
+            slice_delete(row, self.actor)
+        except StateConflictError as error:
+            raise InvalidInputError("", str(error)) from error

@@ -1,0 +1,1 @@
+"""Admission, time windows and traffic matches, without clock or database."""

@@ -1,0 +1,67 @@
+"""The field ``window`` of a request."""
+
+import re
+from collections.abc import Mapping
+from datetime import datetime
+from math import inf
+from typing import Any, Final
+from zoneinfo import ZoneInfo
+
+from apps.slices.engine.windows import DAY_MIN, Window
+from nfvportal.lib.checks import choice_of, fields_of, list_of
+from nfvportal.lib.errors import InvalidInputError
+
+DAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
+_FIELDS: Final = ("starts_at", "ends_at", "days", "start_time", "end_time", "time_zone")
+
+
+def window_parse(value: object) -> dict[str, Any]:
+    """Return a checked window as JSON, or raise ``InvalidInputError``."""
+    given = fields_of("window", value, optional=_FIELDS)
+    data = {
+        name: each if name == "days" else str(each) for name, each in given.items() if each not in (None, "")
+    }
+    window = window_of(data)
+    if "days" in data:
+        data["days"] = [DAYS[day] for day in sorted(window.days)]
+    if window.ends_s <= window.starts_s:
+        raise InvalidInputError("window.ends_at", "must be after starts_at")
+    return data
+
+
+def window_of(data: Mapping[str, Any]) -> Window:
+    """Return the engine's form of a window."""
+    try:
+        zone = ZoneInfo(data.get("time_zone", "UTC"))
+    except (KeyError, ValueError, OSError):
+        raise InvalidInputError("window.time_zone", "must be a time zone such as Europe/Paris") from None
+    days = list_of("window.days", data.get("days", list(DAYS)), 1, 7, "days")
+    start_min, end_min = (_minute(name, data.get(name, "00:00")) for name in ("start_time", "end_time"))
+    return Window(
+        starts_s=_instant_s("starts_at", data["starts_at"], zone) if "starts_at" in data else 0,
+        ends_s=_instant_s("ends_at", data["ends_at"], zone) if "ends_at" in data else inf,
+        days=frozenset(DAYS.index(choice_of("window.days", day, DAYS)) for day in days),
+        start_min=start_min,
+        end_min=end_min if end_min > start_min else end_min + DAY_MIN,
+        zone=zone.key,
+    )
+
+
+def _minute(name: str, text: str) -> int:
+    if (name, text) == ("end_time", "24:00"):
+        return DAY_MIN
+    if found := re.fullmatch(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(:00)?", text):
+        return int(found[1]) * 60 + int(found[2])
+    raise InvalidInputError(f"window.{name}", 'must be a time of day such as "08:30"')
+
+
+def _instant_s(name: str, text: str, zone: ZoneInfo) -> float:
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        raise InvalidInputError(
+            f"window.{name}", "must be a date and time such as 2030-01-31T08:00"
+        ) from None
+    if not 2000 <= moment.year < 2200:
+        raise InvalidInputError(f"window.{name}", "must be in the years 2000 to 2199")
+    return moment.replace(tzinfo=moment.tzinfo or zone).timestamp()
