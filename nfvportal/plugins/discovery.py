@@ -13,7 +13,7 @@ from nfvportal.plugins.manifest import AppManifest
 
 GROUP: Final = "nfvportal.apps"
 # The apps that come with the product, in the order of the navigation. The default of NFV_APPS.
-DEFAULT_APPS: Final = ("wan", "chains", "mptcp", "cluster")
+DEFAULT_APPS: Final = ("wan", "chains", "mptcp", "cluster", "slices")
 # In an agent's archive, which has no package metadata, this file of our package holds the entry points.
 BUNDLED: Final = "bundled.json"
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,29}")

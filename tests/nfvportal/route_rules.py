@@ -64,6 +64,11 @@ REST: dict[str, dict[str, Rule]] = {
     },
     "/api/v1/automation/rules/dry-run/": {"POST": Rule(OPERATOR, 400)},
     **{f"/api/v1/automation/{path}/": READ for path in ("rules/{pk}/dry-run", "matches", "matches/{pk}")},
+    "/api/v1/slices/slices/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
+    "/api/v1/slices/slices/{pk}/": READ | dict.fromkeys(("PUT", "PATCH", "DELETE"), Rule(OPERATOR, 428)),
+    "/api/v1/slices/slices/{pk}/replan/": {"POST": Rule(OPERATOR, 409)},  # no link is measured
+    "/api/v1/slices/slices/dry-run/": {"POST": Rule(OPERATOR, 400)},
+    "/api/v1/slices/templates/": READ,
     "/api/docs/": {"GET": Rule(None)},
     "/api/v1/schema/": {"GET": Rule(None)},
     "/api/v1/tokens/": {"GET": Rule(VIEWER), "POST": Rule(VIEWER, 400, is_for_people=True)},

@@ -24,6 +24,7 @@ from apps.mptcp.models import (
     Subscription,
     Verdict,
 )
+from apps.slices.services.lifecycle import slice_save
 from apps.wan.models import (
     BgpNeighbour,
     Drill,
@@ -137,7 +138,7 @@ def address(pair: SitePair) -> Address:
     ids["/api/v1/cluster/deployments/"] = ids["/cluster/deployments/"] = store_client.deployment
     ids["/cluster/"] = ids["/api/v1/cluster/clusters/"]
     ids["/devices/"] = ids["/api/v1/inventory/devices/"]
-    ids |= _chain_things() | _mptcp_things() | _automation_things()
+    ids |= _chain_things() | _mptcp_things() | _automation_things() | _slice_things()
 
     def fill(path: str, client: Client) -> str:
         known = next((thing.pk for start, thing in ids.items() if path.startswith(start)), None)
@@ -186,6 +187,11 @@ def _chain_things() -> dict[str, Any]:
         "/chains/plans/": plan,
         "/api/v1/chains/deployments/": deployment,
     }
+
+
+def _slice_things() -> dict[str, Any]:
+    fields = {"name": "fiber", "source": "branch", "destination": "hq", "template": "broadband"}
+    return dict.fromkeys(("/api/v1/slices/", "/slices/"), slice_save(None, fields, None, may_wait=True))
 
 
 def _automation_things() -> dict[str, Any]:

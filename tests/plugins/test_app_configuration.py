@@ -95,6 +95,18 @@ CHAIN = {
     "keeps_awake": True,
     "attachment": "dc-classifier",
 }
+SLICE = {
+    "name": "meters",
+    "title": "Smart meters",
+    "template": "small-devices",
+    "source": "branch",
+    "destination": "hq",
+    "matches": [{"protocol": "udp", "destination_prefix": "10.2.0.7", "destination_ports": 5683}],
+    "functions": [{"type": "firewall", "params": {"default": "allow"}}],
+    "reverse_guaranteed_bps": "100 kbit/s",
+    "requires_encryption": True,
+    "window": {"starts_at": "2030-01-01", "days": ["sat"], "start_time": "22:00", "time_zone": "Asia/Tokyo"},
+}
 
 
 @contextmanager
@@ -236,6 +248,7 @@ def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
         seed_demo(tmp_path, "branch+datacenter+control")
         wan_fill(actor)
         chains_fill(actor)
+        apply({"slices.slices": [SLICE]})
         secrets |= mptcp_fill(actor) | cluster_fill(actor)
         text, before = document_yaml(config_export()), specs()
     document = restore(text, secrets)

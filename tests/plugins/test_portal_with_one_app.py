@@ -1,4 +1,4 @@
-"""The portal starts with each app alone, and has nothing of the other three."""
+"""The portal starts with each app alone, and has nothing of the others."""
 
 import json
 import subprocess
@@ -41,5 +41,6 @@ def test_one_app_alone(name, monkeypatch):
                 "roles": bool(roles & manifest_of(other).roles.keys()),
                 "tasks": f" . {other}." in tasks,
             }
-            assert found == dict.fromkeys(found, other == name), other
+            absent = {"admin": False, "roles": False} if other == "slices" else {}
+            assert found == dict.fromkeys(found, other == name) | absent, other
         assert [log.name for log in portal.paths.logs.glob("*.log") if "Traceback" in log.read_text()] == []

@@ -77,7 +77,7 @@ def test_a_wrong_declaration_is_named(manifest, message):
 @pytest.mark.parametrize(
     ("installed", "message"),
     [
-        ({}, "no such app is installed. Installed apps: wan, chains, mptcp, cluster"),
+        ({}, "no such app is installed. Installed apps: wan, chains, mptcp, cluster, slices"),
         ({"dns": "no_such_module:MANIFEST"}, "cannot be imported: ModuleNotFoundError"),
         ({"dns": f"{__name__}:ROOT"}, "must be an AppManifest"),
         ({"dns": f"{__name__}:MISNAMED"}, "is named 'other' and its entry point 'dns'"),

@@ -19,7 +19,7 @@ STORED: Final = {
         ),
         "NFV_APPS": Described(
             "The enabled apps, in the order of the navigation. See [Plugins](../plugins.md).",
-            "`wan,chains,mptcp,cluster`",
+            "`wan,chains,mptcp,cluster,slices`",
         ),
         "ALLOWED_HOSTS": Described(
             "Host names under which the portal responds. `nfvportal install` puts the portal's DNS name first."
