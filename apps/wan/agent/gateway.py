@@ -42,6 +42,8 @@ from apps.wan.agent.prober import Prober
 from apps.wan.agent.repairs import RepairLog
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Rerouter
+from apps.wan.agent.reservation_routes import ReservationRoutes
+from apps.wan.agent.reservations import Reservations
 from apps.wan.agent.site_pair import QualityWindow, SitePair, Surface
 from apps.wan.agent.subflows import Subflows
 from apps.wan.agent.tcp_proxy import TcpProxy
@@ -73,7 +75,9 @@ class Gateway:
         self._tunnels = Tunnels()
         self._kept = KeptHabits(context.state_dir)
         self._proxy = TcpProxy(context.sample)
-        self._queues = ClassQueues()
+        reserved = ReservationRoutes()
+        self._queues = ClassQueues(lambda: reserved.grants)
+        self._reservations = Reservations(reserved, self._queues, context.sample)
         self._is_sorting: bool | None = None  # an earlier life may have
         self._ways = ClassWays()
         self._copies = PacketCopies()
@@ -166,6 +170,7 @@ class Gateway:
             await self._proxy.follow([])
             await self._try("internet", (), self._internet.follow([]))
             await self._try("subflows", (), self._subflows.follow([]))
+            await asyncio.to_thread(self._reservations.steer, [])
             for part in (self._queues, self._ways, self._copies, self._drills):
                 await asyncio.to_thread(part.follow, [], {})
 
@@ -205,6 +210,7 @@ class Gateway:
             self._prober.remove(number)
         self._prober.stop()
         self._replayer.stop()
+        await self._reservations.stop()
         self._prober = self._replayer = self._keeper = None
 
     def _carry_out(self, item: AskedPair, prober: Prober) -> None:
@@ -233,6 +239,7 @@ class Gateway:
                 prober.ask_state,
                 self._data,
                 self._arrivals,
+                self._reservations.set_health,
             )
             pair = SitePair(item.spec, surface)
             pair.open({name: number for number, name in socket.if_nameindex()})
@@ -281,6 +288,7 @@ class Gateway:
         elif missing := self._problems.keys() - prober.pairs.keys():  # their interfaces may be there now
             others = {number: error for number, error in self._problems.items() if number not in missing}
             self._problems = others | self._carry_out_all(missing, prober)
+        await self._steer_reservations(prober)  # before the site routes, which may lead over clear links
         await asyncio.to_thread(self._reconcile, prober)
         specs = [pair.spec for pair in prober.pairs.values()]
         await self._follow_internet(specs)
@@ -296,6 +304,7 @@ class Gateway:
         await self._try("hosts", [spec.number for spec in specs if spec.name_servers], served)
         specs = self._names.follow(specs)
         await self._follow_classes(specs, prober)
+        await self._reservations.confirm()
         separating = [spec.number for spec in specs if spec.has_disjoint_paths]
         await self._try("subflows", separating, self._subflows.follow(specs))
         if gone or self._standing() != before:  # a pair that starts tells when it knows its links
@@ -356,6 +365,12 @@ class Gateway:
 
         await self._try("tunnels", tunnelled, asyncio.to_thread(follow))
 
+    async def _steer_reservations(self, prober: Prober) -> None:
+        specs = [pair.spec for pair in prober.pairs.values()]
+        if specs or not self._due:  # while no pair can run, what an earlier run installed stays
+            numbers = [spec.number for spec in specs if spec.reservations]
+            await self._try("reservations", numbers, asyncio.to_thread(self._reservations.steer, specs))
+
     async def _follow_internet(self, running: Sequence[PairSpec]) -> None:
         """Apply the Internet policies, also of pairs whose links cannot run."""
         specs = {spec.number: spec for spec in running}
@@ -368,7 +383,9 @@ class Gateway:
 
     async def _follow_classes(self, specs: Sequence[PairSpec], prober: Prober) -> None:
         """Sort traffic for the pairs that ask for it, and tell what each class sends."""
-        numbers = [spec.number for spec in specs if spec.classes or spec.has_disjoint_paths]
+        numbers = [
+            spec.number for spec in specs if spec.classes or spec.reservations or spec.has_disjoint_paths
+        ]
         if not numbers and self._is_sorting is False:
             return
         states = prober.states()

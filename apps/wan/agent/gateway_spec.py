@@ -16,6 +16,7 @@ from apps.wan.engine.addresses import EVERYWHERE, of_version, parse_shared, vers
 from apps.wan.engine.detector import DetectorConfig
 from apps.wan.engine.internet_policy import InternetPolicy, parse_policy
 from apps.wan.engine.map_planner import LinkWeight
+from apps.wan.engine.reservation_spec import ReservationSpec, parse_released, parse_reservations
 from apps.wan.engine.traffic_classes import COPIES, Match, parse_match
 from nfvportal.lib.checks import choice_of, flag_of, list_of, number_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
@@ -182,6 +183,7 @@ class PairSpec:
         lan_prefixes: networks behind the branch's LAN routers; see ``prefixes_of``.
         drained: links that carry traffic only while no other link can.
         has_disjoint_paths: whether the subflows of an MPTCP connection are spread over the links.
+        released: numbers of former reservations, whose removal the portal awaits.
     """
 
     number: int
@@ -208,6 +210,8 @@ class PairSpec:
     lan_prefixes: tuple[str, ...] = ()
     drained: frozenset[str] = frozenset()
     has_disjoint_paths: bool = False
+    reservations: tuple[ReservationSpec, ...] = ()
+    released: tuple[int, ...] = ()
 
     @property
     def weights(self) -> tuple[LinkWeight, ...]:
@@ -355,6 +359,8 @@ def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str
             for at, item in enumerate(list_of("drained", spec.get("drained", []), 0, MAX_LINKS))
         ),
         has_disjoint_paths=flag_of("disjoint_paths", spec.get("disjoint_paths", False)),
+        reservations=parse_reservations(spec.get("reservations", []), names),
+        released=parse_released(spec.get("released", [])),
     )
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.nft_tables import NftTable, matches_of, nft, place_of
+from apps.wan.agent.reservation_marks import IS_RESERVED
 from apps.wan.engine.addresses import of_version
 
 logger = logging.getLogger(__name__)
@@ -97,7 +98,7 @@ def _rules(pairs: Collection[PairSpec]) -> Iterator[str]:
     """
     yield f"table ip {TABLE} {{"
     yield "map ways {\ntype ifname . ipv4_addr : ipv4_addr\n}"
-    yield f"chain copy {{\n{numbering()}\ndup to oifname . rt nexthop map @ways\n}}"
+    yield f"chain copy {{\n{numbering()}\n{IS_RESERVED} accept\ndup to oifname . rt nexthop map @ways\n}}"
     leaving: dict[str, str] = {}
     arriving: dict[str, dict[str, str]] = {"a": {}, "b": {}}
     for pair in pairs:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 
+from apps.wan.agent.reservation_marks import ROUTED_MARK
 from apps.wan.engine.unacknowledged import Acknowledged
 from nfvportal.agent.netlink import ARPHRD_ETHER
 from nfvportal.plane.packet_filter import Op, Step, assembled
@@ -32,10 +33,13 @@ BRANCH_ADDRESS = {
     (6, "b"): slice(24, 40),
 }
 _SO_SNDBUFFORCE = 32
+_LOAD_MARK = 0xFFFFF000 + 20  # SKF_AD_MARK
 _WORDS = struct.Struct("=4I")
-# All of TCP that leaves; of what arrives, the headers.
+# All of TCP that leaves; of what arrives, the headers. Reserved traffic must not be copied to other links.
 _TCP = assembled(
     (
+        Step(Op.LOAD, _LOAD_MARK),
+        Step(Op.IF_EQUAL, ROUTED_MARK, "none"),
         Step(Op.LOAD_BYTE, 0),
         Step(Op.SHIFT_RIGHT, 4),
         Step(Op.IF_EQUAL, 4, "4"),

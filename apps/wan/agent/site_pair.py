@@ -12,6 +12,7 @@ from apps.wan.agent.class_ways import other_ways
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Rerouter
+from apps.wan.agent.reservation_routes import LinkHealth
 from apps.wan.engine.bulk_sending import NO_BULK, Bulk, BulkSending
 from apps.wan.engine.detector import Action as DetectorAction
 from apps.wan.engine.detector import DataReceived, Detector, LinkDown, LinkUp
@@ -44,6 +45,7 @@ class Surface:
         tell_state: asks for the event with the gateway's whole state.
         data: what interfaces have carried.
         arrivals: tells what arrived around a failure.
+        set_health: moves the reservations of a pair, by its number.
     """
 
     rerouter: Rerouter
@@ -52,6 +54,7 @@ class Surface:
     tell_state: Callable[[], None]
     data: CarriedData
     arrivals: ArrivalHistory
+    set_health: Callable[[int, LinkHealth], None]
 
 
 @dataclass(slots=True)
@@ -114,6 +117,7 @@ class SitePair:
         # What usable links were when the map was last planned; link -> when its traffic left, and which.
         self._riding = self._usable()
         self._mtu_bytes = 0
+        self._health: LinkHealth | None = None
         self._left: dict[str, tuple[float, tuple[Move, ...]]] = {}
         self._lost: frozenset[str] = frozenset()
         self._sample_s = max(SAMPLE_EVERY_S, SAMPLE_INTERVALS * self._interval_s)
@@ -188,11 +192,23 @@ class SitePair:
             self._hedge()
         is_failure = any(isinstance(action, LinkDown) for action in actions)
         moves = self._ride() if self._is_settled or is_failure else ()
+        if self.spec.reservations:
+            self._update_health()
         self._act(actions, moves)
         if not actions and not self.spec.single_path.isdisjoint(move.index for move in moves):
             self._surface.tell_state()  # a pause that is no failure; nothing else would say where they ride
         self._settle()
         self.wake_s = min(self._next_send_s, self._detector.next_deadline_s(judged_s) + 1e-4)
+
+    def _update_health(self) -> None:
+        """Rank the links for reservations. These return right after a stall: elsewhere they displace others."""
+        detector = self._detector
+        heard = frozenset(self._names) - detector.silent - detector.unknown
+        good = (detector.usable(is_multipath=False) | detector.pausing) & heard
+        health = LinkHealth((good - self.spec.drained, good, heard, detector.up), self._mtu_bytes)
+        if health != self._health:
+            self._health = health
+            self._surface.set_health(self.spec.number, health)
 
     def _look(self, link: _LinkIo, now_s: float) -> None:
         """Tell the detector what a link's interface has carried; a headquarters' is shared by all branches."""

@@ -28,6 +28,7 @@ from apps.wan.agent.nft_tables import NftTable, has_table
 from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.agent.proxy_process import End
 from apps.wan.agent.repairs import record_check
+from apps.wan.agent.reservation_marks import IS_RESERVED
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import SENDER_SWITCHES
 from nfvportal.agent.netlink import ROUTE_LOCAL, Netlink, NetlinkError, Route, Rule
@@ -226,6 +227,7 @@ def _filter(pairs: Collection[PairSpec]) -> str:
         f"set {SHUT_OUT} {{",
         "type iface_index . inet_service; size 65535; flags dynamic, timeout; timeout 1d",
         "}\nchain hosts {",
+        f"{IS_RESERVED} return",
         *_takings(pairs, f"add {port}"),
         "}\nchain take {",
         "type filter hook prerouting priority mangle",

@@ -1,0 +1,136 @@
+"""A reservation as gateways receive it, with the traffic that it matches."""
+
+import contextlib
+import re
+from collections.abc import Collection
+from dataclasses import dataclass, fields
+from ipaddress import ip_network
+from typing import Final
+
+from apps.wan.engine.addresses import version_of
+from apps.wan.engine.reservations import MAX_PER_PAIR, MAX_PRIORITY, MAX_QUEUE_MS, MAX_RATE_BPS, Demand, Rates
+from nfvportal.lib.checks import choice_of, fields_of, flag_of, list_of, number_of, object_of, whole_of
+from nfvportal.lib.errors import InvalidInputError
+
+MAX_MATCHES: Final = 16
+MAX_NUMBER: Final = 2**53
+MAX_RELEASED: Final = 100_000
+PROTOCOLS: Final = ("tcp", "udp", "icmp")
+_PORTS: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
+
+
+@dataclass(frozen=True, slots=True)
+class TrafficMatch:
+    """Packets that meet all given conditions, in either direction."""
+
+    protocol: str | None
+    branch_prefix: str | None
+    remote_prefix: str | None
+    branch_ports: str | None
+    remote_ports: str | None
+    dscp: int | None
+
+    @property
+    def has_ports(self) -> bool:
+        """Whether it reads the transport header."""
+        return bool(self.branch_ports or self.remote_ports)
+
+    def applies_to(self, version: int) -> bool:
+        """Whether it can match packets of an IP version."""
+        return all(version_of(each) == version for each in (self.branch_prefix, self.remote_prefix) if each)
+
+
+@dataclass(frozen=True, slots=True)
+class ReservationSpec:
+    """One reservation. Its ``slot`` is unique within the site pair, and numbers its mark, table and queues."""
+
+    demand: Demand
+    revision: int
+    slot: int
+    matches: tuple[TrafficMatch, ...]
+    maximum: Rates
+    queue_ms: float
+    requires_encryption: bool
+
+
+def parse_matches(field: str, value: object) -> tuple[TrafficMatch, ...]:
+    """Return checked matches in canonical form, or raise ``InvalidInputError``."""
+    return tuple(
+        _match(f"{field}[{at}]", item) for at, item in enumerate(list_of(field, value, 1, MAX_MATCHES))
+    )
+
+
+def parse_reservations(value: object, links: Collection[str]) -> tuple[ReservationSpec, ...]:
+    """Return the reservations of a site pair in the order in which they match, or raise ``InvalidInputError``."""
+    items = enumerate(list_of("reservations", value, 0, MAX_PER_PAIR))
+    found = [_reservation(f"reservations[{at}]", item, sorted(links)) for at, item in items]
+    if not len({each.slot for each in found}) == len({each.demand.number for each in found}) == len(found):
+        raise InvalidInputError("reservations", "must have different numbers and slots")
+    return tuple(sorted(found, key=lambda each: (-each.demand.priority, each.demand.number)))
+
+
+def parse_released(value: object) -> tuple[int, ...]:
+    """Return the numbers of the reservations whose removal the portal awaits, or raise ``InvalidInputError``."""
+    return tuple(
+        whole_of("released", each, 1, MAX_NUMBER) for each in list_of("released", value, 0, MAX_RELEASED)
+    )
+
+
+def _reservation(path: str, value: object, links: Collection[str]) -> ReservationSpec:
+    item = object_of(path, value)
+
+    def whole(name: str, low: int, high: int) -> int:
+        return whole_of(f"{path}.{name}", item.get(name), low, high)
+
+    allowed = list_of(f"{path}.links", item.get("links"), 0, len(links))
+    return ReservationSpec(
+        demand=Demand(
+            number=whole("number", 1, MAX_NUMBER),
+            priority=whole("priority", 0, MAX_PRIORITY),
+            links=tuple(choice_of(f"{path}.links", name, links) for name in allowed),
+            rates=Rates(*(whole(name, 1, MAX_RATE_BPS) for name in Rates._fields)),
+        ),
+        revision=whole("revision", 1, MAX_NUMBER),
+        slot=whole("slot", 0, MAX_PER_PAIR - 1),
+        matches=parse_matches(f"{path}.matches", item.get("matches")),
+        maximum=Rates(*(whole(f"max_{name}", 1, MAX_RATE_BPS) for name in Rates._fields)),
+        queue_ms=number_of(f"{path}.queue_ms", item.get("queue_ms"), 1, MAX_QUEUE_MS),
+        requires_encryption=flag_of(f"{path}.requires_encryption", item.get("requires_encryption")),
+    )
+
+
+def _match(path: str, value: object) -> TrafficMatch:
+    item = fields_of(path, value, optional=[each.name for each in fields(TrafficMatch)])
+    protocol, dscp = item.get("protocol"), item.get("dscp")
+    match = TrafficMatch(
+        protocol=None if protocol is None else choice_of(f"{path}.protocol", protocol, PROTOCOLS),
+        branch_prefix=_prefix(f"{path}.branch_prefix", item.get("branch_prefix")),
+        remote_prefix=_prefix(f"{path}.remote_prefix", item.get("remote_prefix")),
+        branch_ports=_ports(f"{path}.branch_ports", item.get("branch_ports")),
+        remote_ports=_ports(f"{path}.remote_ports", item.get("remote_ports")),
+        dscp=None if dscp is None else whole_of(f"{path}.dscp", dscp, 0, 63),
+    )
+    if match.has_ports and match.protocol == "icmp":
+        raise InvalidInputError(f"{path}.protocol", "must be tcp or udp if ports are given")
+    if not match.applies_to(4) and not match.applies_to(6):
+        raise InvalidInputError(f"{path}.remote_prefix", "must have the IP version of branch_prefix")
+    return match
+
+
+def _prefix(field: str, value: object) -> str | None:
+    if value is None:
+        return None
+    if isinstance(value, str) and "%" not in value:
+        with contextlib.suppress(ValueError):
+            return str(ip_network(value))
+    raise InvalidInputError(field, "must be a prefix like 10.1.1.0/24 or 2001:db8:1::/64")
+
+
+def _ports(field: str, value: object) -> str | None:
+    if value is None:
+        return None
+    if isinstance(value, str) and (found := _PORTS.fullmatch(value)):
+        first, last = int(found[1]), int(found[2] or found[1])
+        if 1 <= first <= last <= 65_535:
+            return str(first) if first == last else f"{first}-{last}"
+    raise InvalidInputError(field, "must be a port from 1 to 65535, or a range like 5000-5010")
