@@ -1,6 +1,7 @@
 """Everything that the app wan adds to the portal and to agents."""
 
 from apps.wan.declarations import ACTIONS, EVENTS, QUERIES, RULES
+from apps.wan.reservation_declarations import RESERVATION_ACTIONS, RESERVATION_QUERIES
 from nfvportal.plugins import (
     AgentRole,
     AlarmKind,
@@ -90,10 +91,16 @@ MANIFEST = AppManifest(
             requires="Demo only.",
         ),
     },
-    agent_modules=["apps.wan.agent", "apps.wan.declarations", "apps.wan.engine", "apps.wan.formats"],
+    agent_modules=[
+        "apps.wan.agent",
+        "apps.wan.declarations",
+        "apps.wan.engine",
+        "apps.wan.formats",
+        "apps.wan.reservation_declarations",
+    ],
     events=EVENTS,
-    queries=QUERIES,
-    actions=ACTIONS,
+    queries=QUERIES | RESERVATION_QUERIES,
+    actions=ACTIONS | RESERVATION_ACTIONS,
     rules=RULES,
     alarms={
         "wan.site_cut_off": AlarmKind(
@@ -236,6 +243,7 @@ MANIFEST = AppManifest(
         Periodic(
             "wan.reconcile_routes", 60, "control", "check BGP prefixes against the networks of all sites"
         ),
+        Periodic("wan.delete_released", 10, "control", "delete reservations that the gateways have removed"),
         Periodic("wan.rollup", 60, "telemetry", "aggregate link samples by minute and hour"),
         Periodic(
             "wan.partitions", 3600, "telemetry", "create upcoming sample partitions and drop expired ones"
@@ -260,6 +268,7 @@ MANIFEST = AppManifest(
     },
     config_exempt={
         "wan.Drill": "a failover test runs once",
+        "wan.Reservation": "the app or script that made a reservation manages it",
     },
     bounded_tables={
         **dict.fromkeys(
@@ -270,6 +279,7 @@ MANIFEST = AppManifest(
                 "wan.Standby",
                 "wan.GatewayRouting",
                 "wan.BgpNeighbour",
+                "wan.Reservation",
             ],
             "users create and delete the rows",
         ),
@@ -283,6 +293,7 @@ MANIFEST = AppManifest(
                 "wan.HostSubflows",
                 "wan.ProxyUse",
                 "wan.ClassRates",
+                "wan.ReservationReport",
             ],
             "one row per object, deleted with it",
         ),

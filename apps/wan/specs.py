@@ -26,6 +26,7 @@ from apps.wan.internet_specs import internet_spec, needs_proxy, proxy_bypass
 from apps.wan.mapping import drained_of, idle_s_of, mapping_to_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.diagnoses import pending_diagnoses
+from apps.wan.reservation_specs import reservations_spec
 from apps.wan.routing_specs import RoutingSpecs
 from nfvportal.accounts.sealing import unseal
 from nfvportal.desired import Spec, Words
@@ -93,7 +94,10 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     standby_of = {member: each for each in standbys for member in (each.gateway, each.device)}
     firsts = [standby_of[device].gateway if device in standby_of else device for device in devices]
     pairs = list(
-        described_pairs().select_related(None).filter(Q(gateway_a__in=firsts) | Q(gateway_b__in=firsts))
+        described_pairs()
+        .select_related(None)
+        .prefetch_related("reservations")
+        .filter(Q(gateway_a__in=firsts) | Q(gateway_b__in=firsts))
     )
     pairs_at: dict[int, list[SitePair]] = defaultdict(list)
     for pair in pairs:
@@ -107,7 +111,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
 
     def pair_spec(pair: SitePair, device: Device, first: Device) -> dict[str, Any]:
-        spec = _pair_spec(pair, first, counts)
+        spec = _pair_spec(pair, first, counts) | reservations_spec(pair)
         routing.extend(spec, pair)
         if needs_proxy(pair) and "problem" not in spec:
             with contextlib.suppress(InvalidInputError):  # an alarm says so; the links work without

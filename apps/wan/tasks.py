@@ -20,6 +20,8 @@ from apps.wan.services import (
     internet,
     maps,
     repairs,
+    reservation_reports,
+    reservations,
     site_routes,
     standbys,
     subflow_links,
@@ -45,6 +47,7 @@ MEASURE_RETRIES = 20
 # A column that only these batches of a gateway have: what its TCP proxy carries, its classes of traffic, what arrived
 # around a failover, the links of subflows.
 TOLD_BY_COLUMN: dict[str, Callable[..., object]] = {
+    "reservation": reservation_reports.reservation_samples_ingest,  # first: it also counts drops
     "connection_count": telemetry.proxy_samples_ingest,
     "dropped_count": telemetry.class_samples_ingest,
     "cut_at_s": telemetry.arrivals_ingest,
@@ -97,6 +100,12 @@ def reconcile_state(event_id: int) -> None:
 def reconcile_routes() -> None:
     """Check learned prefixes again, because inventory addresses may have changed."""
     site_routes.site_routes_refresh()
+
+
+@shared_task(name="wan.delete_released")
+def delete_released() -> None:
+    """Delete reservations that the gateways have removed."""
+    reservations.released_delete()
 
 
 @shared_task(name="wan.reconcile")

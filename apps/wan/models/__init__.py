@@ -13,6 +13,8 @@ from django.db.models.functions import Cast, Now
 from apps.wan.engine.traffic_classes import SWITCHES
 from apps.wan.models.diagnoses import Diagnosis as Diagnosis
 from apps.wan.models.internet import InternetSettings
+from apps.wan.models.reservations import Reservation as Reservation
+from apps.wan.models.reservations import ReservationReport as ReservationReport
 from apps.wan.models.routing import BgpNeighbour as BgpNeighbour
 from apps.wan.models.routing import GatewayRouting as GatewayRouting
 from apps.wan.models.validators import (

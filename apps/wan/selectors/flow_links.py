@@ -38,7 +38,9 @@ def links_of_flows(flows: Sequence[Mapping[str, Any]], pairs: QuerySet[SitePair]
         return []
     addresses = {flow[end] for flow in flows for end in ("src", "dst")}
     near = VirtualSubnet.objects.filter(prefix_overlaps(addresses), pair__in=pairs)
-    rows = list(described_pairs().filter(pk__in=near.values("pair")).prefetch_related("links__states"))
+    rows = list(
+        described_pairs().filter(pk__in=near.values("pair")).prefetch_related("links__states", "reservations")
+    )
     reports = SubflowLink.objects.filter(
         pair__in=rows,
         local__in=addresses,
@@ -99,4 +101,5 @@ def _only_link(pair: SitePair, index: int, is_tcp: bool) -> str | None:
     # The class can depend on the DSCP, which a 5-tuple lacks.
     classes = [*pair.traffic_classes, OTHER] if pair.traffic_classes else []
     is_steered = any(link in pair.avoids_of(name) for name in classes)
+    is_steered |= bool(pair.reservations.all())
     return link if is_settled and is_online and not is_spread and not is_steered else None

@@ -14,6 +14,7 @@ import { openInternetForm, showInternet } from "./internet.js";
 import { showMap } from "./map_picture.js";
 import { STALE_AFTER_S, WanModel } from "./model.js";
 import { openProxySwitch, showProxy } from "./proxy.js";
+import { openReservations } from "./reservations.js";
 import { pairWords } from "./words.js";
 
 const options = find("#wan").dataset;
@@ -154,6 +155,7 @@ stream = openLive((made) => {
 openProxySwitch(options.pairId, () => model.proxy.is_on, (error) => fail("Could not change the TCP proxy", failureWords(error)));
 openClassSwitches(options, () => model.classes, (error) => fail("Could not change QoS", failureWords(error)));
 openDrillForm();
+openReservations(options.pair);
 openInternetForm(options.pairId);
 find("#disjoint-switch")?.addEventListener("click", toggleDisjointPaths);
 setInterval(tick, 1000);
