@@ -25,6 +25,7 @@ MACHINE = (
     "tests/sites/",
     "tests/supervise/test_production.py",
     "tests/wan/agent/test_failover_in_lab.py",
+    "tests/wan/agent/test_reservations_in_lab.py",
 )
 # "busy": browsers, agents, portals and child processes. The product's own timeouts apply to them, so they must not
 # wait long for the CPU. Everything else is "patient" and runs at the lowest priority.
