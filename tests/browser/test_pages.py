@@ -31,6 +31,8 @@ PAGES = {
     "/wan/gateways/gw-a/": "Gateways of Branch office",
     "/mptcp/upload/": "Upload a capture",
     "/mptcp/accuracy/": "Accuracy",
+    "/slices/": "Slices",
+    "/slices/add/": "Request a slice",
     "/manual/tour.md": "Tour of the demo",
 }
 LOOKS = [("light", 1400), ("dark", 1400), ("dark", 360), ("light", 360)]

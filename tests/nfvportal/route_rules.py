@@ -69,6 +69,11 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/slices/slices/{pk}/replan/": {"POST": Rule(OPERATOR, 409)},  # no link is measured
     "/api/v1/slices/slices/dry-run/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/slices/templates/": READ,
+    "/api/v1/slices/slices/{pk}/assurance/": READ,
+    "/slices/": READ,
+    "/slices/{name}/": READ,
+    "/slices/add/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+    "/slices/{name}/edit/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
     "/api/docs/": {"GET": Rule(None)},
     "/api/v1/schema/": {"GET": Rule(None)},
     "/api/v1/tokens/": {"GET": Rule(VIEWER), "POST": Rule(VIEWER, 400, is_for_people=True)},

@@ -74,7 +74,14 @@ def test_benchmarks_ask_for_a_checkout(installed, command):
 
 def test_an_installed_plugin_is_not_loaded_until_it_is_listed(installed):
     listing = json.loads(installed.command("apps", "--json").stdout)
-    assert [app["name"] for app in listing["enabled"]] == ["nfvportal", "wan", "chains", "mptcp", "cluster", "slices"]
+    assert [app["name"] for app in listing["enabled"]] == [
+        "nfvportal",
+        "wan",
+        "chains",
+        "mptcp",
+        "cluster",
+        "slices",
+    ]
     assert listing["disabled"] == ["diskwatch"]
 
 

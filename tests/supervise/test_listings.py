@@ -13,7 +13,14 @@ def test_apps_lists_the_core_and_every_app() -> None:
     out = io.StringIO()
     call_command("apps", stdout=out)
     text = out.getvalue()
-    assert set(re.findall(r"(?m)^(\w+): ", text)) == {"nfvportal", "wan", "chains", "mptcp", "cluster", "slices"}
+    assert set(re.findall(r"(?m)^(\w+): ", text)) == {
+        "nfvportal",
+        "wan",
+        "chains",
+        "mptcp",
+        "cluster",
+        "slices",
+    }
     assert re.search(r"demo +apps.wan.seeds:demo_setup, lab.traffic\n", text)
     assert re.search(r"schedule .*wan.rollup", text)
 

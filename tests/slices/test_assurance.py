@@ -1,0 +1,82 @@
+"""Verdicts, alarms, monthly totals and re-planning, from the gateways' reports."""
+
+import pytest
+from django.db.models import F
+
+from apps.slices.engine.measurement import latency_ms, loss_ratio
+from apps.slices.models import Assurance
+from apps.slices.selectors import slice_list, slice_metrics, slice_months, slice_status
+from apps.slices.services.assurance import slices_assure
+from apps.slices.services.network import query
+from nfvportal.alarms.models import Alarm
+from tests.slices.network import booked, create, settle
+
+pytestmark = pytest.mark.django_db
+
+
+def measure(after_s=5, **columns):
+    Assurance.objects.update(at_s=F("at_s") - after_s, missed_since_s=F("missed_since_s") - after_s)
+    settle(**columns)
+    slices_assure()
+    return slice_status(slice_list().get()).reading
+
+
+def alarms():
+    return list(Alarm.objects.filter(lasts=True, key__startswith="slice:").values_list("kind", "subject"))
+
+
+def test_legs_are_combined():
+    legs = [{"9.5": 98, "40.0": 2, "probes": 125, "lost": 25}, {"5.0": 1, "probes": 2, "lost": 1}]
+    assert [latency_ms(legs, percentile) for percentile in (95, 99)] == [14.5, 45]
+    assert loss_ratio(legs) == pytest.approx(0.6)
+    assert latency_ms([*legs, {"probes": 3, "lost": 3}], 50) is None
+
+
+@pytest.mark.parametrize(
+    ("columns", "verdict", "kinds"),
+    [
+        ({}, "met", []),
+        ({"rtt_ms": 80}, "missed", ["slices.objective_missed"]),
+        ({"rtt_ms": 80, "rate_bps": 10**7}, "exceeded", []),
+        ({"lost_count": 5}, "missed", ["slices.objective_missed"]),
+        ({"granted_bps": 10**6}, "missed", ["slices.degraded"]),
+    ],
+)
+def test_verdicts_and_alarms(network, columns, verdict, kinds):
+    create(latency_ms=50, loss_ratio=0.01)
+    assert measure(**columns).verdict == verdict
+    assert alarms() == [(kind, "s1") for kind in kinds]
+    assert next(slice_metrics()).samples[0].value == (verdict != "missed")
+
+
+def test_a_month_counts_each_probe_once_and_gaps_as_unknown(network):
+    row = create()
+    measure()
+    measure(10)
+    measure(5, granted_bps=10**6)
+    measure(600)
+    slices_assure()
+    (month,) = slice_months(row)
+    assert (month["met_s"] >= 10, month["missed_s"] >= 5, month["unknown_s"] >= 600) == (True, True, True)
+    assert month["met_s"] + month["missed_s"] < 600
+    (counts,), (reservation,) = row.months.get().legs.values(), query("wan.reservations")["reservations"]
+    assert counts["probes"] == reservation["total"]["probe_count"] > 0
+    assert alarms() == []
+
+
+def test_an_old_measurement_is_unknown(network):
+    create()
+    measure()
+    Assurance.objects.update(at_s=F("at_s") - 60)
+    assert slice_status(slice_list().get()).label == "no data"
+
+
+@pytest.mark.parametrize(("objective_ms", "link"), [(50, "dsl"), (20, "fiber")])
+def test_a_lasting_miss_moves_the_slice_once_if_another_link_fits(network, objective_ms, link):
+    create(latency_ms=objective_ms)
+    measure(rtt_ms=80)
+    assert booked() == [("fiber", 10)]
+    for _ in range(2):
+        measure(31, rtt_ms=80)
+        assert booked() == [(link, 10)]
+    assert ("No other path" in Assurance.objects.get().replan_result) == (link == "fiber")
