@@ -117,8 +117,8 @@ class Chains(Section):
     serializer = ChainConfigSerializer
 
     def rows(self) -> QuerySet[Chain]:
-        """Return all chains."""
-        return chains_with_state()
+        """Return all chains but the managed ones, which follow from their owners' configuration."""
+        return chains_with_state().filter(managed=None)
 
     def represent(self, row: Chain) -> Data:
         """Return the latest version. A chain also counts as deployed while an earlier version is live."""

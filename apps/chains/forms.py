@@ -89,7 +89,10 @@ class AttachmentForm(GuidedForm):
     steps = (
         Step("Device", ["site", "name", "runs_functions"]),
         Step("Interfaces", ["mode", "lan_interface", "wan_interface"]),
-        Step("Options", ["on_failure", "variables", "propagates_link_state", "offloads_flows"]),
+        Step(
+            "Options",
+            ["on_failure", "variables", "server_prefixes", "propagates_link_state", "offloads_flows"],
+        ),
     )
 
     site = site_field()
@@ -129,6 +132,9 @@ class AttachmentForm(GuidedForm):
         initial=True,
         help_text=AttachmentPoint._meta.get_field("offloads_flows").help_text,
     )
+    server_prefixes = forms.CharField(
+        required=False, help_text=AttachmentPoint._meta.get_field("server_prefixes").help_text
+    )
     variables = VariablesField(
         required=False, help_text="For rollouts, such as lan=10.1.0.0/24 public=203.0.113.1"
     )
@@ -151,7 +157,12 @@ class AttachmentForm(GuidedForm):
             "name": device.name,
             "runs_functions": SERVER_ROLE in device.roles,
             **stored,
+            "server_prefixes": " ".join(stored["server_prefixes"]),
         }
+
+    def clean_server_prefixes(self) -> list[str]:
+        """Split the prefixes at spaces and commas."""
+        return str(self.cleaned_data["server_prefixes"]).replace(",", " ").split()
 
     def add(self, actor: Actor) -> Added:
         """Create or change the device and its attachment point."""

@@ -1,6 +1,7 @@
 """Everything that the app chains adds to the portal and to agents."""
 
 from apps.chains import declarations
+from apps.chains.declarations import managed
 from nfvportal.plugins import (
     FLOW,
     AgentRole,
@@ -112,11 +113,12 @@ MANIFEST = AppManifest(
         "apps.chains.formats",
     ],
     kernels=["apps.chains.agent.fast.warming"],
-    queries=declarations.QUERIES,
-    actions=declarations.ACTIONS,
+    queries=declarations.QUERIES | managed.QUERIES,
+    actions=declarations.ACTIONS | managed.ACTIONS,
     rules=declarations.RULES,
     events={
         **declarations.EVENTS,
+        **managed.EVENTS,
         "chains.plan_ready": EventType("Chain planned", "A plan for chain {subject} is ready."),
         "chains.plan_refused": EventType(
             "Chain cannot be planned", "Chain {subject} has no feasible plan: {witness}"
@@ -341,6 +343,9 @@ MANIFEST = AppManifest(
         "chains.remove": JobKind(
             "apps.chains.services.apply_job:remove_run", "Undeploy chain", about="chain"
         ),
+        "chains.converge": JobKind(
+            "apps.chains.services.managed:converge_run", "Update managed chain", about="chain"
+        ),
         "chains.rollout": JobKind(
             "apps.chains.services.rollouts:rollout_run", "Roll out chain", about="chain"
         ),
@@ -349,7 +354,11 @@ MANIFEST = AppManifest(
     },
     retention={
         "chains.Plan": Retention(
-            at="created_at", days=90, per="chain", rows_per=1_000, only={"deployments__isnull": True}
+            at="created_at",
+            days=90,
+            per="chain",
+            rows_per=1_000,
+            only={"deployments__isnull": True, "reservations__isnull": True},
         ),
         "chains.Deployment": Retention(
             at="ended_at",
@@ -371,6 +380,7 @@ MANIFEST = AppManifest(
         "chains.ChainPlacement": "a placement is a computed result",
     },
     bounded_tables={
+        "chains.ManagedChain": "at most one row per chain, deleted with it",
         **dict.fromkeys(
             ["chains.NfType", "chains.Chain", "chains.ChainRevision"], "users create and delete the rows"
         ),

@@ -95,6 +95,12 @@ class AttachmentPoint(models.Model):
         default=True,
         help_text="Let the kernel forward busy flows on paths of firewall, NAT, load balancer and monitor.",
     )
+    server_prefixes = models.JSONField(
+        default=list,
+        db_default=[],
+        blank=True,
+        help_text="Only if it stands in front of servers: their prefixes. Chains on demand for them can then run here.",
+    )
     variables = models.JSONField(
         default=dict, blank=True, help_text="This site's values, such as its LAN prefix, for rollouts."
     )
@@ -296,6 +302,24 @@ class DeploymentRequest(models.Model):
 
     def __str__(self) -> str:
         return f"{'deploy' if self.is_deployed else 'undeploy'} {self.chain}"
+
+
+class ManagedChain(models.Model):
+    """Marks a chain that only its owner, an app or a script, may change; see ``services/managed.py``.
+
+    ``plan`` is what should be live, and null once the chain is released. ``error`` is why applying it failed.
+    """
+
+    chain = models.OneToOneField(Chain, on_delete=models.CASCADE, related_name="managed")
+    owner = models.CharField(max_length=SLUG_LENGTH)
+    plan = models.ForeignKey(
+        Plan, null=True, blank=True, on_delete=models.RESTRICT, related_name="reservations"
+    )
+    job_id = models.UUIDField(null=True, blank=True)
+    error = models.TextField(blank=True, default="")
+
+    def __str__(self) -> str:
+        return f"{self.chain} of {self.owner}"
 
 
 # Of the way back, operators are kept with numbers that much higher.

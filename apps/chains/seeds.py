@@ -12,15 +12,18 @@ from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.formats.definition import definition_parse
 from apps.chains.formats.plan_json import profile_to_json, service_to_json
 from apps.chains.models import Chain, NfType
+from apps.chains.selectors.devices import devices_with_role
+from apps.chains.services.attachments import attachment_save
 from apps.chains.services.calibration import tried_now
 from apps.chains.services.chains import chain_create
 from apps.chains.services.plans import plan_make
-from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE
+from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.inventory.answers import answers_of
 from nfvportal.inventory.models import Device
 from nfvportal.inventory.seeds import seed_once
 from nfvportal.jobs.models import Job, JobState
 from nfvportal.jobs.services import job_start
+from nfvportal.lab.demo_wiring import SERVER_ADDRESS
 
 Functions = tuple[tuple[str, str, dict[str, Any]], ...]
 
@@ -106,6 +109,11 @@ def seed_demo() -> None:
 
 def demo_setup() -> bool:
     """Deploy a hybrid chain and its sequential baseline once the devices are ready; return whether that is done."""
+    classifier = devices_with_role(CLASSIFIER_ROLE).filter(name="dc-classifier").first()
+    if classifier and seed_once("chains.attachment:dc-classifier"):
+        attachment_save(
+            point=attachment_of(classifier), fields={"server_prefixes": [SERVER_ADDRESS]}, actor=None
+        )
     for name, (title, clients) in LIVE_CHAINS.items():
         _chain_seed(name, title, INSPECTION, {**LIVE_SETTINGS, "match": {"src": clients}})
     untouched = Chain.objects.filter(name__in=LIVE_CHAINS, version=1, updated_by="")

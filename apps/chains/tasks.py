@@ -15,6 +15,7 @@ from apps.chains.services import (
     detections,
     drift,
     losses,
+    managed,
     nf_reports,
     scaling,
     telemetry,
@@ -66,6 +67,7 @@ def reconcile() -> None:
     """End deployments that no job carries on, start those that were requested, and check the live ones."""
     deployments.deployments_reconcile()
     deployment_requests.requests_advance()
+    managed.managed_reconcile()
     losses.attachments_check()
 
 

@@ -173,6 +173,7 @@ def chain(request: HttpRequest, name: str) -> HttpResponse:
         "is_live": row.deployments.filter(is_active=True).exists(),
         "steering": steering_list(),
         "baseline": baseline_pair(row),
+        "managed": getattr(row, "managed", None),
         "copy_of": row.definition.get("copy_of", ""),
         **_attachment_points(),
     }

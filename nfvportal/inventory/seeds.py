@@ -40,17 +40,20 @@ def seed_demo(agents_dir: Path, topology_names: str = "branch") -> None:
         topology_names: what the lab runs, several joined by ``+``.
     """
     topologies = [load_topology(name) for name in topology_parts(topology_names)]
+    is_demo = DEMO in topology_names.split("+")
+    # The demo wires its data centre behind the gateway of headquarters.
+    sites = {"edge": "branch", "datacenter": "hq" if is_demo else "datacenter"}
     with transaction.atomic():
         for topology in topologies:
             for node in topology.nodes:
-                _seed_device(node, "hq" if node.name in HQ_NODES else topology.name)
+                _seed_device(node, "hq" if node.name in HQ_NODES else sites.get(topology.name, topology.name))
             _seed_links(topology)
         names = [node.name for topology in topologies for node in topology.nodes]
         for device in Device.objects.exclude(roles=[]).filter(name__in=names):
             device_token_ensure(device, agents_dir)
         for seed in registry().demo_seeds:
             resolve_name(seed)()
-        if DEMO in topology_names.split("+"):
+        if is_demo:
             demo_setups_run()
         devices_mark(Device.objects.filter(name__in=names).values_list("pk", flat=True))
 

@@ -27,6 +27,11 @@ class AttachmentPointSerializer(StrictModelSerializer):
     """The interfaces at which a device with the role `chains.classifier` takes traffic."""
 
     device = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
+    server_prefixes = serializers.ListField(
+        child=serializers.CharField(),
+        required=False,
+        help_text=AttachmentPoint._meta.get_field("server_prefixes").help_text,
+    )
     variables = serializers.DictField(
         child=serializers.CharField(),
         required=False,

@@ -189,9 +189,9 @@ def _match(data: object) -> MatchJson:
     fields = fields_of("match", data, optional=("src", "dst", "proto", "dst_port"))
     match: MatchJson = {}
     if fields.get("src"):
-        match["src"] = _prefix("match.src", fields["src"])
+        match["src"] = prefix_parse("match.src", fields["src"])
     if fields.get("dst"):
-        match["dst"] = _prefix("match.dst", fields["dst"])
+        match["dst"] = prefix_parse("match.dst", fields["dst"])
     if "src" in match and "dst" in match and (":" in match["src"]) != (":" in match["dst"]):
         raise InvalidInputError("match.dst", "must be of the same IP version as match.src")
     if fields.get("proto"):
@@ -214,7 +214,8 @@ def _ports(data: object) -> list[int]:
     return sorted(ports)
 
 
-def _prefix(field: str, value: object) -> str:
+def prefix_parse(field: str, value: object) -> str:
+    """Return an IP prefix in its canonical form."""
     try:
         if not isinstance(value, str) or len(value) > 64:
             raise ValueError("no text")

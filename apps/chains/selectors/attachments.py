@@ -1,6 +1,7 @@
 """Which classifier takes a chain's traffic, and which servers that classifier can reach."""
 
 from collections.abc import Iterable
+from ipaddress import ip_network
 
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
@@ -9,7 +10,7 @@ from apps.chains.formats.definition import Definition
 from apps.chains.mapping import planned_chain
 from apps.chains.models import Deployment, Plan
 from apps.chains.selectors.devices import devices_with_role
-from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, is_combined
+from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of, is_combined
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.lib.errors import InvalidInputError
 
@@ -56,6 +57,22 @@ def classifier_of_plan(plan: Plan) -> Device:
     """Return the classifier at which a plan would be applied; see ``_classifier``."""
     pinned = [nf.pinned_server for nf in planned_chain(plan).nfs]
     return _classifier(plan.chain.name, plan.content.get("attachment", ""), pinned)
+
+
+def classifiers_between(source_site: str, destination_site: str, destination: str | None) -> list[Device]:
+    """Return the classifiers whose LAN interface receives the traffic from one site to a prefix at another."""
+    target = ip_network(destination or "0.0.0.0/0")
+
+    def is_on_path(device: Device) -> bool:
+        prefixes = [ip_network(prefix) for prefix in attachment_of(device).server_prefixes]
+        if not prefixes:
+            return device.site.name == source_site
+        return device.site.name == destination_site and any(
+            target[0] in prefix and target[-1] in prefix for prefix in prefixes
+        )
+
+    devices = devices_with_role(CLASSIFIER_ROLE).filter(site__name__in=(source_site, destination_site))
+    return list(filter(is_on_path, devices.select_related("site", "attachment_point")))
 
 
 def deployments_beside(plan: Plan) -> QuerySet[Deployment]:

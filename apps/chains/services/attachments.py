@@ -8,6 +8,7 @@ from django.db import transaction
 
 from apps.chains.agent.specs import INTERFACE_NAME, MAC_ADDRESS
 from apps.chains.engine.plane.compile import CLASSIFIER
+from apps.chains.formats.definition import prefix_parse
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
 from nfvportal.audit.services import audit_record
@@ -15,7 +16,7 @@ from nfvportal.events.models import Event
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.services import Actor, entity_save, fields_clean, validation_reported
-from nfvportal.lib.checks import text_of
+from nfvportal.lib.checks import list_of, text_of
 from nfvportal.lib.errors import InvalidInputError
 
 EDITABLE: Final = (
@@ -25,8 +26,10 @@ EDITABLE: Final = (
     "on_failure",
     "propagates_link_state",
     "offloads_flows",
+    "server_prefixes",
     "variables",
 )
+SERVER_PREFIXES_MAX: Final = 64
 VARIABLES_MAX: Final = 32
 _VARIABLE: Final = re.compile(r"[a-z][a-z0-9_]{0,31}")
 
@@ -44,6 +47,8 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
         setattr(point, name, value)
     if before is None and point.mode == AttachmentMode.ROUTED and "wan_interface" not in fields:
         point.wan_interface = ""
+    prefixes = list_of("server_prefixes", point.server_prefixes, 0, SERVER_PREFIXES_MAX)
+    point.server_prefixes = [prefix_parse("server_prefixes", prefix) for prefix in prefixes]
     _check(point)
     with validation_reported(point):
         fields_clean(point)

@@ -9,7 +9,7 @@ from django.utils import timezone
 
 from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import definition_of, engine_chain
-from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision
+from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision, ManagedChain
 from apps.chains.selectors import chain_get
 from apps.chains.selectors.nf_reports import params_check
 from apps.chains.services.analysis import types_of
@@ -53,18 +53,24 @@ def chain_create(*, definition: Definition, actor: Actor, note: str = "") -> Cha
 
 
 def chain_update(
-    *, name: str, definition: Definition, actor: Actor, check: Check | None = None, note: str = ""
+    *,
+    name: str,
+    definition: Definition,
+    actor: Actor,
+    check: Check | None = None,
+    note: str = "",
+    owner: str = "",
 ) -> Chain:
     """Store a new version of a chain; what is deployed stays until a plan of the new version is applied.
 
     Raises:
         Http404: there is no such chain.
-        InvalidInputError: the name differs, or a type is not in the catalogue.
+        InvalidInputError: the name differs, a type is not in the catalogue, or another ``owner`` manages the chain.
     """
     if definition["name"] != name:
         raise InvalidInputError("name", f"cannot be changed from {name}; create a new chain instead")
     with transaction.atomic():
-        row = _locked(name)
+        row = _locked(name, owner)
         if check is not None:
             check(row)
         before = definition_of(row)
@@ -100,15 +106,15 @@ def chain_restore(*, name: str, version: int, actor: Actor, check: Check | None 
     )
 
 
-def chain_delete(*, name: str, actor: Actor, check: Check | None = None) -> None:
+def chain_delete(*, name: str, actor: Actor, check: Check | None = None, owner: str = "") -> None:
     """Delete a chain with its history.
 
     Raises:
         Http404: there is no such chain.
-        InvalidInputError: it is deployed.
+        InvalidInputError: it is deployed, or another ``owner`` manages it.
     """
     with transaction.atomic():
-        row = _locked(name)
+        row = _locked(name, owner)
         if check is not None:
             check(row)
         if row.deployments.filter(status__in=OPEN_STATUSES).exists():
@@ -149,8 +155,9 @@ def name_of(actor: Actor) -> str:
     return actor.get_username() if actor is not None else ""
 
 
-def _locked(name: str) -> Chain:
-    chain_get(name)
+def _locked(name: str, owner: str) -> Chain:
+    if other := ManagedChain.objects.filter(chain=chain_get(name)).exclude(owner=owner).first():
+        raise InvalidInputError("", f"{name} is managed by {other.owner}; change or delete it there")
     return Chain.objects.select_for_update().get(name=name)
 
 

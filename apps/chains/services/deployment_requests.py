@@ -10,6 +10,7 @@ from django.contrib.auth.models import User
 from django.db import transaction
 from django.db.models import Exists, OuterRef, QuerySet, Subquery
 
+from apps.chains.formats.definition import Definition
 from apps.chains.mapping import definition_of
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentRequest
 from apps.chains.selectors.attachments import classifier_for, servers_reached
@@ -161,6 +162,13 @@ def are_devices_connected(chain: Chain) -> bool:
 def runnable_check(chain: Chain) -> None:
     """Raise ``InvalidInputError`` if the latest version of a chain cannot be deployed with any plan."""
     definition = definition_of(chain)
+    functions_check(definition)
+    if definition["attachment"] or devices_with_role(CLASSIFIER_ROLE).exists():
+        classifier_for(definition)
+
+
+def functions_check(definition: Definition) -> None:
+    """Raise ``InvalidInputError`` if an NF cannot run, or lacks a setting."""
     implementations = {row.slug: row.implementation for row in types_of(definition)}
     for index, nf in enumerate(definition["nfs"]):
         if not (implementation := implementations.get(nf["type"])):
@@ -168,5 +176,3 @@ def runnable_check(chain: Chain) -> None:
                 f"nfs[{index}].type", f"{nf['type']} is a model only: it can be planned but not deployed"
             )
         params_check(f"nfs[{index}]", implementation, nf["params"])
-    if definition["attachment"] or devices_with_role(CLASSIFIER_ROLE).exists():
-        classifier_for(definition)

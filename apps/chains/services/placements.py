@@ -19,6 +19,7 @@ from apps.chains.formats.placement_json import before_from_json, placement_to_js
 from apps.chains.mapping import definition_of, engine_chain
 from apps.chains.models import Chain, ChainPlacement, Deployment, NfType
 from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_servers
+from apps.chains.selectors.reservations import plans_on
 from apps.chains.services.announcements import announce_placement
 from apps.chains.services.calibration import constants_now, services_now, tried_now
 from apps.chains.services.chains import Actor, name_of
@@ -168,7 +169,7 @@ def _task(ask: PlacementAsk) -> PlacementTask:
 
 def _servers(names: Iterable[str]) -> tuple[Server, ...]:
     """Return the servers at hand, without the cores that deployed chains beyond these take."""
-    used = cores_used(Deployment.objects.filter(is_active=True).exclude(chain__name__in=list(names)))
+    used = cores_used(plans_on().exclude(chain__name__in=list(names)))
     return tuple(
         replace(server, cores=max(0.0, server.cores - used.get(server.name, 0.0)))
         for server in servers_at_hand()

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from django.db import transaction
-from django.db.models import Q, QuerySet
+from django.db.models import Q
 
 from apps.chains.engine.analysis.pairs import analyse
 from apps.chains.engine.chain import Chain as EngineChain
@@ -31,6 +31,7 @@ from apps.chains.models import Chain, Deployment, Plan
 from apps.chains.selectors import implementations_by_type
 from apps.chains.selectors.attachments import classifier_for, servers_reached
 from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_servers
+from apps.chains.selectors.reservations import plans_on
 from apps.chains.services.analysis import types_of
 from apps.chains.services.announcements import announce_plan
 from apps.chains.services.calibration import constants_now, known_now, services_now, tried_now
@@ -95,8 +96,7 @@ def plan_make(
         return known
     row = Chain.objects.get(pk=chain.pk)
     definition = definition_of(row)
-    stated = [nf["name"] for nf in definition["nfs"] if "service" in nf]
-    planned = services_now(tried_now().chain(engine_chain(definition, types_of(definition))), stated)
+    planned = chain_to_plan(definition)
     servers = servers_at_hand(_classifier(definition))
     if placed is not None:
         planned = replace(planned, instances=min(ROUTES_MAX, max(len(nf["shares"]) for nf in placed["nfs"])))
@@ -104,6 +104,20 @@ def plan_make(
     answer = _answer(planned, servers, is_sequential=is_sequential)
     return _plan_store(
         row, row.version, planned, definition, answer, reason=reason, actor=actor, job_id=job_id
+    )
+
+
+def chain_to_plan(definition: Definition) -> EngineChain:
+    """Return a chain with the best known service times; see ``plan_make``."""
+    stated = [nf["name"] for nf in definition["nfs"] if "service" in nf]
+    return services_now(tried_now().chain(engine_chain(definition, types_of(definition))), stated)
+
+
+def plan_save(*, chain: Chain, answer: EnginePlan, reason: str, actor: Actor) -> Plan:
+    """Store a plan that was made for a chain's latest version."""
+    content = answer_to_json(answer, answer.chain, analyse(answer.chain))
+    return _plan_store(
+        chain, chain.version, answer.chain, definition_of(chain), (content, True), reason=reason, actor=actor
     )
 
 
@@ -182,16 +196,12 @@ def servers_at_hand(classifier: Device | None = None) -> tuple[Server, ...]:
 
 
 def usage_of_others(name: str) -> dict[str, float]:
-    """Return server -> processor cores that the other chains' deployments take there, by their plans."""
-    return cores_used(Deployment.objects.filter(is_active=True).exclude(chain__name=name))
+    """Return server -> processor cores that the other chains use or have reserved there, by their plans."""
+    return cores_used(plans_on().exclude(chain__name=name))
 
 
-def cores_used(active: QuerySet[Deployment]) -> dict[str, float]:
-    """Return server -> processor cores that deployments take there, by their plans. One query."""
-    return _usage(row.plan for row in active.select_related("plan"))
-
-
-def _usage(plans: Iterable[Plan]) -> dict[str, float]:
+def cores_used(plans: Iterable[Plan]) -> dict[str, float]:
+    """Return server -> processor cores that plans take there."""
     cores: dict[str, float] = {}
     for plan in plans:
         chain = planned_chain(plan)

@@ -1,4 +1,4 @@
-"""The queries and actions of ``declarations.py``. Deployments run as the same jobs that the chain's page starts."""
+"""The queries and actions of ``declarations``. Deployments run as the same jobs that the chain's page starts."""
 
 from collections.abc import Iterable
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""The queries, actions and rules that ``chains`` offers. ``interfaces.py`` implements them."""
+"""The queries, actions and rules that ``chains`` offers. ``interfaces`` implements them."""
 
 from nfvportal.plugins import Action, EventType, Field, Query
 
