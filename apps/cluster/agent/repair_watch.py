@@ -32,6 +32,8 @@ from nfvportal.lib.checks import fields_of, list_of, number_of, text_of, whole_o
 
 logger = logging.getLogger(__name__)
 ROUND_S: Final = 0.25
+# The pause after a successful test write. With authentication, every member logs each one as denied.
+REWRITE_AFTER_S: Final = 5.0
 # A hop counts as blocked after this many probes without a response.
 HOP_ROUNDS: Final = 12
 STALLED_AFTER_S: Final = 1.0
@@ -115,7 +117,7 @@ class RepairWatch:
         return not self._closed.wait(after_s) and time.monotonic() < self._until_s
 
     def _write(self) -> None:
-        while self._member.write and self._is_active(ROUND_S):
+        while self._member.write and self._is_active(REWRITE_AFTER_S if self._write_error == "" else ROUND_S):
             self._write_error = self._member.write()
 
     def _probe_hops(self) -> None:
