@@ -11,6 +11,7 @@ from django.urls import reverse
 from django.views.decorators.http import require_POST
 
 from apps.cluster.deployment_specs import deployment_list, deployment_status
+from apps.cluster.engine.repair_results import RELAY_PORT
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
 from apps.cluster.services import deployments
 from apps.cluster.services.deployment_clients import client_issue, client_revoke, connection_download
@@ -88,7 +89,8 @@ class DeployForm(GuidedForm):
         if row.backend == ClusterKind.ETCD:
             ports = f"TCP ports {row.port} and {row.port + 1}"
         notes = [
-            f"Allow {ports} between the members, and UDP port {probe_port(row.cluster)} for probes.",
+            f"Allow {ports} between the members, and UDP ports {probe_port(row.cluster)} (probes) and "
+            f"{RELAY_PORT} (relays). Relay traffic is unauthenticated, so admit only members.",
             f"Allow port {row.port} from clients. Add a client and download its connection file.",
         ]
         devices, url = [member["device"] for member in members], reverse("cluster_deployment", args=[row.pk])

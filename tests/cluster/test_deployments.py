@@ -118,7 +118,9 @@ def test_the_forms_deploy_on_new_devices_and_manage_the_cluster(admin):
     form = {"name": "shared", "backend": "etcd", "members": "m1\r\n\r\nm2\t127.9.9.2\r\nm3, 127.9.9.3"}
     assert "There is no device m2" in admin.post("/cluster/deploy/", form).text
     assert "one device per line" in admin.post("/cluster/deploy/", {**form, "members": "m1 m2 m3"}).text
-    assert 'data-enrolment="m3"' in admin.post("/cluster/deploy/", {**form, "site": "north"}).text
+    done = admin.post("/cluster/deploy/", {**form, "site": "north"}).text
+    assert 'data-enrolment="m3"' in done
+    assert "(probes) and 4799 (relays)" in done
     assert Device.objects.get(name="m1").roles == ["cluster.server", "cluster.member"]
     shared = Deployment.objects.get()
     page, replacement = f"/cluster/deployments/{shared.pk}/change/", {"member": "m3", "device": "m3"}
