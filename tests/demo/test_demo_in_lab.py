@@ -1,4 +1,4 @@
-"""The default demo on a whole portal: all four apps become live without help, and traffic follows the browser."""
+"""The default demo on a whole portal: all apps become live without help, and traffic follows the browser."""
 
 import json
 import os
@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import urlencode
 
 import pytest
 from markdown_it import MarkdownIt
@@ -58,6 +59,32 @@ def test_one_button_shows_the_split_signature(portal: WholePortal) -> None:
         "the branch's enforcer blocks the connection",
         every_s=0.5,
     )
+
+
+def test_the_demo_has_a_slice_and_the_tour_adds_one_with_a_chain(portal: WholePortal) -> None:
+    trip = RoundTrip(portal.url, portal.password)
+    trip.login()
+
+    def submit(path: str, **fields: object) -> None:
+        status, _, page = trip.browser.request(
+            "POST", path, urlencode(fields).encode(), "application/x-www-form-urlencoded"
+        )
+        assert status == 302, page.decode()
+
+    submit(
+        "/slices/add/", action="save", name="cameras", source="branch", destination="hq", protocol="udp",
+        destination_prefix="10.2.0.200", destination_ports=6000, guaranteed_bps="5 Mbit/s", functions="monitor",
+        priority=100, latency_percentile=95, packet_bytes=1200,
+    )  # fmt: skip
+    met = "SELECT name FROM slices_slice JOIN slices_assurance ON id = slice_id WHERE reading->>'verdict' = 'met'"
+    wait_until(
+        lambda: sorted(portal.ask(met)) == [("cameras",), ("voice",)],
+        "both slices are delivered",
+        every_s=0.5,
+    )
+    submit("/slices/cameras/edit/", action="delete")
+    chain = "SELECT 1 FROM chains_chain WHERE name = 'slice-cameras'"
+    wait_until(lambda: not portal.ask(chain), "its chain is removed", every_s=0.5)
 
 
 NEW_TOKEN = """

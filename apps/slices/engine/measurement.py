@@ -30,7 +30,7 @@ class Reading:
 def probe_counts(probes: Json) -> Counter[str]:
     """Return a reservation's probe statistics in a form that can be added and subtracted."""
     buckets = {str(each["le_ms"]): each["count"] for each in probes["histogram"]}
-    return Counter(buckets, probes=probes["probe_count"], lost=probes["lost_count"])
+    return Counter(buckets | {"probes": probes["probe_count"], "lost": probes["lost_count"]})
 
 
 def latency_ms(legs: Sequence[Counts], percentile: int) -> float | None:

@@ -82,7 +82,7 @@ def _record(reservations: dict[str, Json] | None, chains: dict[str, Json], now_s
 
 def _upsert(rows: Sequence[Model], key: list[str], fields: list[str]) -> None:
     if rows:
-        rows[0]._meta.default_manager.bulk_create(
+        type(rows[0])._default_manager.bulk_create(
             rows, update_conflicts=True, unique_fields=key, update_fields=fields
         )
 
