@@ -1,6 +1,7 @@
 """A measured network for slices, with the real ``wan`` and ``chains`` but no agents."""
 
 from datetime import datetime, timedelta
+from types import SimpleNamespace
 
 import pytest
 from django.utils import timezone
@@ -8,7 +9,7 @@ from django.utils import timezone
 from apps.chains.models import NfType
 from apps.chains.services import apply_job
 from apps.slices.models import Slice
-from apps.slices.services import lifecycle
+from apps.slices.services import admission, lifecycle
 from apps.wan.models import LinkLatest, LinkState, WanLink
 from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import DesiredState
@@ -25,7 +26,7 @@ def links_measure():
     links, now = list(WanLink.objects.select_related("link", "pair")), timezone.now()
     LinkLatest.objects.all().delete()
     LinkState.objects.all().delete()
-    quality = {"at": now + timedelta(days=36_500), "jitter_ms": 0.1, "loss_ratio": 0}
+    quality = {"at": now + timedelta(days=1), "jitter_ms": 0.1, "loss_ratio": 0}
     LinkLatest.objects.bulk_create(
         LinkLatest(wan_link=row, rtt_ms=RTT_MS[row.link.name.split("-")[-1]], **quality) for row in links
     )
@@ -55,10 +56,12 @@ def box(network, monkeypatch):
 
 @pytest.fixture
 def clock(monkeypatch):
-    """Sets the time to a day and hour in January 2046, which begins on a Monday."""
+    """Sets the time of slices to a day and hour in January 2046, which begins on a Monday."""
 
     def move(day, hour):
-        monkeypatch.setattr(timezone, "now", lambda: datetime.fromisoformat(f"2046-01-{day:02}T{hour}Z"))
+        now = datetime.fromisoformat(f"2046-01-{day:02}T{hour}Z")
+        for module in (admission, lifecycle):
+            monkeypatch.setattr(module, "timezone", SimpleNamespace(now=lambda: now))
 
     move(1, "00:00")
     return move
