@@ -36,10 +36,17 @@ def repair_reports(cluster: Cluster, now: datetime) -> dict[str, RepairReport | 
     }
 
 
-def verify_request(cluster: Cluster, member: str, now: datetime) -> dict[str, Any] | None:
+def last_reports(cluster: Cluster) -> dict[str, RepairReport | None]:
+    """Return ``repair_reports`` of any age: on a busy portal, reports are stale by the time they are stored."""
+    names = {member.url: member.name for member in cluster.members.all()}
+    reports = sorted(cluster.reports.all(), key=lambda report: report.at)
+    return {names[report.url]: report_from(report.told) for report in reports if report.url in names}
+
+
+def verify_request(cluster: Cluster, member: str) -> dict[str, Any] | None:
     """Return the request for a member's agent; see ``agent/repair_watch.py``. Older agents would reject it."""
     attempt = running_attempt(cluster)
-    if attempt is None or repair_reports(cluster, now).get(member) is None:
+    if attempt is None or last_reports(cluster).get(member) is None:
         return None
     return {"id": attempt.id, "cut": [*attempt.cut.get(member, ())], "for_s": attempt.timeout_s}
 

@@ -31,10 +31,12 @@ from apps.cluster.mapping import (
     past_of,
     protected_routes,
     relayed,
+    relays_in_force,
     snapshot_of,
 )
 from apps.cluster.models import Cluster, ClusterMember, Protection
-from apps.cluster.repair_state import attempt_of, relay_lacks, relay_members
+from apps.cluster.repair_state import attempt_of, relay_lacks, relay_members, running_attempt
+from apps.cluster.specs import probe_port
 from nfvportal.alarms.selectors import alarm_list, alarm_spans
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event
@@ -235,7 +237,11 @@ def cluster_line(cluster: Cluster, since_s: float = 0.0) -> ClusterLine:
         state = "up" if cluster.leader else "down"
         words = f"Leader: {cluster.leader or 'none'}. Clusters of this size are not diagnosed."
     else:
-        seen = observations_of(cluster, now)
+        seen = replace(
+            observations_of(cluster, now),
+            probe_port=probe_port(cluster),
+            relays=_settled_relays(cluster, now),
+        )
         findings = assess(snapshot, seen, past_of(cluster, since_s), now.timestamp())
         if not ADAPTERS[cluster.kind].is_raft:
             findings = tuple(controller_findings(findings))
@@ -249,6 +255,13 @@ def cluster_line(cluster: Cluster, since_s: float = 0.0) -> ClusterLine:
     known = {member.url for member in members}
     problems = [(url, why) for url, why in cluster.problems.items() if url not in known]
     return ClusterLine(cluster, members, state, words, findings, _paths(snapshot), offers, problems)
+
+
+def _settled_relays(cluster: Cluster, now: datetime) -> dict[Pair, str]:
+    """Return the relays in force, unless they are still being set up and verified."""
+    attempt = running_attempt(cluster)
+    is_starting = attempt is not None and attempt.kind is RepairKind.RELAY
+    return relays_in_force(cluster, now) if cluster.relays and not is_starting else {}
 
 
 def _state(members: Sequence[ClusterMember], findings: Sequence[Finding]) -> str:

@@ -68,7 +68,7 @@ def member_spec(device: Device) -> Spec | None:
     verify = {
         str(cluster.pk): request
         for cluster in Cluster.objects.filter(pk__in=names).exclude(last_repair={})
-        if (request := verify_request(cluster, names[cluster.pk], timezone.now()))
+        if (request := verify_request(cluster, names[cluster.pk]))
     }
     # Agents of before know none of these.
     return {

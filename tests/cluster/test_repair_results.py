@@ -1,6 +1,6 @@
 """Preconditions and results of repairs, from stored reports."""
 
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import timedelta
 
 import pytest
@@ -101,6 +101,51 @@ def test_stale_data_does_not_fail_a_repair(cluster: Cluster) -> None:
     )
     cluster_repair(cluster_id=cluster.pk)
     assert Cluster.objects.get().last_repair["outcome"] == "verifying"
+
+
+def test_a_late_report_keeps_its_request_and_confirms_the_write(cluster: Cluster) -> None:
+    reports_set(cluster, is_cut=True, second=RepairReport())
+    relay()
+    reports_set(cluster, is_cut=False, second=RepairReport(advanced().last_repair.id, ""))
+    cluster.reports.filter(device__name="ctl-2").update(at=timezone.now() - timedelta(seconds=10))
+    assert "verify" in member_spec(Device.objects.get(name="ctl-2"))
+    assert advanced().last_repair.message.startswith("Writes to ctl-2 were confirmed")
+
+
+@pytest.mark.parametrize(
+    ("error", "age_s", "outcome"),
+    [(None, 101, "verifying"), (None, 401, "failed"), ("timed out", 101, "failed")],
+)
+def test_a_missing_write_result_is_awaited(
+    cluster: Cluster, error: str | None, age_s: int, outcome: str
+) -> None:
+    reports_set(cluster, is_cut=True, second=RepairReport())
+    relay()
+    attempt = advanced().last_repair
+    attempt = replace(attempt, timeout_s=100, started_at_s=attempt.started_at_s - age_s)
+    Cluster.objects.update(last_repair=asdict(attempt))
+    reports_set(cluster, is_cut=False, second=RepairReport(attempt.id, error))
+    assert advanced().last_repair.outcome == outcome
+
+
+def test_a_relay_that_breaks_later_is_named(cluster: Cluster) -> None:
+    reports_set(cluster, is_cut=True)
+    relay()
+    assert "relay" not in advanced().sentence, "it is still being set up"
+    reports_set(cluster, is_cut=False)
+    assert advanced().state == "up"
+    reports_set(cluster, is_cut=True)
+    line = advanced()
+    assert "through ctl-3 is failing: check that firewalls allow UDP 4799" in line.sentence
+    assert line.repairs[-1].says.startswith("Fix the relay between ctl-1 and ctl-2")
+    assert "Restore connectivity" not in str(line.repairs)
+
+    for name, peer in (("ctl-2", "ctl-3"), ("ctl-3", "ctl-2")):
+        report = cluster.reports.filter(device__name=name)
+        report.update(paths=report.get().paths | {peer: ["down", False, None]})
+    line = advanced()
+    assert "is failing: ctl-2 cannot reach ctl-3." in line.sentence
+    assert "Restore connectivity between ctl-2 and ctl-3." in [one.says for one in line.repairs]
 
 
 def test_rerouting_is_not_offered_for_a_blocked_port(cluster: Cluster) -> None:

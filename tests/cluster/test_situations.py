@@ -17,6 +17,7 @@ from apps.cluster.mapping import past_of
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import ClusterLine
 from apps.cluster.services import readings
+from apps.cluster.specs import probe_port
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
 from tests.cluster.etcd_bed import Bed, etcd_bed
@@ -94,6 +95,7 @@ def test_a_firewall_that_admits_only_etcd_raises_no_alarm_and_probes_are_not_log
         bed.register()
         line = diagnosed(bed, "up", "UDP probes do not arrive")
         assert [finding.kind for finding in line.findings] == [FindingKind.PROBES_BLOCKED]
+        assert f"allow UDP port {probe_port(line.cluster)} " in line.findings[0].says
         bed.until(lambda line: "open, 1500-byte packets pass, UDP down" in str(line.findings), "evidence")
         assert_never_down(bed)
         assert not Alarm.objects.filter(kind__startswith="cluster.").exists()

@@ -6,6 +6,7 @@ import pytest
 
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.selectors import ClusterLine
+from nfvportal.agent.commands import find_program
 from nfvportal.events.models import Event
 from tests.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.examples import IS_LONG_RUN
@@ -70,6 +71,32 @@ def test_a_relay_names_each_obstacle_and_then_restores_writes() -> None:
 def connections(bed: Bed, name: str, peer: str) -> set[str]:
     rows = bed.run(name, "ss", "-Htn", "state", "established", "dst", f"{bed.hosts[peer].address}:2380")
     return {row.split()[2] for row in rows.splitlines()}
+
+
+@long_only
+def test_a_relay_is_verified_with_authentication_and_named_when_it_breaks() -> None:
+    with etcd_bed(3) as bed:
+        bed.register()
+        leader, follower, hub = bed.roles()
+        login = {"name": "root", "password": "secret"}
+        bed.post(leader, "/v3/auth/user/add", login)
+        bed.post(leader, "/v3/auth/user/grant", {"user": "root", "role": "root"})
+        bed.post(leader, "/v3/auth/enable", {})
+        bed.drop(leader, follower)
+        assert repair(bed)["message"].startswith("Writes to m1, m2 and m3 were confirmed")
+        options = ("--endpoints", bed.url(follower), "--user", "root:secret")
+        bed.run(follower, str(find_program("etcdctl")), *options, "auth", "disable")
+
+        bed.heal()
+        bed.rule("udp dport 4799 drop")
+        line = bed.until(
+            lambda line: line.state == "down" and "UDP 4799" in line.sentence, "the relay is named"
+        )
+        assert line.repairs[-1].says.startswith("Fix the relay")
+        assert bed.writable() == {leader, hub}
+        session_client("operator").delete(f"/api/v1/cluster/clusters/{bed.cluster.pk}/relays/")
+        bed.specs_send()
+        bed.until_writable()
 
 
 @long_only

@@ -5,13 +5,14 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import permutations
 from typing import Final
 
 from apps.cluster.engine.diagnosis import diagnose, from_to, listed, worst_first
-from apps.cluster.engine.prediction import WORKING
+from apps.cluster.engine.prediction import WORKING, is_linked
 from apps.cluster.engine.recurrence import WINDOW_S, Past
+from apps.cluster.engine.repair_results import RELAY_PORT
 from apps.cluster.engine.values import (
     Evidence,
     EvidenceSource,
@@ -27,6 +28,7 @@ from apps.cluster.engine.weighing import Probes
 RECOVERY_TIMEOUTS: Final = 5
 # Faults that can explain failing requests. Until requests fail, they make a cluster degraded.
 CAUSES: Final = (
+    FindingKind.RELAY_FAILING,
     FindingKind.PEER_PORT_BLOCKED,
     FindingKind.LARGE_PACKETS_DROPPED,
     FindingKind.NAME_UNRESOLVED,
@@ -43,6 +45,8 @@ class Observations:
         hosts: the peer addresses, as the cluster has them.
         probed_at_s: when each member's agent reported last, however long ago.
         failing_s: for how long client requests have been failing.
+        probe_port: the UDP port of the probes.
+        relays: (from, to) -> the forwarding member, for the relays that should work by now.
     """
 
     probes: Probes
@@ -50,6 +54,8 @@ class Observations:
     hosts: Mapping[str, str]
     probed_at_s: Mapping[str, float]
     failing_s: float = 0.0
+    probe_port: int = 0
+    relays: Mapping[Pair, str] = field(default_factory=dict)
 
 
 def assess(snapshot: Snapshot, seen: Observations, past: Past, now_s: float) -> tuple[Finding, ...]:
@@ -103,6 +109,11 @@ def _probe_findings(snapshot: Snapshot, seen: Observations) -> Iterator[Finding]
     def carries_traffic(pair: Pair) -> bool:
         return snapshot.path(*pair) in WORKING or probes.udp(*pair) in WORKING
 
+    for ends in sorted({(min(pair), max(pair)) for pair in seen.relays if {*pair} <= responding}):
+        pairs = [ends, ends[::-1]]
+        is_reachable = all(carries_traffic(pair) or checks[pair].is_open for pair in pairs)
+        if is_linked(snapshot, *ends) is False and not is_reachable:
+            yield finding(FindingKind.RELAY_FAILING, pairs, _relay_failure(snapshot, ends, seen.relays))
     if pairs := [
         pair
         for pair, check in checks.items()
@@ -131,9 +142,21 @@ def _probe_findings(snapshot: Snapshot, seen: Observations) -> Iterator[Finding]
     if pairs := [pair for pair in checks if _is_udp_lost(probes, *pair) and snapshot.path(*pair) in WORKING]:
         says = (
             f"UDP probes do not arrive {from_to(pairs)}, but the cluster's own traffic does. "
-            "To measure loss and RTT, allow the cluster's probe port."
+            f"To measure loss and RTT, allow UDP port {seen.probe_port} between the members."
         )
         yield finding(FindingKind.PROBES_BLOCKED, pairs, says)
+
+
+def _relay_failure(snapshot: Snapshot, ends: Pair, relays: Mapping[Pair, str]) -> str:
+    """Describe a relay that delivers nothing. Probes take the relay too, so the direct path is unknown."""
+    hops = [(pair[0], relays[pair]) for pair in (ends, ends[::-1]) if pair in relays]
+    hubs = listed(sorted({hub for _, hub in hops}))
+    cut = [f"{start} cannot reach {hub}" for start, hub in hops if is_linked(snapshot, start, hub) is False]
+    why = listed(cut) if cut else f"check that firewalls allow UDP {RELAY_PORT}, and forwarding on {hubs}"
+    return (
+        f"The relay between {listed(ends)} through {hubs} is failing: {why}. "
+        "The direct path is not used until the relay is removed."
+    )
 
 
 def _is_udp_lost(probes: Probes, start: str, end: str) -> bool:

@@ -62,6 +62,7 @@ DEPOSING: Final = {
 }
 # Faults that drop only some packets -> the remedy. Switches see no failed link, so they would not reroute.
 FILTERS: Final = {
+    FindingKind.RELAY_FAILING: "Fix the relay between {}, or choose Remove relays if the direct path has recovered.",
     FindingKind.PEER_PORT_BLOCKED: "Allow the peer port between {}.",
     FindingKind.LARGE_PACKETS_DROPPED: "Correct the MTU between {}.",
 }
@@ -98,6 +99,13 @@ def repairs(
     urgent = [finding for finding in findings if finding.is_urgent]
     ways = relays(snapshot, able, relayed)
     filtered = {frozenset(pair): one.kind for one in findings if one.kind in FILTERS for pair in one.pairs}
+    cut_hops = tuple(
+        (start, hub)
+        for (start, end), hub in relayed.items()
+        if filtered.get(frozenset((start, end))) is FindingKind.RELAY_FAILING
+        and is_linked(snapshot, start, hub) is False
+    )
+    urgent = [replace(one, pairs=(*one.pairs, *cut_hops)) if one.pairs else one for one in urgent]
     ladder = _ladder(snapshot, urgent, ways if ways != relayed else NOTHING, filtered) if urgent else ()
     return (*ladder, *_settings({finding.kind for finding in findings}, snapshot.variant))
 

@@ -30,6 +30,7 @@ class FindingKind(StrEnum):
     WRITES_REFUSED = "writes refused"
     LEADERLESS_MEMBER = "leaderless member"
     FLAPPING_MEMBER = "flapping member"
+    RELAY_FAILING = "relay failing"
     PEER_PORT_BLOCKED = "peer port blocked"
     LARGE_PACKETS_DROPPED = "large packets dropped"
     NAME_UNRESOLVED = "name resolution failing"

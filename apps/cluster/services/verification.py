@@ -15,7 +15,7 @@ from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import Pair, PathState
 from apps.cluster.mapping import SWITCH_ROLE, relay_rows, relayed
 from apps.cluster.models import Cluster
-from apps.cluster.repair_state import attempt_of, repair_reports, running_attempt
+from apps.cluster.repair_state import attempt_of, last_reports, repair_reports, running_attempt
 from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.clusters import clusters_announce
 from apps.cluster.specs import ROLE, devices_of
@@ -28,8 +28,9 @@ from nfvportal.inventory.models import DesiredState
 TIMEOUT_MIN_S: Final = 15.0
 TIMEOUT_MAX_S: Final = 600.0
 TIMEOUT_ELECTIONS: Final = 10
-# Stale data does not show that a repair has failed, so fresh data is awaited for this many timeouts.
+# Stale or missing data does not show that a repair has failed, so fresh data is awaited for this many timeouts.
 UNKNOWN_TIMEOUTS: Final = 4
+NO_RESULT: Final = "no test write has completed"
 
 
 def verification_start(*, cluster_id: int, kind: RepairKind) -> None:
@@ -70,14 +71,16 @@ def verification_advance(*, cluster_id: int) -> None:
         line, agents = cluster_line(cluster, attempt.started_at_s), repair_reports(cluster, now)
         reports = {name: report for name, report in agents.items() if report and report.id == attempt.id}
         writes, elapsed_s = _writes(line, attempt, agents), now.timestamp() - attempt.started_at_s
-        if line.state in ("up", "degraded") and not any(writes.values()):
+        is_serving = line.state in ("up", "degraded")
+        if is_serving and not any(writes.values()):
             _conclude(
                 cluster,
                 replace(attempt, outcome=Outcome.VERIFIED, message=_success(line, writes, elapsed_s)),
                 now,
             )
             return
-        is_overdue = elapsed_s > attempt.timeout_s * (UNKNOWN_TIMEOUTS if line.state == "unknown" else 1)
+        lacks_data = line.state == "unknown" or (is_serving and {*writes.values()} <= {"", NO_RESULT})
+        is_overdue = elapsed_s > attempt.timeout_s * (UNKNOWN_TIMEOUTS if lacks_data else 1)
         relays = relayed(cluster) if attempt.kind is RepairKind.RELAY and line.state == "down" else {}
         dead = {pair: relay_obstacle(pair, relays, reports) for pair in relays if _is_cut(line, pair)}
         if not is_overdue and not (dead and all(dead.values())):
@@ -105,16 +108,19 @@ def _writes(line: ClusterLine, attempt: Attempt, agents: Mapping[str, RepairRepo
     """Return why the test write failed, or an empty string, for each member on which one can be made."""
     if ADAPTERS[line.cluster.kind].write is None:
         return {}
-    writes = {}
+    writes, reports = {}, last_reports(line.cluster)
     for member in (one for one in line.members if not one.problem and not one.is_learner):
-        if member.name not in agents:  # the portal writes when it polls
+        error: str | None
+        if (last := reports.get(member.name)) and (last.id, last.write_error) == (attempt.id, ""):
+            error = ""
+        elif member.name not in agents:  # the portal writes when it polls
             is_tested = member.leader and member.answered_at and member.answered_at > attempt.started_at
             error = member.refuses if is_tested else None
         elif report := agents[member.name]:
             error = report.write_error if report.id == attempt.id else None
         else:
             continue
-        writes[member.name] = "no test write has completed" if error is None else error
+        writes[member.name] = NO_RESULT if error is None else error
     return writes
 
 
