@@ -2,12 +2,15 @@
 
 import json
 import re
+from datetime import UTC, datetime
 
 import pytest
 
 from apps.slices.formats.request import FIELDS, request_parse
+from apps.slices.models import Slice
 from apps.wan.models import LinkLatest
 from nfvportal.config.services import config_diff
+from nfvportal.inputs.documents import read_document
 from nfvportal.layout import IMPORT_ROOT
 from nfvportal.lib.errors import InvalidInputError
 from tests.slices.network import MONITOR, advance, booked, links_measure, request, reserved
@@ -103,6 +106,13 @@ def test_a_file_waits_for_measurements_but_not_for_capacity(network, clock):
     assert_no_change(document)
     apply({"slices.slices": [request(2, 45)]}, prune=True)
     assert booked() == [("fiber", 45)]
+
+
+def test_times_in_yaml_need_no_quotes(network):
+    text = "starts_at: 2099-01-05\nends_at: 2099-02-01T08:00:00Z\nstart_time: 22:00\nend_time: 5:30"
+    apply({"slices.slices": [request(window=read_document(text).value)]})
+    period = [f"{datetime.fromtimestamp(at_s, UTC):%d %H:%M}" for at_s in Slice.objects.get().period(0)]
+    assert period == ["05 00:00", "05 05:30"]
 
 
 def test_actions_can_be_undone(network):

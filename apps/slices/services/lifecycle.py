@@ -135,6 +135,8 @@ def slice_replan(
 def slices_advance() -> None:
     """Take the steps that are due. Where one window ends as another begins, the end comes first."""
     due = Slice.objects.filter(due_s__lte=_now_s()).select_related("source", "destination")
+    rows = list(due.alias(built=Q(state__in=BUILT)).order_by("due_s", "-built", "-priority")[:SWEEP_LIMIT])
+    deadline_s = time.monotonic() + SWEEP_BUDGET_S
 
     @transaction.atomic
     def advance(stale: Slice) -> None:
@@ -149,8 +151,6 @@ def slices_advance() -> None:
             except (StateConflictError, NotProvidedError, InvalidInputError) as error:
                 Slice.objects.filter(pk=row.pk).update(problem=str(error), due_s=_now_s() + RETRY_S)
 
-    rows = list(due.alias(built=Q(state__in=BUILT)).order_by("due_s", "-built", "-priority")[:SWEEP_LIMIT])
-    deadline_s = time.monotonic() + SWEEP_BUDGET_S
     for_each(takewhile(lambda _: time.monotonic() < deadline_s, rows), advance, task="slices.advance")
 
 
