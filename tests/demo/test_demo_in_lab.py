@@ -74,7 +74,7 @@ def test_the_demo_has_a_slice_and_the_tour_adds_one_with_a_chain(portal: WholePo
     submit(
         "/slices/add/", action="save", name="cameras", source="branch", destination="hq", protocol="udp",
         destination_prefix="10.2.0.200", destination_ports=6000, guaranteed_bps="5 Mbit/s", functions="monitor",
-        priority=100, latency_percentile=95, packet_bytes=1200,
+        priority=100, latency_percentile=95, packet_bytes=1200, source_prefix="10.1.1.0/24",
     )  # fmt: skip
     met = "SELECT name FROM slices_slice JOIN slices_assurance ON id = slice_id WHERE reading->>'verdict' = 'met'"
     wait_until(
