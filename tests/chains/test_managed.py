@@ -36,6 +36,7 @@ def box(catalogue, monkeypatch):
     """An attachment point with two cores at the site branch."""
     monkeypatch.setattr(jobs, "enqueue", lambda job: None)
     monkeypatch.setattr(apply_job, "POLL_S", 0.02)
+    monkeypatch.setattr(apply_job, "DRAIN_WITHIN_S", 0)  # the simulated agents do not report draining
     NfType.objects.filter(slug="monitor").update(service={"mean_us": 100, "scv": 1, "is_waiting": False})
     Site.objects.create(name="hq")
     return box_make("box", "branch")
