@@ -1,7 +1,7 @@
 """Everything that ``slices`` adds to the portal. It has no code on devices."""
 
 from apps.slices.declarations import ACTIONS, EVENTS, QUERIES
-from nfvportal.plugins import AlarmKind, AppManifest, Demo, NavItem, Periodic
+from nfvportal.plugins import AlarmKind, AppManifest, Benchmark, Demo, NavItem, Periodic
 
 PAGE = "/slices/{name}/"
 
@@ -62,4 +62,9 @@ MANIFEST = AppManifest(
     },
     config_sections={"slices.slices": "apps.slices.config:Slices"},
     agent_modules=["apps.slices.declarations"],  # the manifest imports it
+    benchmarks={
+        "slices": Benchmark(
+            "tests.benchmarks.slices", "Guarantees under overload and failures; admission time"
+        )
+    },
 )

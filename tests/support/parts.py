@@ -23,6 +23,7 @@ MACHINE = (
     "tests/mptcp/test_in_lab.py",
     "tests/package/",
     "tests/sites/",
+    "tests/slices/test_in_lab.py",
     "tests/supervise/test_production.py",
     "tests/wan/agent/test_failover_in_lab.py",
     "tests/wan/agent/test_reservations_in_lab.py",
