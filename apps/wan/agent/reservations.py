@@ -100,6 +100,7 @@ class Reservations:
 
     async def _measure(self) -> None:
         with _logged("measure"), contextlib.closing(ReservationProbes()) as probes:
+            await asyncio.to_thread(self._queues.reserved_traffic)  # the first reading is only a baseline
             due_s = time.monotonic() + REPORT_EVERY_S
             for tick in itertools.count():
                 probes.receive()

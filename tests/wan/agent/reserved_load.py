@@ -1,6 +1,7 @@
 """Reservations as the portal sends them, and paced UDP flows between two lab nodes."""
 
 import contextlib
+import random
 import socket
 import struct
 import sys
@@ -64,9 +65,10 @@ def offer(flows, duration_s):
     """Send ``name -> (sender, receiver, Mbit/s)``; return the rate and one-way delay of what arrived."""
     readers = {name: Arrivals(receiver) for name, (_, receiver, _) in flows.items()}
     sent, delays = dict.fromkeys(flows, 0), {name: [] for name in flows}
+    order = random.Random(1)  # a full queue favours whichever flow sends first
     start_s = time.monotonic()
     while (elapsed_s := time.monotonic() - start_s) < WARM_UP_S + duration_s + DRAIN_S:
-        for name, (sender, receiver, mbps) in flows.items():
+        for name, (sender, receiver, mbps) in order.sample(list(flows.items()), len(flows)):
             while sent[name] < elapsed_s * mbps * 1e6 / FRAME_BITS:
                 sent[name] += 1
                 with contextlib.suppress(OSError):

@@ -4,8 +4,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from apps.wan.engine.delay_histogram import percentile_ms
-from tests.support.waiting import wait_until
+from apps.wan.engine.delay_histogram import merged, percentile_ms
 from tests.wan.agent.branch import gateway_spec, running_branch
 from tests.wan.agent.reserved_load import node_sockets, offer, reservation
 
@@ -35,13 +34,14 @@ def configure(branch, revision, **entries):
         branch.tell(f"gw-{side}", "wan.gateway", gateway_spec(side, MULTIPLIER) | entries, revision)
 
 
+def history(journal, column, number):
+    batches = (each for each in journal.samples() if number in each.get("reservation", ()) and column in each)
+    return [batch[column][batch["reservation"].index(number)] for batch in batches]
+
+
 def reported(journal, column):
-    batches = (batch for batch in journal.samples() if "reservation" in batch and column in batch)
-    return {
-        number: value
-        for batch in batches
-        for number, value in zip(batch["reservation"], batch[column], strict=True)
-    }
+    numbers = (each["number"] for each in RESERVATIONS)
+    return {number: value for number in numbers for value in history(journal, column, number)}
 
 
 def measure(branch, direction, duration_s=1.0):
@@ -75,12 +75,11 @@ def test_guarantees_hold_under_load_and_degrade_by_priority():
         for direction, wanted in (("up", whole), ("down", whole | {BULK: 20})):
             received = expect_rates(branch, direction, wanted)
             assert received[CONTROL].median_ms < received[11].median_ms / 2
-        delays = reported(journal, "histogram")
-        assert 10 <= percentile_ms(delays[CONTROL], 90) < percentile_ms(delays[VIDEO], 90)
-        assert (
-            reported(journal, "dropped_count")[VIDEO]
-            or reported(branch.journals["gw-b"], "dropped_count")[VIDEO]
+        branch.wait_both(lambda each: any(history(each, "dropped_count", VIDEO)), "drops are reported")
+        control, video = (
+            merged(filter(None, history(journal, "histogram", each))) for each in (CONTROL, VIDEO)
         )
+        assert 10 <= percentile_ms(control, 50) < percentile_ms(video, 90) / 2
 
         branch.lab.fault("fiber", "blackhole")
         for direction in ("up", "down"):
@@ -97,6 +96,4 @@ def test_guarantees_hold_under_load_and_degrade_by_priority():
             assert "reservations" not in branch.output(gateway, "nft list tables")
             assert "fwmark" not in branch.output(gateway, "ip rule")
         assert not journal.news("wan.state_repaired")
-        wait_until(
-            lambda: measure(branch, "up")[VIDEO].mbps < 0.9 * 12, "video misses its rate as best effort"
-        )
+        assert any(measure(branch, "up")[VIDEO].mbps < 0.9 * 12 for _ in range(10)), "the load is too light"
