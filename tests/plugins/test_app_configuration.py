@@ -144,7 +144,7 @@ def chains_fill(actor):
     nf_type_update(slug="nat", fields={"title": "CGNAT"}, actor=actor)
     deployed(chain_create(definition=definition_parse(CHAIN), actor=actor))
     box_make("box", "dc", mode="routed", wan_interface="", on_failure="open", variables={"port": "080"})
-    box_make("wire", "dc", propagates_link_state=True)
+    box_make("wire", "dc", propagates_link_state=True, server_prefixes=["10.2.0.0/24"])
     draft = {
         "name": "draft",
         "copy_of": "secure",
