@@ -103,7 +103,7 @@ def _month_cells(month: Json) -> dict[str, object]:
         "No data for": timedelta(seconds=month["unknown_s"]),
         "WAN latency": latency_text(month["wan_latency_ms"]),
         "WAN loss": percent_text(month["wan_loss_ratio"]),
-        "Volume": f"{month['volume_bytes'] / 1e9:,.3f} GB",
+        "Volume": f"{month['volume_bytes'] / 1e6:,.1f} MB",
     }
 
 

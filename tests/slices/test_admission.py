@@ -9,11 +9,12 @@ import pytest
 from django.db import connection
 
 from apps.slices.formats.window import DAYS
+from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_save
 from apps.slices.services.network import RejectedError
-from apps.wan.models import GatewayRouting, LinkLatest
+from apps.wan.models import GatewayRouting, LinkLatest, LinkState
 from nfvportal.inventory.models import Link
-from tests.slices.network import MONITOR, RTT_MS, create, links_measure, request, reserved
+from tests.slices.network import MONITOR, RTT_MS, create, links_measure, request, reserved, settle
 from tests.support.chains import PARAMS, box_make
 from tests.support.interfaces import act, query
 from tests.wan.branches import branches_make, headquarters_make
@@ -146,3 +147,11 @@ def test_concurrent_requests_never_overbook(network):
 
     with ThreadPoolExecutor(8) as pool:
         assert Counter(pool.map(attempt, range(8))) == {"fiber": 3, "dsl": 1, None: 4}
+
+
+def test_bandwidth_in_use_after_a_failover_is_free_only_for_higher_priorities(network):
+    create(1, 8, priority=500)
+    LinkState.objects.filter(wan_link__link__name="fiber").update(state="down")
+    settle(link="dsl")
+    assert slice_preview(request(2, 17, priority=1))["rejection"]["changes"] == {"guaranteed_bps": 10**7}
+    assert slice_preview(request(2, 17, priority=900))["is_admitted"]

@@ -104,7 +104,14 @@ def _faults(legs: Sequence[Json], chain: Json) -> dict[str, str]:
         if leg["status"] == "failed":
             faults["bandwidth"] = f"Its reservation is not enforced: {leg['problem']}"
         elif leg["is_degraded"]:
-            faults["bandwidth"] = f"The working links of {leg['pair']} cannot carry its guaranteed rate."
+            share = min(
+                leg[to]["granted_bps"] / leg[f"{to}_bps"]
+                for to in ("up", "down")
+                if leg[to]["granted_bps"] is not None
+            )
+            faults["bandwidth"] = (
+                f"The working links of {leg['pair']} give it {100 * share:.0f} % of its guaranteed rate."
+            )
     if chain and (chain["fault"] or chain["state"] not in ("live", "deploying")):
         faults["chain"] = f"Chain {chain['chain']}: {chain['fault'] or chain['error'] or chain['state']}"
     return faults
@@ -114,8 +121,8 @@ def _quality_misses(request: Json, reading: Reading) -> dict[str, str]:
     misses = {}
     if (limit := request["latency_ms"]) and (value := reading.latency_ms or 0) > limit:
         misses["latency"] = (
-            f"Its p{request['latency_percentile']} latency is {value:.1f} ms, above {limit:g} ms."
+            f"Its p{request['latency_percentile']} latency reached {value:.1f} ms, above {limit:g} ms."
         )
     if (limit := request["loss_ratio"]) is not None and (value := round(reading.loss_ratio or 0, 9)) > limit:
-        misses["loss"] = f"Its loss is {100 * value:.3g} %, above {100 * limit:g} %."
+        misses["loss"] = f"Its loss reached {100 * value:.3g} %, above {100 * limit:g} %."
     return misses

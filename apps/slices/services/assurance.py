@@ -16,7 +16,7 @@ from apps.slices.selectors import STALE_AFTER_S, slice_list
 from apps.slices.services.admission import path_names
 from apps.slices.services.enforcement import OWNER
 from apps.slices.services.lifecycle import slice_replan, slices_lock
-from apps.slices.services.network import legs_of, query
+from apps.slices.services.network import RejectedError, legs_of, query
 from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.interfaces.contract import NotProvidedError, StateConflictError
 from nfvportal.lib.errors import InvalidInputError
@@ -146,11 +146,11 @@ def _replan(assurance: Assurance) -> str:
     """Repeat admission. If the links' own measurements hide the fault, try to leave each link in turn."""
     row, misses = assurance.slice, assurance.reading["misses"]
     suspects = path_names(row.plan)[-1:] if "chain" in misses else assurance.reading["links"]
-    result = "No other path fits."
+    reasons = []
     for avoid in ([], *([name] for name in suspects)):
         try:
             if slice_replan(row, reason=" ".join(misses.values()), avoid=avoid):
                 return "The slice was rebuilt on a path that fits."
         except (StateConflictError, InvalidInputError) as error:
-            result = f"No other path fits ({error})."
-    return result
+            reasons.append(error.rejection["reason"] if isinstance(error, RejectedError) else str(error))
+    return f"No other path fits: {reasons[0]}." if reasons else "No other path fits."

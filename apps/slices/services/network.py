@@ -102,11 +102,28 @@ class Network:
             found = query("wan.link_capacity", sites=branches, without=counted)
         self.links = {link["link"]: link for link in found["links"]}
         self._booked = self.peak([row for row in rows if row.name != request["name"]])
+        self._displaced = self._displaced_loads(request)
         self.concurrent = [row for row in rows if ("slice", row.name) in self._booked]
         self.free_slots = {
             pair["pair"]: pair["free_count"] - self._booked.get(("slots", pair["pair"]), 0)
             for pair in found["pairs"]
         }
+
+    def _displaced_loads(self, request: Json) -> Counter[Resource]:
+        """Return what has failed over to each link and would be served before a request that starts now."""
+        loads: Counter[Resource] = Counter()
+        period = self.window.next_period(self._now_s)
+        if period is None or period[0] > self._now_s:
+            return loads
+        for pair in {link["pair"] for link in self.links.values() if not link["is_usable"]}:
+            for row in query("wan.reservations", pair=pair)["reservations"]:
+                if row["priority"] > request["priority"] and not row["name"].startswith(
+                    f"slice:{request['name']}:"
+                ):
+                    for to in ("up", "down"):
+                        if row[to]["link"] not in (None, *row["links"][:1]):
+                            loads[to, row[to]["link"]] += row[to]["granted_bps"]
+        return loads
 
     def peak(self, rows: Sequence[Slice]) -> dict[Resource, float]:
         """Return the most that some slices hold at once during the window."""
@@ -118,7 +135,10 @@ class Network:
         for name, row in self.links.items():
             if row["pair"] == leg.pair["pair"] and row["is_usable"] and row["rtt_ms"] is not None:
                 forward, reverse = (
-                    row[f"free_{to}_bps"] - self._booked.get((to, name), 0) for to in leg.directions
+                    max(
+                        0, row[f"free_{to}_bps"] - self._booked.get((to, name), 0) - self._displaced[to, name]
+                    )
+                    for to in leg.directions
                 )
                 capacities = row["capacity_up_bps"], row["capacity_down_bps"]
                 latency_ms = link_latency_ms(row["rtt_ms"], row["jitter_ms"] or 0, capacities, percentile)
