@@ -170,7 +170,7 @@ def test_hung_agent_is_marked_and_comes_back(wan_page: Page, lab: LabClient) -> 
     lab.exec("gw-a", ["kill", "-STOP", pid])
     try:
         expect(card(wan_page, "fiber")).to_have_attribute("data-fresh", "stale")
-        expect(card(wan_page, "fiber").locator(".state").first).to_contain_text("was")
+        expect(card(wan_page, "fiber").locator(".state").first).to_have_attribute("data-state", "stale")
         expect(card(wan_page, "fiber").locator(".stale-note")).to_contain_text("No measurement")
         expect(wan_page.locator("#live-status .state")).to_have_text("live")
     finally:
