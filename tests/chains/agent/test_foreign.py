@@ -362,7 +362,7 @@ def test_programs_end_with_their_proxy() -> None:
 
 
 @with_tool("nft")
-def test_a_server_says_applied_when_its_proxies_run() -> None:
+def test_a_server_says_applied_when_its_proxies_run(tmp_path) -> None:
     make_bridge(("p1",))
     spec: dict[str, Any] = {
         "fabric": "e1",
@@ -380,7 +380,9 @@ def test_a_server_says_applied_when_its_proxies_run() -> None:
 
     async def applied(patience_s: float) -> Mapping[str, Any]:
         server.PROXIES_WITHIN_S = patience_s  # type: ignore[misc]
-        role = server.Server(Context())  # type: ignore[arg-type]
+        context = Context()
+        context.state_dir = tmp_path
+        role = server.Server(context)  # type: ignore[arg-type]
         try:
             await role.apply(spec)
             return role.snapshot()
