@@ -37,7 +37,7 @@ for what in public-key fwmark allowed-ips persistent-keepalive; do wg show all $
 cd /proc/sys/net/ipv4; grep . ip_forward nexthop_compat_mode tcp_notsent_lowat conf/wg*/forwarding conf/[ew]*/rp_filter
 """
 # Numbers that the kernel assigns, counters, and queue lengths, which follow the measured round-trip time.
-VARYING = re.compile(r"@if\d+ *|\b8[0-9a-f]{3}:|direct_packets_stat \d+|limit \d+K?b|refcnt \d+")
+VARYING = re.compile(r"@if\d+ *|\b[89a-f][0-9a-f]{3}:|direct_packets_stat \d+|limit \d+K?b|refcnt \d+")
 
 
 @dataclass(frozen=True)
