@@ -199,7 +199,7 @@ def _read_all() -> None:
 
 
 def reading_store(*, cluster: Cluster, reading: Reading) -> None:
-    """Keep what was heard, unless somebody deleted the cluster or entered other endpoints meanwhile.
+    """Store a reading, unless the cluster was deleted or its endpoints changed meanwhile.
 
     Args:
         cluster: the row as it was when the reading began.

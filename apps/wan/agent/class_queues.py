@@ -153,7 +153,7 @@ class ClassQueues:
         return next(filter(None, (self._problems.get(link.interface) for link in pair.links)), "")
 
     def _ensure(self, pairs: Collection[PairSpec], round_trips_ms: Mapping[str, float]) -> list[str]:
-        """Do the work of ``follow``; return the interfaces that have somebody else's queues."""
+        """Do the work of ``follow``; return the interfaces that have another program's queues."""
         self._lanes = _lanes(pairs)
         qdiscs = self._qdiscs()
         roots = {name: handle for name, own in qdiscs.items() if (handle := _root(own))}

@@ -17,7 +17,7 @@ TRAP, OTHER = frame(23), frame(80)
 
 
 class Trap(NetworkFunction):
-    """The instance that holds the lock lists whoever connects to port 23."""
+    """The instance that holds the lock lists each host that connects to port 23."""
 
     profile = Profile(reads=["ip_src", "dst_port"], drops=True)
     parameters = {"properties": {"store": {"type": "string", "format": "store", "default": "c/f"}}}
