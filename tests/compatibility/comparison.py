@@ -1,6 +1,7 @@
 """What a release offered and a later interface does not. Additions are no difference, unless they are required."""
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 
 def breaks(old: dict, new: dict) -> list[str]:
@@ -16,7 +17,67 @@ def breaks(old: dict, new: dict) -> list[str]:
     schemas = Schemas(old["schemas"], new["schemas"])
     for name, operation in old["operations"].items():
         found += _operation(name, operation, new["operations"].get(name), schemas)
+    # Snapshots of releases before 0.7.0 have neither of these.
+    for name, parts in old.get("declarations", {}).items():
+        found += _declaration(name, parts, new["declarations"].get(name), schemas)
+    for name, signature in old.get("signatures", {}).items():
+        found += signature_breaks(name, signature, new["signatures"].get(name))
     return found
+
+
+def _declaration(where: str, old: dict, new: dict | None, schemas: "Schemas") -> Iterator[str]:
+    if new is None:
+        yield f"{where}: removed"
+        return
+    for part, was in old.items():
+        yield from schemas.compare(f"{where} {part}", was, new[part], is_input=part == "input")
+
+
+def signature_breaks(where: str, old: dict, new: dict | None) -> Iterator[str]:
+    """Yield what breaks a call that was valid for the old signature. An attribute or a constant has an empty one."""
+    if new is None:
+        yield f"{where}: removed"
+    elif old and not new:
+        yield f"{where}: has no signature now"
+    elif old:
+        if old["is_async"] != new["is_async"]:
+            yield f"{where}: is {'' if new['is_async'] else 'not '}async now"
+        yield from _arguments(where, _by_identity(old["arguments"]), _by_identity(new["arguments"]))
+
+
+class Argument(NamedTuple):
+    name: str
+    position: int | None
+    is_required: bool
+
+
+def _by_identity(arguments: list) -> dict[str, Argument]:
+    """Return arguments by what identifies them to a caller: the name, unless a call cannot use it."""
+    found = {}
+    for position, (name, kind, is_required) in enumerate(arguments, 1):
+        unnamed = {"positional_only": f"{position}", "var_positional": "*", "var_keyword": "**"}
+        is_positional = kind.startswith("positional")
+        found[unnamed.get(kind, name)] = Argument(name, position if is_positional else None, is_required)
+    return found
+
+
+def _arguments(where: str, old: dict[str, Argument], new: dict[str, Argument]) -> Iterator[str]:
+    by_position = {str(each.position): each for each in new.values() if each.position}
+    was_required = set()
+    for identity, was in old.items():
+        now = new.get(identity) or by_position.get(identity)
+        if now is None:
+            yield f"{where} argument {was.name}: removed or renamed"
+            continue
+        if was.position and now.position is None:
+            yield f"{where} argument {was.name}: keyword-only now"
+        elif was.position and now.position != was.position:
+            yield f"{where} argument {was.name}: moved from position {was.position} to {now.position}"
+        if was.is_required:
+            was_required.add(now.name)
+    for now in new.values():
+        if now.is_required and now.name not in was_required:
+            yield f"{where} argument {now.name}: required now"
 
 
 def _command(where: str, old: dict, new: dict | None) -> Iterator[str]:

@@ -2,16 +2,22 @@
 
 It runs as a script inside any release, so it imports nothing from ``tests`` and observes behaviour where it can: the
 URL resolver, the OpenAPI schema, the argument parsers, the environment variables that are read, and ``/metrics``.
+Its arguments are the Python names whose signatures it reports.
 """
 
 import argparse
 import contextlib
+import dataclasses
+import dis
+import enum
+import inspect
 import json
 import os
 import re
 import runpy
 import sys
 from pathlib import Path
+from pkgutil import resolve_name
 from unittest import mock
 
 # Programs that a user starts other than through Django's commands: name -> module, and its first arguments.
@@ -26,6 +32,7 @@ PROGRAMS = {
 # Set by a process of the product for its own child; not a setting.
 INTERNAL_VARIABLES = {"NFV_MAKES_LOOPS"}
 SCHEMA_KEYS = {"$ref", "type", "nullable", "enum", "required"}
+PROTOCOL_METHODS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__"}
 PARAMETER = re.compile(r"<[^<>]+>|\(\?P<\w+>[^()]*\)|\{\w+\}")
 
 
@@ -38,6 +45,8 @@ def pruned(schema):
     kept = {key: value for key, value in schema.items() if key in SCHEMA_KEYS}
     if "$ref" in kept:
         kept["$ref"] = kept["$ref"].rpartition("/")[2]
+    if isinstance(kept.get("type"), list):  # JSON Schema's form of what OpenAPI calls nullable
+        (kept["type"],), kept["nullable"] = set(kept["type"]) - {"null"}, True
     for key in ("items", "additionalProperties"):
         if isinstance(schema.get(key), dict):
             kept[key] = pruned(schema[key])
@@ -70,6 +79,86 @@ def rest():
         for method, operation in methods.items()
     }
     return operations, {name: pruned(schema) for name, schema in document["components"]["schemas"].items()}
+
+
+def declarations():
+    """Return the schemas of events, queries and actions. Releases before 0.7.0 declare none."""
+    if not Path("nfvportal/plugins/schema.py").exists():
+        return {}
+    from nfvportal.plugins.registry import registry
+    from nfvportal.plugins.schema import json_schema
+
+    tables = (
+        ("event", registry().events, ["data"]),
+        ("query", registry().queries, ["input", "output"]),
+        ("action", registry().actions, ["input", "output"]),
+    )
+    return {
+        f"{kind} {name}": {part: pruned(json_schema(getattr(declared, part))) for part in parts}
+        for kind, table, parts in tables
+        for name, declared in table.items()
+    }
+
+
+def is_of_product(value):
+    return getattr(value, "__module__", "").startswith(("nfvportal.", "apps."))
+
+
+def signature_of(value, *, is_bound=False):
+    """Return the arguments as ``[name, kind, is_required]``, or nothing for what is not a function of the product."""
+    if not (inspect.isroutine(value) and is_of_product(value)):
+        return {}
+    parameters = list(inspect.signature(value).parameters.values())[is_bound:]
+    return {
+        "is_async": inspect.iscoroutinefunction(value) or inspect.isasyncgenfunction(value),
+        "arguments": [
+            [each.name, each.kind.name.lower(), each.default is each.empty and "VAR" not in each.kind.name]
+            for each in parameters
+        ],
+    }
+
+
+def members_of(cls):
+    """Return the signatures of a class (under "") and of the public members that the product gives it."""
+    own = [base for base in cls.__mro__ if is_of_product(base)]
+    if issubclass(cls, enum.Enum):
+        return {name: {} for name in ("", *cls.__members__)}
+    if hasattr(cls, "_meta"):  # Django adds attributes to a model that are not part of the contract
+        return {name: {} for name in ("", *(field.name for field in cls._meta.fields))}
+    found = {"": signature_of(cls.__init__, is_bound=True)}
+    if issubclass(cls, tuple):
+        rows = [[name, "positional_or_keyword", name not in cls._field_defaults] for name in cls._fields]
+        found[""] = {"is_async": False, "arguments": rows}
+    elif dataclasses.is_dataclass(cls):
+        found |= {field.name: {} for field in dataclasses.fields(cls)}
+    for base in reversed(own):
+        found |= {name: {} for name in inspect.get_annotations(base)}
+        for name, member in vars(base).items():
+            if name == "__init__":
+                found |= {
+                    step.argval: {} for step in dis.get_instructions(member) if step.opname == "STORE_ATTR"
+                }
+            found[name] = signature_of(getattr(base, name, None), is_bound=inspect.isfunction(member))
+    return {name: row for name, row in found.items() if not name.startswith("_") or name in PROTOCOL_METHODS}
+
+
+def signatures(names):
+    """Return the signature of each name and of each member of a class. A name that does not exist is left out."""
+    found = {}
+    for name in names:
+        try:
+            value = resolve_name(name)
+        except (ImportError, AttributeError):
+            continue
+        if inspect.isclass(value):
+            found |= {f"{name}.{member}".rstrip("."): row for member, row in members_of(value).items()}
+        else:
+            found[name] = signature_of(value)
+    return found
+
+
+def template_blocks():
+    return set(re.findall(r"{% block (\w+) %}", Path("templates/base.html").read_text()))
 
 
 def paths_of(patterns, prefix="/"):
@@ -215,6 +304,12 @@ def settings_run(given, stored=None):
     )
 
 
+def has_effect(key, given):
+    results = (settings_run(given, {key: value})[1] for value in ("", "1", "0"))
+    first = next(results)
+    return any(result != first for result in results)
+
+
 def settings():
     """Return the environment variables that are read, and the keys of ``settings.json`` that have an effect."""
     # Some settings are read only when another one is set: name -> the environment in which it is read.
@@ -222,18 +317,14 @@ def settings():
     valid = [{"NFV_PROFILE": "production"}, {"OIDC_URL": "https://id.example.net"}]
     for given in [*valid, *({name: "1"} for name in sorted(contexts))]:
         contexts = dict.fromkeys(settings_run(given)[0], given) | contexts
-    stored = {
-        name.lower()
-        for name, given in contexts.items()
-        if len({settings_run(given, {name.lower(): value})[1] for value in ("", "0", "1")}) > 1
-    }
+    stored = {name.lower() for name, given in contexts.items() if has_effect(name.lower(), given)}
     # `up` reads these only when it starts the servers, which a probe cannot afford.
     pattern = re.compile(r"""(?:environ|env)\.get\(\s*"(NFV_\w+|HOST_ADDRESS)\"""")
     later = {name for path in sources() for name in pattern.findall(path.read_text())}
     return (contexts.keys() | later) - INTERNAL_VARIABLES, stored
 
 
-def interface():
+def interface(python_names):
     import django
 
     django.setup()
@@ -248,7 +339,9 @@ def interface():
         "live topic": {f"{name}:{{}}" if topic.has_key else name for name, topic in TOPICS.items()},
         "agent role": set(ROLES),
         "metric": metrics(),
+        "block of base.html": template_blocks(),
     }
+    contracts = {"declarations": declarations(), "signatures": signatures(python_names)}
     programs = commands()
     # Last, because it unloads the product.
     names["environment variable"], names["key of settings.json"] = settings()
@@ -258,11 +351,12 @@ def interface():
         "commands": programs,
         "operations": operations,
         "schemas": schemas,
+        **contracts,
     }
 
 
 if __name__ == "__main__":
     sys.path[0] = str(Path.cwd())
     with contextlib.redirect_stdout(sys.stderr):
-        result = interface()
+        result = interface(sys.argv[1:])
     print(json.dumps(result))

@@ -9,22 +9,23 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterable
 from pathlib import Path
 
-from tests.compatibility.documented_names import documented_names
+from tests.compatibility.documented_names import contract_names, documented_names
 
 HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[1]
 SNAPSHOTS = HERE / "interfaces"
 
 
-def interface_of(tree: Path) -> dict:
-    """Return the interface of the product in a source tree, with its default settings."""
+def interface_of(tree: Path, python_names: Iterable[str]) -> dict:
+    """Return the interface of the product in a source tree, with its default settings and these names' signatures."""
     with tempfile.TemporaryDirectory(prefix="nfvprobe-") as state:
         kept = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
         given = {"DJANGO_SETTINGS_MODULE": "nfvportal.settings", "NFV_STATE_DIR": state, "NFV_RUN_DIR": state}
         done = subprocess.run(
-            [sys.executable, HERE / "interface_probe.py"],
+            [sys.executable, HERE / "interface_probe.py", *python_names],
             cwd=tree, env=kept | given, capture_output=True, text=True, timeout=600, check=False,
         )  # fmt: skip
     assert done.returncode == 0, done.stderr
@@ -60,7 +61,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="nfvrelease-") as folder:
         archive = subprocess.run(["git", "archive", commit], cwd=CHECKOUT, stdout=subprocess.PIPE, check=True)
         subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-        interface = interface_of(Path(folder)) | {"python": documented_names(Path(folder))}
+        tree = Path(folder)
+        interface = interface_of(tree, contract_names(tree)) | {"python": documented_names(tree)}
     path = SNAPSHOTS / f"{commit}.json"
     path.write_text(as_text(interface))
     print(path.relative_to(CHECKOUT))

@@ -1,13 +1,14 @@
 """The product still offers everything that each release in ``interfaces/`` offered."""
 
 import json
-from copy import deepcopy
+from dataclasses import make_dataclass
 from pkgutil import resolve_name
 
 import pytest
 
 from nfvportal import __version__
-from tests.compatibility.comparison import breaks
+from tests.compatibility.comparison import breaks, signature_breaks
+from tests.compatibility.interface_probe import members_of, signature_of
 from tests.compatibility.snapshot import CHECKOUT, SNAPSHOTS, interface_of
 
 RELEASES = {path.stem: json.loads(path.read_text()) for path in sorted(SNAPSHOTS.glob("*.json"))}
@@ -23,11 +24,12 @@ ACCEPTED = {
 
 @pytest.fixture(scope="module")
 def today():
-    return interface_of(CHECKOUT)
+    names = {name for offered in RELEASES.values() for name in offered.get("signatures", ())}
+    return interface_of(CHECKOUT, sorted(name for name in names if "." not in name.partition(":")[2]))
 
 
 def test_supported_releases_have_snapshots():
-    assert RELEASES.keys() >= {"a82d4e8", "8486d07"}
+    assert RELEASES.keys() >= {"a82d4e8", "8486d07", "645a898"}
 
 
 def test_version_differs_from_every_release():
@@ -62,10 +64,11 @@ NEW_SITE, ALARMS = "POST /api/v1/inventory/sites/", "GET /api/v1/alarms/"
 REMOVED = object()
 
 
-def changed(path, value):
-    """Return the interface of 8486d07 with one entry set, or removed."""
-    interface = parent = deepcopy(RELEASES["8486d07"])
+def changed(path, value, release="8486d07"):
+    """Return the interface of a release with one entry set, or removed."""
+    interface = parent = dict(RELEASES[release])
     for key in path[:-1]:
+        parent[key] = parent[key].copy()
         parent = parent[key]
     if value is not REMOVED:
         parent[path[-1]] = value
@@ -119,3 +122,96 @@ def test_comparison_names_what_broke(path, value, message):
 )
 def test_comparison_accepts_additions(path):
     assert breaks(changed(path, REMOVED), RELEASES["8486d07"]) == []
+
+
+ALERT, DRAIN, STATE = "event chains.nf_alert", "action wan.drain_link", "query wan.link_state"
+LINK = ("declarations", STATE, "output", "properties", "links", "items", "properties")
+
+
+@pytest.mark.parametrize(
+    ("path", "value", "message"),
+    [
+        (("declarations", ALERT), REMOVED, f"{ALERT}: removed"),
+        (("declarations", ALERT, "data", "properties", "signature"), REMOVED, f"{ALERT} data.signature: removed"),
+        (("declarations", ALERT, "data", "required", "signature"), REMOVED,
+         f"{ALERT} data.signature: may be absent now"),
+        (("declarations", DRAIN, "input", "properties", "reason"), REMOVED, f"{DRAIN} input.reason: removed"),
+        (("declarations", DRAIN, "input", "required"), ["link", "reason"], f"{DRAIN} input.reason: required now"),
+        ((*LINK, "is_drained", "type"), "string",
+         f"{STATE} output.links[].is_drained: type changed from boolean to string"),
+        ((*LINK, "state", "enum", "down"), REMOVED, f"{STATE} output.links[].state: value 'down' removed"),
+        (("signatures", "nfvportal.sdk:Client.undo"), REMOVED, "nfvportal.sdk:Client.undo: removed"),
+        (("signatures", "nfvportal.sdk.nf:NetworkFunction.params"), REMOVED,
+         "nfvportal.sdk.nf:NetworkFunction.params: removed"),
+        (("signatures", "nfvportal.accounts.access:Role.VIEWER"), REMOVED,
+         "nfvportal.accounts.access:Role.VIEWER: removed"),
+        (("signatures", "nfvportal.sdk:Store.get", "arguments"), [],
+         "nfvportal.sdk:Store.get argument key: removed or renamed"),
+        (("names", "block of base.html", "main"), REMOVED, "block of base.html main: removed"),
+    ],
+)  # fmt: skip
+def test_comparison_names_the_contract_that_broke(path, value, message):
+    assert breaks(RELEASES["645a898"], changed(path, value, "645a898")) == [message]
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        ("declarations", ALERT),
+        ("declarations", ALERT, "data", "properties", "signature"),
+        ("declarations", DRAIN, "input", "properties", "reason"),
+        ("signatures", "nfvportal.sdk:Client.undo"),
+    ],
+)
+def test_comparison_accepts_additions_to_contracts(path):
+    assert breaks(changed(path, REMOVED, "645a898"), RELEASES["645a898"]) == []
+
+
+def probed(function):
+    function.__module__ = "nfvportal.example"
+    return signature_of(function)
+
+
+async def put_later(key, value, ttl_s=1, *, if_version=0): ...
+
+
+@pytest.mark.parametrize(
+    ("new", "messages"),
+    [
+        (lambda key, value, ttl_s=2, wait_s=0, *, retries=0, if_version=0: None, []),
+        (lambda key, value="", ttl_s=1, if_version=0: None, []),
+        (lambda key, value, ttl=1, *, if_version=0: None, [" argument ttl_s: removed or renamed"]),
+        (lambda key, value, ttl_s=1, **options: None, [" argument if_version: removed or renamed"]),
+        (lambda key, /, value, ttl_s=1, *, if_version=0: None,
+         [" argument key: removed or renamed", " argument key: required now"]),
+        (lambda value, key, ttl_s=1, *, if_version=0: None,
+         [" argument key: moved from position 1 to 2", " argument value: moved from position 2 to 1"]),
+        (lambda key, value, wait_s=0, ttl_s=1, *, if_version=0: None, [" argument ttl_s: moved from position 3 to 4"]),
+        (lambda key, value, *, ttl_s=1, if_version=0: None, [" argument ttl_s: keyword-only now"]),
+        (lambda key, value, ttl_s, *, if_version=0: None, [" argument ttl_s: required now"]),
+        (lambda key, value, ttl_s=1, *, if_version=0, owner: None, [" argument owner: required now"]),
+        (put_later, [": is async now"]),
+    ],
+)  # fmt: skip
+def test_comparison_of_signatures(new, messages):
+    old = probed(lambda key, value, ttl_s=1, *, if_version=0: None)
+    assert list(signature_breaks("", old, probed(new))) == messages
+
+
+def test_names_that_a_call_cannot_use_may_change():
+    old = probed(lambda name, /, *types, **data: None)
+    assert list(signature_breaks("emit", old, probed(lambda event, /, *kinds, **values: None))) == []
+    assert list(signature_breaks("emit", old, probed(lambda name, /, *types: None))) == [
+        "emit argument data: removed or renamed"
+    ]
+
+
+def test_the_fields_of_a_dataclass_are_its_arguments():
+    def constructor(*fields):
+        cls = make_dataclass("Tile", fields)
+        cls.__module__ = cls.__init__.__module__ = "nfvportal.example"
+        return members_of(cls)[""]
+
+    assert list(signature_breaks("Tile", constructor("state"), constructor("state", "text"))) == [
+        "Tile argument text: required now"
+    ]
