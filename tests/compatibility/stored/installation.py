@@ -20,7 +20,7 @@ from nfvportal.supervise.postgres import binaries_find
 from tests.compatibility.history import CHECKOUT
 
 HERE = Path(__file__).resolve().parent
-RELEASES = ("a82d4e8", "8486d07")
+RELEASES = ("a82d4e8", "8486d07", "645a898")
 
 
 def database_url(name: str) -> str:

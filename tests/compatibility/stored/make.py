@@ -5,7 +5,8 @@ and a real failover. ``populate.py`` then adds rows to every app. The result, ``
 
 - ``database.sql``: a dump of the database;
 - ``state/``: the state directory without the servers' files and logs;
-- ``recorded.json``: the REST responses of that release, and the secrets in plain text.
+- ``recorded.json``: the REST responses of that release, and the secrets in plain text;
+- since 0.7.0, ``config.yaml``, the output of ``config export``, and ``map/raft.log``, the log of a replicated map.
 
 A release with the ``backup`` command also writes ``RELEASE-backup.tar.gz``. All keys in these files are throwaway keys.
 """
@@ -41,9 +42,12 @@ def record(release: str, source: Path, servers: Servers) -> None:
     run(HERE / "populate.py", source / "recorded.json")
     dump = [binaries_find({}) / "pg_dump", "--no-owner", "--no-privileges", "--file", source / "database.sql"]
     subprocess.run([*dump, environment["DATABASE_URL"]], check=True)
+    if (source / "nfvportal/config").exists():
+        run("manage.py", "config", "export", "--output", "config.yaml")
     with tarfile.open(HERE / f"{release}.tar.gz", "w:gz") as archive:
-        for name in ("database.sql", "recorded.json"):
-            archive.add(source / name, name)
+        for name in ("database.sql", "recorded.json", "config.yaml", "map/raft.log"):
+            if (source / name).exists():
+                archive.add(source / name, name)
         for path in sorted(path for pattern in STATE_FILES for path in state.glob(pattern)):
             archive.add(path, f"state/{path.relative_to(state)}")
     if (source / "nfvportal/supervise/management/commands/backup.py").exists():

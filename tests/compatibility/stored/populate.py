@@ -3,6 +3,7 @@
 Every import here, ``tests.support`` included, resolves to that release, not to today's code.
 """
 
+import asyncio
 import io
 import json
 import sys
@@ -22,6 +23,7 @@ from django.utils import timezone  # noqa: E402
 from nfvportal.inventory.models import Device  # noqa: E402
 
 HAS_SHARED_ALARMS = find_spec("nfvportal.alarms") is not None
+HAS_SLICES = find_spec("apps.slices") is not None
 PASSWORD = "password of olga"
 LISTS = (
     "tokens", "audit", "events", "jobs", "inventory/sites", "inventory/devices", "inventory/interfaces",
@@ -29,7 +31,9 @@ LISTS = (
     "chains/alarms", "mptcp/connections", "mptcp/subflows", "mptcp/captures", "mptcp/alarms", "mptcp/domains",
     "mptcp/verdicts", "mptcp/subscriptions", "mptcp/changes", "mptcp/sensors", "mptcp/collectors", "wan/site-pairs",
     "wan/links", "wan/virtual-subnets", "wan/map-epochs", "wan/failovers", "alarms", "notices/recipients",
-    "cluster/clusters",
+    "cluster/clusters", "cluster/deployments", "cluster/clients", "automation/rules", "automation/matches",
+    "interfaces/runs", "chains/attachment-points", "netbox/sources", "notifications/maintenance-windows",
+    "slices/slices", "wan/bgp-neighbours", "wan/gateway-routing",
 )  # fmt: skip
 DETAILS = {
     "chains/chains": "name",
@@ -43,6 +47,11 @@ def post(client, path, data=None):
     response = client.post(f"/api/v1/{path}", data or {})
     assert response.status_code < 300, (path, response.content)
     return response.json()
+
+
+def post_json(client, path, data):
+    response = client.post(f"/api/v1/{path}", data, content_type="application/json")
+    assert response.status_code < 300, (path, response.content)
 
 
 def add_chains():
@@ -168,6 +177,124 @@ def add_since_shared_alarms(user):
     return secrets
 
 
+def add_configuration():
+    """Add the objects that came with 0.2.0 to 0.7.0 and that a configuration file can hold."""
+    from nfvportal.config.services import config_apply
+
+    secrets = {
+        "bgp_password": "password-of-the-router",
+        "netbox_token": "0123456789abcdef" * 2 + "01234567",
+        "recipient_secret": "signing key of the recipient",
+    }
+    members = [{"device": f"store-{number}", "address": f"10.77.0.{number}"} for number in (1, 2, 3)]
+    roles = ["cluster.server", "cluster.member"]
+    document = {
+        "secrets": {name.upper(): value for name, value in secrets.items()},
+        "sites": [{"name": "plant"}, {"name": "central"}],
+        "devices": [
+            {"name": "plant-gw", "site": "plant", "kind": "gateway", "roles": ["wan.gateway"]},
+            {"name": "central-gw", "site": "central", "kind": "gateway", "roles": ["wan.gateway"]},
+            {"name": "plant-box", "site": "plant", "kind": "server", "roles": ["chains.classifier", "chains.server"]},
+            *({"name": row["device"], "site": "central", "kind": "controller", "roles": roles} for row in members),
+        ],
+        "interfaces": [
+            {"device": "plant-gw", "name": "lan0", "addresses": ["10.101.1.1/24"]},
+            {"device": "plant-gw", "name": "wan0", "addresses": ["192.168.2.2/24"], "router": "192.168.2.1"},
+            {"device": "central-gw", "name": "lan0", "addresses": ["10.20.0.1/24"]},
+            {"device": "central-gw", "name": "wan0", "addresses": ["172.31.0.1/24"]},
+            *({"device": row["device"], "name": "eth0", "addresses": [f"{row['address']}/24"]} for row in members),
+        ],
+        "links": [
+            {"name": "plant-dsl", "kind": "wan", "a": "plant-gw:wan0", "b": "central-gw:wan0",
+             "capacity_bps": "50 Mbit/s", "tunnel_port": "auto"},
+        ],
+        "recipients": [{"name": "noc", "secret": {"env": "RECIPIENT_SECRET"}}],
+        "maintenance_windows": [
+            {"reason": "New router", "site": "plant", "starts_at": "2046-03-02T22:00:00Z",
+             "ends_at": "2046-03-03T02:00:00Z"},
+        ],
+        "netbox_sources": [{"name": "netbox", "url": "http://127.0.0.1:9", "token": {"env": "NETBOX_TOKEN"}}],
+        "users": [{"name": "plant-support", "role": "operator", "sites": ["plant"]}],
+        "wan.site_pairs": [
+            {"name": "plant", "gateway_a": "plant-gw", "gateway_b": "central-gw", "links": ["plant-dsl"],
+             "virtual_subnets": ["10.101.1.0/24"], "remote_prefixes": ["10.20.0.0/24"], "has_disjoint_paths": True,
+             "internet_access": "local", "internet_targets": ["192.0.2.53"], "internet_inbound": ["tcp:2222"]},
+        ],
+        "wan.gateway_routing": [
+            {"gateway": "central-gw", "connects_branches": True, "public_addresses": ["203.0.113.2"]},
+        ],
+        "wan.bgp_neighbours": [
+            {"gateway": "central-gw", "address": "10.20.0.254", "remote_as": 65001, "local_as": 65000,
+             "password": {"env": "BGP_PASSWORD"}},
+        ],
+        "chains.attachment_points": [
+            {"device": "plant-box", "mode": "transparent", "lan_interface": "lan0", "wan_interface": "wan0"},
+        ],
+        "chains.chains": [{"name": "stored-vpn", "attachment": "dc-classifier"}],
+        "cluster.deployments": [
+            {"name": "shared", "members": members},
+            {"name": "assisted", "backend": "raft", "members": members},
+        ],
+        "cluster.clients": [
+            {"cluster": "shared", "name": "firewalls", "prefix": "blocklist/", "allows_nfs": True},
+            {"cluster": "assisted", "name": "script"},
+        ],
+    }  # fmt: skip
+    config_apply(document, actor="ci")
+    return secrets
+
+
+def add_slices_and_automation(client, user):
+    """Add a slice with its reservation, a drained link, and a rule that has run."""
+    from apps.slices.models import Slice
+    from nfvportal.inventory.desired_states import devices_reconcile
+    from tests.slices.network import advance, request, settle
+    from tests.support.automation import deliver, publish, rule_make
+    from tests.support.interfaces import act
+
+    measure_links()
+    post_json(client, "slices/slices/", request(1, mbps=5))
+    advance()
+    assert settle() == {"s1": "active"}, list(Slice.objects.values())
+    night = {"start_time": "22:00", "end_time": "05:00", "time_zone": "Europe/Paris"}
+    post_json(client, "slices/slices/", request(2, mbps=1, window=night))
+    act("wan.drain_link", user, link="lte", reason="Provider maintenance")
+    rule_make(user, undo_after_s=3600)
+    publish("plant-gw")
+    assert deliver() == ["succeeded"]
+    devices_reconcile()
+
+
+def measure_links():
+    """The lab has stopped, and a slice is admitted only on links with a recent measurement."""
+    from apps.wan.models import LinkLatest, LinkState
+
+    LinkLatest.objects.update(at=timezone.now(), loss_ratio=0)
+    LinkState.objects.update(state="up")
+    Device.objects.filter(name__in=["gw-a", "gw-b"]).update(status="online")
+
+
+async def map_write(folder):
+    """Leave the log of a one-member replicated map, with a snapshot and later entries; return the map's content."""
+    from apps.cluster.agent.raft_client import MapClient
+    from apps.cluster.agent.raft_node import RaftNode
+
+    name, key = "127.0.0.1:47500", bytes(32)
+    node = RaftNode(name, folder, key, (name,), compact_every=8)
+    async with asyncio.timeout(60), MapClient([name], key) as client:
+        for number in range(6):
+            await client.write(f"blocklist/203.0.113.{number}", f"scanner {number}")
+        await client.write("site", "Besançon")
+        await client.write("blocklist/203.0.113.0", None)
+        await client.write("lease", "held", ttl_s=1_000_000)
+        await client.write("site", "not written", if_version=0)
+        values = await client.read_prefix("")
+    assert node.disk.state.snapshot.index
+    assert node.disk.state.entries
+    node.close()
+    return values
+
+
 def responses_of(client):
     responses = {}
 
@@ -202,7 +329,12 @@ def main():
     add_wan(client)
     if HAS_SHARED_ALARMS:
         secrets |= add_since_shared_alarms(user)
-    recorded = {"at_s": time.time(), "secrets": secrets, "responses": responses_of(client)}
+    recorded = {}
+    if HAS_SLICES:
+        recorded["map"] = asyncio.run(map_write(Path(sys.argv[1]).with_name("map")))
+        secrets |= add_configuration()
+        add_slices_and_automation(client, user)
+    recorded |= {"at_s": time.time(), "secrets": secrets, "responses": responses_of(client)}
     Path(sys.argv[1]).write_text(json.dumps(recorded, indent=1))
 
 

@@ -28,7 +28,10 @@ pytestmark = pytest.mark.lab
 ARCHIVE = """
 import sys, django
 django.setup()
-from nfvportal.inventory.enrolment import agent_archive
+try:
+    from nfvportal.inventory.agent_archive import agent_archive
+except ModuleNotFoundError:  # 8486d07
+    from nfvportal.inventory.enrolment import agent_archive
 sys.stdout.buffer.write(agent_archive())
 """
 
@@ -41,7 +44,7 @@ def source(release, tmp_path):
     if reason := require_tools() or probe_isolation():
         pytest.skip(f"no network namespaces: {reason}")
     (tmp_path / "source").mkdir()
-    release_extract(release, tmp_path / "source", "nfvportal", "apps")
+    release_extract(release, tmp_path / "source", "nfvportal", "apps", "pyproject.toml", "manage.py")
     return tmp_path / "source"
 
 
@@ -93,8 +96,8 @@ def without_sensor():
     DesiredState.objects.filter(role__startswith="mptcp.").delete()
 
 
-@pytest.mark.parametrize("release", ["8486d07"])
-async def test_an_agent_of_8486d07_enrols_works_and_updates_itself(source, upgraded, tmp_path):
+@pytest.mark.parametrize("release", ["8486d07", "645a898"])
+async def test_an_old_agent_enrols_works_and_updates_itself(source, upgraded, tmp_path):
     def update():
         job = Job.objects.create(kind="inventory.update_agents", params={})
         run_job(str(job.pk))

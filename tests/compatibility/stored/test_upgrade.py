@@ -14,9 +14,11 @@ from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, Deployment
 from apps.chains.services.chains import chain_update
 from apps.cluster.models import Cluster
+from apps.cluster.models import Deployment as ClusterDeployment
 from apps.mptcp.models import Capture, Sensor, Subscription
 from apps.mptcp.services.captures import capture_open
 from apps.wan.agent.gateway_spec import parse_gateway_spec
+from apps.wan.models import BgpNeighbour
 from nfvportal.accounts.sealing import unseal
 from nfvportal.agent.desired import DesiredStore
 from nfvportal.alarms.selectors import open_alarms
@@ -25,6 +27,7 @@ from nfvportal.config.services import config_apply, config_export
 from nfvportal.inventory.desired_states import desired_frames, device_reconcile, held_roles_note
 from nfvportal.inventory.models import DesiredState, Device
 from nfvportal.inventory.sessions import device_identify
+from nfvportal.netbox.models import Source
 from nfvportal.notices.models import Recipient
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.postgres import binaries_find, binaries_major
@@ -37,6 +40,7 @@ first_release = pytest.mark.parametrize("release", ["a82d4e8"])
 # Columns that an upgrade may rewrite or replace; other tests here check what became of them.
 RECOMPUTED = {"inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes"}}
 REWRITTEN = {
+    "645a898": RECOMPUTED,
     "8486d07": RECOMPUTED,
     "a82d4e8": {
         **RECOMPUTED,
@@ -50,6 +54,11 @@ REWRITTEN = {
 }
 MOVED_TABLES = {"chains_chainalarm", "mptcp_alarm"}  # into the shared alarms
 WORK_QUEUES = {"inventory_devicemark"}
+ADDED_UNTIL_645A898 = (
+    "automation_match", "automation_rule", "chains_attachmentpoint", "chains_changehold", "cluster_deployment",
+    "cluster_deploymentclient", "cluster_deploymentmember", "interfaces_actionrun", "netbox_source", "slices_slice",
+    "wan_bgpneighbour", "wan_gatewayrouting", "wan_reservation", "wan_reservationreport",
+)  # fmt: skip
 
 
 def lost_rows(before, after, rewritten):
@@ -125,8 +134,12 @@ def assert_secrets_open(installation):
     vpn = definition_of(Chain.objects.get(name="stored-vpn"))["nfs"][0]
     assert vpn["params"]["key"] == secrets["vpn_key"]
     if "cluster_password" in secrets:
-        assert secrets["cluster_password"] in unseal(Cluster.objects.get().secrets_sealed)
+        assert secrets["cluster_password"] in unseal(Cluster.objects.get(name="control").secrets_sealed)
         assert Recipient.objects.get().address == secrets["recipient_address"]
+    if "bgp_password" in secrets:
+        assert BgpNeighbour.objects.get().password == secrets["bgp_password"]
+        assert Source.objects.get().token == secrets["netbox_token"]
+        assert "PRIVATE KEY" in ClusterDeployment.objects.get(cluster__name="shared").secrets["ca_key"]
     stored = json.dumps(installation.tables())
     assert [name for name, secret in secrets.items() if secret in stored] == [], "stored in plain text"
 
@@ -136,6 +149,8 @@ def test_every_row_keeps_its_values(release, upgrade):
     installation = upgrade(release)
     for table in ("chains_deployment", "mptcp_verdict", "wan_failoverevent", "inventory_desiredstate"):
         assert installation.before[table], "the recording has rows in every app"
+    if release == "645a898":
+        assert [table for table in ADDED_UNTIL_645A898 if not installation.before[table]] == []
     assert lost_rows(installation.before, installation.tables(), REWRITTEN[release]) == {}
 
 
@@ -151,9 +166,11 @@ def test_secrets_open_with_the_stored_keys(upgraded):
 
 
 @every_release
-def test_the_exported_configuration_has_no_secret_and_applies_without_changes(upgraded):
+def test_the_exported_configuration_has_no_secret_and_applies_without_changes(release, upgrade, upgraded):
     document = config_export()
-    assert [each["name"] for each in document["mptcp.subscriptions"]] == ["webhook-1"]
+    (subscription,) = upgrade(release).before["mptcp_subscription"]
+    name = subscription.get("name", "webhook-1")  # the upgrade names those that had no name
+    assert [each["name"] for each in document["mptcp.subscriptions"]] == [name]
     text = json.dumps(document)
     assert [name for name, secret in upgraded.recorded["secrets"].items() if secret in text] == []
     assert config_apply(document, actor="ci", prune=True).changes == []
@@ -188,6 +205,8 @@ def test_pages_show_the_stored_objects(upgraded):
         ("/chains/plans/{id}/", "chains_plan"),
         ("/mptcp/connections/{id}/", "mptcp_connection"),
         ("/mptcp/captures/{id}/", "mptcp_capture"),
+        ("/automation/rules/{id}/", "automation_rule"),
+        ("/slices/{name}/", "slices_slice"),
     ):
         pages += [pattern.format(**row) for row in rows[table]]
     assert {page: client.get(page).status_code for page in pages} == dict.fromkeys(pages, 200)
@@ -251,17 +270,18 @@ def test_migrated_alarms_close_like_new_ones(upgraded, monkeypatch):
 
 
 @first_release
-def test_a_backup_of_8486d07_replaces_another_portal(upgraded, upgrade, monkeypatch):
+@pytest.mark.parametrize("backup", ["8486d07", "645a898"])
+def test_a_backup_replaces_another_portal(backup, upgraded, upgrade, monkeypatch):
     """The other portal has today's tables, other rows and other keys."""
     other_keys = keys_ensure(upgraded.paths)
-    upgraded.run("manage.py", "restore", HERE / "8486d07-backup.tar.gz", "--replace")
+    upgraded.run("manage.py", "restore", HERE / f"{backup}-backup.tar.gz", "--replace")
     upgraded.prepare()
     assert keys_ensure(upgraded.paths) != other_keys
-    original = upgrade("8486d07")
-    raw_samples = {"wan_linksample", "wan_trafficbin"}  # not part of a backup
-    backed_up = {table: rows for table, rows in original.before.items() if table not in raw_samples}
-    assert lost_rows(backed_up, upgraded.tables(), REWRITTEN["8486d07"]) == {}
+    original = upgrade(backup)
+    left_out = {"wan_linksample", "wan_trafficbin", "servers_server"}  # not part of a backup
+    backed_up = {table: rows for table, rows in original.before.items() if table not in left_out}
+    assert lost_rows(backed_up, upgraded.tables(), REWRITTEN[backup]) == {}
     upgraded.recorded = original.recorded
     with upgraded.opened():  # again, with the restored keys
         assert_secrets_open(upgraded)
-        assert changed_responses(upgraded, "8486d07", monkeypatch) == []
+        assert changed_responses(upgraded, backup, monkeypatch) == []
