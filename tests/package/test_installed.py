@@ -5,8 +5,10 @@ import os
 import shutil
 import sys
 import zipfile
+from contextlib import closing, contextmanager
 from pathlib import Path
 
+import psycopg2
 import pytest
 
 from nfvportal import __version__
@@ -16,6 +18,13 @@ from tests.support.waiting import wait_until
 
 CAPTURE = Path(__file__).with_name("split-2-subflows.pcap")
 PLUGIN = {"NFV_APPS": "diskwatch", "DISKWATCH_INTERVAL_S": "0.5"}
+PLUGIN_DATA = (
+    "SELECT 1 FROM pg_tables WHERE tablename LIKE 'diskwatch%'",
+    "SELECT 1 FROM django_migrations WHERE app = 'diskwatch'",
+    "SELECT 1 FROM auth_permission WHERE codename = 'view_disk'",
+    "SELECT 1 FROM alarms_alarm WHERE kind LIKE 'diskwatch.%'",
+    "SELECT 1 FROM automation_rule WHERE action LIKE 'diskwatch.%'",
+)
 
 
 def send(browser, method, path, body=None, etag=""):
@@ -97,7 +106,7 @@ def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed
     assert files_in(installed.home / "venv") == before
 
 
-def test_the_example_plugin_works_and_keeps_its_data_while_it_is_disabled(installed):
+def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installed):
     with installed.portal(**PLUGIN) as browser:
         assert browser.request("GET", "/static/vendor/plotly.js-basic-dist-min/plotly-basic.min.js")[0] == 200
         send(browser, "POST", "inventory/sites/", {"name": "lyon", "title": "Lyon"})
@@ -130,6 +139,21 @@ def test_the_example_plugin_works_and_keeps_its_data_while_it_is_disabled(instal
         assert "1 almost full" in browser.request("GET", "/")[2].decode()
         assert "limit 0 %" in browser.request("GET", "/search/?q=nas")[2].decode()
         disks = {"diskwatch.disks": [{"device": "nas", "path": "/", "limit_percent": 5}]}
+        rule = {
+            "name": "raise-limit",
+            "event": "inventory.device_offline",
+            "action": "diskwatch.set_limit",
+            "arguments": {"device": "nas", "limit_percent": 99},
+        }
+        assert send(browser, "POST", "automation/rules/", rule)[0] == 201
+        window = {
+            "reason": "New disk",
+            "kinds": ["diskwatch"],
+            "starts_at": "2046-03-02T22:00:00Z",
+            "ends_at": "2046-03-02T23:00:00Z",
+        }
+        status, window = send(browser, "POST", "notifications/maintenance-windows/", window)
+        assert status == 201, window
         (change,) = send(browser, "POST", "config/diff/", disks)[1]["result"]["changes"]
         assert (change["name"], change["after"]) == ("nas:/", {"limit_percent": 5})
 
@@ -141,12 +165,48 @@ def test_the_example_plugin_works_and_keeps_its_data_while_it_is_disabled(instal
         assert browser.rows("/api/v1/alarms/") == []
         assert "is disabled" in browser.request("GET", f"/devices/{device['id']}/")[2].decode()
         path = f"inventory/devices/{device['id']}/"
+        refused = purge(installed, "--yes").stderr
+        assert "roles from the device nas" in refused
+        assert "alarm kinds from the maintenance window" in refused
         assert send(browser, "PATCH", path, {"roles": []}, etag_of(browser, path))[0] == 200
         status, problem = send(browser, "DELETE", path, etag=etag_of(browser, path))
         assert (status, "diskwatch_disk" in problem["detail"]) == (409, True), problem
-        query = "from django.db import connection as c; k = c.cursor(); k.execute('SELECT path FROM diskwatch_disk'); print(k.fetchall())"  # noqa: E501
-        done = installed.command("shell", "-v0", "-c", query, NFV_STATE_DIR=str(installed.paths.state))
-        assert done.stdout.strip() == "[('/',)]", done.stderr
+        assert select(installed, "SELECT path FROM diskwatch_disk") == [("/",)]
+
+        assert (
+            send(browser, "DELETE", f"notifications/maintenance-windows/{window['id']}/", etag="*")[0] == 204
+        )
+        assert all(select(installed, query) for query in PLUGIN_DATA)
+        done = purge(installed, "--yes")
+        assert done.returncode == 0, done.stderr
+        assert [query for query in PLUGIN_DATA if select(installed, query)] == []
+        with plugin_uninstalled(installed):
+            done = installed.command("config", "export", NFV_STATE_DIR=str(installed.paths.state))
+            assert (done.returncode, "nas" in done.stdout, "diskwatch" in done.stdout) == (0, True, False)
+            for page in ("/", "/alarms/", "/audit/", "/automation/", f"/devices/{device['id']}/"):
+                assert browser.request("GET", page)[0] == 200, page
+            assert send(browser, "DELETE", path, etag=etag_of(browser, path))[0] == 204
+
+
+def purge(installed, *options):
+    state = str(installed.paths.state)
+    return installed.command("purge", "diskwatch", *options, NFV_APPS="diskwatch", NFV_STATE_DIR=state)
+
+
+def select(installed, query):
+    with closing(psycopg2.connect(installed.paths.database_url)) as database, database.cursor() as cursor:
+        cursor.execute(query)
+        return cursor.fetchall()
+
+
+@contextmanager
+def plugin_uninstalled(installed):
+    """Other tests share the environment, so the plugin is installed again afterwards."""
+    uv("pip", "uninstall", "--python", installed.python, "nfvportal-diskwatch")
+    try:
+        yield
+    finally:
+        uv("pip", "install", "--python", installed.python, CHECKOUT / "examples/diskwatch")
 
 
 def etag_of(browser, path):
