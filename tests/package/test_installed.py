@@ -139,23 +139,9 @@ def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installe
         assert "1 almost full" in browser.request("GET", "/")[2].decode()
         assert "limit 0 %" in browser.request("GET", "/search/?q=nas")[2].decode()
         disks = {"diskwatch.disks": [{"device": "nas", "path": "/", "limit_percent": 5}]}
-        rule = {
-            "name": "raise-limit",
-            "event": "inventory.device_offline",
-            "action": "diskwatch.set_limit",
-            "arguments": {"device": "nas", "limit_percent": 99},
-        }
-        assert send(browser, "POST", "automation/rules/", rule)[0] == 201
-        window = {
-            "reason": "New disk",
-            "kinds": ["diskwatch"],
-            "starts_at": "2046-03-02T22:00:00Z",
-            "ends_at": "2046-03-02T23:00:00Z",
-        }
-        status, window = send(browser, "POST", "notifications/maintenance-windows/", window)
-        assert status == 201, window
         (change,) = send(browser, "POST", "config/diff/", disks)[1]["result"]["changes"]
         assert (change["name"], change["after"]) == ("nas:/", {"limit_percent": 5})
+        window = add_rule_and_window(browser)
 
     with installed.portal(NFV_APPS="cluster") as browser:
         assert [browser.request("GET", path)[0] for path in ("/diskwatch/", "/api/v1/diskwatch/disks/")] == [
@@ -165,9 +151,9 @@ def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installe
         assert browser.rows("/api/v1/alarms/") == []
         assert "is disabled" in browser.request("GET", f"/devices/{device['id']}/")[2].decode()
         path = f"inventory/devices/{device['id']}/"
-        refused = purge(installed, "--yes").stderr
-        assert "roles from the device nas" in refused
-        assert "alarm kinds from the maintenance window" in refused
+        rejection = purge(installed, "--yes").stderr
+        assert "roles from the device nas" in rejection
+        assert "alarm kinds from the maintenance window" in rejection
         assert send(browser, "PATCH", path, {"roles": []}, etag_of(browser, path))[0] == 200
         status, problem = send(browser, "DELETE", path, etag=etag_of(browser, path))
         assert (status, "diskwatch_disk" in problem["detail"]) == (409, True), problem
@@ -176,16 +162,40 @@ def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installe
         assert (
             send(browser, "DELETE", f"notifications/maintenance-windows/{window['id']}/", etag="*")[0] == 204
         )
-        assert all(select(installed, query) for query in PLUGIN_DATA)
-        done = purge(installed, "--yes")
-        assert done.returncode == 0, done.stderr
-        assert [query for query in PLUGIN_DATA if select(installed, query)] == []
-        with plugin_uninstalled(installed):
-            done = installed.command("config", "export", NFV_STATE_DIR=str(installed.paths.state))
-            assert (done.returncode, "nas" in done.stdout, "diskwatch" in done.stdout) == (0, True, False)
-            for page in ("/", "/alarms/", "/audit/", "/automation/", f"/devices/{device['id']}/"):
-                assert browser.request("GET", page)[0] == 200, page
-            assert send(browser, "DELETE", path, etag=etag_of(browser, path))[0] == 204
+        assert_removal_leaves_no_data(installed, browser, device)
+
+
+def add_rule_and_window(browser):
+    rule = {
+        "name": "raise-limit",
+        "event": "inventory.device_offline",
+        "action": "diskwatch.set_limit",
+        "arguments": {"device": "nas", "limit_percent": 99},
+    }
+    assert send(browser, "POST", "automation/rules/", rule)[0] == 201
+    window = {
+        "reason": "New disk",
+        "kinds": ["diskwatch"],
+        "starts_at": "2046-03-02T22:00:00Z",
+        "ends_at": "2046-03-02T23:00:00Z",
+    }
+    status, window = send(browser, "POST", "notifications/maintenance-windows/", window)
+    assert status == 201, window
+    return window
+
+
+def assert_removal_leaves_no_data(installed, browser, device):
+    path = f"inventory/devices/{device['id']}/"
+    assert all(select(installed, query) for query in PLUGIN_DATA)
+    done = purge(installed, "--yes")
+    assert done.returncode == 0, done.stderr
+    assert [query for query in PLUGIN_DATA if select(installed, query)] == []
+    with plugin_uninstalled(installed):
+        done = installed.command("config", "export", NFV_STATE_DIR=str(installed.paths.state))
+        assert (done.returncode, "nas" in done.stdout, "diskwatch" in done.stdout) == (0, True, False)
+        for page in ("/", "/alarms/", "/audit/", "/automation/", f"/devices/{device['id']}/"):
+            assert browser.request("GET", page)[0] == 200, page
+        assert send(browser, "DELETE", path, etag=etag_of(browser, path))[0] == 204
 
 
 def purge(installed, *options):
