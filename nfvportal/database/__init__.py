@@ -1,1 +1,1 @@
-"""The portal's database backend: Django's for PostgreSQL, with a check of connection poolers."""
+"""The portal's database backend: Django's for PostgreSQL, with TCP timeouts and a check of connection poolers."""

@@ -13,6 +13,8 @@ import psycopg2
 import pytest
 from django.db import OperationalError, connection
 
+from nfvportal.database.base import TCP_TIMEOUTS
+from nfvportal.settings import _database
 from nfvportal.supervise.backups import backup_read, backup_write
 from nfvportal.supervise.errors import SuperviseError
 from nfvportal.supervise.paths import Paths
@@ -78,6 +80,16 @@ def test_a_wrong_password_is_not_blamed_on_the_client(url, paths):
     with pytest.raises(SuperviseError, match="password authentication failed") as raised:
         backup_write(io.BytesIO(), paths, url.replace("portal:", "portal:wrong"))
     assert "apt-get" not in str(raised.value)
+
+
+def test_a_session_has_its_tcp_timeouts_before_its_first_statement(url, django_db_blocker):
+    other = connection.copy()
+    other.settings_dict |= _database(f"{url}&options=-c%20work_mem%3D5MB")
+    with django_db_blocker.unblock(), closing(other), other.cursor() as cursor:
+        cursor.execute("SELECT name, setting FROM pg_settings WHERE source = 'client'")
+        at_start = dict(cursor.fetchall())
+    assert at_start.items() >= {(name, str(value)) for name, value in TCP_TIMEOUTS.items()}
+    assert at_start["work_mem"] == "5120", "the URL's own options still apply"
 
 
 def _both_get_one_lock(url):

@@ -70,8 +70,7 @@ def test_the_other_server_carries_on(two_servers, activities, how, name):
     assert portal.query(offline) == offline_before, "no device was reported offline"
     unfinished = "SELECT type FROM events_event WHERE pending_tasks <> '{}'"
     wait_until(lambda: not portal.query(unfinished), "all reactions to events have run", every_s=0.2)
-    # A session that was cut before its first statement has no keepalive yet, and holds no lock.
-    sessions = "SELECT state, query FROM pg_stat_activity WHERE client_addr = %s AND query <> ''"
+    sessions = "SELECT state, query FROM pg_stat_activity WHERE client_addr = %s"
     with contextlib.suppress(AssertionError):
         wait_until(lambda: not portal.query(sessions, victim.address), "its sessions end", every_s=0.2)
     assert portal.query(sessions, victim.address) == [], "the victim's sessions end"
