@@ -7,6 +7,8 @@
 ``net`` has no default route, so only packets for the portal leave the namespaces.
 """
 
+from contextlib import contextmanager
+
 from apps.wan.engine.internet_policy import DEFAULT_TARGETS
 from tests.sites.network import (
     LANS,
@@ -21,7 +23,7 @@ from tests.sites.network import (
     wire,
 )
 
-WEB, HEADQUARTERS = "192.0.2.6", "203.0.113.2"
+WEB, HEADQUARTERS, BEHIND_NAT = "192.0.2.6", "203.0.113.2", "172.31.0.2"
 HOSTS = {site: LANS[site][0].replace(".1/24", ".10") for site in SITES}
 PUBLIC = {"isp1": "198.51.100.18", "isp2": "198.51.100.34", "isp3": "198.51.100.50"}
 
@@ -45,6 +47,30 @@ def renumber(name, interface, address, router):
     ip(name, f"-4 address flush dev {interface}")
     ip(name, f"address add {address} dev {interface}")
     ip(name, f"route replace default via {router}")
+
+
+@contextmanager
+def headquarters_behind_nat():
+    """Give the headquarters a private address, which its provider translates one to one as a cloud does.
+
+    The translation is stateless. Connection tracking would never translate the flows that the tunnels already use.
+    """
+    inbound = f"ip daddr {BEHIND_NAT} drop; ip daddr {HEADQUARTERS} ip daddr set {BEHIND_NAT}"
+    outbound = f"ip saddr {BEHIND_NAT} ip saddr set {HEADQUARTERS}"
+    nft(
+        "net",
+        f"""table ip cloud {{
+            chain inbound {{ type filter hook prerouting priority dstnat + 1; {inbound}; }}
+            chain outbound {{ type filter hook prerouting priority raw; {outbound}; }}
+        }}""",
+    )
+    ip("net", "address replace 172.31.0.1/30 dev hq")
+    renumber("hq-gw", "wan1", f"{BEHIND_NAT}/30", "172.31.0.1")
+    try:
+        yield
+    finally:
+        nft("net", "delete table ip cloud")
+        renumber("hq-gw", "wan1", f"{HEADQUARTERS}/30", "203.0.113.1")
 
 
 def _attach(name, interface, address, router, port, router_address, *, is_default=True):

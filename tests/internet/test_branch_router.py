@@ -8,22 +8,22 @@ from pathlib import Path
 import pytest
 
 from tests.internet.network import (
+    BEHIND_NAT,
     HEADQUARTERS,
     HOSTS,
     PUBLIC,
     WEB,
     black_hole,
+    headquarters_behind_nat,
     nft,
     renumber,
     second_provider_route,
 )
 from tests.sites.network import PREFIX, inside, ip, run
 from tests.sites.site_operator import traffic, wait_answered
-from tests.support.examples import IS_LONG_RUN
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.lab
-long_run = pytest.mark.skipif(not IS_LONG_RUN, reason="waits for several timeouts: make test-long")
 
 
 def wait_seen_as(host, server, address):
@@ -102,7 +102,6 @@ def test_a_link_works_after_its_interface_flapped(operator):
         wait_answered("b1-host", HOSTS["hq"])
 
 
-@long_run
 def test_a_forward_chain_that_drops_is_named(operator):
     nft("b2-gw", "table ip filter { chain FORWARD { type filter hook forward priority 0; policy drop; }; }")
     try:
@@ -112,29 +111,29 @@ def test_a_forward_chain_that_drops_is_named(operator):
     wait_alarm(operator, "FORWARD", is_open=False)
 
 
-@long_run
 def test_a_headquarters_behind_one_to_one_nat(operator):
+    """The headquarters keeps running, so it still knows the branches and calls them from its public address."""
+
     def enter_address(address):
         operator.change("inventory/interfaces", {"device": "hq-gw", "name": "wan1"}, addresses=[address])
 
-    ip("net", "address add 172.31.0.1/30 dev hq")
-    renumber("hq-gw", "wan1", "172.31.0.2/30", "172.31.0.1")
-    nft(
-        "net",
-        f"""table ip cloud {{
-            chain private {{ type filter hook prerouting priority -150; iifname != hq ip daddr 172.31.0.2 drop; }}
-            chain in {{ type nat hook prerouting priority -100; ip daddr {HEADQUARTERS} dnat to 172.31.0.2; }}
-        }}""",
-    )
+    def endpoints():
+        return run(*inside("b2-gw", "wg", "show", "all", "endpoints"))
+
+    alarm = rf"connects to the headquarters at {BEHIND_NAT}, a private address.*NAT"
     try:
-        enter_address("172.31.0.2/30")
-        wait_alarm(operator, r"private.*NAT|NAT.*private")
-        enter_address(f"{HEADQUARTERS}/32")
-        operator.wait_up()
-        wait_answered("b1-host", HOSTS["hq"])
+        with headquarters_behind_nat():
+            enter_address(f"{BEHIND_NAT}/30")
+            wait_until(lambda: HEADQUARTERS not in endpoints(), "the branch uses the private address")
+            wait_until(lambda: HEADQUARTERS in endpoints(), "the headquarters calls it", every_s=0.1)
+            wait_alarm(operator, alarm)
+            assert not [text for text in operator.alarms() if "Repeated repairs" in text]
+            enter_address(f"{HEADQUARTERS}/32")
+            operator.wait_up()
+            for site in ("b1", "b2"):
+                wait_seen_as(f"{site}-host", HOSTS["hq"], HOSTS[site])
+            wait_alarm(operator, alarm, is_open=False)
     finally:
-        nft("net", "delete table ip cloud")
-        renumber("hq-gw", "wan1", f"{HEADQUARTERS}/30", "203.0.113.1")
         enter_address(f"{HEADQUARTERS}/30")
 
 

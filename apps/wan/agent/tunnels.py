@@ -11,7 +11,7 @@ import logging
 import re
 import time
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_interface
 from pathlib import Path
 from typing import Final
@@ -43,8 +43,9 @@ MAX_PROBLEM_LENGTH: Final = 300
 
 @dataclass(frozen=True, slots=True)
 class TunnelFacts:
-    """A tunnel as this end sees it. ``endpoint`` and ``handshake_at_s`` are empty and 0 until the peer was heard.
+    """A tunnel as this end sees it. ``handshake_at_s`` is 0 until the first handshake.
 
+    ``endpoint`` is the configured address at a branch, and at the headquarters where the branch was last seen.
     ``problem`` says why this end cannot build it. A VXLAN tunnel has no key, and is reported only with a problem.
     """
 
@@ -156,8 +157,7 @@ class Tunnels:
         """Set keys, port, mark and peer; return whether they were correct already."""
         found = held.settings.get(name, Settings()) if name in held.interfaces else Settings()
         if tunnel.endpoint:
-            host = f"[{tunnel.endpoint}]" if version_of(tunnel.endpoint) == 6 else tunnel.endpoint
-            port, peer = found.port, Peer(tunnel.peer_key, f"{host}:{tunnel.port}", KEEPALIVE_S)
+            port, peer = found.port, Peer(tunnel.peer_key, _called(tunnel), KEEPALIVE_S)
         else:
             # A recreated interface calls the branch, which would notice the lost session only after 15 s.
             port, peer = tunnel.port, Peer(tunnel.peer_key, self._last_endpoints[tunnel])
@@ -166,12 +166,21 @@ class Tunnels:
         if found != wanted or name in self._to_renew or (path.is_new and tunnel.endpoint):
             wireguard.configure(name, found, wanted, self._key_path)
             logger.info("configured tunnel %s over %s", name, tunnel.underlay)
-        return found == wanted
+        # WireGuard itself moves the endpoint to the source of any valid packet, so a different one is no damage.
+        return replace(found, peers=[replace(each, endpoint=peer.endpoint) for each in found.peers]) == wanted
 
     def _facts(self, link: GatewayLink, tunnel: Tunnel, peer: Peer, problem: str) -> TunnelFacts:
         is_up = not problem and time.time() - peer.handshake_at_s < FRESH_S
         key = "" if tunnel.source else self._public_key
-        return TunnelFacts(link.name, key, is_up, peer.endpoint, peer.handshake_at_s, problem)
+        # A headquarters behind NAT calls from its public address. A branch has a route only to the configured one.
+        endpoint = _called(tunnel) if tunnel.endpoint and peer.endpoint else peer.endpoint
+        return TunnelFacts(link.name, key, is_up, endpoint, peer.handshake_at_s, problem)
+
+
+def _called(tunnel: Tunnel) -> str:
+    """Return the address and port to which a branch connects, as ``wg`` prints them."""
+    host = f"[{tunnel.endpoint}]" if version_of(tunnel.endpoint) == 6 else tunnel.endpoint
+    return f"{host}:{tunnel.port}"
 
 
 def _ensure_interface(link: GatewayLink, tunnel: Tunnel, mtu_bytes: int, held: _Held) -> bool:

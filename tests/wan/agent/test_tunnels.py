@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent import daemons
+from apps.wan.agent import daemons, wireguard
 from apps.wan.agent.gateway import Gateway
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.linux import CLONE_NEWNET, unshare
-from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
+from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import wait_until
 from tests.wan.agent.specs import GATEWAY, Context, changed
 
@@ -224,6 +224,26 @@ def test_each_link_has_its_tunnel_through_nat_and_a_branch_that_moves_is_followe
         start_router()
         go()
         asyncio.run(live(branch, router))
+
+
+@in_namespace
+def test_a_call_from_another_address_is_no_repair_and_does_not_hide_the_configured_one(tmp_path):
+    async def live():
+        context = Kept(tmp_path / "a")
+        gateway, peer_key = Gateway(context), wireguard.public_key(tmp_path / "peer.key")
+        await gateway.apply(spec_of("a", peer_key))
+        subprocess.run(["wg", "set", "wg40001a", "peer", peer_key, "endpoint", "203.0.113.99:1"], check=True)
+        await gateway.apply(spec_of("a", peer_key))
+        assert tunnels(gateway)[0]["endpoint"] == f"{HEADQUARTERS}:40001"
+        assert wireguard.read_all()["wg40001a"].peers[0].endpoint == f"{HEADQUARTERS}:40001"
+        assert "wan.state_repaired" not in dict(context.events)
+        await gateway.withdraw()
+        await gateway.close()
+
+    for at in (0, 1, 2):
+        add_wire(f"eth{at}", f"192.168.{at}.2/24")
+        ip(f"route add default via 192.168.{at}.1 metric {at}")
+    asyncio.run(live())
 
 
 @in_namespace
