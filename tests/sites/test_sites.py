@@ -12,7 +12,7 @@ import pytest
 
 from tests.sites.network import LANS, dropped, inside, queues_set, run, unplugged
 from tests.sites.site_operator import SiteOperator, inventory, traffic
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 SERVER = "10.20.0.10"
 GAP_MAX_MS = 200
@@ -79,18 +79,25 @@ def test_one_connection_fills_both_links_and_none_is_taken_for_failed(operator: 
     assert operator.failovers() == before
 
 
-def test_the_gateways_tell_what_a_failover_cost(operator: SiteOperator) -> None:
-    def measured() -> list[dict]:
-        operator.wait_up()
-        filling = traffic("b1-host", "fill", SERVER, "7")
-        time.sleep(3)  # what was under way before is what is owed
-        with dropped("isp-a", "bridge", "forward", "iifname b1", "oifname b1"):
-            filling.wait()
-        rows = operator.browser.rows("/api/v1/wan/failovers/?link=b1-wan1")
-        return [row for row in rows if row["counted_by"] == "gateways"]
+@pytest.mark.parametrize(("site", "link"), [("b1", "b1-wan1"), ("b2", "b2-fiber")], ids=["direct", "tunnel"])
+def test_the_gateways_tell_what_a_failover_cost(operator: SiteOperator, site: str, link: str) -> None:
+    def received_bytes() -> int:
+        return int(run(*inside("hq-host", "cat", "/sys/class/net/eth0/statistics/rx_bytes")))
 
-    # Only a steady transfer is measured: b1 has no userspace tunnels that could stall, and the cut may be repeated.
-    assert wait_until(measured, "the cost is known")[0]["lost_ms"] < 2000
+    def costs() -> list[dict]:
+        rows = operator.browser.rows(f"/api/v1/wan/failovers/?link={link}")
+        return [row for row in rows if row["id"] not in earlier and row["counted_by"] == "gateways"]
+
+    operator.wait_up()
+    earlier, before_bytes = operator.failovers(), received_bytes()
+    with traffic(f"{site}-host", "fill", SERVER, str(PATIENCE_S)) as filling:
+        try:
+            # Only a transfer that was steady for 2 s is measured. The links need 3 s for this much.
+            wait_until(lambda: received_bytes() - before_bytes > 3 * RATE_MBPS * 10**6 / 8, "it is under way")
+            with dropped("isp-a", "bridge", "forward", f"iifname {site}", f"oifname {site}"):
+                assert wait_until(costs, "the cost is known", every_s=0.2)[0]["lost_ms"] < 2000
+        finally:
+            filling.terminate()
 
 
 def test_links_that_one_end_does_not_hear_are_not_up(operator: SiteOperator) -> None:

@@ -19,6 +19,7 @@ from apps.wan.models import FailoverEvent, LinkState, MapEpoch, SitePair, Tunnel
 from apps.wan.selectors import failover_data, link_state_data, wan_link_list
 from apps.wan.services.failovers import (
     COST_WINDOW_S,
+    OTHER_GATEWAY_WITHIN,
     PAYLOAD_SHARE,
     failover_measure,
 )
@@ -67,6 +68,7 @@ DIRECTIONS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("said_a", "said_b", "merged"), DIRECTIONS)
 @pytest.mark.parametrize("later_s", [0.008, 3.0])
 def test_two_gateways_reports_are_one_failover_with_the_times_of_the_first(
@@ -141,6 +143,7 @@ def _short_failure() -> list[tuple[Callable[[int], Any], Event]]:
     ]
 
 
+@pytest.mark.slow
 def test_tasks_in_any_order_end_at_one_restored_failover(pair: SitePair) -> None:
     """Workers run reactions at the same time: each of the 24 orders must end where the true one ends."""
     ends = {}
@@ -161,6 +164,7 @@ GAPS_S = st.lists(st.sampled_from([0.01, 1.0, 3.0, 7.0, 30.0]), min_size=2, max_
 
 
 # Every example writes to the database: finding the smallest one would take minutes.
+@pytest.mark.slow
 @settings(
     max_examples=examples(25),
     phases=[Phase.generate],
@@ -408,21 +412,38 @@ def test_fault_of_the_lab_is_where_the_cost_begins(pair: SitePair, cut_at: datet
     assert failover.stall_ms == pytest.approx(100, abs=10.1)
 
 
-@pytest.mark.parametrize(("every", "counted_by"), [(1, "gateways"), (3, "")], ids=["steady", "now and then"])
-def test_where_no_host_counts_the_gateways_tell_what_arrived(
-    every: int, counted_by: str, pair: SitePair, cut_at: datetime
-) -> None:
-    failover = failover_make("fiber", last_heard_at=cut_at, at=cut_at + timedelta(milliseconds=30))
+def _arrivals(device: str, cut_at: datetime, size_bytes: int, every: int = 1) -> None:
+    """Report traffic in every n-th bin, except for the 100 ms after the cut."""
     steps = range(-110, 110)
     columns = {
         "at_s": [cut_at.timestamp() + step * 0.02 for step in steps],
         "link": ["fiber"] * len(steps),
         "cut_at_s": [cut_at.timestamp()] * len(steps),
-        "bytes": [0 if 0 <= step < 5 or step % every else 20_000 for step in steps],
+        "bytes": [0 if 0 <= step < 5 or step % every else size_bytes for step in steps],
     }
-    gateways = Device.objects.filter(name__in=("gw-a", "hq-server"))
-    for device_id in gateways.values_list("pk", flat=True):  # who has no such link is not asked
-        ingest_gateway_samples(device_id, columns)
+    ingest_gateway_samples(Device.objects.get(name=device).pk, columns)
+
+
+def test_acknowledgements_that_are_reported_first_do_not_decide_the_cost(pair: SitePair, monkeypatch) -> None:
+    now = timezone.now()
+    monkeypatch.setattr(timezone, "now", lambda: now)
+    cut_at = now - timedelta(seconds=3)
+    failover = failover_make("fiber", last_heard_at=cut_at, at=cut_at)
+    _arrivals("gw-a", cut_at, 1000, every=2)
+    assert not failover_measure(failover_id=failover.pk)
+    _arrivals("gw-b", cut_at, 20_000)
+    assert failover_measure(failover_id=failover.pk)
+    assert _row()["stall_ms"] == pytest.approx(100, abs=1)
+
+
+@pytest.mark.parametrize(("every", "counted_by"), [(1, "gateways"), (3, "")], ids=["steady", "now and then"])
+def test_where_no_host_counts_the_gateways_tell_what_arrived(
+    every: int, counted_by: str, pair: SitePair, cut_at: datetime
+) -> None:
+    cut_at -= OTHER_GATEWAY_WITHIN
+    failover = failover_make("fiber", last_heard_at=cut_at, at=cut_at + timedelta(milliseconds=30))
+    for device in ("gw-a", "hq-server"):  # who has no such link is not asked
+        _arrivals(device, cut_at, 20_000, every)
     assert failover_measure(failover_id=failover.pk)
     row = _row()
     assert row["counted_by"] == counted_by

@@ -23,6 +23,8 @@ COST_WINDOW_S = 2.0
 COST_DELAY_S = 2.8
 BEFORE_S = 2.0
 STEADY_SHARE = 0.9
+# The first gateway to send its bins may have received only acknowledgements. A large headquarters sends none.
+OTHER_GATEWAY_WITHIN = timedelta(seconds=10)
 FAULT_WITHIN = timedelta(seconds=5)
 MERGE_WITHIN = timedelta(seconds=5)
 # A device's clock may be off by so much before the portal corrects what it tells.
@@ -215,7 +217,7 @@ def sizes_take(*, event: Event) -> None:
 
 
 def failover_measure(*, failover_id: int) -> bool:
-    """Write what a failover cost the traffic; ``False`` when nobody's bins are there yet.
+    """Write what a failover cost the traffic; ``False`` while bins are still expected.
 
     Hosts that count what they receive know it best; where none does, gateways tell what arrived at their links.
     """
@@ -231,7 +233,8 @@ def failover_measure(*, failover_id: int) -> bool:
     hosts = {name: bins for name, bins in flows.items() if not name.startswith(ARRIVALS)}
     link = arrivals_of(failover.wan_link.link.name)
     gateways = {name: bins for name, bins in flows.items() if name.startswith(link)}
-    if not (hosts or gateways):
+    is_one_missing = len(gateways) < 2 and timezone.now() - cut_at < OTHER_GATEWAY_WITHIN
+    if not hosts and (not gateways or is_one_missing):
         return False
     # The flow that carried most before the cut tells the cost; small ones cannot fill the links.
     bins = max(
