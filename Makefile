@@ -3,11 +3,11 @@ SETUP := @sh nfvportal/supervise/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test quick test-long lint check docs bench paper screenshots lock clean
+.PHONY: help setup run test test-scenarios quick test-long test-vm lint check docs bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
-	@grep -E '^[a-z-]+: .*##' Makefile | sed -e 's/: .*## /\t/' | expand -t 12
+	@grep -E '^[a-z-]+: .*##' Makefile | sed -e 's/: .*## /\t/' | expand -t 16
 
 setup: ## virtual environment, front-end files, system packages; for a server of your own
 	$(SETUP) run
@@ -16,17 +16,24 @@ run: ## start the portal with its live lab (PORT=8000; Ctrl-C stops it)
 	$(SETUP) run
 	@LAB_ENABLED=$${LAB_ENABLED:-1} exec $(PYTHON) manage.py up
 
-test: ## ruff, mypy, import-linter and every test
+test: ## the linters, every test that needs no whole portal, and one scenario per app
 	$(SETUP) test
-	@exec sh tests/run.sh all
+	@exec sh tests/run.sh test
+
+test-scenarios: ## all other scenarios
+	$(SETUP) test
+	@exec sh tests/run.sh scenarios
 
 quick: ## ruff, import-linter and the fast tests: no lab, no browser
 	$(SETUP) test
 	@HYPOTHESIS_PROFILE=quick exec sh tests/run.sh quick
 
-test-long: ## like test, with full repetition counts and a random Hypothesis search
+test-long: ## test and test-scenarios, with full repetition counts and a random Hypothesis search
+	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-scenarios
+
+test-vm: ## the tests that need a virtual machine
 	$(SETUP) test
-	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 exec sh tests/run.sh all
+	@exec $(PYTHON) -m pytest -m vm
 
 lint: ## ruff, mypy and import-linter only
 	$(SETUP) test

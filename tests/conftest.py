@@ -1,22 +1,17 @@
 """Fixtures for all tests. The servers start earlier, in ``tests/support/services.py``."""
 
 import gc
-import re
 from collections.abc import Generator
 from contextlib import nullcontext
-from pathlib import Path
-from typing import Any
 
 import pytest
 from django.contrib.auth.hashers import PBKDF2PasswordHasher
 from django.test import TransactionTestCase
 from hypothesis import settings
 from pytest_django import DjangoDbBlocker
-from xdist.scheduler import LoadScopeScheduling
 
 from nfvportal.bench.steal import has_host, processors_awake
 from tests.support.examples import PROFILE, examples
-from tests.support.parts import FIRST, PARTS, QUICK, marks_of, scope_of
 from tests.support.tables import empty_patiently, tables_note
 from tests.support.whole_portal import RUNNING
 
@@ -32,23 +27,6 @@ if settings().derandomize:
     pytest.MonkeyPatch().setattr(
         "hypothesis.internal.conjecture.providers.is_local_module_file", lambda _: False
     )
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not import the files of other parts: that alone takes seconds."""
-    wanted = config.getoption("markexpr")
-    if wanted not in (*PARTS, QUICK) or not re.fullmatch(r"test_.*\.py", collection_path.name):
-        return None
-    return None if wanted in marks_of(collection_path.relative_to(config.rootpath).as_posix()) else True
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark each test with the runs that include it, and start the long ones first."""
-    for item in items:
-        is_heavy = any(item.get_closest_marker(name) for name in ("lab", "browser", "slow"))
-        for name in marks_of(item.nodeid) - ({QUICK} if is_heavy else set()):
-            item.add_marker(name)
-    items.sort(key=lambda item: (not item.nodeid.startswith(FIRST), item.get_closest_marker("lab") is None))
 
 
 def pytest_collection_finish() -> None:
@@ -71,7 +49,7 @@ def django_db_setup(django_db_setup: None, django_db_blocker: DjangoDbBlocker) -
 @pytest.hookimpl(wrapper=True)
 def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
     """Keep virtual processors awake for the timed tests: a busy host wakes them so late that healthy links pause."""
-    is_timed = any(item.get_closest_marker("machine") for item in session.items)
+    is_timed = any(item.get_closest_marker("timed") for item in session.items)
     with processors_awake() if is_timed and has_host() else nullcontext():
         return (yield)
 
@@ -83,15 +61,3 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
     if report.failed:
         report.sections += [(f"logs of {portal.url}", portal.last_words()) for portal in RUNNING]
     return report
-
-
-class PortalScheduling(LoadScopeScheduling):
-    """Sends tests that share an expensive fixture to one worker, and the others one by one, in order."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        return scope_of(nodeid)
-
-
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> PortalScheduling | None:
-    """Answer ``--dist loadscope``."""
-    return PortalScheduling(config, log) if config.getvalue("dist") == "loadscope" else None

@@ -1,23 +1,34 @@
 #!/bin/sh
-# The test runner behind the Makefile: tests/run.sh lint|quick|all. The Makefile does the set-up first.
+# The test runner behind the Makefile: tests/run.sh lint|quick|test|scenarios. The Makefile does the set-up first.
 # Every step runs even if an earlier one failed; the last line names the failed steps.
 set -u
 cd "$(dirname "$0")/.."
 BIN=.venv/bin
-LOGS=.pytest_cache
-PARALLEL='--dist loadscope --no-loadscope-reorder -n'
-# Tests that start portals, agents or browsers need their CPU time at once, so only computation runs at low priority.
-PATIENT_NICENESS=15
+PYTEST="$BIN/python -m pytest"
+PARALLEL='--dist loadgroup --no-loadscope-reorder -n'
+LOGS=.pytest_cache/logs
+# The tiers, as marker expressions. tests/architecture/test_tiers.py checks that they leave no test out.
+TEST='not scenario and not vm'
+SCENARIOS='scenario and not vm'
+QUICK="$TEST and not (timed or slow or lab or browser)"
 failed=''
 background=''
 mkdir -p $LOGS
-trap 'kill $background 2>/dev/null; [ -z "${patient:-}" ] || tail -n 30 $LOGS/patient.txt; exit 130' INT TERM
+trap 'kill $background 2>/dev/null; exit 130' INT TERM
 
 # step NAME COMMAND...
 step() {
     name=$1
     shift
     "$@" || failed="$failed, $name"
+}
+
+# start NAME COMMAND...: run a step in the background, until `collect NAME $!`.
+start() {
+    name=$1
+    shift
+    "$@" >"$LOGS/$name.txt" 2>&1 &
+    background="$background $!"
 }
 
 # collect NAME PID: wait for a background step and print its log.
@@ -32,44 +43,46 @@ run_fast_linters() {
     step import-linter $BIN/lint-imports --no-logo
 }
 
-# Without its cache mypy is slow, so it runs in the background until `collect mypy`.
-start_linters() {
-    nice -n $PATIENT_NICENESS $BIN/mypy >$LOGS/mypy.txt 2>&1 &
-    mypy=$!
-    background="$background $mypy"
+run_linters() {
     run_fast_linters
+    step mypy $BIN/mypy
 }
 
-# The three parts are defined in tests/support/parts.py. "patient" uses the CPU time that the other two leave, once the JIT
-# kernels are compiled. "machine" is timed and runs one test at a time; "busy" waits more than it computes.
-run_all() {
-    {
-        sh nfvportal/supervise/setup.sh loops
-        exec nice -n $PATIENT_NICENESS $BIN/python -m pytest -m patient $PARALLEL 2
-    } >$LOGS/patient.txt 2>&1 &
-    patient=$!
-    background="$background $patient"
-    step machine $BIN/python -m pytest -m machine
-    step busy $BIN/python -m pytest -m busy $PARALLEL 3
-    collect patient $patient
+# run_tier NAME EXPRESSION WORKERS: timed tests run one at a time, while the workers run the others.
+run_tier() {
+    rm -f "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
+    # Linux shares CPU time between sessions. As root, the one that generates timed traffic gets a larger share.
+    start "$1-timed" setsid sh -c '{ echo -10 >/proc/self/autogroup; } 2>/dev/null; exec "$@"' sh \
+        $PYTEST -m "($2) and timed" --junitxml "$LOGS/$1-timed.xml"
+    timed=$!
+    step "$1" $PYTEST -m "($2) and not timed" --junitxml "$LOGS/$1.xml" $PARALLEL "$3"
+    collect "$1-timed" $timed
+    $BIN/python -I tests/support/durations.py "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
 }
 
 case "${1:-}" in
 lint)
-    start_linters
-    collect mypy "$mypy"
+    run_linters
     ;;
 quick)
     run_fast_linters
-    step quick $BIN/python -m pytest -m quick $PARALLEL 2
+    step quick $PYTEST -m "$QUICK" $PARALLEL 3
     ;;
-all)
-    start_linters
-    run_all
-    collect mypy "$mypy"
+test)
+    start kernels sh nfvportal/supervise/setup.sh loops
+    kernels=$!
+    run_linters
+    # Compiles the test files and creates the database template once, and not in every worker.
+    $PYTEST --collect-only >/dev/null 2>&1
+    collect kernels $kernels
+    run_tier test "$TEST" 4
+    ;;
+scenarios)
+    step kernels sh nfvportal/supervise/setup.sh loops
+    run_tier scenarios "$SCENARIOS" 2
     ;;
 *)
-    echo "usage: $0 lint|quick|all" >&2
+    echo "usage: $0 lint|quick|test|scenarios" >&2
     exit 2
     ;;
 esac

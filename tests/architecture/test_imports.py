@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.examples import IS_LONG_RUN
+from tests.support.examples import repetitions
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -58,7 +58,7 @@ def test_pure_modules_load_no_framework() -> None:
     One process for all modules finds every such import. The reverse order, and in the long run one process per module,
     also find modules that can only be imported after another.
     """
-    groups = [[module] for module in PURE_MODULES] if IS_LONG_RUN else [PURE_MODULES, PURE_MODULES[::-1]]
+    groups = repetitions([PURE_MODULES, PURE_MODULES[::-1]], long=[[module] for module in PURE_MODULES])
     done = subprocess.run(
         [sys.executable, "-c", LOADER],
         input=json.dumps(groups), cwd=ROOT, capture_output=True, text=True, timeout=1800, check=False,

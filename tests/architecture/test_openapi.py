@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import pytest
 import yaml
 from django.core.management import call_command
 
@@ -12,6 +13,7 @@ from tests.support.routes import routes
 UNDESCRIBED = {"/api/v1/schema/", "/api/docs/"}
 
 
+@pytest.mark.slow
 def test_document_is_complete_and_free_of_warnings_without_a_database(tmp_path: Path) -> None:
     """No ``django_db`` mark: a query, for example to list the rows of a related field, fails this test."""
     path = tmp_path / "openapi.yml"

@@ -12,11 +12,11 @@ from tests.support.chromium import MISSING, chromium, chromium_path
 from tests.support.whole_portal import WholePortal, whole_portal
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Everything here needs Chromium."""
-    for item in items:
-        if "tests/browser/" in item.path.as_posix():
-            item.add_marker(pytest.mark.browser)
+def pytest_itemcollected(item):
+    item.add_marker("browser")
+    if "portal" in item.fixturenames:
+        item.add_marker("scenario")
+        item.add_marker(pytest.mark.xdist_group(item.path.parent.name))
 
 
 @pytest.fixture(scope="package")

@@ -3,6 +3,7 @@
 import re
 from typing import Literal
 
+import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.browser.test_pages import assert_all_looks, assert_fits_and_reads, look
@@ -77,6 +78,8 @@ def cut_repair_undo(page: Page) -> None:
     expect(verdict).not_to_contain_text("cannot reach")
 
 
+@pytest.mark.scenario
+@pytest.mark.timed
 def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone(browser: Browser) -> None:
     with (
         whole_portal("--topology", "control") as portal,

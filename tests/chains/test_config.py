@@ -134,6 +134,7 @@ def test_a_failed_deployment_is_a_difference_again(fabric):
     assert (change.before, change.after) == ({"deployed": False}, {"deployed": True})
 
 
+@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_chains_are_deployed_in_turn_changed_undeployed_and_pruned(fabric):
     def live():

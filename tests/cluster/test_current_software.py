@@ -103,6 +103,7 @@ def write_error(url: str, write_url: str = "") -> str:
     return write_try("etcd", write_url or url, ROOT, context, endpoint_ask("etcd", url, ROOT, context))
 
 
+@pytest.mark.slow
 def test_etcd_36_needs_one_login_which_outlasts_the_leader() -> None:
     with etcd_run("a", "b", options=FAST[:1]) as (member, other), as_etcd_36(member.url) as (url, paths):
         member.post("/v3/auth/user/add", {"name": "reader", "password": "right"})

@@ -24,7 +24,6 @@ from apps.cluster.services.readings import clusters_read
 from nfvportal.agent.commands import find_program
 from tests.support.consensus import API, NAMES, deployed
 from tests.support.devices import desired_spec
-from tests.support.examples import IS_LONG_RUN
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
@@ -156,7 +155,7 @@ def fill(file, address, count):
             connection.getresponse().read()
 
 
-@pytest.mark.skipif(not IS_LONG_RUN, reason="only in make test-long")
+@pytest.mark.scenario
 def test_etcd_grows_from_a_snapshot_and_drops_a_leader_without_an_agent(tmp_path):
     with deployed("etcd", tmp_path) as service:
         file, addresses = service.connection(), service.addresses

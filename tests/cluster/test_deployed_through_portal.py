@@ -13,11 +13,10 @@ from apps.cluster.agent.server.process import ServerProcess
 from nfvportal.supervise.tether import tether
 from tests.cluster.test_deployed_clusters import expect
 from tests.support.consensus import API, NAMES, servers_kill
-from tests.support.examples import IS_LONG_RUN
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.whole_portal import whole_portal
 
-pytestmark = pytest.mark.skipif(not IS_LONG_RUN, reason="only in make test-long")
+pytestmark = pytest.mark.scenario
 TOKENS = """
 import json
 from nfvportal.inventory.services import device_token_rotate

@@ -206,6 +206,7 @@ def test_members_are_found_from_one_and_strangers_are_named() -> None:
         assert "another cluster" in reading.problems[other.url]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2, 7])
 def test_all_sizes(count: int) -> None:
     names = ["東京", "b", "Zürich 🚀", "d'<e>&\"", "e", "f", "x" * 200][:count]
@@ -340,6 +341,7 @@ def _refusal(url: str, told: Told | None = None) -> str:
     return write_try("etcd", url, Access(), context, told or endpoint_ask("etcd", url, Access(), context))
 
 
+@pytest.mark.slow
 def test_a_write_that_finds_no_quorum_ends_in_time() -> None:
     with etcd_run("a", "b") as members:
         _users_on(members[0])  # who may not write learns that only once the log has taken it

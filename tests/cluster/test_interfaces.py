@@ -26,6 +26,7 @@ def leader():
     return query("cluster.health", cluster="control")["clusters"][0]["leader"]
 
 
+@pytest.mark.slow
 def test_chain_changes_are_held_while_the_cluster_has_no_leader():
     catalogue_seed()
     fabric_make()

@@ -67,6 +67,7 @@ def _take(contexts: Mapping[int, Context]) -> None:
         reports_take(device_id=device_id, columns=context.newest)
 
 
+@pytest.mark.slow
 def test_agents_find_the_members_and_tell_who_reaches_whom() -> None:
     client: Client = session_client("admin")
     with etcd_run("a", "b", "c") as members:
@@ -161,6 +162,7 @@ def test_a_member_that_flaps_does_not_keep_a_worker(monkeypatch: pytest.MonkeyPa
     assert cluster.problems == {cluster.endpoints[0]: "third"}
 
 
+@pytest.mark.slow
 def test_operator_moves_the_leader_to_who_reaches_all() -> None:
     client: Client = session_client("operator")
     with etcd_run("a", "b", "c") as members:

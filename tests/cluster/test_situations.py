@@ -1,14 +1,10 @@
-"""Faults on a real etcd cluster. The diagnosis is compared with the truth: which members accept a write.
-
-``make test`` runs the main situations on one cluster size, and ``make test-long`` all of them on both.
-"""
+"""Faults on a real etcd cluster. The diagnosis is compared with the truth: which members accept a write."""
 
 import signal
 import socket
 import threading
 import time
-from collections.abc import Callable, Collection
-from typing import Any
+from collections.abc import Collection
 
 import pytest
 
@@ -21,7 +17,7 @@ from apps.cluster.specs import probe_port
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
 from tests.cluster.etcd_bed import Bed, etcd_bed
-from tests.support.examples import IS_LONG_RUN
+from tests.support.examples import repetitions
 from tests.support.people import session_client
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
@@ -30,11 +26,9 @@ LARGE = "meta length > 1200"
 RECOVERY = "Automatic recovery is expected"
 
 
-def sizes(in_suite: int | None = None) -> Callable[..., Any]:
-    """Run a test on 3 and 5 members in ``make test-long``, and otherwise only on this many."""
-    if IS_LONG_RUN or in_suite:
-        return pytest.mark.parametrize("count", [3, 5] if IS_LONG_RUN else [in_suite])
-    return pytest.mark.skip(reason="runs in make test-long")
+def sizes(usual):
+    """Run a test on this many members, and in ``make test-long`` on both 3 and 5."""
+    return pytest.mark.parametrize("count", repetitions([usual], long=[3, 5]))
 
 
 def found(line: ClusterLine, kind: FindingKind) -> Finding | None:
@@ -106,7 +100,8 @@ def test_a_firewall_that_admits_only_etcd_raises_no_alarm_and_probes_are_not_log
         bed.until(lambda _: rejections(bed) > logged, "an ordinary port check is logged")
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 def test_udp_is_blocked_later_and_a_cut_is_still_found(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -139,7 +134,8 @@ def test_a_blocked_peer_port_is_named_with_evidence_in_rest_and_on_the_page(coun
         assert alarms(bed, lasts=True) == {"cluster.clients_refused"}
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 def test_a_peer_port_that_is_rejected_everywhere_leaves_no_quorum(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -148,7 +144,8 @@ def test_a_peer_port_that_is_rejected_everywhere_leaves_no_quorum(count: int) ->
         assert alarms(bed, lasts=True) == {"cluster.no_leader"}
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 def test_established_connections_outrank_all_probes(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -167,11 +164,12 @@ def test_dropped_large_packets_are_a_risk_until_a_log_stalls(count: int) -> None
         bed.seen.clear()
         assert bed.write(leader, 20_000, timeout_s=30)
         diagnosed(bed, "down", "Packets of 1500 bytes are dropped", [victim])
-        observe(bed, 15 if IS_LONG_RUN else 0)
+        observe(bed, 15)
         assert not [line.sentence for line in bed.seen if line.state == "up" or RECOVERY in line.sentence]
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 def test_a_stalled_log_is_found_without_agents(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -187,7 +185,8 @@ def test_a_stalled_log_is_found_without_agents(count: int) -> None:
         assert {line.state for line in bed.seen} == {"down"}
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 def test_large_packets_dropped_everywhere_stop_all_writes(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -198,7 +197,8 @@ def test_large_packets_dropped_everywhere_stop_all_writes(count: int) -> None:
         assert bed.writable(20_000) == set()
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 @pytest.mark.parametrize("remedy", ["mss clamping", "path mtu discovery"])
 def test_a_small_mtu_that_tcp_adapts_to_is_no_fault(count: int, remedy: str) -> None:
     with etcd_bed(count) as bed:
@@ -224,7 +224,8 @@ def test_a_small_mtu_that_tcp_adapts_to_is_no_fault(count: int, remedy: str) -> 
         assert not any(found(line, FindingKind.LARGE_PACKETS_DROPPED) for line in bed.seen)
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 def test_recovery_is_not_predicted_for_long_when_no_probe_finds_the_cause(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -285,7 +286,7 @@ def test_restarting_agents_and_changing_membership_fail_no_requests(count: int) 
 
 
 @sizes(3)
-@pytest.mark.parametrize("blocks_udp", [False, True] if IS_LONG_RUN else [False])
+@pytest.mark.parametrize("blocks_udp", [False, True])
 def test_a_flapping_member_is_named_at_its_second_outage(count: int, blocks_udp: bool) -> None:
     with etcd_bed(count) as bed:
         for name in bed.hosts if blocks_udp else ():
@@ -344,7 +345,8 @@ def test_an_overloaded_portal_reports_unknown(count: int) -> None:
         assert_never_down(bed)
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP])
 def test_a_stopped_member_is_no_network_fault(count: int, how: signal.Signals) -> None:
     with etcd_bed(count) as bed:
@@ -358,7 +360,8 @@ def test_a_stopped_member_is_no_network_fault(count: int, how: signal.Signals) -
         assert_never_down(bed)
 
 
-@sizes()
+@pytest.mark.scenario
+@sizes(3)
 def test_a_busy_cluster_has_no_stalled_log(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()

@@ -9,11 +9,9 @@ from apps.cluster.selectors import ClusterLine
 from nfvportal.agent.commands import find_program
 from nfvportal.events.models import Event
 from tests.cluster.etcd_bed import Bed, etcd_bed
-from tests.support.examples import IS_LONG_RUN
 from tests.support.people import session_client
 
 pytestmark = [pytest.mark.django_db, pytest.mark.lab, pytest.mark.slow]
-long_only = pytest.mark.skipif(not IS_LONG_RUN, reason="runs in make test-long")
 NO_FORWARDING = (
     "add table ip host; add chain ip host forward { type filter hook forward priority 0; policy drop; }"
 )
@@ -73,7 +71,7 @@ def connections(bed: Bed, name: str, peer: str) -> set[str]:
     return {row.split()[2] for row in rows.splitlines()}
 
 
-@long_only
+@pytest.mark.scenario
 def test_a_relay_is_verified_with_authentication_and_named_when_it_breaks() -> None:
     with etcd_bed(3) as bed:
         bed.register()
@@ -99,7 +97,7 @@ def test_a_relay_is_verified_with_authentication_and_named_when_it_breaks() -> N
         bed.until_writable()
 
 
-@long_only
+@pytest.mark.scenario
 def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
     with etcd_bed(5) as bed:
         bed.register()
@@ -111,7 +109,7 @@ def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
         assert bed.writable() == {*bed.hosts}
 
 
-@long_only
+@pytest.mark.scenario
 @pytest.mark.parametrize("kind", [RepairKind.RELAY, RepairKind.MOVE_LEADER])
 @pytest.mark.parametrize("match", ["tcp dport 2380", "ip length > 1200"])
 def test_repairs_bypass_a_filter(kind: RepairKind, match: str) -> None:
@@ -125,7 +123,7 @@ def test_repairs_bypass_a_filter(kind: RepairKind, match: str) -> None:
         assert bed.writable(size_bytes=20_000) == {*bed.hosts}
 
 
-@long_only
+@pytest.mark.scenario
 def test_a_relay_does_not_bypass_the_firewall_of_a_member() -> None:
     with etcd_bed(3) as bed:
         bed.register()

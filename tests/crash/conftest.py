@@ -8,37 +8,19 @@ from nfvportal.lab.client import LabClient
 from tests.crash.operator import Operator
 from tests.support.whole_portal import PATIENCE, WholePortal, whole_portal
 
-SHIPPED_DETECTION = """
-from apps.wan.models import SitePair
-from nfvportal.inventory.desired_states import devices_mark
-for pair in SitePair.objects.all():
-    for name in ("probe_interval_ms", "probe_multiplier", "hold_max_s"):
-        setattr(pair, name, SitePair._meta.get_field(name).default)
-    pair.save()
-    devices_mark([pair.gateway_a_id, pair.gateway_b_id])
-"""
 
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark all tests of this folder."""
-    for item in items:
-        if "tests/crash/" in item.path.as_posix():
-            item.add_marker(pytest.mark.crash)
+def pytest_itemcollected(item):
+    item.add_marker("crash")
+    item.add_marker("scenario")
+    item.add_marker(pytest.mark.xdist_group(item.path.parent.name))
 
 
 @pytest.fixture(scope="package")
 def portal() -> Iterator[WholePortal]:
-    """The running portal, with the shipped settings."""
+    """The running portal, which detects link failures after 300 ms instead of 30 ms."""
     with whole_portal(rate_ratio=0.2) as running:
+        running.manage("shell", "--command", PATIENCE)
         yield running
-
-
-@pytest.fixture(scope="module")
-def slow_detection(portal: WholePortal) -> Iterator[None]:
-    """Detect link failures after 300 ms instead of 30 ms, for the tests of one module."""
-    portal.manage("shell", "--command", PATIENCE)
-    yield
-    portal.manage("shell", "--command", SHIPPED_DETECTION)
 
 
 @pytest.fixture(scope="package")

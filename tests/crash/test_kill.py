@@ -11,7 +11,6 @@ import pytest
 from tests.crash.operator import Operator
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.usefixtures("slow_detection")
 BROKEN_S = 3.0
 
 

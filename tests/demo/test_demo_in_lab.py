@@ -5,33 +5,19 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlencode
 
-import pytest
 from markdown_it import MarkdownIt
 
 from nfvportal.manual.pages import DOCS_DIR
 from nfvportal.supervise.check import RoundTrip
-from nfvportal.supervise.portal import PortalOptions
-from tests.support.live_demo import LIVE, alarms_opened, chains_pps, live_apps, wan_bps
+from tests.support.live_demo import LIVE, alarms_opened, chains_pps, wan_bps
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal, whole_portal
+from tests.support.whole_portal import WholePortal
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
 # Well above the trickle's bursts and well below the full rate.
 HEAVY_BPS, HEAVY_PPS = 5_000_000, 50
-
-
-@pytest.fixture(scope="module")
-def portal() -> Iterator[WholePortal]:
-    with whole_portal("--topology", PortalOptions().topology) as running:
-        running.lab()
-        wait_until(
-            lambda: live_apps(running.ask) == LIVE.keys(), "all apps are live", every_s=0.5, within_s=600
-        )
-        yield running
 
 
 def test_demo_starts_with_a_hybrid_chain_and_without_an_alarm(portal: WholePortal) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from nfvportal.lab.launch import LabForbidden
 from tests.internet.network import make_internet
-from tests.sites.conftest import pytest_runtest_makereport  # noqa: F401  # adds the agents' logs to reports
+from tests.sites.conftest import pytest_itemcollected, pytest_runtest_makereport  # noqa: F401  # hooks
 from tests.sites.network import LANS
 from tests.sites.site_operator import TRAFFIC, SiteOperator, entered_sites
 

@@ -12,7 +12,7 @@ import pytest
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.whole_portal import WholePortal, whole_portal
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timed]
 HOST, SERVER = "branch-host", "10.2.0.10"
 TOKEN = """
 from django.contrib.auth.models import User

@@ -113,6 +113,7 @@ def test_every_table_that_can_be_changed_has_a_case() -> None:
     assert changed == set(CASES) | ONLY_DELETED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", CASES)
 def test_change_delete_and_create_are_audited(model: str, client: Client) -> None:
     make, field, value, for_new = CASES[model]

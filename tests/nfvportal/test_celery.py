@@ -91,6 +91,7 @@ def test_no_task_is_run_again_for_ever_or_for_who_calls_it_directly(request_of: 
         task()
 
 
+@pytest.mark.slow
 def test_a_task_that_waits_longer_than_the_visibility_timeout_is_delivered_once(celery_worker_process):
     """A retry is such a task; each further delivery would start retries of its own."""
     marker = "nfvportal:heartbeat:engine"
@@ -132,6 +133,7 @@ def test_counters_of_workers_reach_metrics(celery_worker_process):
     wait_until(lambda: rejected() == before + 4, "the worker's counter is reported", every_s=0.2)
 
 
+@pytest.mark.slow
 def test_a_reaction_whose_message_was_lost_is_sent_again_until_it_has_run(
     request, no_celery_worker, transactional_db
 ):

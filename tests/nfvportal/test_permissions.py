@@ -290,6 +290,7 @@ def _may(role: str | None, rule: Rule) -> bool:
     return rule.role is None or (role is not None and RANK[Role(role)] >= RANK[rule.role])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", [None, "viewer", "operator", "admin"])
 def test_sessions(role: str | None, address: Address) -> None:
     client = _with_token_of_its_own(session_client(role))
@@ -302,6 +303,7 @@ def test_sessions(role: str | None, address: Address) -> None:
     assert _answers(client, address, _guarded(REST | PAGES), expected) == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", ["viewer", "operator", "admin"])
 def test_people_limited_to_sites_get_only_what_is_sorted_by_them(role: str, address: Address) -> None:
     client = _with_token_of_its_own(session_client(role, is_staff=True))
@@ -369,6 +371,7 @@ def test_strangers(address: Address) -> None:
             assert Client().get(address(path, Client())).headers["Location"].startswith("/login/?next=/")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "can_write"), [("viewer", True), ("operator", True), ("admin", True), ("admin", False)]
 )
@@ -384,12 +387,14 @@ def test_tokens(role: str, can_write: bool, address: Address) -> None:
     assert _answers(client, address, _guarded(REST) | {"/metrics": PAGES["/metrics"]}, expected) == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", ["expired", "revoked", "unknown"])
 def test_ended_tokens_open_nothing(state: str, address: Address) -> None:
     client = token_client("admin", can_write=True, state=state)
     assert _answers(client, address, REST | {"/metrics": PAGES["/metrics"]}, lambda *_: 401) == {}
 
 
+@pytest.mark.slow
 def test_tokens_open_no_pages(address: Address) -> None:
     pages = {path: rules for path, rules in _guarded(PAGES).items() if path != "/metrics"}
     client = token_client("admin", can_write=True)
@@ -445,6 +450,7 @@ class _Ones(dict[str, str]):
         return "1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "path"),
     [

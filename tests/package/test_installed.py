@@ -13,7 +13,6 @@ import pytest
 
 from nfvportal import __version__
 from tests.package.installation import CHECKOUT, Installation, locked_versions, run, uv
-from tests.support.examples import IS_LONG_RUN
 from tests.support.waiting import wait_until
 
 CAPTURE = Path(__file__).with_name("split-2-subflows.pcap")
@@ -62,7 +61,7 @@ def test_associate_reads_a_capture(installed):
     assert [len(connection["subflows"]) for connection in json.loads(done.stdout)["connections"]] == [2]
 
 
-@pytest.mark.skipif(not IS_LONG_RUN, reason="pip takes a minute: make test-long")
+@pytest.mark.scenario
 def test_pip_installs_the_last_commit_from_a_git_url_without_node(tmp_path):
     installation = Installation(tmp_path)
     uv("venv", "--seed", "--python", sys.executable, tmp_path / "venv")
@@ -94,6 +93,7 @@ def test_an_installed_plugin_is_not_loaded_until_it_is_listed(installed):
     assert listing["disabled"] == ["diskwatch"]
 
 
+@pytest.mark.scenario
 @pytest.mark.lab
 def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed):
     before = files_in(installed.home / "venv")
@@ -106,6 +106,7 @@ def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed
     assert files_in(installed.home / "venv") == before
 
 
+@pytest.mark.scenario
 def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installed):
     with installed.portal(**PLUGIN) as browser:
         assert browser.request("GET", "/static/vendor/plotly.js-basic-dist-min/plotly-basic.min.js")[0] == 200

@@ -237,6 +237,7 @@ def restore(text, secrets):
     return document
 
 
+@pytest.mark.slow
 def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
     actor = SystemActor("operator")
     secrets = {

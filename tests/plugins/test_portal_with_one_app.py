@@ -12,6 +12,8 @@ from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.portal import PortalOptions
 from tests.support.whole_portal import whole_portal
 
+pytestmark = pytest.mark.scenario
+
 
 @pytest.mark.parametrize("name", DEFAULT_APPS)
 def test_one_app_alone(name, monkeypatch):

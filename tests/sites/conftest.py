@@ -8,6 +8,11 @@ from nfvportal.lab.launch import LabForbidden
 from tests.sites.site_operator import SiteOperator, entered_sites
 
 
+def pytest_itemcollected(item):
+    item.add_marker("scenario")
+    item.add_marker("timed")
+
+
 @pytest.fixture(scope="package")
 def operator() -> Iterator[SiteOperator]:
     """An operator whose two branches are up."""

@@ -14,7 +14,7 @@ from apps.wan.engine.pair_verdict import WORKING
 from nfvportal.plane.jit.directory import cache_directory
 from tests.sites.network import box_wire, dropped, inside, run, shop_wire
 from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic
-from tests.support.examples import IS_LONG_RUN
+from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
 WEB, HEADQUARTERS = "198.51.100.10", "10.20.0.10"
@@ -137,7 +137,7 @@ def test_a_chain_on_a_gateway_filters_through_a_failover(operator: SiteOperator)
 
 def test_a_rollout_filters_at_every_site(operator: SiteOperator):
     shops = {}
-    for number in range(20 if IS_LONG_RUN else 2):
+    for number in range(repetitions(2, long=20)):
         name, public = f"shop{number}", f"203.0.113.{number + 1}"
         shop_wire(name, number)
         on(f"{name}-web", f"ip route add {public} dev eth0", f"ip address add {WEB}/32 dev eth0")

@@ -9,14 +9,11 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 
-import pytest
-
 from nfvportal.sdk import Store
 from tests.sites.network import PREFIX, run, shop_wire
 from tests.sites.site_operator import TRAFFIC
 from tests.sites.test_sites_chains import BOX, OPEN, seen_as, submit, wait_ready
 from tests.sites.test_sites_chains_packages import rows_with, variables
-from tests.support.examples import IS_LONG_RUN
 from tests.support.nf_packages import Environment
 from tests.support.store_bed import ETCD, succeeds
 from tests.support.waiting import wait_until
@@ -67,7 +64,6 @@ def deploy_cluster(operator, backend, path):
     path.write_bytes(operator.post(f"/api/v1/cluster/clients/{json.loads(client)['id']}/connection/", {})[1])
 
 
-@pytest.mark.skipif(not IS_LONG_RUN, reason="enrols three sites: make test-long")
 def test_the_block_list_reaches_all_sites_while_the_portal_is_stopped(operator, tmp_path):
     environment = Environment(tmp_path / "python")
     environment.install(CHECKOUT / "examples/block_list")

@@ -5,11 +5,11 @@ import random
 
 from tests.sites.network import PREFIX, run, shop_wire
 from tests.sites.test_sites_chains import BOX, enrol, on, submit, wait_ready
-from tests.support.examples import IS_LONG_RUN
+from tests.support.examples import repetitions
 from tests.support.split_marker import PARAMS, Hosts, needs_suricata
 from tests.support.waiting import wait_until
 
-NAME, COUNT = "shop30", 50 if IS_LONG_RUN else 4
+NAME, COUNT = "shop30", repetitions(4, long=50)
 
 
 @needs_suricata

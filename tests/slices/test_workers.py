@@ -16,13 +16,13 @@ from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from tests.chains.test_deployments import Agents
 from tests.slices.network import MONITOR, advance, booked, create
-from tests.support.examples import IS_LONG_RUN
+from tests.support.examples import repetitions
 from tests.support.interfaces import query
 from tests.wan.reservations import confirm_reservations
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 # `make test-long` kills after every write.
-STRIDE = 1 if IS_LONG_RUN else 4
+STRIDE = repetitions(4, long=1)
 NOTHING = ([], [], [False, False])
 
 

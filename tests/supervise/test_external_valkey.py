@@ -62,6 +62,7 @@ def url_of(server, host="127.0.0.1", options="?ssl_ca_certs={ca}", password=PASS
     return f"rediss://:{quote(password, safe='')}@{host}:{port}/0" + options.format(ca=quote(str(ca)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("given", "expected"),
     [

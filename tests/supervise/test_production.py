@@ -141,6 +141,7 @@ def trip(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> RoundTrip:
     return trip
 
 
+@pytest.mark.scenario
 def test_pages_have_style_and_no_demo(trip: RoundTrip) -> None:
     status, headers, page = trip.browser.request("GET", "/")
     assert status == 200
@@ -151,6 +152,7 @@ def test_pages_have_style_and_no_demo(trip: RoundTrip) -> None:
     assert "firewall" in {row["slug"] for row in trip.browser.rows("/api/v1/chains/nf-types/")}
 
 
+@pytest.mark.scenario
 def test_deployment_check_is_clean(machine: Machine) -> None:
     machine.portal.manage("check", "--deploy", "--fail-level", "WARNING")
 
@@ -233,6 +235,7 @@ def meanwhile(work: Callable[[], object]) -> Iterator[None]:
         working.join()
 
 
+@pytest.mark.scenario
 def test_web_processes_are_replaced_without_a_failed_request_or_a_lost_event(
     machine: Machine, fleet: Fleet, trip: RoundTrip
 ) -> None:
@@ -245,6 +248,7 @@ def test_web_processes_are_replaced_without_a_failed_request_or_a_lost_event(
     fleet.check_events()
 
 
+@pytest.mark.scenario
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a disk to fill")
 def test_a_full_disk_is_told_on_every_page_and_costs_no_event(
     machine: Machine, fleet: Fleet, trip: RoundTrip
@@ -287,6 +291,7 @@ print(
 """
 
 
+@pytest.mark.scenario
 def test_a_backup_under_load_is_the_same_portal_on_another_machine(machine: Machine, trip: RoundTrip) -> None:
     def ask(path: str, body: dict[str, object]) -> dict[str, str]:
         status, _, answer = trip.browser.request("POST", path, json.dumps(body).encode(), "application/json")

@@ -50,6 +50,7 @@ def start(child: Child) -> Child:
     return child
 
 
+@pytest.mark.slow
 def test_postgres_starts_again_after_kill_with_its_data(
     paths: Paths, postgres: Postgres, children: list[Child]
 ) -> None:
@@ -81,6 +82,7 @@ def test_postgres_starts_although_its_old_process_id_now_belongs_to_another(
     start(child)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root must drop to another user")
 def test_root_drops_to_a_real_user_where_namespaces_are_forbidden(
     paths: Paths, children: list[Child], monkeypatch: pytest.MonkeyPatch
@@ -106,6 +108,7 @@ def test_root_drops_to_a_real_user_where_namespaces_are_forbidden(
         shutil.rmtree(base, ignore_errors=True)
 
 
+@pytest.mark.slow
 def test_interrupted_initialisation_starts_over(paths: Paths) -> None:
     half_made = paths.state / "pg.new"
     half_made.mkdir()

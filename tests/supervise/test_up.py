@@ -97,6 +97,7 @@ def place() -> Iterator[Place]:
     shutil.rmtree(base, ignore_errors=True)
 
 
+@pytest.mark.scenario
 def test_first_start_says_what_it_starts_and_shows_the_password_once(place: Place) -> None:
     _, said = place.up_ready()
     for name in ALL_PROCESSES | {"migrations"}:
@@ -108,6 +109,7 @@ def test_first_start_says_what_it_starts_and_shows_the_password_once(place: Plac
     assert web_lives(place.paths.web_socket)
 
 
+@pytest.mark.scenario
 def test_second_start_on_the_same_data_is_refused(place: Place) -> None:
     process = place.running()
     second, second_path = place.up()
@@ -116,6 +118,7 @@ def test_second_start_on_the_same_data_is_refused(place: Place) -> None:
     assert f"already running on {place.paths.state} (process {process.pid})" in second_path.read_text()
 
 
+@pytest.mark.scenario
 def test_a_killed_portal_starts_again_at_once_and_keeps_the_data(place: Place) -> None:
     process = place.running()
     groups = set(place.groups().values())
@@ -127,6 +130,7 @@ def test_a_killed_portal_starts_again_at_once_and_keeps_the_data(place: Place) -
     assert "changepassword admin" in said
 
 
+@pytest.mark.scenario
 def test_ctrl_c_leaves_nothing(place: Place) -> None:
     process = place.running()
     groups = set(place.groups().values())

@@ -4,10 +4,14 @@ import os
 from typing import Final
 
 PROFILE: Final = os.environ.get("HYPOTHESIS_PROFILE", "suite")
-IS_LONG_RUN: Final = PROFILE == "search"
 _DIVISORS: Final = {"search": 1, "suite": 3, "quick": 20}
 
 
 def examples(count: int) -> int:
     """Return ``count`` in ``make test-long``, a third in ``make test``, a twentieth in ``make quick``; at least 3."""
     return max(3, count // _DIVISORS.get(PROFILE, 1))
+
+
+def repetitions(usual, *, long):
+    """Return ``long`` in ``make test-long``. It may repeat a scenario or scale it up, but must not add one."""
+    return long if PROFILE == "search" else usual

@@ -13,11 +13,9 @@ from tests.support.whole_portal import WholePortal, whole_portal
 __all__ = ["admin_page", "browser", "watched"]
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the tests that need Chromium, and the one that kills a worker."""
-    for item in items:
-        if "tests/chains/live/" in item.path.as_posix():
-            item.add_marker(pytest.mark.browser if "in_browser" in item.path.stem else pytest.mark.crash)
+def pytest_itemcollected(item):
+    for mark in ("scenario", "timed", "browser" if "in_browser" in item.path.stem else "crash"):
+        item.add_marker(mark)
 
 
 @pytest.fixture(scope="package")

@@ -34,6 +34,7 @@ chains:
 """
 
 
+@pytest.mark.slow
 def test_a_list_of_chains_is_placed(tmp_path: Path) -> None:
     placement = json.loads(run(tmp_path, "place", "--json", text=MANY))
     assert {row["name"] for row in placement["chains"]} == {"web", "mail"}

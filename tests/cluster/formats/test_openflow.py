@@ -108,6 +108,7 @@ def fabric(one: ControlNetwork) -> Iterator[Fabric]:
                 daemon.wait(PATIENCE_S)
 
 
+@pytest.mark.slow
 def test_switches_send_packets_as_planned_whatever_is_cut() -> None:
     with fabric(K33) as switches:
         for routes in (shortest_path_routes(K33), arborescence_routes(K33)):

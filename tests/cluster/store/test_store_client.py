@@ -22,7 +22,7 @@ from nfvportal.sdk import (
 )
 from tests.cluster.agent.linearizability import Operation
 from tests.cluster.agent.raft_bed import Histories
-from tests.support.examples import IS_LONG_RUN
+from tests.support.examples import repetitions
 from tests.support.store_bed import ADDRESSES, CLIENTS, store_bed, succeeds
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -158,13 +158,13 @@ def test_histories_stay_linearizable_and_watches_catch_up_under_kills_and_cuts(c
         watcher = pool.submit(watch)
         clients = [pool.submit(record, cluster.connection(seed % 3), histories, seed) for seed in range(4)]
         try:
-            for _ in range(5 if IS_LONG_RUN else 1):
+            for _ in range(repetitions(1, long=5)):
                 progress()
                 for place in PLACES:  # one of them is the leader; clients still reach it
                     peers = set(ADDRESSES) - {ADDRESSES[place]}
                     with cluster.cut(place, peers, peers):
                         progress()
-                for killed in ([0], [1], [2], PLACES) if IS_LONG_RUN else ([0], PLACES):
+                for killed in ([0], [1], [2], PLACES):
                     cluster.kill(*killed)
                     for place in killed:
                         cluster.start(place)

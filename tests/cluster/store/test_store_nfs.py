@@ -42,6 +42,7 @@ def bench(tmp_path, monkeypatch):
     bench.host.close()
 
 
+@pytest.mark.slow
 def test_an_nf_locks_and_writes_and_keeps_its_copy_without_credentials(db, tmp_path, bench):
     copies = tmp_path / "copies"
 

@@ -9,13 +9,18 @@ from itertools import product
 import pytest
 
 from tests.crash.servers.activities import apply, failover, notification, upload
-from tests.support.examples import IS_LONG_RUN
+from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
-CASES = [((upload, apply, failover), "vanishes", "server-a"), ((upload, apply), "killed", "server-b")]
-if IS_LONG_RUN:
-    CASES += product([(upload,), (apply,), (failover,)], ["killed", "vanishes"], ["server-a", "server-b"])
-    CASES += [((notification,), "killed", "server-a"), ((notification,), "vanishes", "server-b")]
+# Each activity meets both kinds of loss. A failover and a notification cannot share the webhook's receiver.
+CASES = [
+    ((upload, apply, failover), "vanishes", "server-a"),
+    ((upload, apply, notification), "killed", "server-b"),
+    ((failover,), "killed", "server-a"),
+    ((notification,), "vanishes", "server-b"),
+]
+ALONE = product([(upload,), (apply,), (failover,)], ["killed", "vanishes"], ["server-a", "server-b"])
+CASES += repetitions([], long=[case for case in ALONE if case not in CASES])
 # No other request of these tests goes to this view.
 COUNTED_PATH = "/health/kernel-builds/"
 COUNTED = ("nfvportal_http_requests_total", "GET", "200", "kernel-builds")
@@ -79,7 +84,6 @@ def test_the_other_server_carries_on(two_servers, activities, how, name):
     assert after[COUNTED] == before[COUNTED]
 
 
-@pytest.mark.skipif(not IS_LONG_RUN, reason="tests/nfvportal/servers checks the keys in every run")
 def test_a_server_with_other_keys_does_not_start(two_servers):
     portal = two_servers
     _, other = portal.arrange(portal.busy.name)

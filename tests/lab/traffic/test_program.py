@@ -10,6 +10,7 @@ import pytest
 
 from tests.lab.traffic.loopback import ADDRESS, free_port
 
+pytestmark = pytest.mark.timed
 ROOT = Path(__file__).parents[3]
 MODULE = ("-m", "nfvportal.lab.traffic")
 # The same program, which waits for a line after its imports: on a slow machine they take longer than the flow lasts.

@@ -15,6 +15,8 @@ from nfvportal.lib.errors import InvalidInputError
 from tests.lab.traffic.loopback import ADDRESS, free_port, item
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.timed
+
 
 class Recorder:
     """What the role told the agent."""

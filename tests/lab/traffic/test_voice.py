@@ -16,6 +16,8 @@ from nfvportal.lab.traffic.senders import DATAGRAM, VoiceSender
 from tests.lab.traffic.loopback import ADDRESS, Meter, flow, free_port, running
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.timed
+
 
 class LossyRelay(threading.Thread):
     """Hands datagrams on but those that ``loses`` names; remembers both kinds."""

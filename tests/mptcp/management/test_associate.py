@@ -129,6 +129,7 @@ def test_as_if_less_had_been_seen(capture: Path) -> None:
     }  # fmt: skip
 
 
+@pytest.mark.slow
 def test_files_that_cannot_be_read_are_named(tmp_path: Path, capture: Path) -> None:
     nowhere, empty, garbage = tmp_path / "nowhere.pcap", tmp_path / "empty.pcap", tmp_path / "garbage.pcap"
     empty.write_bytes(b"")
@@ -149,6 +150,7 @@ def test_a_rotated_set_with_an_empty_capture_is_read_whole(tmp_path: Path, captu
     assert f"{quiet} is a pcap file without a packet" in complaint
 
 
+@pytest.mark.slow
 def test_pcapng_packets_that_cannot_be_decoded_are_reported(tmp_path: Path, capture: Path) -> None:
     seen = Seen(0, packets.frame(data_segment(1, 0, 7)))
     path = tmp_path / "damaged.pcapng"

@@ -12,7 +12,7 @@ from typing import Any, ParamSpec
 import pytest
 
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.plane.linux import CLONE_NEWNET, CLONE_NEWUSER, unshare
+from nfvportal.plane.linux import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUSER, make_mounts_private, unshare
 from tests.support.waiting import wait_until
 
 P = ParamSpec("P")
@@ -44,12 +44,15 @@ def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
         if failure:
             pytest.fail(failure, pytrace=False)
 
-    return run
+    return pytest.mark.lab(run)
 
 
 def _failure_of(body: Callable[[], None]) -> str:
+    is_root = os.geteuid() == 0
     try:
         enter()
+        if is_root:
+            _private_wireguard_sockets()
         body()
     except pytest.skip.Exception as skipped:
         return f"{SKIPPED}{skipped}"
@@ -69,6 +72,14 @@ def enter() -> None:
         Path("/proc/self/uid_map").write_text(f"0 {user_id} 1")
         Path("/proc/self/gid_map").write_text(f"0 {group_id} 1")
     ip("link set lo up")
+
+
+def _private_wireguard_sockets() -> None:
+    """``wireguard-go`` keeps a socket per interface name there, and tests that run in parallel use the same names."""
+    unshare(CLONE_NEWNS)
+    make_mounts_private()
+    Path("/run/wireguard").mkdir(exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "none", "/run/wireguard"], check=True)
 
 
 def ip(command: str) -> str:

@@ -62,6 +62,7 @@ def _addresses(client: Client) -> Iterator[str]:
             yield from (path + choice["query_string"] for choice in spec.choices(changes))
 
 
+@pytest.mark.slow
 def test_lists_open_with_search_order_and_every_filter(client: Client) -> None:
     addresses = list(_addresses(client))
     assert len(addresses) > 60

@@ -168,6 +168,7 @@ def test_the_line_installs_what_a_bare_debian_lacks(gateway: Device, tmp_path: P
     assert "disable --now bird" in (tmp_path / "services").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", sorted(ROLES))
 def test_the_archive_has_all_that_a_role_needs(role: str, tmp_path: Path) -> None:
     archive = tmp_path / "agent.zip"

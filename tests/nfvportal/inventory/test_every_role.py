@@ -188,6 +188,7 @@ class Operators:
             verdict_undo(row=self.one(Verdict.objects), actor="", reason="over")
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 @pytest.mark.parametrize("seed", range(examples(9)))
 def test_the_periodic_comparison_never_finds_anything(seed: int) -> None:

@@ -85,6 +85,7 @@ def test_webhook_is_signed(listener: Listener) -> None:
     assert (told["what"], told["felt_by"]) == ("opened", ["Köln", "Ulm"]), "deprecated names"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answer", [DRIP, HANG])
 def test_who_does_not_answer_holds_neither_worker_nor_transaction(listener: Listener, answer: int) -> None:
     notice = notice_make(listener.url)

@@ -132,6 +132,7 @@ def test_operators_plan_maintenance_for_their_sites_alone() -> None:
     assert list(actions) == [f"notices.silence_{verb}" for verb in ("create", "update", "delete")]
 
 
+@pytest.mark.slow
 def test_admin_saves_and_waits_for_the_test(
     admin_client: Client, mailbox: Mailbox, celery_worker_process: "subprocess.Popen[bytes]"
 ) -> None:

@@ -209,6 +209,7 @@ async def test_an_agent_that_hangs_up_before_our_answer_is_offline(
         await _status("offline")
 
 
+@pytest.mark.slow
 async def test_agent_remembers_events_and_state_while_the_portal_is_gone(token: str, tmp_path: Path) -> None:
     async with web_serve(tmp_path) as server:
         await in_database(_want, {"events": 1})

@@ -60,6 +60,7 @@ def joined_agent(folder: Path, portal: str) -> Iterator["subprocess.Popen[bytes]
         process.wait(timeout=PATIENCE_S)
 
 
+@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 async def test_agents_are_updated_by_a_job(tmp_path: Path) -> None:
     def enter() -> None:

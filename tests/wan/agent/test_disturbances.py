@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.nfvportal.agent.in_namespace import in_namespace
-from tests.support.examples import IS_LONG_RUN
+from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 from tests.wan.agent.test_tunnels import PORTS
 from tests.wan.agent.two_sites import Site, two_sites
@@ -57,7 +57,6 @@ def _kill(site: Site, _: str, tunnel: str) -> None:
     wait_until(lambda: site.run(f"ip -o link show {tunnel} | cut -d: -f1") != index, "the interface is gone")
 
 
-# The first ones also run in ``make test``.
 DISTURBANCES: dict[str, str | Callable[[Site, str, str], None]] = {
     "flap": _flap,
     "flush ruleset": "nft flush ruleset",
@@ -94,7 +93,8 @@ def _has_separate_providers(branch: Site, headquarters: Site) -> bool:
     sources = [
         headquarters.run(f"wg show wg{port}b endpoints").rpartition(":")[0][-1:] for port in PORTS.values()
     ]
-    return sources == ["1", "2"] and branch.is_healthy() and headquarters.is_healthy()
+    is_healthy = all(site.is_healthy(may_have_stalled=True) for site in (branch, headquarters))
+    return sources == ["1", "2"] and is_healthy
 
 
 def _carries_traffic(branch: Site, headquarters: Site) -> bool:
@@ -119,7 +119,7 @@ def _is_settled(site: Site) -> bool:
 @in_namespace
 def test_the_kernel_state_returns_after_every_disturbance(tmp_path: Path) -> None:
     chance = random.Random(SEED)
-    names = list(DISTURBANCES) * 5 if IS_LONG_RUN else list(DISTURBANCES)[:7]
+    names = list(DISTURBANCES) * repetitions(1, long=5)
     chance.shuffle(names)
     times_s: dict[str, list[float]] = {"state": [], "links": []}
     with two_sites(tmp_path) as sites:

@@ -11,7 +11,7 @@ import pytest
 from tests.support.waiting import wait_until
 from tests.wan.agent.branch import GATEWAYS, HOME, LINKS, Branch, GatewayJournal, Pings
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timed]
 
 LOST_PINGS_MAX = (
     50  # half a second: ten times what a quiet machine needs, and a twentieth of any routing protocol

@@ -23,7 +23,6 @@ from nfvportal.agent.netlink import Link
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import wait_until
 from tests.wan.agent.test_replay import Wire, frame, two_links
-from tests.wan.agent.two_sites import private_sockets
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"
@@ -35,7 +34,6 @@ TUNSETIFF, BARE_TUN = 0x400454CA, 0x1001
 @contextmanager
 def checked_tunnel(folder: Path, endpoint: str = PEER) -> Iterator[Callable[[], str]]:
     """Yield a function that reconciles a tunnel over ``wan2`` and returns its problem."""
-    private_sockets()
     tunnels = Tunnels()
     link = GatewayLink(
         "x", "wg40001a", "169.254.0.0", "169.254.0.1", 1, tunnel=Tunnel("wan2", 40_001, endpoint, "")

@@ -232,7 +232,7 @@ def test_a_call_from_another_address_is_no_repair_and_does_not_hide_the_configur
         context = Kept(tmp_path / "a")
         gateway, peer_key = Gateway(context), wireguard.public_key(tmp_path / "peer.key")
         await gateway.apply(spec_of("a", peer_key))
-        subprocess.run(["wg", "set", "wg40001a", "peer", peer_key, "endpoint", "203.0.113.99:1"], check=True)
+        inside(os.getpid(), f"wg set wg40001a peer {peer_key} endpoint 203.0.113.99:1")
         await gateway.apply(spec_of("a", peer_key))
         assert tunnels(gateway)[0]["endpoint"] == f"{HEADQUARTERS}:40001"
         assert wireguard.read_all()["wg40001a"].peers[0].endpoint == f"{HEADQUARTERS}:40001"

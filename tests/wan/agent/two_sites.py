@@ -16,7 +16,7 @@ from typing import Any
 
 from apps.wan.agent import wireguard
 from apps.wan.agent.gateway import Gateway
-from nfvportal.plane.linux import CLONE_NEWNS, inside_network, make_mounts_private, unshare
+from nfvportal.plane.linux import inside_network
 from tests.support.waiting import wait_until
 from tests.wan.agent.specs import CLASSES, PROXY
 from tests.wan.agent.test_tunnels import NAT, Kept, elsewhere, inside, spec_of
@@ -72,10 +72,14 @@ class Site:
         """Return the role's latest snapshot, with its ``repairs``."""
         return json.loads((self.folder / f"{self.side}.json").read_text())
 
-    def is_healthy(self) -> bool:
-        """Whether both links work, and each carries its own subnet. "pausing" lasts for a minute after a stall."""
-        report = self.report()
-        is_up = [link["state"] in ("up", "pausing") for link in report["links"]] == [True, True]
+    def is_healthy(self, *, may_have_stalled: bool = False) -> bool:
+        """Whether both links work, and each carries its own subnet.
+
+        An interruption that ends before it counts as a failure is a stall. The link is then correctly reported as
+        "pausing" for 10 s, or for a minute after several, although the map shows that its traffic is back.
+        """
+        report, working = self.report(), ("up", "pausing") if may_have_stalled else ("up",)
+        is_up = [link["state"] in working for link in report["links"]] == [True, True]
         return is_up and report["map"] == {"1": "fiber", "2": "lte"} and not report["problem"]
 
     def plug(self, name: str) -> None:
@@ -97,14 +101,6 @@ class Site:
             f"ip link set {name} up; ip address replace {network}.{host or usual}/24 dev {name}\n"
             f"ip route replace default via {network}.1 dev {name} {place}"
         )
-
-
-def private_sockets() -> None:
-    """Give this process and its children their own directory for the control sockets of ``wireguard-go``."""
-    unshare(CLONE_NEWNS)
-    make_mounts_private()
-    Path("/run/wireguard").mkdir(exist_ok=True)
-    subprocess.run(["mount", "-t", "tmpfs", "none", "/run/wireguard"], check=True)
 
 
 def _spec(side: str, peer_key: str) -> dict[str, Any]:
@@ -146,7 +142,6 @@ def _serve(context: Kept, spec: dict[str, Any], wait: Callable[[], object]) -> N
 @contextmanager
 def two_sites(folder: Path) -> Iterator[tuple[Site, Site]]:
     """Yield branch and headquarters, both with strict reverse-path filters. The caller's namespace is the router."""
-    private_sockets()
     inside(os.getpid(), "sysctl -qw net.ipv4.ip_forward=1", "nft -f -", text=NAT)
     contexts = {side: Kept(folder / side) for side in "ab"}
     keys = {side: wireguard.public_key(folder / side / "wireguard.key") for side in "ab"}

@@ -11,6 +11,15 @@ from tests.support.waiting import wait_until
 from tests.wan.agent.branch import GATEWAYS, Branch, Pings
 
 SUBNET = 1
+SHIPPED_DETECTION = """
+from apps.wan.models import SitePair
+from nfvportal.inventory.desired_states import devices_mark
+for pair in SitePair.objects.all():
+    for name in ("probe_interval_ms", "probe_multiplier", "hold_max_s"):
+        setattr(pair, name, SitePair._meta.get_field(name).default)
+    pair.save()
+    devices_mark([pair.gateway_a_id, pair.gateway_b_id])
+"""
 
 
 def applied_settings(operator: Operator, gateway: str) -> dict[str, Any]:
@@ -29,13 +38,17 @@ def applied_settings(operator: Operator, gateway: str) -> dict[str, Any]:
     }
 
 
-def test_a_cut_link_fails_over_with_the_shipped_defaults(operator: Operator) -> None:
+def test_a_cut_link_fails_over_with_the_shipped_defaults(portal) -> None:
+    operator = Operator(portal, portal.lab())
+    operator.log_in()
+    portal.manage("shell", "--command", SHIPPED_DETECTION)
     shipped = {"interval_ms": 10, "multiplier": 3, "hold_max_s": 60}
     wait_until(
         lambda: all(applied_settings(operator, gateway) == shipped for gateway in GATEWAYS),
         f"both gateways run with {shipped}",
         every_s=0.2,
     )
+    operator.wait_settled()
     branch = Branch(operator.lab, operator.portal.paths.agents)
     link = branch.link_of(SUBNET)
 

@@ -1,0 +1,23 @@
+"""One whole portal with the default demo, on which ``make test`` runs an end-to-end scenario of each app."""
+
+import pytest
+
+from nfvportal.supervise.portal import PortalOptions
+from tests.support.live_demo import LIVE, live_apps
+from tests.support.waiting import wait_until
+from tests.support.whole_portal import whole_portal
+
+
+def pytest_itemcollected(item):
+    item.add_marker("lab")
+    item.add_marker("timed")
+
+
+@pytest.fixture(scope="package")
+def portal():
+    with whole_portal("--topology", PortalOptions().topology) as running:
+        running.lab()
+        wait_until(
+            lambda: live_apps(running.ask) == LIVE.keys(), "all apps are live", every_s=0.5, within_s=600
+        )
+        yield running
