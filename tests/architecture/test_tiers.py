@@ -1,0 +1,104 @@
+"""CI runs every test function: in ``make test`` or ``make test-scenarios``, unless it needs a virtual machine."""
+
+import ast
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+TIERS = dict(re.findall(r"^(TEST|SCENARIOS)='(.+)'$", (ROOT / "tests/run.sh").read_text(), re.MULTILINE))
+COLLECTOR = """
+import json, sys, pytest
+
+class Collector:
+    def pytest_collection_finish(self, session):
+        found = {}
+        for item in session.items:
+            if not item.get_closest_marker("skip"):
+                is_skipped = any(mark.args[0] for mark in item.iter_markers("skipif"))
+                name = f"{item.nodeid.partition('::')[0]}::{item.originalname}"
+                found[name] = found.get(name, False) or not is_skipped
+        with open(sys.argv[1], "w") as file:
+            json.dump(found, file)
+
+sys.exit(pytest.main(["--collect-only", "-qq", "-m", sys.argv[2]], [Collector()]))
+"""
+
+
+def defined(root):
+    """Return every test function in the source, also those that pytest cannot find."""
+    found = []
+    for path in (root / "tests").rglob("*.py"):
+        body = ast.parse(path.read_text()).body
+        for node in [*body, *(each for one in body if isinstance(one, ast.ClassDef) for each in one.body)]:
+            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name.startswith("test_"):
+                found.append(f"{path.relative_to(root)}::{node.name}")
+    return found
+
+
+def collected(root, profile, output):
+    """Return each function that a tier or ``vm`` selects, and whether it has a case that is not skipped here."""
+    expression = f"({TIERS['TEST']}) or ({TIERS['SCENARIOS']}) or vm"
+    environment = {
+        name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "DJANGO_"))
+    }
+    done = subprocess.run(
+        [sys.executable, "-c", COLLECTOR, output, expression],
+        cwd=root, env=environment | {"HYPOTHESIS_PROFILE": profile}, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    return json.loads(output.read_text())
+
+
+def left_out(root, output):
+    """Return the functions that CI never runs, each with the reason. A ``skipif`` may only depend on the machine."""
+    names = defined(root)
+    usual, long = (collected(root, profile, output) for profile in ("suite", "search"))
+    reasons = {name: "in no tier" for name in names if name not in usual}
+    reasons |= {name: "only in make test-long" for name, runs in long.items() if runs and not usual.get(name)}
+    return reasons | {name: "defined twice" for name in names if names.count(name) > 1}
+
+
+@pytest.mark.slow
+def test_every_test_function_is_in_a_tier(tmp_path):
+    assert left_out(ROOT, tmp_path / "collected.json") == {}
+
+
+@pytest.mark.slow
+def test_each_way_to_leave_a_test_out_is_found(tmp_path):
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests/misnamed.py").write_text("def test_unseen(): ...")
+    (tmp_path / "tests/test_some.py").write_text("""
+import os, pytest
+def test_usual(): ...
+@pytest.mark.scenario
+def test_scenario(): ...
+@pytest.mark.vm
+def test_vm(): ...
+@pytest.mark.skipif(True, reason="this machine lacks a program")
+def test_elsewhere(): ...
+@pytest.mark.skip
+def test_off(): ...
+@pytest.mark.parametrize("case", [])
+def test_no_case(case): ...
+@pytest.mark.skipif(os.environ["HYPOTHESIS_PROFILE"] != "search", reason="slow")
+def test_long(): ...
+def test_twice(): ...
+def test_twice(): ...
+""")
+    assert left_out(tmp_path, tmp_path / "collected.json") == {
+        "tests/misnamed.py::test_unseen": "in no tier",
+        "tests/test_some.py::test_off": "in no tier",
+        "tests/test_some.py::test_no_case": "in no tier",
+        "tests/test_some.py::test_long": "only in make test-long",
+        "tests/test_some.py::test_twice": "defined twice",
+    }
+
+
+def test_ci_runs_both_tiers():
+    assert (ROOT / ".ci/run").read_text().splitlines()[-2:] == ["make test", "make test-scenarios"]
