@@ -75,7 +75,7 @@ test)
     # Compiles the test files and creates the database template once, and not in every worker.
     $PYTEST --collect-only >/dev/null 2>&1
     collect kernels $kernels
-    run_tier test "$TEST" 4
+    run_tier test "$TEST" 5
     ;;
 scenarios)
     step kernels sh nfvportal/supervise/setup.sh loops

@@ -17,11 +17,14 @@ def lab() -> LabClient:
     return LabClient(settings.LAB_SOCKET)
 
 
-@cache
 def lab_links() -> frozenset[str]:
     """Return the links that the lab can break; none where it is switched off."""
-    names = settings.LAB_TOPOLOGY.split("+") if settings.LAB_ENABLED else []
-    return frozenset(link.name for name in names for link in load_topology(name).links)
+    return _link_names(settings.LAB_TOPOLOGY) if settings.LAB_ENABLED else frozenset()
+
+
+@cache
+def _link_names(topology: str) -> frozenset[str]:
+    return frozenset(link.name for name in topology.split("+") for link in load_topology(name).links)
 
 
 def lab_addresses() -> frozenset[str]:

@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import redis
 
 from nfvportal.queues import QUEUES
 from nfvportal.supervise.paths import Paths
@@ -204,8 +205,16 @@ class Worker:
         self.process = None
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module", autouse=True)
+def _empty_valkey(servers: Servers) -> None:
+    """No file sees the messages and keys of those that ran before it, which differ from run to run."""
+    with redis.Redis(unix_socket_path=str(servers.paths.valkey_socket)) as client:
+        client.flushall()
+
+
+@pytest.fixture(scope="module")
 def _worker(servers: Servers, django_db_setup: None) -> Iterator[Worker]:
+    """It ends with the file, or it would take the tasks and locks of later tests."""
     worker = Worker(servers)
     yield worker
     worker.end()
@@ -233,8 +242,6 @@ def _test_database_url() -> str:
 
 def _forget_messages(servers: Servers) -> None:
     """Drop what earlier tests sent to queues that no worker served: it speaks of rows that are gone."""
-    import redis
-
     with redis.Redis(unix_socket_path=str(servers.paths.valkey_socket)) as client:
         client.delete(*QUEUES, "unacked", "unacked_index")
 

@@ -149,4 +149,4 @@ AGENT_ENVIRONMENT: Final = {
 }
 
 # Read by the code, but not settings of this product.
-SYSTEM_VARIABLES: Final = frozenset({"PATH", "HOME"})
+SYSTEM_VARIABLES: Final = frozenset({"PATH", "HOME", "PGOPTIONS"})
