@@ -14,7 +14,7 @@ QUICK="$TEST and not (timed or slow or lab or browser)"
 failed=''
 background=''
 mkdir -p $LOGS
-trap 'kill $background 2>/dev/null; exit 130' INT TERM
+trap 'kill -INT $background 2>/dev/null; wait; exit 130' INT TERM
 
 # step NAME COMMAND...
 step() {
@@ -27,7 +27,8 @@ step() {
 start() {
     name=$1
     shift
-    "$@" >"$LOGS/$name.txt" 2>&1 &
+    # A shell's background jobs ignore SIGINT, and only after that signal does pytest remove what its tests made.
+    env --default-signal=INT "$@" >"$LOGS/$name.txt" 2>&1 &
     background="$background $!"
 }
 
@@ -48,14 +49,14 @@ run_linters() {
     step mypy $BIN/mypy
 }
 
-# run_tier NAME EXPRESSION WORKERS: timed tests run one at a time, while the workers run the others.
+# run_tier NAME EXPRESSION [OPTIONS]: timed tests run one at a time, in parallel with the others, which get the options.
 run_tier() {
     rm -f "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
     # Linux shares CPU time between sessions. As root, the one that generates timed traffic gets a larger share.
     start "$1-timed" setsid sh -c '{ echo -10 >/proc/self/autogroup; } 2>/dev/null; exec "$@"' sh \
         $PYTEST -m "($2) and timed" --junitxml "$LOGS/$1-timed.xml"
     timed=$!
-    step "$1" $PYTEST -m "($2) and not timed" --junitxml "$LOGS/$1.xml" $PARALLEL "$3"
+    step "$1" $PYTEST -m "($2) and not timed" --junitxml "$LOGS/$1.xml" ${3:-}
     collect "$1-timed" $timed
     $BIN/python -I tests/support/durations.py "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
 }
@@ -75,11 +76,12 @@ test)
     # Compiles the test files and creates the database template once, and not in every worker.
     $PYTEST --collect-only >/dev/null 2>&1
     collect kernels $kernels
-    run_tier test "$TEST" 5
+    run_tier test "$TEST" "$PARALLEL 5"
     ;;
 scenarios)
     step kernels sh nfvportal/supervise/setup.sh loops
-    run_tier scenarios "$SCENARIOS" 2
+    # Two portals at a time. With a third, real-time agents leave the portals too little of two cores.
+    run_tier scenarios "$SCENARIOS"
     ;;
 *)
     echo "usage: $0 lint|quick|test|scenarios" >&2

@@ -16,7 +16,6 @@ def pytest_itemcollected(item):
     item.add_marker("browser")
     if "portal" in item.fixturenames:
         item.add_marker("scenario")
-        item.add_marker(pytest.mark.xdist_group(item.path.parent.name))
 
 
 @pytest.fixture(scope="package")

@@ -12,7 +12,8 @@ from tests.support.whole_portal import PATIENCE, WholePortal, whole_portal
 def pytest_itemcollected(item):
     item.add_marker("crash")
     item.add_marker("scenario")
-    item.add_marker(pytest.mark.xdist_group(item.path.parent.name))
+    if "portal" in item.fixturenames:
+        item.add_marker("timed")
 
 
 @pytest.fixture(scope="package")

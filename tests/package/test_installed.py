@@ -93,6 +93,7 @@ def test_an_installed_plugin_is_not_loaded_until_it_is_listed(installed):
     assert listing["disabled"] == ["diskwatch"]
 
 
+@pytest.mark.timed
 @pytest.mark.scenario
 @pytest.mark.lab
 def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed):

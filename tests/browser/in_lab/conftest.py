@@ -9,6 +9,10 @@ from tests.browser.conftest import add_users
 from tests.support.whole_portal import PATIENCE, WholePortal, whole_portal
 
 
+def pytest_itemcollected(item):
+    item.add_marker("timed")
+
+
 @pytest.fixture(scope="package")
 def portal(browser: Browser) -> Iterator[WholePortal]:
     """A running portal with the demo inventory and, where the kernel allows it, the lab."""
