@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from apps.cluster.agent.server.etcd_admin import EtcdAdmin
+from apps.cluster.agent.server.process import RestartNeededError
 from apps.cluster.agent.server.spec import PEER_NAME, ServerSpec, Status
 from apps.cluster.agent.values import RefusedError
 from nfvportal.agent.commands import ProgramMissingError, find_program, run_command
@@ -105,6 +106,9 @@ class EtcdBackend:
             try:
                 self._reconcile(spec, own_id, leader_id)
             except RefusedError as error:
+                # etcd 3.5.1 does this once a snapshot has enabled authentication, as on a member that joins late.
+                if str(error) == f"{spec.client_url(spec.address)}: etcdserver: invalid auth token":
+                    raise RestartNeededError("it rejects the tokens that it issues") from error
                 return replace(self._status, detail=str(error))
         return self._status
 
@@ -114,6 +118,9 @@ class EtcdBackend:
         if own_id not in voters:
             leader.current_roles()
             leader.post("cluster/member/promote", {"ID": str(own_id)})  # fails until it has caught up
+        local = EtcdAdmin(spec, spec.address, self._tls)
+        local.log_in()
+        local.post("auth/role/list", {})  # it counts as running only once it serves a logged-in client
         self._status = Status("running", "", self._status.revision, len({own_id, *voters}))
         self._take_over_at_s = min(self._take_over_at_s, time.monotonic() + TAKE_OVER_AFTER_S)
         for change in leader.changes():

@@ -21,6 +21,10 @@ LOG_MAX_BYTES: Final = 5_000_000
 LOG_TAIL_BYTES: Final = 8000
 
 
+class RestartNeededError(Exception):
+    """The server is running, but will not work until it is restarted."""
+
+
 class ServerProcess:
     """The process of one directory. Its command line must name a path in that directory."""
 
@@ -58,6 +62,7 @@ class ServerProcess:
             until_s = time.monotonic() + STOP_WITHIN_S
             while self.pid() and time.monotonic() < until_s:
                 time.sleep(0.05)
+        self._child = None  # this exit is no failure
 
     def rotate_log(self) -> None:
         """Bound the size of the log."""

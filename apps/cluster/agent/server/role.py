@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 
 from apps.cluster.agent.connection import tls_context
 from apps.cluster.agent.server.etcd_backend import EtcdBackend
-from apps.cluster.agent.server.process import ServerProcess
+from apps.cluster.agent.server.process import RestartNeededError, ServerProcess
 from apps.cluster.agent.server.raft_backend import RaftBackend
 from apps.cluster.agent.server.spec import ServerSpec, Status, parse_server_spec
 from apps.cluster.agent.values import RefusedError
@@ -42,7 +42,7 @@ class Backend(Protocol):
         """Do what must precede a start, and return the command line."""
 
     def check(self, spec: ServerSpec) -> Status:
-        """Return the status of the running server."""
+        """Return the status of the running server, or raise ``RestartNeededError``."""
 
 
 class Server:
@@ -123,6 +123,10 @@ class _Supervisor:
             if not self.process.pid():
                 return self._start(spec)
             status = self._backend.check(spec)
+        except RestartNeededError as error:
+            logger.warning("restarting %s: %s", spec.folder, error)
+            self.process.stop()
+            return Status("waiting", f"the server is restarting: {error}")
         except RefusedError as error:
             return Status("waiting", str(error))
         except OSError as error:
