@@ -206,10 +206,10 @@ class Worker:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _empty_valkey(servers: Servers) -> None:
-    """No file sees the messages and keys of those that ran before it, which differ from run to run."""
-    with redis.Redis(unix_socket_path=str(servers.paths.valkey_socket)) as client:
-        client.flushall()
+def _empty_queues() -> None:
+    """No file sees the messages of those that ran before it, which differ from run to run."""
+    assert _servers is not None
+    _forget_messages(_servers)
 
 
 @pytest.fixture(scope="module")
