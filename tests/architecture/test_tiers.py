@@ -31,14 +31,19 @@ sys.exit(pytest.main(["--collect-only", "-qq", "-m", sys.argv[2]], [Collector()]
 
 
 def defined(root):
-    """Return every test function in the source, also those that pytest cannot find."""
+    """Return every test function in the source, also those that pytest cannot find, as (name, syntax tree)."""
     found = []
     for path in (root / "tests").rglob("*.py"):
         body = ast.parse(path.read_text()).body
         for node in [*body, *(each for one in body if isinstance(one, ast.ClassDef) for each in one.body)]:
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name.startswith("test_"):
-                found.append(f"{path.relative_to(root)}::{node.name}")
+                found.append((f"{path.relative_to(root)}::{node.name}", node))
     return found
+
+
+def is_always_skipped(function):
+    lines = map(ast.unparse, [*function.decorator_list, *function.body])
+    return any(re.match(r"pytest\.(skip\(|mark\.skip\b|mark\.skipif\(True\b)", line) for line in lines)
 
 
 def collected(root, profile, output):
@@ -57,10 +62,12 @@ def collected(root, profile, output):
 
 def left_out(root, output):
     """Return the functions that CI never runs, each with the reason. A ``skipif`` may only depend on the machine."""
-    names = defined(root)
+    functions = defined(root)
+    names = [name for name, _ in functions]
     usual, long = (collected(root, profile, output) for profile in ("suite", "search"))
     reasons = {name: "in no tier" for name in names if name not in usual}
     reasons |= {name: "only in make test-long" for name, runs in long.items() if runs and not usual.get(name)}
+    reasons |= {name: "always skipped" for name, node in functions if is_always_skipped(node)}
     return reasons | {name: "defined twice" for name in names if names.count(name) > 1}
 
 
@@ -80,10 +87,13 @@ def test_usual(): ...
 def test_scenario(): ...
 @pytest.mark.vm
 def test_vm(): ...
-@pytest.mark.skipif(True, reason="this machine lacks a program")
+@pytest.mark.skipif(not os.path.exists("absent"), reason="this machine lacks a program")
 def test_elsewhere(): ...
 @pytest.mark.skip
 def test_off(): ...
+@pytest.mark.skipif(True, reason="later")
+def test_never(): ...
+def test_gives_up(): pytest.skip("later")
 @pytest.mark.parametrize("case", [])
 def test_no_case(case): ...
 @pytest.mark.skipif(os.environ["HYPOTHESIS_PROFILE"] != "search", reason="slow")
@@ -93,7 +103,9 @@ def test_twice(): ...
 """)
     assert left_out(tmp_path, tmp_path / "collected.json") == {
         "tests/misnamed.py::test_unseen": "in no tier",
-        "tests/test_some.py::test_off": "in no tier",
+        "tests/test_some.py::test_off": "always skipped",
+        "tests/test_some.py::test_never": "always skipped",
+        "tests/test_some.py::test_gives_up": "always skipped",
         "tests/test_some.py::test_no_case": "in no tier",
         "tests/test_some.py::test_long": "only in make test-long",
         "tests/test_some.py::test_twice": "defined twice",
