@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 from django.core.management import CommandError, call_command
+from django.db import OperationalError
 
 from nfvportal.supervise.management.commands import purge
 
@@ -21,3 +22,13 @@ def test_a_purge_needs_one_third_party_app_and_a_confirmation(monkeypatch, enabl
     monkeypatch.setattr(purge, "registry", lambda: SimpleNamespace(apps=dict.fromkeys(enabled)))
     with pytest.raises(CommandError, match=message):
         call_command("purge", *arguments)
+
+
+def test_a_purge_without_a_database_asks_for_a_running_portal(monkeypatch):
+    def unreachable(*_):
+        raise OperationalError("connection refused")
+
+    monkeypatch.setattr(purge, "registry", lambda: SimpleNamespace(apps={"diskwatch": None}))
+    monkeypatch.setattr(purge, "app_purge", unreachable)
+    with pytest.raises(CommandError, match=r"Is the portal running\? connection refused"):
+        call_command("purge", "diskwatch", "--yes")

@@ -3,6 +3,7 @@
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
+from django.db import OperationalError
 
 from nfvportal.config.section import SystemActor
 from nfvportal.config.terminal import command_actor
@@ -40,4 +41,6 @@ class Command(BaseCommand):
             app_purge(registry().apps[name], SystemActor(command_actor()))
         except SuperviseError as error:
             raise CommandError(str(error)) from error
+        except OperationalError as error:
+            raise CommandError(f"Nothing was deleted. Is the portal running? {error}") from error
         self.stdout.write(f"Deleted the data of {name}. Its package can now be uninstalled.")
