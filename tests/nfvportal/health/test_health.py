@@ -11,7 +11,7 @@ from django.test import Client, RequestFactory
 from django.utils import timezone
 
 from nfvportal import room
-from nfvportal.health import heartbeats, selectors
+from nfvportal.health import heartbeats, selectors, shared_metrics
 from nfvportal.health.heartbeats import heartbeat_ages_s, heartbeat_write, valkey
 from nfvportal.health.selectors import STALE_S, part_health, readiness
 from nfvportal.health.tasks import (
@@ -27,6 +27,7 @@ from nfvportal.jobs.models import Job, JobState
 from nfvportal.plugins.registry import registry
 from nfvportal.queues import QUEUES
 from tests.support.people import session_client, token_client
+from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.django_db
 
@@ -118,7 +119,11 @@ def test_only_reading(path: str, method: str) -> None:
     assert getattr(Client(), method)(path).status_code == 405
 
 
-def test_metrics_for_a_session_or_a_token() -> None:
+def test_metrics_for_a_session_or_a_token(monkeypatch: pytest.MonkeyPatch) -> None:
+    # This process holds the series of all earlier tests, up to megabytes, and a scrape gives Valkey only a second.
+    monkeypatch.setattr(heartbeats, "TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr(shared_metrics, "_pushers", {})
+    valkey.cache_clear()
     session_client("viewer", name="somebody").get("/jobs/")
     for client in (session_client("viewer"), token_client("viewer")):
         answer = client.get("/metrics")
