@@ -52,7 +52,7 @@ def capture(path: Path, count: int, idle_s: float, due: int) -> dict[str, float]
     with path.open("wb") as file:
         write_pcap(file, frames)
     seconds = (frames[-1][0] - frames[0][0]) / 1e6 if frames else 0.0
-    return {"captured": len(frames), "seconds": seconds}
+    return {"captured": len(frames), "seconds": seconds, "overflow": link.overflow_count()}
 
 
 if __name__ == "__main__":

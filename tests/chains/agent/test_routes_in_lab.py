@@ -124,6 +124,8 @@ def test_buckets_move_under_load_without_a_lost_or_reordered_packet(lab: Rack, i
     wanted = defaultdict(list)
     for frame in frames:
         wanted[frame[34:36]].append(frame)
+    lost = sorted(int.from_bytes(frame[-4:]) for frame in {*frames} - {*answer["frames"]})
+    assert not lost, f"{len(lost)} lost, from {lost[0]} to {lost[-1]}; the sink dropped {answer['overflow']}"
     assert found == wanted
     lab.install([])
 
