@@ -33,6 +33,7 @@ from apps.chains.agent.fast.slots import (
     OUT,
     QUESTION,
     RING_MASK,
+    RUNG,
     SIZE,
     STAGE,
     TAIL,
@@ -191,6 +192,8 @@ class FunctionHost:
             self.exit_code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
             self.pid = 0
         undo(self.address + JOURNAL, self.word(DONE))
+        # An unread wake-up was lost with the socket, so the next process must send its own.
+        self.memory.write(RUNG, bytes(8))
 
     def hold(self, instances: Sequence[Instance], lanes: Sequence[Lane]) -> None:
         """Work with these functions and lanes; the process is replaced if it does not know them all."""

@@ -2,6 +2,7 @@
 
 import os
 import random
+import select
 import signal
 import time
 from collections.abc import Iterator
@@ -15,7 +16,7 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.packet import parse
 from tests.chains.engine.nf_cases import PARAMS, timed_frames
 from tests.support.slots import SlotBench
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 FRAMES = timed_frames(7, 4000)
 
@@ -68,6 +69,14 @@ def test_the_state_is_that_between_the_packets_before_and_those_after(bench: Slo
         (nonce, count, made_of(bench.nf.spec.type, count)[1])
         for nonce, count in (("second", 2000), ("first", 1000))
     ]
+
+
+def test_a_new_process_wakes_the_forwarder_although_the_last_signal_was_never_read(bench: SlotBench) -> None:
+    assert select.select([bench.host.end], [], [], PATIENCE_S)[0]
+    bench.host.reap()
+    bench.host.open()
+    bench.submit(FRAMES[:10])
+    assert select.select([bench.host.end], [], [], PATIENCE_S)[0]
 
 
 def test_closing_answers_what_was_asked(bench: SlotBench) -> None:
