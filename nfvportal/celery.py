@@ -12,10 +12,10 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
 from django.conf import settings
 from django.db import InterfaceError, OperationalError, close_old_connections
 
-from nfvportal.broker import VISIBILITY_TIMEOUT_S, VisibilityRenewal
-from nfvportal.django_apps import active_configs
+from nfvportal.conf.django_apps import active_configs
 from nfvportal.plugins.registry import registry
-from nfvportal.queues import QUEUES
+from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S, VisibilityRenewal
+from nfvportal.workers.queues import QUEUES
 
 # Left alone, Celery closes the connection to the database before and after every task: under the telemetry of the demo
 # twenty new ones a second. This many tasks may share one; Django says when it is too old or broken.
@@ -84,7 +84,7 @@ def celery_make(**options: Any) -> Celery:
             for row in registry().schedule
         },
         # The schedule is code: nothing to remember between starts, no file to leave behind.
-        beat_scheduler="nfvportal.scheduler:LeasedScheduler",
+        beat_scheduler="nfvportal.workers.scheduler:LeasedScheduler",
         beat_max_loop_interval=1,
     )
     made.steps["consumer"].add(VisibilityRenewal)

@@ -7,13 +7,14 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from django.core.exceptions import ImproperlyConfigured
 
-from nfvportal import __version__, configuration
-from nfvportal.configuration import flag, number, setting
-from nfvportal.layout import IMPORT_ROOT, IS_CHECKOUT, RESOURCE_DIR
+from nfvportal import __version__
+from nfvportal.conf import configuration
+from nfvportal.conf.configuration import flag, number, setting
+from nfvportal.conf.layout import IMPORT_ROOT, IS_CHECKOUT, RESOURCE_DIR
 from nfvportal.plugins import Setting
 from nfvportal.plugins.discovery import DEFAULT_APPS, installed_settings
 from nfvportal.plugins.registry import registry
-from nfvportal.storage.options import storage_entry
+from nfvportal.servers.storage.options import storage_entry
 from nfvportal.supervise.valkey import valkey_url_verified
 
 BASE_DIR = IMPORT_ROOT
@@ -25,7 +26,7 @@ def _database(url: str) -> dict[str, Any]:
     parts = urlsplit(url)
     query = {key: values[-1] for key, values in parse_qs(parts.query).items()}
     return {
-        "ENGINE": "nfvportal.database",
+        "ENGINE": "nfvportal.servers.database",
         "NAME": unquote(parts.path.lstrip("/")) or "nfvportal",
         "USER": unquote(parts.username or query.pop("user", "")),
         "PASSWORD": unquote(parts.password or ""),
@@ -93,7 +94,7 @@ INSTALLED_APPS = [
     "drf_spectacular_sidecar",
     "nfvportal.supervise",
     "nfvportal.servers",
-    "nfvportal.storage",
+    "nfvportal.servers.storage",
     "nfvportal.accounts",
     "nfvportal.audit",
     "nfvportal.events",

@@ -6,7 +6,7 @@ import django_stubs_ext
 from django.contrib.admin.apps import SimpleAdminConfig
 from django.utils.module_loading import module_has_submodule
 
-from nfvportal.django_apps import active_configs
+from nfvportal.conf.django_apps import active_configs
 
 # Lets admin classes name their model, as in ModelAdmin[Device]; Django's own are generic in their stubs only. This is
 # the first app that Django loads; what loads the settings alone does without.

@@ -10,7 +10,7 @@ from django.db import IntegrityError
 from django.http import HttpRequest, HttpResponseRedirect
 
 from nfvportal.accounts.access import sites_of
-from nfvportal.django_apps import disabled_app_conflict
+from nfvportal.conf.django_apps import disabled_app_conflict
 
 
 class PortalAdminSite(AdminSite):

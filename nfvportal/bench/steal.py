@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from nfvportal.agent.realtime import use_precedence
-from nfvportal.layout import IMPORT_ROOT
+from nfvportal.conf.layout import IMPORT_ROOT
 
 LEAST_PRECEDENCE = 19
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from django.db import IntegrityError, connection
 
+from nfvportal.conf.django_apps import disabled_app_conflict
 from nfvportal.config.bundle import Bundle
 from nfvportal.config.entries import entries_check
 from nfvportal.config.outcome import ConfigError, Outcome, Problem
@@ -16,7 +17,6 @@ from nfvportal.config.references import Resolver
 from nfvportal.config.related import MISSING
 from nfvportal.config.saving import REJECTIONS, Saver, causes_of
 from nfvportal.config.section import Actor, Key, Section
-from nfvportal.django_apps import disabled_app_conflict
 from nfvportal.plugins.registry import registry
 
 MAX_PASSES: Final = 8

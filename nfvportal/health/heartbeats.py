@@ -8,7 +8,7 @@ from typing import cast
 import redis
 from django.conf import settings
 
-from nfvportal.queues import QUEUES
+from nfvportal.workers.queues import QUEUES
 
 PREFIX = "nfvportal:heartbeat:"
 SERVERS_KEY = "nfvportal:servers"

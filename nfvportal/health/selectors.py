@@ -18,9 +18,9 @@ from django.utils import timezone
 from nfvportal.health.heartbeats import heartbeat_ages_s, server_ages_s, valkey, waiting_counts
 from nfvportal.jobs.models import Job, JobState
 from nfvportal.lab.client import LabClient, LabRefused, LabUnavailable
-from nfvportal.queues import QUEUES
-from nfvportal.room import full_disk_words
+from nfvportal.rest.outages import full_disk_words
 from nfvportal.servers.keys import keys_problem
+from nfvportal.workers.queues import QUEUES
 
 STALE_S = 15.0
 WAITING_MAX: Final = 1000  # tasks; more are minutes of work

@@ -11,10 +11,10 @@ from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, generate_l
 
 from nfvportal.accounts.access import Role, has_role
 from nfvportal.accounts.services import user_for_token
+from nfvportal.health.metrics import NetworkCollector
 from nfvportal.health.selectors import readiness
 from nfvportal.health.shared_metrics import SharedCollector, metrics_push
-from nfvportal.metrics import NetworkCollector
-from nfvportal.room import full_disk_words, trouble_words
+from nfvportal.rest.outages import full_disk_words, trouble_words
 
 
 @require_safe

@@ -8,9 +8,9 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.isolation import EXIT_FORBIDDEN
-from nfvportal.layout import IMPORT_ROOT
 
 
 class LabForbidden(Exception):  # noqa: N818  # a state of the machine, not a programming error

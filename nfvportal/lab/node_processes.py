@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.lab.topology import Node
-from nfvportal.layout import IMPORT_ROOT
 from nfvportal.plane.linux import die_with_parent, enter_network
 
 OUTPUT_MAX_BYTES = 1_048_576

@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 from nfvportal.manifest import MANIFEST
 from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, enabled_names, manifest_of
 from nfvportal.plugins.manifest import AppManifest
-from nfvportal.queues import QUEUES
+from nfvportal.workers.queues import QUEUES
 
 T = TypeVar("T")
 MAX_NAME_LENGTH: Final = 64

@@ -14,9 +14,9 @@ from rest_framework import exceptions, status
 from rest_framework.response import Response
 from rest_framework.views import set_rollback
 
-from nfvportal.django_apps import disabled_app_conflict
+from nfvportal.conf.django_apps import disabled_app_conflict
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.room import trouble_words
+from nfvportal.rest.outages import trouble_words
 
 logger = logging.getLogger(__name__)
 CONTENT_TYPE = "application/problem+json"

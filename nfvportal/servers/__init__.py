@@ -1,1 +1,1 @@
-"""What several servers need to share one database: equal keys, one migration at a time, and bounded sessions."""
+"""What servers share: the database backend, uploaded files, equal keys, and one migration at a time."""

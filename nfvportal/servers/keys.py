@@ -12,7 +12,7 @@ from django.conf import settings
 from django.db import connection, transaction
 from django.utils import timezone
 
-from nfvportal.layout import COMMAND
+from nfvportal.conf.layout import COMMAND
 from nfvportal.servers.models import KeyFingerprint, Server
 
 SECRET_KEY: Final = "SECRET_KEY"  # noqa: S105  the setting's name

@@ -21,7 +21,7 @@ from typing import Any
 
 from websockets.sync.client import ClientConnection, connect
 
-from nfvportal.configuration import setting
+from nfvportal.conf.configuration import setting
 from nfvportal.lab.topology import DEMO
 from nfvportal.plane.jit.progress import progress_of
 from nfvportal.plugins.registry import registry

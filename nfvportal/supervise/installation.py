@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from nfvportal.layout import IMPORT_ROOT, SERVER_STATE_DIR
+from nfvportal.conf.layout import IMPORT_ROOT, SERVER_STATE_DIR
 from nfvportal.supervise.children import ProcessSpec
 from nfvportal.supervise.processes import beat_spec, worker_specs
 

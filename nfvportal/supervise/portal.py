@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from nfvportal import __version__
-from nfvportal.layout import COMMAND, IMPORT_ROOT
+from nfvportal.conf.layout import COMMAND, IMPORT_ROOT
 from nfvportal.plugins.registry import registry
 from nfvportal.supervise.children import Child
 from nfvportal.supervise.errors import SuperviseError

@@ -293,7 +293,7 @@ def wait_for_url(url: str, within_s: float) -> None:
     """
     import psycopg2  # see is_ready
 
-    from nfvportal.database.pooling import SharedSessionError, session_check
+    from nfvportal.servers.database.pooling import SharedSessionError, session_check
 
     deadline_s = time.monotonic() + within_s
     while True:

@@ -15,7 +15,7 @@ from pathlib import Path
 import psycopg2
 from psycopg2.extensions import make_dsn, parse_dsn
 
-from nfvportal.database.pooling import session_check
+from nfvportal.servers.database.pooling import session_check
 from nfvportal.supervise import postgres
 from nfvportal.supervise.errors import SuperviseError
 

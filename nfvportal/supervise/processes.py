@@ -8,11 +8,11 @@ import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from nfvportal.queues import QUEUES, THREADED, WORKERS
 from nfvportal.supervise.children import Child, ProcessSpec
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import Postgres
 from nfvportal.supervise.valkey import valkey_answers, valkey_argv
+from nfvportal.workers.queues import QUEUES, THREADED, WORKERS
 
 LAB_NOT_POSSIBLE = 78
 HTTP_TIMEOUT_S = 5

@@ -16,7 +16,7 @@ from apps.mptcp.engine.connections.association import CaptureAssociation, associ
 from apps.mptcp.engine.evidence.token_table import derive
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag
 from nfvportal.bench.rows import BenchOptions, Row, peak_bytes
-from nfvportal.layout import IMPORT_ROOT
+from nfvportal.conf.layout import IMPORT_ROOT
 
 PACKETS: Final = 1_000_000
 LINEAR_GOAL, MEMORY_GOAL_BYTES = 1.5, 1e9

@@ -25,7 +25,7 @@ from apps.mptcp.engine.packets.capture import read_capture
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag
 from apps.mptcp.engine.thresholds import AssociatorConfig
 from nfvportal.bench.rows import BenchOptions, Row, peak_bytes
-from nfvportal.layout import IMPORT_ROOT
+from nfvportal.conf.layout import IMPORT_ROOT
 from tests.benchmarks.mptcp_accuracy import tshark_command
 from tests.support.mptcp_packets_file import PacketsFile
 

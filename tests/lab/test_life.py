@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.isolation import EXIT_FORBIDDEN
 from nfvportal.lab.launch import launched_lab, start_lab, wait_until_ready
-from nfvportal.layout import IMPORT_ROOT
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.lab

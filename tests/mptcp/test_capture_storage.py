@@ -13,7 +13,7 @@ from apps.mptcp.services.captures import capture_open, captures_retain, captures
 from apps.mptcp.services.uploads import captures_dir
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import JobHandle, run_job
-from nfvportal.storage.options import storage_entry
+from nfvportal.servers.storage.options import storage_entry
 from nfvportal.supervise.paths import Paths
 from tests.mptcp.test_captures import URL, read, uploaded
 from tests.support.mptcp_scene import capture_of, whole

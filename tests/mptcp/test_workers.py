@@ -17,8 +17,8 @@ from apps.mptcp.services.leases import LOCK_CLASS, domain_lease
 from apps.mptcp.services.record_log import log_last
 from apps.mptcp.services.samples import domains_sweep, sensor_samples_ingest
 from nfvportal.inventory.models import Device, DeviceKind, Site
-from nfvportal.queues import QUEUES
 from nfvportal.supervise.tether import tether
+from nfvportal.workers.queues import QUEUES
 from tests.mptcp.test_live_association import records_of
 from tests.support.mptcp_scene import SceneConnection
 from tests.support.services import CHECKOUT, Servers, _test_database_url, _wait_for_line

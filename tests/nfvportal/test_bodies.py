@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal import bodies
-from nfvportal.bodies import HELD_BYTES, Message, PromptBodies, Receive, Send
+from nfvportal.rest import bodies
+from nfvportal.rest.bodies import HELD_BYTES, Message, PromptBodies, Receive, Send
 
 
 class Request:

@@ -10,7 +10,6 @@ import pytest
 from django.db import OperationalError, connection, transaction
 from django.db.models import F
 
-from nfvportal.broker import VISIBILITY_TIMEOUT_S
 from nfvportal.celery import DATABASE_RETRIES, app, celery_make
 from nfvportal.events.models import Event
 from nfvportal.events.services import REACTION_TIMEOUT, event_publish, events_sweep
@@ -19,8 +18,9 @@ from nfvportal.inventory.models import Device, DeviceMark, Site
 from nfvportal.jobs.models import Job, JobState
 from nfvportal.jobs.services import job_start
 from nfvportal.plugins.registry import registry
-from nfvportal.queues import QUEUES
 from nfvportal.supervise.processes import worker_specs
+from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S
+from nfvportal.workers.queues import QUEUES
 from tests.support.people import token_client
 from tests.support.services import CHECKOUT, WORKER_NAME
 from tests.support.waiting import wait_until

@@ -29,6 +29,7 @@ from apps.wan.services.branches import Uplink, branch_add
 from apps.wan.services.pairs import Subnet, pair_fields_save, pair_save
 from apps.wan.services.routing import neighbour_save, routing_save
 from apps.wan.services.standbys import standby_add
+from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.config.engine import sections_for
 from nfvportal.config.outcome import ConfigError
 from nfvportal.config.render import document_yaml, outcome_text
@@ -40,7 +41,6 @@ from nfvportal.inventory.desired_states import devices_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Link, Site
 from nfvportal.inventory.seeds import seed_demo
 from nfvportal.inventory.services import entity_save
-from nfvportal.layout import IMPORT_ROOT
 from nfvportal.plugins.discovery import DEFAULT_APPS
 from tests.support.chains import box_make, deployed, type_body
 from tests.support.configuration import EXAMPLES, apply, assert_no_change, example, traces

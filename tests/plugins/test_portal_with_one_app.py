@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from nfvportal.layout import IMPORT_ROOT
+from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.plugins.discovery import DEFAULT_APPS, manifest_of
 from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.portal import PortalOptions

@@ -9,9 +9,9 @@ import pytest
 from apps.slices.formats.request import FIELDS, request_parse
 from apps.slices.models import Slice
 from apps.wan.models import LinkLatest
+from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.config.services import config_diff
 from nfvportal.inputs.documents import read_document
-from nfvportal.layout import IMPORT_ROOT
 from nfvportal.lib.errors import InvalidInputError
 from tests.slices.network import MONITOR, advance, booked, links_measure, request, reserved
 from tests.support.configuration import apply, assert_no_change, rejected, traces

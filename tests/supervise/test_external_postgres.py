@@ -13,7 +13,7 @@ import psycopg2
 import pytest
 from django.db import OperationalError, connection
 
-from nfvportal.database.base import TCP_TIMEOUTS
+from nfvportal.servers.database.base import TCP_TIMEOUTS
 from nfvportal.settings import _database
 from nfvportal.supervise.backups import backup_read, backup_write
 from nfvportal.supervise.errors import SuperviseError

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal import layout
+from nfvportal.conf import layout
 from nfvportal.supervise.errors import SuperviseError
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.paths import RUN_DIR_MAX_BYTES, Paths

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from apps.mptcp.engine.answers.values import FlowKey
+from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.layout import IMPORT_ROOT
 
 
 @dataclass(frozen=True, slots=True)

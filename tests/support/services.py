@@ -19,11 +19,11 @@ from pathlib import Path
 import pytest
 import redis
 
-from nfvportal.queues import QUEUES
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import postgres_plan
 from nfvportal.supervise.tether import tether
 from nfvportal.supervise.valkey import valkey_answers, valkey_argv, valkey_find
+from nfvportal.workers.queues import QUEUES
 from tests.support.template import tables_copy
 
 CHECKOUT = Path(__file__).resolve().parents[2]

@@ -8,7 +8,7 @@ from unittest import mock
 from django.core.exceptions import EmptyResultSet
 from django.db.models.sql.compiler import SQLCompiler
 
-from nfvportal.metrics import NetworkCollector
+from nfvportal.health.metrics import NetworkCollector
 from tools.reference.markdown import codes, sentence, table
 from tools.reference.sources import modules_matching
 

@@ -20,8 +20,8 @@ from nfvportal.audit.services import audit_record
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.services import job_cancel, job_start
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.storage.backends import LocalStorage
-from nfvportal.storage.files import file_delete, file_open, file_share, storage_current
+from nfvportal.servers.storage.backends import LocalStorage
+from nfvportal.servers.storage.files import file_delete, file_open, file_share, storage_current
 
 logger = logging.getLogger(__name__)
 JOB_KIND: Final = "mptcp.capture"

@@ -22,7 +22,7 @@ from rest_framework import status
 from rest_framework.exceptions import APIException
 
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.room import DISK_FULL
+from nfvportal.rest.outages import DISK_FULL
 
 logger = logging.getLogger(__name__)
 DIRECTORY: Final = "captures"

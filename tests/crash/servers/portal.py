@@ -12,7 +12,7 @@ import redis
 from celery import Celery
 from prometheus_client.parser import text_string_to_metric_families
 
-from nfvportal.scheduler import LEASE_KEY
+from nfvportal.workers.scheduler import LEASE_KEY
 from tests.crash.servers import network
 from tests.crash.servers.network import CORE, DATABASE_URL, PORT, URL, VALKEY_URL, Processes, Server
 from tests.support.chain_operator import ChainOperator

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from apps.mptcp.engine.packets.record_batch import columns_to_records
-from nfvportal.layout import IMPORT_ROOT
+from nfvportal.conf.layout import IMPORT_ROOT
 from tests.mptcp.agent.test_packet_filter import DATA, make_wire, send
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support import mptcp_packets as packets

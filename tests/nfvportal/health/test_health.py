@@ -10,7 +10,6 @@ from django.db import OperationalError, connections
 from django.test import Client, RequestFactory
 from django.utils import timezone
 
-from nfvportal import room
 from nfvportal.health import heartbeats, selectors, shared_metrics
 from nfvportal.health.heartbeats import heartbeat_ages_s, heartbeat_write, valkey
 from nfvportal.health.selectors import STALE_S, part_health, readiness
@@ -25,7 +24,8 @@ from nfvportal.health.views import failed
 from nfvportal.inventory.models import Device, Site
 from nfvportal.jobs.models import Job, JobState
 from nfvportal.plugins.registry import registry
-from nfvportal.queues import QUEUES
+from nfvportal.rest import outages as room
+from nfvportal.workers.queues import QUEUES
 from tests.support.people import session_client, token_client
 from tests.support.waiting import PATIENCE_S
 

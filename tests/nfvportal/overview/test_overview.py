@@ -22,7 +22,7 @@ from nfvportal.overview.dashboard import dashboard
 from nfvportal.overview.tiles import sparkline
 from nfvportal.plugins import Chart
 from nfvportal.plugins.registry import registry
-from nfvportal.queues import QUEUES
+from nfvportal.workers.queues import QUEUES
 from tests.nfvportal.overview.extra_app import FAULTS, HERE, text_of
 from tests.support.alarms import alarm_make
 from tests.support.nights import links_make, night_make, pairs_make, sites_make

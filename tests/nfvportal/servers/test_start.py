@@ -8,11 +8,11 @@ import pytest
 from celery.beat import Service
 from django.db import connection
 
-from nfvportal import scheduler
 from nfvportal.celery import celery_make
 from nfvportal.health.heartbeats import SERVERS_KEY, valkey
 from nfvportal.health.selectors import part_health
 from nfvportal.servers.start import preparing_alone
+from nfvportal.workers import scheduler
 from tests.support.waiting import wait_until
 
 QUEUE = "test-scheduler"

@@ -9,11 +9,11 @@ from django.core.files.base import ContentFile, File
 from django.core.files.storage import default_storage, storages
 
 from nfvportal.servers.models import Server
-from nfvportal.storage import database
-from nfvportal.storage.backends import LocalStorage
-from nfvportal.storage.database import DatabaseStorage
-from nfvportal.storage.models import FileChunk
-from nfvportal.storage.options import storage_entry
+from nfvportal.servers.storage import database
+from nfvportal.servers.storage.backends import LocalStorage
+from nfvportal.servers.storage.database import DatabaseStorage
+from nfvportal.servers.storage.models import FileChunk
+from nfvportal.servers.storage.options import storage_entry
 from nfvportal.supervise.errors import SuperviseError
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.prepare import storage_check

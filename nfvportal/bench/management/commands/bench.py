@@ -11,7 +11,7 @@ from django.core.management.base import BaseCommand, CommandError
 from nfvportal.bench.results import result_write
 from nfvportal.bench.rows import BenchOptions, format_table
 from nfvportal.bench.suites import NEEDS_CHECKOUT, SUITES, suite_run
-from nfvportal.layout import IS_CHECKOUT
+from nfvportal.conf.layout import IS_CHECKOUT
 from nfvportal.lib.errors import InvalidInputError
 
 

@@ -8,7 +8,7 @@ from django.core.management.base import BaseCommand, CommandError
 
 from nfvportal.bench.results import result_read
 from nfvportal.bench.suites import NEEDS_CHECKOUT
-from nfvportal.layout import COMMAND, IS_CHECKOUT
+from nfvportal.conf.layout import COMMAND, IS_CHECKOUT
 
 
 class Command(BaseCommand):

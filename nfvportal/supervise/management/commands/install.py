@@ -17,8 +17,8 @@ from urllib.request import ProxyHandler, build_opener
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
-from nfvportal.configuration import read_settings_file
-from nfvportal.layout import IMPORT_ROOT, SERVER_STATE_DIR
+from nfvportal.conf.configuration import read_settings_file
+from nfvportal.conf.layout import IMPORT_ROOT, SERVER_STATE_DIR
 from nfvportal.plugins.registry import registry
 from nfvportal.supervise.installation import (
     CONNECTIONS,

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-PACKAGE_DIR: Final = Path(__file__).resolve().parent
+PACKAGE_DIR: Final = Path(__file__).resolve().parents[1]
 # The directory that Python imports nfvportal from: the checkout, site-packages or an agent's archive.
 IMPORT_ROOT: Final = PACKAGE_DIR.parent
 IS_CHECKOUT: Final = (IMPORT_ROOT / "manage.py").is_file() and (IMPORT_ROOT / "pyproject.toml").is_file()

@@ -12,10 +12,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from nfvportal.conf.setting_checks import CHECKS
 from nfvportal.inputs.text import read_bytes
 from nfvportal.inputs.values import parse_flag, parse_number, parse_whole
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.setting_checks import CHECKS
 from nfvportal.supervise.paths import Paths
 
 if TYPE_CHECKING:

@@ -1,0 +1,1 @@
+"""Settings, the enabled Django apps, and where this installation lives."""

@@ -1,0 +1,1 @@
+"""Celery's queues, its broker transport and the scheduler."""
