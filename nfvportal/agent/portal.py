@@ -17,12 +17,12 @@ from urllib.parse import urlsplit
 from websockets.asyncio.client import ClientConnection, connect, unix_connect
 from websockets.exceptions import InvalidHandshake
 
-from nfvportal.agent.netlink import family_of
 from nfvportal.agent.portal_names import PortalNames
 from nfvportal.agent.portal_routes import ROUTES, NetworkPath
-from nfvportal.agent.uplinks import all_uplinks, ports
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.netlink import family_of
+from nfvportal.linux.uplinks import all_uplinks, ports
 
 logger = logging.getLogger(__name__)
 PATH: Final = "/ws/agent/"

@@ -12,8 +12,8 @@ from typing import Final
 
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.portal_routes import NetworkPath, PortalRoutes
-from nfvportal.agent.uplinks import INTERNET, all_uplinks
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.uplinks import INTERNET, all_uplinks
 
 logger = logging.getLogger(__name__)
 RESOLVE_WITHIN_S: Final = 2.0

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Final
 
-from nfvportal.agent import netlink
-from nfvportal.agent.netlink import EXISTS, GONE, Netlink, Route, Rule, family_of
-from nfvportal.agent.uplinks import OWN_PROTOCOLS, Uplink, find_uplink
+from nfvportal.linux import netlink
+from nfvportal.linux.netlink import EXISTS, GONE, Netlink, Route, Rule, family_of
+from nfvportal.linux.uplinks import OWN_PROTOCOLS, Uplink, find_uplink
 
 logger = logging.getLogger(__name__)
 PROTOCOL: Final = OWN_PROTOCOLS[-1]

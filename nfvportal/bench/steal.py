@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from nfvportal.agent.realtime import use_precedence
 from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.linux.realtime import use_precedence
 
 LEAST_PRECEDENCE = 19
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.lab.topology import Node
-from nfvportal.plane.linux import die_with_parent, enter_network
+from nfvportal.linux.syscalls import die_with_parent, enter_network
 
 OUTPUT_MAX_BYTES = 1_048_576
 BACKOFF_FIRST_S = 0.2

@@ -17,7 +17,7 @@ from nfvportal.lab.node_processes import AgentSettings, ProcessKeeper
 from nfvportal.lab.programs import MISSING, program_argv
 from nfvportal.lab.self_test import run_self_test
 from nfvportal.lab.topology import Topology
-from nfvportal.plane.linux import schedule_realtime
+from nfvportal.linux.syscalls import schedule_realtime
 from nfvportal.plugins.registry import registry
 
 # The last answer ("stopping") gets this long to leave before the process ends.

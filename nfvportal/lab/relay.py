@@ -25,8 +25,8 @@ from nfvportal.lab.faults import Fault, blocked_directions, shape_under_fault
 from nfvportal.lab.link_model import COUNTERS, Direction, Slot, open_direction, reshape
 from nfvportal.lab.relay_loop import FRAME_MAX_BYTES, new_exchange
 from nfvportal.lab.topology import LinkShape
+from nfvportal.linux.syscalls import die_with_parent, schedule_realtime, set_interface_up, wait_precisely
 from nfvportal.plane.jit.kernels import kernel_of
-from nfvportal.plane.linux import die_with_parent, schedule_realtime, set_interface_up, wait_precisely
 
 Loop = Callable[..., int]
 ORDER_MAX_BYTES: Final = 4_096

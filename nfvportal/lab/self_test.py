@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from nfvportal.lab.bring_up import Network
-from nfvportal.plane.linux import inside_network
+from nfvportal.linux.syscalls import inside_network
 
 PORT = 47_999
 RESEND_S = 0.1

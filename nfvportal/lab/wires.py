@@ -14,7 +14,7 @@ from nfvportal.lab.faults import Fault, blocked_directions
 from nfvportal.lab.nftables import Nftables
 from nfvportal.lab.topology import Node
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import set_interface_up
+from nfvportal.linux.syscalls import set_interface_up
 
 # Loss is drawn by the kernel from whole numbers below this.
 LOSS_STEPS = 1_000_000

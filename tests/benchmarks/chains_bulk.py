@@ -18,10 +18,10 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from statistics import median
 
-from nfvportal.agent.commands import run_command
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.plane.linux import die_with_parent, inside_network, new_network
+from nfvportal.linux.commands import run_command
+from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network
 from tests.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
 from tests.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC
 from tests.chains.agent.test_plane_in_lab import chain_of

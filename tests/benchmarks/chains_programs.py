@@ -17,7 +17,7 @@ from apps.chains.agent.programs.launch import launch, write_files
 from apps.chains.engine.hybrid import Copy, Nf, Parallel
 from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.bench.rows import BenchOptions, Row, format_table
-from nfvportal.plane.linux import inside_network, offloads_off
+from nfvportal.linux.syscalls import inside_network, offloads_off
 from tests.benchmarks.chains_bulk import isolated, latency_us, median_row, served_box, transfer
 from tests.chains.agent.programs.test_in_chain import program_chain
 from tests.nfvportal.agent.in_namespace import ip

@@ -21,7 +21,7 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.planning.traffic_split import Refused, assign_buckets, tail_split
 from nfvportal.bench.rows import BenchOptions, Row, format_table
-from nfvportal.plane.linux import wait_precisely
+from nfvportal.linux.syscalls import wait_precisely
 from nfvportal.plane.packet_socket import PacketSocket
 from tests.benchmarks.chains_plane import chain_of
 from tests.chains.engine.baselines import proportional_split

@@ -14,10 +14,10 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from apps.cluster.agent.raft_client import MapClient
-from nfvportal.agent.bpf import shared_memory
 from nfvportal.bench.rows import BenchOptions, Better, Row
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.plane.linux import inside_network, new_network, set_interface_up
+from nfvportal.linux.bpf import shared_memory
+from nfvportal.linux.syscalls import inside_network, new_network, set_interface_up
 from tests.cluster.agent.raft_bed import KEY, RaftBed
 from tests.support.waiting import wait_until
 

@@ -12,7 +12,7 @@ from statistics import median, quantiles
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.plane.linux import inside_network
+from nfvportal.linux.syscalls import inside_network
 from nfvportal.sdk import Store
 from tests.benchmarks.cluster_assist import _is_helped
 from tests.support.store_bed import store_bed

@@ -4,9 +4,9 @@ import pytest
 
 from apps.chains.services import split_demo
 from apps.chains.services.detections import SIGNATURE_MATCHED, alert_alarm, block_spread
-from nfvportal.agent.commands import find_program
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
+from nfvportal.linux.commands import find_program
 from tests.chains.test_alerts import FLOW, MATCH, report
 from tests.support.chains import chain_make
 from tests.support.people import token_client

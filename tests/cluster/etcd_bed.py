@@ -31,7 +31,7 @@ from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface, Site
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.programs import find_etcd
-from nfvportal.plane.linux import inside_network, new_network
+from nfvportal.linux.syscalls import inside_network, new_network
 from nfvportal.supervise.tether import tether
 from tests.cluster.kernels import batch
 from tests.support.etcd import Authority

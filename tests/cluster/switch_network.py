@@ -17,9 +17,9 @@ from typing import Any
 from apps.cluster.engine.routes.fallback import link_cost_us
 from apps.cluster.engine.routes.values import ControlNetwork, Routes
 from apps.cluster.engine.values import Pair
-from nfvportal.agent import netlink
 from nfvportal.agent.desired import Desired, DesiredStore
-from nfvportal.plane.linux import die_with_parent, inside_network, set_interface_up
+from nfvportal.linux import netlink
+from nfvportal.linux.syscalls import die_with_parent, inside_network, set_interface_up
 from tests.cluster.engine.routes.networks import has_way
 from tests.cluster.kernels import PORT, Kernels
 

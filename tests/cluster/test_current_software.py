@@ -22,8 +22,8 @@ from apps.cluster.agent.values import Access, MemberReading
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read
-from nfvportal.agent.commands import find_program, run_command
 from nfvportal.lab.programs import find_etcd
+from nfvportal.linux.commands import find_program, run_command
 from nfvportal.supervise.tether import tether
 from tests.cluster.test_controllers import ACCESS, HOSTS, controllers_run, onos_tells
 from tests.cluster.test_etcd import _is_refused, _users_on, _why

@@ -21,7 +21,7 @@ from apps.cluster.agent.server.spec import parse_server_spec
 from apps.cluster.agent.values import Access, RefusedError
 from apps.cluster.models import Cluster, DeploymentClient
 from apps.cluster.services.readings import clusters_read
-from nfvportal.agent.commands import find_program
+from nfvportal.linux.commands import find_program
 from tests.support.consensus import API, NAMES, deployed
 from tests.support.devices import desired_spec
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -19,7 +19,7 @@ from apps.cluster.agent.values import Access, Reading
 from apps.cluster.engine.diagnosis import diagnose
 from apps.cluster.engine.repairs import repairs
 from apps.cluster.engine.values import FindingKind, Member, Snapshot
-from nfvportal.plane.linux import inside_network, new_network, write_sysctls
+from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.cluster.test_etcd import served
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.etcd import Authority

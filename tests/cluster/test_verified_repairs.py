@@ -6,8 +6,8 @@ import pytest
 
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.selectors import ClusterLine
-from nfvportal.agent.commands import find_program
 from nfvportal.events.models import Event
+from nfvportal.linux.commands import find_program
 from tests.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.people import session_client
 

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from nfvportal.agent.commands import find_program, run_command
+from nfvportal.linux.commands import find_program, run_command
 from nfvportal.supervise.setup import tool_path
 from tests.support.waiting import wait_until
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from nfvportal.lab.isolation import run_isolated
-from nfvportal.plane.linux import die_with_parent, inside_network, new_network, offloads_off, write_sysctls
+from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, offloads_off, write_sysctls
 from tests.support import mptcp_peers
 from tests.support.mptcp_recorder import merge_captures, record
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from nfvportal.plane.linux import inside_network, new_network
+from nfvportal.linux.syscalls import inside_network, new_network
 from nfvportal.sdk import Store, StoreError
 from nfvportal.supervise.tether import tether
 from tests.cluster.agent.raft_bed import KEY

@@ -14,10 +14,10 @@ from apps.chains.agent.attachment.link_state import LinkPropagation
 from apps.chains.agent.attachment.spec import Attachment, parse_attachment
 from apps.chains.agent.plane_process import PlaneRole
 from apps.chains.engine.plane.compile import CLASSIFIER
-from nfvportal.agent.netlink import Link, Netlink
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import set_interface_up
+from nfvportal.linux.netlink import Link, Netlink
+from nfvportal.linux.syscalls import set_interface_up
 
 logger = logging.getLogger(__name__)
 LINKS_EVERY_S: Final = 0.2

@@ -13,14 +13,14 @@ from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.nfs.foreign import foreign_check, nftables_ruleset
 from apps.chains.engine.nfs.nft_rules import counters_of, ruleset_check
 from apps.chains.engine.programs.manifest import Manifest
-from nfvportal.agent.commands import (
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import (
     CommandError,
     CommandTimeoutError,
     ProgramMissingError,
     run_command,
 )
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import inside_network, new_network
+from nfvportal.linux.syscalls import inside_network, new_network
 
 _WHERE: Final = re.compile(r"/dev/stdin:(\d+):(\d+)(?:-\d+)?: (?:Error: )?")
 LISTING: Final = ("nft", "-j", "list", "ruleset")

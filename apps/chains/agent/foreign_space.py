@@ -22,10 +22,10 @@ import struct
 import time
 from typing import Final
 
-from nfvportal.agent.commands import run_command
+from nfvportal.linux.commands import run_command
+from nfvportal.linux.syscalls import CLONE_NEWNET, offloads_off, unshare, write_sysctls
 from nfvportal.plane.bursts import Burst
 from nfvportal.plane.frame_ring import RingSocket, frame_copy, give_back, receive
-from nfvportal.plane.linux import CLONE_NEWNET, offloads_off, unshare, write_sysctls
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
 from nfvportal.plane.shared_memory import SharedMemory
 

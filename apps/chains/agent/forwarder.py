@@ -37,13 +37,13 @@ from apps.chains.agent.specs import (
 )
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.plane.shim import ETHER_TYPE, Malformed, shim_decode
-from nfvportal.agent.realtime import use_precedence
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.realtime import use_precedence
+from nfvportal.linux.syscalls import die_with_parent, wait_precisely
 from nfvportal.plane.bundles import Neighbours, hello, is_bundle
 from nfvportal.plane.frame_ring import RingSocket
 from nfvportal.plane.jit.builds import wait_until_ready
 from nfvportal.plane.jit.kernels import load_all
-from nfvportal.plane.linux import die_with_parent, wait_precisely
 from nfvportal.plane.packet_socket import PacketSocket, mtu_ensure
 from nfvportal.plane.waiting import Waiter
 

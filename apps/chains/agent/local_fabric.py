@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from apps.chains.agent.specs import FABRIC_MTU, INTERFACE_NAME, MAC_ADDRESS
-from nfvportal.agent.commands import CommandError, run_command
 from nfvportal.lib.checks import object_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import CommandError, run_command
 from nfvportal.plane.packet_socket import mtu_ensure, mtu_of
 
 # Of a veth pair: the longest packet that a chain takes (9,216 bytes), and the fabric's header.

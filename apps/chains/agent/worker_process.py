@@ -7,7 +7,7 @@ import signal
 import socket
 from collections.abc import Callable
 
-from nfvportal.plane.linux import die_with_parent, wait_precisely
+from nfvportal.linux.syscalls import die_with_parent, wait_precisely
 
 logger = logging.getLogger(__name__)
 

@@ -13,12 +13,12 @@ from apps.chains.models import Chain
 from apps.chains.services.apply_job import plan_apply
 from apps.chains.services.chains import chain_create
 from apps.chains.services.plans import plan_make
-from nfvportal.agent.commands import ProgramMissingError, find_program
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.jobs.services import job_start
 from nfvportal.lab.demo_wiring import LAPTOP, LAPTOP_ADDRESSES, SERVER, SERVER_ADDRESS
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import ProgramMissingError, find_program
 from nfvportal.testbed.demo import is_demo
 from nfvportal.testbed.services import lab
 

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from apps.cluster.engine.repair_results import RELAY_PORT
-from nfvportal.agent.commands import ProgramMissingError, find_program, run_command
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
 
 PORT: Final = RELAY_PORT
 CAP_NET_ADMIN: Final = 12

@@ -29,10 +29,10 @@ from apps.cluster.agent.switch_spec import ClusterRoutes, parse_switch_spec
 from apps.cluster.engine.link_watch import INTERVAL_S, LinkWatch
 from apps.cluster.engine.routes.values import SYSCTLS, RoutedPort
 from nfvportal.agent.files import read_json, replace_json
-from nfvportal.agent.netlink import Netlink
-from nfvportal.agent.realtime import use_realtime
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.netlink import Netlink
+from nfvportal.linux.realtime import use_realtime
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S: Final = 5.0

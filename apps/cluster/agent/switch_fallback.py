@@ -9,9 +9,9 @@ from apps.cluster.agent.switch_routes import detour_routes
 from apps.cluster.agent.switch_spec import ClusterRoutes, FallbackSpec, LinkPath
 from apps.cluster.engine.routes.adjacency import PORT, Adjacency
 from apps.cluster.engine.routes.fallback import Adverts, Decision, Router, decide
-from nfvportal.agent.netlink import Route
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.netlink import Route
 
 PREFIX_BYTES: Final = 8  # a datagram starts with the number of its cluster
 

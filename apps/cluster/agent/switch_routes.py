@@ -14,8 +14,8 @@ from typing import Final
 
 from apps.cluster.agent.switch_spec import ClusterRoutes
 from apps.cluster.engine.routes.values import FROM_MEMBER, RoutedPort
-from nfvportal.agent import netlink
-from nfvportal.agent.netlink import EXISTS, GONE, Netlink, Route, Rule
+from nfvportal.linux import netlink
+from nfvportal.linux.netlink import EXISTS, GONE, Netlink, Route, Rule
 
 PROTOCOL: Final = 201
 TABLE_BASE: Final = 0x43000000

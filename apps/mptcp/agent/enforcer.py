@@ -16,10 +16,10 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
 
-from nfvportal.agent.commands import CommandError, ProgramMissingError, run_command
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.checks import list_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import CommandError, ProgramMissingError, run_command
 
 TABLE: Final = "nfvportal_mptcp"
 VERDICTS_MAX: Final = 256

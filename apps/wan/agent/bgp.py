@@ -25,12 +25,12 @@ from apps.wan.agent.bird import (
 )
 from apps.wan.agent.gateway_spec import PairSpec
 from apps.wan.agent.kernel_routes import LEARNED_METRIC
-from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.engine.addresses import of_version
-from nfvportal.agent.commands import ProgramMissingError
-from nfvportal.agent.netlink import TABLE_MAIN, Route
 from nfvportal.agent.role import end_task
-from nfvportal.agent.uplinks import interface_addresses
+from nfvportal.linux.commands import ProgramMissingError
+from nfvportal.linux.netlink import TABLE_MAIN, Route
+from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.linux.uplinks import interface_addresses
 
 logger = logging.getLogger(__name__)
 PROTOCOL: Final = 209

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.bgp_spec import Neighbour
-from apps.wan.agent.daemons import Daemon
 from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.engine.site_prefixes import MIN_LENGTH, PRIVATE
-from nfvportal.agent.commands import find_program
+from nfvportal.linux.commands import find_program
+from nfvportal.linux.daemons import Daemon
 
 # Without chrt it would inherit the agent's real-time priority.
 COMMAND: Final = "chrt --other 0 {program} -c {{}}.conf -P {{}}.pid -s {{}}.ctl"

@@ -4,8 +4,8 @@ import contextlib
 import socket
 from collections import Counter
 
-from nfvportal.agent.netlink import Link, Netlink
 from nfvportal.lib.probe_codec import HEADER_BYTES
+from nfvportal.linux.netlink import Link, Netlink
 
 ETHERNET_BYTES = 14
 WIREGUARD_BLOCK_BYTES = WIREGUARD_HEADER_BYTES = WIREGUARD_TAG_BYTES = 16

@@ -20,14 +20,14 @@ from typing import Final
 from apps.wan.agent.carried_data import ETHERNET_BYTES
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec, QueuedClass
-from apps.wan.agent.nft_tables import FAMILIES, NftTable, matches_of, place_of
-from apps.wan.agent.repairs import record_repair
 from apps.wan.agent.reserved_classes import reserved_classes
 from apps.wan.engine.reservations import MAX_PER_PAIR, Grant
 from apps.wan.engine.traffic_classes import OTHER
-from nfvportal.agent.netlink import ALL_BITS, Netlink, QueueCounters, QueueNode
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_codec import HEADER_BYTES, PROBE_BYTES
+from nfvportal.linux.netlink import ALL_BITS, Netlink, QueueCounters, QueueNode
+from nfvportal.linux.nftables import FAMILIES, NftTable, matches_of, place_of
+from nfvportal.linux.repairs import record_repair
 
 logger = logging.getLogger(__name__)
 TABLE: Final = "nfvportal_wan_classes"

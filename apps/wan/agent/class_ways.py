@@ -14,10 +14,10 @@ from typing import Any, Final
 
 from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, PairSpec
 from apps.wan.agent.kernel_routes import LEAST_MTU_6, id_of
-from apps.wan.agent.nft_tables import FAMILIES, NftTable, matches_of
-from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.engine.addresses import EVERYWHERE, version_of
-from nfvportal.agent.netlink import Route, Rule
+from nfvportal.linux.netlink import Route, Rule
+from nfvportal.linux.nftables import FAMILIES, NftTable, matches_of
+from nfvportal.linux.policy_routes import PolicyRoutes
 
 TABLE: Final = "nfvportal_wan_ways"
 PROTOCOL: Final = 201

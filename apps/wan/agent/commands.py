@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from nfvportal.agent import commands
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux import commands
 
 
 def run_command(*words: str, text: str = "", packages: str) -> str:

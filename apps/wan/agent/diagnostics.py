@@ -29,7 +29,6 @@ from apps.wan.agent.link_checks import (
     check_tunnel,
     check_uplink,
 )
-from apps.wan.agent.nft_state import generation
 from apps.wan.agent.prober import Prober
 from apps.wan.agent.tunnels import Tunnels
 from apps.wan.engine.diagnosis import MAX_RESULTS, Result, parse_host
@@ -38,6 +37,7 @@ from apps.wan.engine.provider_health import DOWN
 from nfvportal.agent.role import end_task
 from nfvportal.lib.checks import flag_of, list_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.nft_state import generation
 
 logger = logging.getLogger(__name__)
 WATCH_EVERY_S = 10.0

@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from apps.wan.agent.gateway_spec import Drill, PairSpec
-from apps.wan.agent.nft_tables import FAMILIES, NftTable
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.pair_verdict import WORKING
+from nfvportal.linux.nftables import FAMILIES, NftTable
 
 TABLE: Final = "nfvportal_wan_drills"
 

@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
-from apps.wan.agent.nft_tables import FAMILIES
 from apps.wan.agent.tunnels import OUR_NAME
 from apps.wan.engine.addresses import is_within, of_version
 from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.firewall import Packets, Table, range_of, verdicts_of
 from apps.wan.engine.firewall_rules import iptables_tables, nft_table
-from nfvportal.agent.commands import CommandError, ProgramMissingError, run_command
-from nfvportal.agent.uplinks import interface_addresses
+from nfvportal.linux.commands import CommandError, ProgramMissingError, run_command
+from nfvportal.linux.nftables import FAMILIES
+from nfvportal.linux.uplinks import interface_addresses
 
 HOOKS: Final = ("input", "forward", "postrouting")
 IPTABLES: Final = {"ip": "iptables", "ip6": "ip6tables"}

@@ -35,11 +35,9 @@ from apps.wan.agent.host_service import HostService
 from apps.wan.agent.internet import InternetAccess
 from apps.wan.agent.kept_habits import KeptHabits
 from apps.wan.agent.kernel_routes import forward_ipv4, forward_ipv6, loosen_filters
-from apps.wan.agent.kernel_watch import KernelWatch
 from apps.wan.agent.learned_names import LearnedNames
 from apps.wan.agent.packet_copies import PacketCopies
 from apps.wan.agent.prober import Prober
-from apps.wan.agent.repairs import RepairLog
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Rerouter
 from apps.wan.agent.reservation_routes import ReservationRoutes
@@ -49,10 +47,12 @@ from apps.wan.agent.subflows import Subflows
 from apps.wan.agent.tcp_proxy import TcpProxy
 from apps.wan.agent.tunnels import Tunnels
 from apps.wan.agent.twin import Twin
-from nfvportal.agent.netlink import InterfaceCounters, Netlink
-from nfvportal.agent.realtime import use_realtime
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.kernel_watch import KernelWatch
+from nfvportal.linux.netlink import InterfaceCounters, Netlink
+from nfvportal.linux.realtime import use_realtime
+from nfvportal.linux.repairs import RepairLog
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S = 5.0

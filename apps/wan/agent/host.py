@@ -23,17 +23,17 @@ from ipaddress import (
 )
 from typing import Any
 
-from apps.wan.agent.kernel_watch import KernelWatch
-from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, Subflow, switches_set
-from apps.wan.agent.policy_routes import PolicyRoutes
-from apps.wan.agent.repairs import RepairLog, record_check
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import HOST_SWITCHES
-from nfvportal.agent import netlink
-from nfvportal.agent.netlink import EXISTS, GONE, Address, Netlink, NetlinkError, Route, Rule
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.checks import list_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux import netlink
+from nfvportal.linux.kernel_watch import KernelWatch
+from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, Subflow, switches_set
+from nfvportal.linux.netlink import EXISTS, GONE, Address, Netlink, NetlinkError, Route, Rule
+from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.linux.repairs import RepairLog, record_check
 
 logger = logging.getLogger(__name__)
 PROTOCOL = 200

@@ -13,8 +13,8 @@ from typing import Final
 from apps.wan.agent.gateway_spec import PairSpec
 from apps.wan.engine.addresses import is_within, of_version, version_of
 from apps.wan.engine.diagnosis import Result
-from nfvportal.agent.netlink import family_of
-from nfvportal.agent.uplinks import interface_addresses
+from nfvportal.linux.netlink import family_of
+from nfvportal.linux.uplinks import interface_addresses
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 MAX_RESOLVERS: Final = 3  # the C library ignores the rest

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.commands import held_addresses
-from apps.wan.agent.daemons import Daemon
 from apps.wan.agent.gateway_spec import PairSpec
 from apps.wan.engine.addresses import of_version, version_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.daemons import Daemon
 
 COMMAND: Final = "dnsmasq --conf-file={}.conf --pid-file={}.pid --dhcp-leasefile={}.leases"
 # No DNS. A lease that it does not know, as one of the site's other gateway, is renewed.

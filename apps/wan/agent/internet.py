@@ -9,7 +9,6 @@ from ipaddress import ip_interface, ip_network
 from typing import Any, Final
 
 from apps.wan.agent.bgp import PROTOCOL as LEARNED_PROTOCOL
-from apps.wan.agent.echo_socket import EchoSocket
 from apps.wan.agent.gateway_spec import PairSpec, QueuedClass, Tunnel
 from apps.wan.agent.internet_rules import (
     MARK_BASE,
@@ -22,16 +21,17 @@ from apps.wan.agent.internet_rules import (
 from apps.wan.agent.kernel_routes import look_around, loosen_filters
 from apps.wan.agent.known_uplinks import KnownUplinks
 from apps.wan.agent.learned_names import LearnedNames
-from apps.wan.agent.netfilter import delete_connections
-from apps.wan.agent.nft_tables import NftTable
-from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import LOCAL, ClassAccess, InternetPolicy
 from apps.wan.engine.provider_health import TICK_S, Provider, evaluate
-from nfvportal.agent.netlink import Netlink, Route, Rule
 from nfvportal.agent.role import end_task
-from nfvportal.agent.uplinks import interface_addresses
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.icmp import EchoSocket
+from nfvportal.linux.netfilter import delete_connections
+from nfvportal.linux.netlink import Netlink, Route, Rule
+from nfvportal.linux.nftables import NftTable
+from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.linux.uplinks import interface_addresses
 
 logger = logging.getLogger(__name__)
 PROTOCOL: Final = 207

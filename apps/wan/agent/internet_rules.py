@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from apps.wan.agent.gateway_spec import PairSpec
-from apps.wan.agent.nft_tables import FAMILIES, matches_of
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE, InternetPolicy
+from nfvportal.linux.nftables import FAMILIES, matches_of
 
 TABLE: Final = "nfvportal_wan_internet"
 # A provider's mark and routing table are MARK_BASE + the port of its tunnel, which is at least 10,000.

@@ -24,13 +24,11 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, PairSpec
-from apps.wan.agent.repairs import record_check
-from apps.wan.agent.sysctls import ensure_sysctl, read_sysctl
 from apps.wan.engine.addresses import is_within, of_version, version_of
 from apps.wan.engine.internet_policy import PRIVATE
 from apps.wan.engine.site_prefixes import containing
-from nfvportal.agent import netlink
-from nfvportal.agent.netlink import (
+from nfvportal.linux import netlink
+from nfvportal.linux.netlink import (
     EXISTS,
     GONE,
     PROTOCOL_BOOT,
@@ -46,6 +44,8 @@ from nfvportal.agent.netlink import (
     Route,
     Rule,
 )
+from nfvportal.linux.repairs import record_check
+from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
 
 logger = logging.getLogger(__name__)
 PROTOCOL = 200

@@ -1,6 +1,6 @@
 """Remembers providers' routers. A flap deletes static routes, and not every network manager restores them."""
 
-from nfvportal.agent.uplinks import INTERNET, Uplink, find_uplink
+from nfvportal.linux.uplinks import INTERNET, Uplink, find_uplink
 
 
 class KnownUplinks:

@@ -14,9 +14,9 @@ from apps.wan.agent.tunnels import TunnelFacts
 from apps.wan.engine.addresses import version_of
 from apps.wan.engine.diagnosis import Result, is_private, private_endpoint
 from apps.wan.engine.pair_verdict import WORKING
-from nfvportal.agent.netlink import Netlink
-from nfvportal.agent.uplinks import find_uplink, interface_addresses
 from nfvportal.lib.probe_codec import SIZES
+from nfvportal.linux.netlink import Netlink
+from nfvportal.linux.uplinks import find_uplink, interface_addresses
 
 RECEIVING: Final = WORKING | {"hold_down"}
 ARP: Final = Path("/proc/thread-self/net/arp")

@@ -12,9 +12,9 @@ from functools import cache
 from typing import Any, Final
 
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
-from apps.wan.agent.nft_tables import NftTable, matches_of, nft, place_of
 from apps.wan.agent.reservation_marks import IS_RESERVED
 from apps.wan.engine.addresses import of_version
+from nfvportal.linux.nftables import NftTable, matches_of, nft, place_of
 
 logger = logging.getLogger(__name__)
 TABLE: Final = "nfvportal_wan_copies"

@@ -16,7 +16,7 @@ from apps.wan.agent.rerouter import Rerouter
 from apps.wan.agent.site_pair import SAMPLE_EVERY_S, QualityWindow, SitePair
 from apps.wan.engine.silence_habit import SilenceHabit
 from nfvportal.agent.probe_socket import ProbeSocket
-from nfvportal.agent.realtime import use_realtime
+from nfvportal.linux.realtime import use_realtime
 
 logger = logging.getLogger(__name__)
 

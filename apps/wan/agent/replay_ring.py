@@ -14,7 +14,7 @@ from itertools import islice
 
 from apps.wan.agent.reservation_marks import ROUTED_MARK
 from apps.wan.engine.unacknowledged import Acknowledged
-from nfvportal.agent.netlink import ARPHRD_ETHER
+from nfvportal.linux.netlink import ARPHRD_ETHER
 from nfvportal.plane.packet_filter import Op, Step, assembled
 from nfvportal.plane.packet_ring import BLOCK_BYTES, PacketRing
 

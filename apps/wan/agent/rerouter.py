@@ -20,10 +20,10 @@ from apps.wan.agent.kernel_routes import (
     routes_of,
     wanted_routes,
 )
-from apps.wan.agent.repairs import record_repair
 from apps.wan.engine.map_planner import Move
-from nfvportal.agent import netlink
-from nfvportal.agent.netlink import Netlink, NetlinkError
+from nfvportal.linux import netlink
+from nfvportal.linux.netlink import Netlink, NetlinkError
+from nfvportal.linux.repairs import record_repair
 
 logger = logging.getLogger(__name__)
 MAX_RETRIES = 5

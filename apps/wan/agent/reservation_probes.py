@@ -11,12 +11,12 @@ import time
 from collections import Counter, defaultdict
 from typing import Any, Final
 
-from apps.wan.agent.echo_socket import ECHO_REPLY, ECHO_REQUEST, ICMP_FILTER, SOL_RAW
 from apps.wan.agent.gateway_spec import GatewayLink, PairSpec
 from apps.wan.agent.reservation_marks import mark_of
 from apps.wan.engine.delay_histogram import bucket_of
 from apps.wan.engine.reservation_spec import ReservationSpec
 from nfvportal.agent.probe_socket import SO_TIMESTAMPNS, Arrivals
+from nfvportal.linux.icmp import ECHO_REPLY, ECHO_REQUEST, ICMP_FILTER, SOL_RAW
 
 MAGIC: Final = 0x4E465652
 TICK_S: Final = 0.05

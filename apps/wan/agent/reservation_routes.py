@@ -8,12 +8,12 @@ from typing import Final, NamedTuple
 
 from apps.wan.agent.gateway_spec import PairSpec
 from apps.wan.agent.kernel_routes import BLACK_HOLE_METRIC, LEAST_MTU_6
-from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.agent.reservation_marks import MARKS, mark_of
 from apps.wan.agent.reservation_rules import branch_prefixes
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.reservations import Grant, allocate, reservable
-from nfvportal.agent.netlink import ROUTE_BLACK_HOLE, Route, Rule
+from nfvportal.linux.netlink import ROUTE_BLACK_HOLE, Route, Rule
+from nfvportal.linux.policy_routes import PolicyRoutes
 
 PROTOCOL: Final = 201
 RULE_PRIORITY: Final = 9_400

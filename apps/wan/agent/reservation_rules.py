@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from apps.wan.agent.class_queues import reserved_queues
 from apps.wan.agent.gateway_spec import PairSpec
-from apps.wan.agent.nft_tables import FAMILIES, place_of
 from apps.wan.agent.reservation_marks import IS_RESERVED, ROUTED_MARK, mark_of
 from apps.wan.agent.reservation_probes import MAGIC
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.reservation_spec import TrafficMatch
+from nfvportal.linux.nftables import FAMILIES, place_of
 
 TABLE: Final = "nfvportal_wan_reservations"
 

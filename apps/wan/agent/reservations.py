@@ -11,12 +11,12 @@ from typing import Any, Final
 
 from apps.wan.agent.class_queues import ClassQueues
 from apps.wan.agent.gateway_spec import PairSpec
-from apps.wan.agent.nft_tables import NftTable
 from apps.wan.agent.reservation_probes import TICK_S, ReservationProbes
 from apps.wan.agent.reservation_routes import LinkHealth, ReservationRoutes
 from apps.wan.agent.reservation_rules import TABLE, rules_text
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.nftables import NftTable
 
 logger = logging.getLogger(__name__)
 REPORT_EVERY_S: Final = 2.0

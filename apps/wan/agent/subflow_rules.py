@@ -10,10 +10,10 @@ from typing import Final
 
 from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, PairSpec
 from apps.wan.agent.kernel_routes import id_of
-from apps.wan.agent.nft_tables import FAMILIES, place_of
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.subflow_packets import MP_CAPABLE, MP_JOIN, Flow
 from apps.wan.engine.subflow_table import MAX_SUBFLOWS
+from nfvportal.linux.nftables import FAMILIES, place_of
 
 TABLE: Final = "nfvportal_wan_subflows"
 DETOURS: Final = "detours"

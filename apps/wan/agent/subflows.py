@@ -10,18 +10,18 @@ from ipaddress import ip_address
 from itertools import count, islice
 from typing import Any, Final
 
-from apps.wan.agent import netfilter
 from apps.wan.agent.gateway_spec import PairSpec
 from apps.wan.agent.kernel_routes import id_of
-from apps.wan.agent.nft_state import element_count
-from apps.wan.agent.nft_tables import NftTable
-from apps.wan.agent.repairs import record_repair
 from apps.wan.agent.subflow_routes import SubflowRoutes
 from apps.wan.agent.subflow_rules import DETOURS, LOG_GROUP, TABLE, detour_key, link_label, rules_text
 from apps.wan.engine.subflow_packets import Flow, parse_packet
 from apps.wan.engine.subflow_table import MAX_SUBFLOWS
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux import netfilter
+from nfvportal.linux.nft_state import element_count
+from nfvportal.linux.nftables import NftTable
+from nfvportal.linux.repairs import record_repair
 
 logger = logging.getLogger(__name__)
 TICK_S: Final = 0.25

@@ -23,17 +23,17 @@ from typing import Any, Final
 
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import PairSpec
-from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, switches_set
-from apps.wan.agent.nft_tables import NftTable, has_table
-from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.agent.proxy_process import End
-from apps.wan.agent.repairs import record_check
 from apps.wan.agent.reservation_marks import IS_RESERVED
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import SENDER_SWITCHES
-from nfvportal.agent.netlink import ROUTE_LOCAL, Netlink, NetlinkError, Route, Rule
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, switches_set
+from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, NetlinkError, Route, Rule
+from nfvportal.linux.nftables import NftTable, has_table
+from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.linux.repairs import record_check
 from nfvportal.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)

@@ -14,10 +14,10 @@ from typing import Final
 from apps.wan.agent.gateway_spec import Tunnel
 from apps.wan.agent.kernel_routes import main_routes
 from apps.wan.agent.known_uplinks import KnownUplinks
-from apps.wan.agent.policy_routes import PolicyRoutes
 from apps.wan.engine.addresses import EVERYWHERE, version_of
-from nfvportal.agent.netlink import ROUTE_THROW, ROUTE_UNREACHABLE, Link, Netlink, Route, Rule
-from nfvportal.agent.uplinks import INTERNET, Uplink, interface_addresses
+from nfvportal.linux.netlink import ROUTE_THROW, ROUTE_UNREACHABLE, Link, Netlink, Route, Rule
+from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.linux.uplinks import INTERNET, Uplink, interface_addresses
 
 PROTOCOL: Final = 201
 # Mark and table are MARK_BASE + the tunnel's port. The listening tunnels of an interface share one below all ports.

@@ -20,13 +20,13 @@ from apps.wan.agent import wireguard
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import GatewayLink, Tunnel
 from apps.wan.agent.kernel_routes import LEAST_MTU_6, loosen_filters
-from apps.wan.agent.nft_tables import FAMILIES, NftTable
-from apps.wan.agent.repairs import record_check
 from apps.wan.agent.tunnel_routes import TunnelPath, TunnelRoutes
 from apps.wan.agent.wireguard import Peer, Settings
 from apps.wan.engine.addresses import version_of
-from nfvportal.agent.netlink import Link, Netlink
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.netlink import Link, Netlink
+from nfvportal.linux.nftables import FAMILIES, NftTable
+from nfvportal.linux.repairs import record_check
 
 logger = logging.getLogger(__name__)
 OUR_NAME: Final = re.compile(r"(?:wg|vx)[0-9]{5}[ab]")

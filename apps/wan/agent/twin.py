@@ -17,11 +17,11 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.commands import held_addresses, run_command, secret_write
-from apps.wan.agent.daemons import Daemon
 from apps.wan.agent.gateway_spec import PairSpec, TwinSpec
-from apps.wan.agent.sysctls import ensure_sysctl
 from apps.wan.engine.addresses import of_version, version_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.daemons import Daemon
+from nfvportal.linux.sysctls import ensure_sysctl
 
 COMMAND: Final = "keepalived --vrrp --use-file={}.conf --pid={}.pid --vrrp_pid={}-vrrp.pid"
 FIRST_PRIORITY, SECOND_PRIORITY = 150, 100

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.commands import run_command, secret_write
-from apps.wan.agent.daemons import start_outside
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.daemons import start_outside
 
 logger = logging.getLogger(__name__)
 PACKAGES: Final = "wireguard-tools, nftables, and wireguard-go where the kernel has no WireGuard"

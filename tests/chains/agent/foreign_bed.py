@@ -13,7 +13,7 @@ from apps.chains.agent.foreign_programs import PROGRAMS, Nftables
 from apps.chains.agent.programs.live import merge_live
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.fields import Field
-from nfvportal.agent.commands import run_command
+from nfvportal.linux.commands import run_command
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support.foreign import missing_tool
 from tests.support.slots import SlotBench

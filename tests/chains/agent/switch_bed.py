@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from apps.chains.engine.plane.shim import Shim, shim_encode
-from nfvportal.plane.linux import write_sysctls
+from nfvportal.linux.syscalls import write_sysctls
 from nfvportal.plane.packet_socket import PacketSocket
 from tests.support.waiting import PATIENCE_S
 

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from apps.cluster.agent.raft_wire import Wire
-from nfvportal.agent.bpf import shared_memory
+from nfvportal.linux.bpf import shared_memory
 from tests.cluster.agent.raft_bed import KEY
 
 

@@ -14,7 +14,7 @@ from apps.cluster.agent.raft_client import MapClient
 from apps.cluster.agent.raft_help import Step
 from apps.cluster.agent.raft_node import RaftNode
 from apps.cluster.engine.raft.protocol import Role, Settings
-from nfvportal.agent import bpf
+from nfvportal.linux import bpf
 from tests.cluster.agent.kernel_help import skip_without_programs
 from tests.cluster.agent.raft_bed import KEY, free_names, torment
 from tests.nfvportal.agent.in_namespace import in_namespace

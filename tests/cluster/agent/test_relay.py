@@ -8,7 +8,7 @@ import pytest
 
 from apps.cluster.agent.relay import relay_of, relays_apply
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import inside_network, new_network, write_sysctls
+from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.cluster.kernels import batch
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 

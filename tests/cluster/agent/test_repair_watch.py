@@ -9,8 +9,8 @@ import pytest
 
 from apps.cluster.agent import tcp_sockets
 from apps.cluster.agent.repair_watch import request_of, stalled_reset
-from nfvportal.agent.commands import run_command
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import run_command
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
 

@@ -18,7 +18,7 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import Routes
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import inside_network
+from nfvportal.linux.syscalls import inside_network
 from tests.cluster.engine.routes.networks import K33
 from tests.cluster.kernels import Kernels, batch
 from tests.nfvportal.agent.in_namespace import in_namespace, ip

@@ -22,7 +22,7 @@ import yaml
 
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.topology import TOPOLOGIES
-from nfvportal.plane.linux import inside_network, new_network
+from nfvportal.linux.syscalls import inside_network, new_network
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import postgres_plan
 from nfvportal.supervise.tether import tether

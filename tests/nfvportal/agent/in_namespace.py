@@ -12,7 +12,7 @@ from typing import Any, ParamSpec
 import pytest
 
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.plane.linux import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUSER, make_mounts_private, unshare
+from nfvportal.linux.syscalls import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUSER, make_mounts_private, unshare
 from tests.support.waiting import wait_until
 
 P = ParamSpec("P")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from nfvportal.agent import commands
-from nfvportal.agent.commands import CommandError, CommandTimeoutError, ProgramMissingError, run_command
+from nfvportal.linux import commands
+from nfvportal.linux.commands import CommandError, CommandTimeoutError, ProgramMissingError, run_command
 
 
 def test_arguments_and_input_reach_the_program_unchanged():

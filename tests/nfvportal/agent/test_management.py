@@ -14,12 +14,12 @@ import pytest
 from websockets.asyncio.server import serve
 from websockets.exceptions import ConnectionClosed
 
-from nfvportal.agent.commands import ProgramMissingError, find_program, run_command
 from nfvportal.agent.portal import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.lib import wire
-from nfvportal.plane.linux import inside_network, new_network
+from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
+from nfvportal.linux.syscalls import inside_network, new_network
 from tests.nfvportal.agent.echo import Echo
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.web import eventually

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.agent import dhcp_leases
-from nfvportal.agent.uplinks import all_uplinks, find_uplink
+from nfvportal.linux import dhcp_leases
+from nfvportal.linux.uplinks import all_uplinks, find_uplink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 
 

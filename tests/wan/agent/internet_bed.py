@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from nfvportal.plane.linux import CLONE_NEWNET
+from nfvportal.linux.syscalls import CLONE_NEWNET
 from tests.sites.network import SOCKETS, WITH_OWN_SOCKETS, run
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until

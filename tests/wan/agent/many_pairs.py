@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from apps.wan.agent.gateway import Gateway
-from nfvportal.plane.linux import CLONE_NEWNET, unshare
+from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import ip
 from tests.wan.agent.specs import Context
 

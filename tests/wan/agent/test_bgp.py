@@ -11,12 +11,12 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from apps.wan.agent import daemons
 from apps.wan.agent.bgp import NOT_CONNECTED, Bgp
 from apps.wan.agent.bgp_spec import Neighbour
 from apps.wan.agent.gateway_spec import parse_pair_spec
 from apps.wan.agent.rerouter import Rerouter
 from apps.wan.engine.map_planner import Move
+from nfvportal.linux import daemons
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.support.lan_router import LanRouter, needs_bird
 from tests.support.waiting import wait_until

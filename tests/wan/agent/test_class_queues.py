@@ -12,8 +12,8 @@ from apps.wan.agent.class_queues import TABLE, ClassQueues, replay_queues
 from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
 from apps.wan.agent.learned_names import LearnedNames
 from apps.wan.agent.replay_ring import ReplayRing
-from nfvportal.agent.netlink import Netlink
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.netlink import Netlink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.wan.agent.specs import CLASSES, GATEWAY, add_wan_wires, changed

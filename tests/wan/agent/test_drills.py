@@ -4,7 +4,7 @@ import time
 
 from apps.wan.agent.drills import TABLE, Drills
 from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
-from apps.wan.agent.nft_tables import has_table
+from nfvportal.linux.nftables import has_table
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
 from tests.wan.agent.specs import GATEWAY, add_lan, add_wan_wires

@@ -15,7 +15,7 @@ from apps.wan.agent.firewall_checks import check_forwarding, legacy_tables, nft_
 from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
 from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.internet_policy import InternetPolicy
-from nfvportal.plane.linux import CLONE_NEWNET, unshare
+from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace
 from tests.wan.agent.test_tunnels import spec_of
 

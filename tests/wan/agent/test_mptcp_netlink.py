@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.wan.agent.mptcp_netlink import MptcpEndpoint, MptcpKernel, _subflow
-from nfvportal.agent.netlink import NetlinkError
+from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, _subflow
+from nfvportal.linux.netlink import NetlinkError
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip_json
 from tests.support.waiting import wait_until
 

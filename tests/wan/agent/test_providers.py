@@ -19,7 +19,7 @@ from apps.wan.agent.gateway_spec import GatewayLink, Tunnel
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.tunnels import Tunnels
 from apps.wan.engine.map_planner import Move
-from nfvportal.agent.netlink import Link
+from nfvportal.linux.netlink import Link
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import wait_until
 from tests.wan.agent.test_replay import Wire, frame, two_links

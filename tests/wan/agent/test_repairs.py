@@ -6,13 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent import gateway, host, kernel_watch
-from apps.wan.agent.kernel_watch import KernelWatch
-from apps.wan.agent.nft_tables import NftTable, nft
-from apps.wan.agent.policy_routes import PolicyRoutes, RouteChanges
-from apps.wan.agent.repairs import EVENT, RepairLog, record_repair
-from apps.wan.agent.sysctls import ensure_sysctl, read_sysctl
-from nfvportal.agent.netlink import ROUTE_UNREACHABLE, Route, Rule
+from apps.wan.agent import gateway, host
+from nfvportal.linux import kernel_watch
+from nfvportal.linux.kernel_watch import KernelWatch
+from nfvportal.linux.netlink import ROUTE_UNREACHABLE, Route, Rule
+from nfvportal.linux.nftables import NftTable, nft
+from nfvportal.linux.policy_routes import PolicyRoutes, RouteChanges
+from nfvportal.linux.repairs import EVENT, RepairLog, record_repair
+from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.web import eventually
 from tests.wan.agent.specs import GATEWAY, HOST, Context, add_wan_wires

@@ -8,7 +8,7 @@ from apps.wan.agent.gateway_spec import parse_pair_spec
 from apps.wan.agent.kernel_routes import PRIORITY_BASE, id_of, routes_of
 from apps.wan.agent.rerouter import Rerouter
 from apps.wan.engine.map_planner import Move
-from nfvportal.agent.netlink import Netlink
+from nfvportal.linux.netlink import Netlink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.wan.agent.specs import GATEWAY, add_lan, add_wan_wires, changed, leaves_by
 

@@ -12,11 +12,11 @@ import pytest
 from apps.wan.agent.class_ways import ClassWays
 from apps.wan.agent.gateway_spec import parse_pair_spec
 from apps.wan.agent.kernel_routes import forward_ipv6
-from apps.wan.agent.nft_tables import nft
 from apps.wan.agent.replayer import Replayer
 from apps.wan.agent.rerouter import Reconciled, Rerouter
 from apps.wan.agent.subflows import Subflows
 from apps.wan.engine.map_planner import Move
+from nfvportal.linux.nftables import nft
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web import eventually

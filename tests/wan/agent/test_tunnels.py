@@ -14,10 +14,11 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent import daemons, wireguard
+from apps.wan.agent import wireguard
 from apps.wan.agent.gateway import Gateway
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import CLONE_NEWNET, unshare
+from nfvportal.linux import daemons
+from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import wait_until
 from tests.wan.agent.specs import GATEWAY, Context, changed

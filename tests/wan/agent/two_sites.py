@@ -16,7 +16,7 @@ from typing import Any
 
 from apps.wan.agent import wireguard
 from apps.wan.agent.gateway import Gateway
-from nfvportal.plane.linux import inside_network
+from nfvportal.linux.syscalls import inside_network
 from tests.support.waiting import wait_until
 from tests.wan.agent.specs import CLASSES, PROXY
 from tests.wan.agent.test_tunnels import NAT, Kept, elsewhere, inside, spec_of

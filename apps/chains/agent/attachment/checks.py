@@ -7,8 +7,8 @@ from typing import Final
 
 from apps.chains.agent.attachment.programs import ip_rows, require
 from apps.chains.agent.attachment.spec import Attachment
-from nfvportal.agent.netlink import Netlink
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.netlink import Netlink
 
 _CAPABILITIES: Final = {"CAP_NET_ADMIN": 12, "CAP_NET_RAW": 13}
 _MASTERS: Final = {"bridge": "bridge", "bond": "bond", "team": "team", "openvswitch": "Open vSwitch datapath"}

@@ -15,9 +15,9 @@ from apps.chains.agent.attachment.programs import run
 from apps.chains.agent.attachment.public_addresses import public_addresses_ensure
 from apps.chains.agent.attachment.spec import Attachment
 from nfvportal.agent.files import read_json, replace_json
-from nfvportal.agent.netlink import Link, Netlink
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import offloads_on
+from nfvportal.linux.netlink import Link, Netlink
+from nfvportal.linux.syscalls import offloads_on
 
 # The forwarder reports once a second. One late report must not open the bypass.
 LEASE_S: Final = 2.5

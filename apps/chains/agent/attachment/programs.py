@@ -3,8 +3,8 @@
 import json
 from typing import Any, Final
 
-from nfvportal.agent.commands import CommandError, ProgramMissingError, find_program, run_command
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import CommandError, ProgramMissingError, find_program, run_command
 
 _PACKAGES: Final = {"ip": "iproute2", "tc": "iproute2", "nft": "nftables"}
 

@@ -13,9 +13,9 @@ from typing import Final
 
 from apps.chains.agent.attachment.programs import run
 from apps.chains.agent.attachment.spec import OWN_PREFIX
-from nfvportal.agent.netlink import Link, Netlink
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import offloads_of, offloads_on, set_interface_up
+from nfvportal.linux.netlink import Link, Netlink
+from nfvportal.linux.syscalls import offloads_of, offloads_on, set_interface_up
 
 LAN_END, INGRESS = f"{OWN_PREFIX}lan", f"{OWN_PREFIX}ingress"
 EGRESS, STACK_END = f"{OWN_PREFIX}egress", f"{OWN_PREFIX}stack"

@@ -12,7 +12,7 @@ from typing import Final
 from apps.chains.agent.offload import programs
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import UDP
-from nfvportal.agent import bpf
+from nfvportal.linux import bpf
 from nfvportal.plane.packet_socket import PacketSocket
 
 FLOWS_MAX: Final = 2048

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 
 from apps.chains.agent.attachment.rules import MARK
 from apps.chains.engine.packets.protocols import TCP, UDP
-from nfvportal.agent import bpf_code as op
-from nfvportal.agent.bpf import Instruction
-from nfvportal.agent.bpf_code import Code
+from nfvportal.linux import bpf_code as op
+from nfvportal.linux.bpf import Instruction
+from nfvportal.linux.bpf_code import Code
 
 # Ethernet header without a tag, protocol, side, VLAN tag, then addresses and ports.
 KEY: Final = struct.Struct("=14sBB4s36s")

@@ -14,7 +14,7 @@ from typing import Any
 from apps.chains.agent.worker_process import exit_reason
 from apps.chains.engine.nfs.declaration import class_declaration
 from apps.chains.engine.packages.loading import START_WITHIN_S, error_text, load_class
-from nfvportal.plane.linux import die_with_parent
+from nfvportal.linux.syscalls import die_with_parent
 from nfvportal.plane.sources import child_environment
 
 

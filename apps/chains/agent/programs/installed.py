@@ -9,9 +9,9 @@ from typing import Final
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.programs.library import MANIFEST_BYTES_MAX, read_manifest, shipped_manifests
 from apps.chains.engine.programs.manifest import Manifest
-from nfvportal.agent.commands import ProgramMissingError, find_program
 from nfvportal.inputs.text import read_bytes
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import ProgramMissingError, find_program
 
 DEFAULT_FOLDER: Final = "/etc/nfvportal/programs"
 _read_once: Final = lru_cache(maxsize=256)(read_manifest)

@@ -11,9 +11,9 @@ from apps.chains.agent.programs.installed import missing_program, programs_folde
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
 from apps.chains.engine.programs.templates import render_file
-from nfvportal.agent.commands import SYSTEM_DIRECTORIES, find_program
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.linux import die_with_parent
+from nfvportal.linux.commands import SYSTEM_DIRECTORIES, find_program
+from nfvportal.linux.syscalls import die_with_parent
 
 
 def write_atomically(path: Path, text: str) -> None:

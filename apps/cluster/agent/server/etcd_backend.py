@@ -16,7 +16,7 @@ from apps.cluster.agent.server.etcd_admin import EtcdAdmin
 from apps.cluster.agent.server.process import RestartNeededError
 from apps.cluster.agent.server.spec import PEER_NAME, ServerSpec, Status
 from apps.cluster.agent.values import RefusedError
-from nfvportal.agent.commands import ProgramMissingError, find_program, run_command
+from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
 
 RECONCILE_EVERY_S: Final = 60.0
 # The leader's agent applies changes. The others step in after this time, in case it is down.

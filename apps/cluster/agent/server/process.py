@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from nfvportal.agent.commands import CommandError, find_program, run_command
+from nfvportal.linux.commands import CommandError, find_program, run_command
 
 logger = logging.getLogger(__name__)
 SYSTEMD: Final = Path("/run/systemd/system")

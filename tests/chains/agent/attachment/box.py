@@ -23,8 +23,8 @@ from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.engine.streams.profile import reassembly_to_json
-from nfvportal.agent.commands import run_command
-from nfvportal.plane.linux import die_with_parent, inside_network, new_network, write_sysctls
+from nfvportal.linux.commands import run_command
+from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
 from tests.chains.agent.test_plane_in_lab import in_sequence
 from tests.nfvportal.agent.in_namespace import ip
 from tests.support.journal import journal_of

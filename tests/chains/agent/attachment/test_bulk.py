@@ -13,7 +13,7 @@ from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import TCP, UDP
 from nfvportal.lab.bring_up import require_tools
-from nfvportal.plane.linux import CLONE_NEWNET, CLONE_NEWUSER, inside_network, unshare
+from nfvportal.linux.syscalls import CLONE_NEWNET, CLONE_NEWUSER, inside_network, unshare
 from tests.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6, running_box
 from tests.chains.agent.attachment.test_inline import NAT, PUBLIC
 from tests.chains.agent.attachment.wire import Wire

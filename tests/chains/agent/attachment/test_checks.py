@@ -8,9 +8,9 @@ import pytest
 
 from apps.chains.agent.attachment.checks import machine_check
 from apps.chains.agent.attachment.spec import parse_attachment
-from nfvportal.agent import commands
-from nfvportal.agent.netlink import Netlink
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux import commands
+from nfvportal.linux.netlink import Netlink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 
 SPEC = {"mode": "transparent", "ingress": "lan0", "egress": "wan0"}

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from nfvportal.agent.commands import run_command
 from nfvportal.lab.bring_up import require_tools
-from nfvportal.plane.linux import inside_network, offloads_of
+from nfvportal.linux.commands import run_command
+from nfvportal.linux.syscalls import inside_network, offloads_of
 from tests.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,

@@ -8,7 +8,7 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.return_path import functions_back
-from nfvportal.plane.linux import inside_network, offloads_off
+from nfvportal.linux.syscalls import inside_network, offloads_off
 from nfvportal.plane.offloads import HEADER, NEEDS_CHECKSUM, Offload
 from nfvportal.plane.packet_ring import SOL_PACKET
 from nfvportal.plane.packet_socket import PacketSocket, enlarge_buffers

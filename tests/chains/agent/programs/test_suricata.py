@@ -13,8 +13,8 @@ from apps.chains.agent.programs.live import is_running
 from apps.chains.agent.programs.process import ProgramProcess
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.programs.library import shipped_manifests
-from nfvportal.agent.commands import run_command
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import run_command
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.agent.programs.traffic import Connection, datagram
 from tests.chains.agent.test_foreign import FRAMES

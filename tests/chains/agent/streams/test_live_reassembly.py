@@ -8,9 +8,9 @@ import pytest
 
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
-from nfvportal.agent.commands import run_command
 from nfvportal.lab.traffic.split_message import multipath_socket
-from nfvportal.plane.linux import inside_network, write_sysctls
+from nfvportal.linux.commands import run_command
+from nfvportal.linux.syscalls import inside_network, write_sysctls
 from tests.chains.agent.attachment.box import SERVER, running_box
 from tests.chains.agent.streams.bed import ENGINES, chain_with, hosts_of
 from tests.nfvportal.agent.in_namespace import in_namespace

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.commands import run_command
-from apps.wan.agent.repairs import record_check
-from nfvportal.agent.commands import COMMAND_TIMEOUT_S
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import COMMAND_TIMEOUT_S
+from nfvportal.linux.repairs import record_check
 
 logger = logging.getLogger(__name__)
 # There while systemd runs.

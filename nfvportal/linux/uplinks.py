@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface
 from typing import Final, Literal, NamedTuple
 
-from nfvportal.agent import netlink
-from nfvportal.agent.dhcp_leases import leased_routers
-from nfvportal.agent.netlink import Netlink, family_of, iter_attributes, pack_attribute
+from nfvportal.linux import netlink
+from nfvportal.linux.dhcp_leases import leased_routers
+from nfvportal.linux.netlink import Netlink, family_of, iter_attributes, pack_attribute
 
 INTERNET: Final = {4: "0.0.0.0", 6: "::"}
 # What the agent installs is derived from uplinks. Reading it back would keep a router that is long gone.

@@ -4,9 +4,9 @@ import os
 from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
 
-from apps.wan.agent.repairs import record_repair
-from nfvportal.agent import netlink
-from nfvportal.agent.netlink import EXISTS, GONE, ROUTE_UNICAST, Netlink, Route, Rule
+from nfvportal.linux import netlink
+from nfvportal.linux.netlink import EXISTS, GONE, ROUTE_UNICAST, Netlink, Route, Rule
+from nfvportal.linux.repairs import record_repair
 
 # An entry and its interface, which routes leave out of comparisons.
 _Entry = tuple[Route | Rule, int]

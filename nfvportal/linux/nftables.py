@@ -7,9 +7,9 @@ from typing import Final
 
 from apps.wan.agent.commands import run_command
 from apps.wan.agent.gateway_spec import GatewayLink
-from apps.wan.agent.nft_state import fingerprints, generation
-from apps.wan.agent.repairs import record_repair
 from apps.wan.engine.traffic_classes import Match, ranges_of
+from nfvportal.linux.nft_state import fingerprints, generation
+from nfvportal.linux.repairs import record_repair
 
 # Version of IP -> what nft calls it.
 FAMILIES: Final = {4: "ip", 6: "ip6"}

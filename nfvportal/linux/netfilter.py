@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from nfvportal.agent.netlink import (
+from nfvportal.linux.netlink import (
     NLM_ACK,
     NLM_CREATE,
     NLMSG_ERROR,

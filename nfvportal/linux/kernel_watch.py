@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from apps.wan.agent.netfilter import DELETE_ELEMENT, NETLINK_NETFILTER, NEW_ELEMENT
-from nfvportal.agent.netlink import RECEIVE_BYTES, RTM_DELROUTE, RTM_NEWNEXTHOP, RTM_NEWROUTE, iter_messages
+from nfvportal.linux.netfilter import DELETE_ELEMENT, NETLINK_NETFILTER, NEW_ELEMENT
+from nfvportal.linux.netlink import RECEIVE_BYTES, RTM_DELROUTE, RTM_NEWNEXTHOP, RTM_NEWROUTE, iter_messages
 
 GROUPS: Final = {
     # Links and queues; IPv4 addresses, routes, rules and sysctls; the same of IPv6; nexthops.

@@ -4,7 +4,7 @@ import contextlib
 import os
 from pathlib import Path
 
-from apps.wan.agent.repairs import record_check
+from nfvportal.linux.repairs import record_check
 
 
 def read_sysctl(name: str) -> str:

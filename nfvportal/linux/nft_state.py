@@ -8,8 +8,8 @@ import socket
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from apps.wan.agent.netfilter import ELEMENTS, SET_NAME, TABLE_NAME, netfilter_socket
-from nfvportal.agent.netlink import (
+from nfvportal.linux.netfilter import ELEMENTS, SET_NAME, TABLE_NAME, netfilter_socket
+from nfvportal.linux.netlink import (
     NLM_DUMP,
     NLMSG_DONE,
     NLMSG_ERROR,
