@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from ipaddress import IPv4Network, collapse_addresses
 from typing import Any
 
-from apps.wan.agent.gateway_spec import MAX_LISTED
 from apps.wan.engine.addresses import EVERYWHERE, of_version
 from apps.wan.engine.internet_policy import (
     DEFAULT_TARGETS,
@@ -15,6 +14,7 @@ from apps.wan.engine.internet_policy import (
     parse_class_modes,
 )
 from apps.wan.engine.traffic_classes import CLASSES
+from apps.wan.formats.gateway_spec import MAX_LISTED
 from apps.wan.models import SitePair
 from nfvportal.inventory.models import Link
 

@@ -5,8 +5,8 @@ from collections.abc import Collection
 from ipaddress import ip_address
 from typing import Any
 
-from apps.wan.agent.gateway_spec import MAX_LISTED
 from apps.wan.engine.site_prefixes import containing
+from apps.wan.formats.gateway_spec import MAX_LISTED
 from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair
 
 

@@ -6,8 +6,8 @@ from ipaddress import IPv4Address, IPv6Address
 from typing import Final
 
 from apps.wan.agent.commands import run_command
-from apps.wan.agent.gateway_spec import GatewayLink
 from apps.wan.engine.traffic_classes import Match, ranges_of
+from apps.wan.formats.gateway_spec import GatewayLink
 from nfvportal.linux.nft_state import fingerprints, generation
 from nfvportal.linux.repairs import record_repair
 

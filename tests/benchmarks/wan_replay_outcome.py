@@ -12,7 +12,7 @@ from typing import Literal
 
 import numpy as np
 
-from apps.wan.agent.replay_ring import KEEP_S
+from apps.wan.agent.links.replay_ring import KEEP_S
 from apps.wan.engine.detector import LinkDown, LinkUp
 from apps.wan.engine.hedging import patience_s
 from apps.wan.engine.map_planner import LinkWeight, plan_map

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import numpy.typing as npt
 
-from apps.wan.agent.site_pair import HEDGE_EVERY_S
+from apps.wan.agent.links.site_pair import HEDGE_EVERY_S
 from apps.wan.engine.bulk_sending import Bulk
 from apps.wan.engine.detector import Action, Detector, DetectorConfig
 from apps.wan.engine.hedging import hedged_links

@@ -12,7 +12,7 @@ from django.contrib.auth.models import AnonymousUser
 from django.test import Client
 from django.utils import timezone
 
-from apps.wan.agent.gateway_spec import parse_gateway_spec
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import MapEpoch, SitePair, VirtualSubnet
 from apps.wan.services.maps import map_set
 from apps.wan.services.pairs import pair_delete, pair_save

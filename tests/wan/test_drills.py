@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from django.utils import timezone
 
-from apps.wan.agent.gateway_spec import parse_gateway_spec
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import Drill, FailoverEvent, SitePair, WanLink
 from apps.wan.services.drills import drill_cancel, drill_plan
 from apps.wan.specs import gateway_spec

@@ -5,10 +5,10 @@ import time
 import pytest
 from django.contrib.auth.models import User
 
-from apps.wan.agent.gateway_spec import parse_gateway_spec
 from apps.wan.declarations import ACTIONS, QUERIES
 from apps.wan.engine.traffic_classes import CLASSES
 from apps.wan.events import LINK_STATES
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair
 from apps.wan.selectors import map_get, subflow_list
 from apps.wan.specs import gateway_spec

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from django.utils import timezone
 
-from apps.wan.agent.gateway_spec import parse_gateway_spec
 from apps.wan.engine.traffic_classes import Match
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair
 from apps.wan.selectors import pair_list, pair_parts
 from apps.wan.services.branches import Uplink, branch_add

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from apps.wan.agent.gateway_spec import parse_pair_spec
+from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
 from apps.wan.services.pairs import pair_delete, pair_save
 from apps.wan.specs import gateway_spec

@@ -6,8 +6,8 @@ import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from apps.wan.agent.gateway_spec import parse_gateway_spec
 from apps.wan.agent.host import parse_host_spec
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.specs import PROBES_PER_S, gateway_spec, host_spec, probe_interval_ms, traffic_spec
 from nfvportal.inventory.desired_states import devices_reconcile

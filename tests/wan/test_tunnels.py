@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from django.utils import timezone
 
-from apps.wan.agent.gateway_spec import parse_gateway_spec
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair, WanLink
 from apps.wan.selectors import link_data, wan_link_list
 from apps.wan.services.tunnels import tunnels_take

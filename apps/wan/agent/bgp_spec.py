@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import Any, Final
 
-from apps.wan.agent.gateway_spec import MAX_LEARNED, MAX_LISTED, parse_prefixes
+from apps.wan.formats.gateway_spec import MAX_LEARNED, MAX_LISTED, parse_prefixes
 from nfvportal.lib.checks import flag_of, list_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 

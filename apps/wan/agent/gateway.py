@@ -14,39 +14,39 @@ from functools import partial
 from operator import attrgetter
 from typing import Any
 
-from apps.wan.agent.arrival_history import ArrivalHistory
-from apps.wan.agent.bgp import Bgp
 from apps.wan.agent.bgp_spec import Neighbour, parse_neighbours
-from apps.wan.agent.carried_data import CarriedData
-from apps.wan.agent.class_queues import ClassQueues
-from apps.wan.agent.class_ways import ClassWays
-from apps.wan.agent.diagnostics import Diagnostics
-from apps.wan.agent.drills import Drills
-from apps.wan.agent.endpoint_names import EndpointNames
-from apps.wan.agent.gateway_spec import (
+from apps.wan.agent.diagnostics.runner import Diagnostics
+from apps.wan.agent.failover_tests.link_cuts import LinkCuts
+from apps.wan.agent.internet.access import InternetAccess
+from apps.wan.agent.lan.dhcp import DhcpServer
+from apps.wan.agent.links.arrival_history import ArrivalHistory
+from apps.wan.agent.links.carried_data import CarriedData
+from apps.wan.agent.links.prober import Prober
+from apps.wan.agent.links.replayer import Replayer
+from apps.wan.agent.links.rerouter import Rerouter
+from apps.wan.agent.links.site_pair import QualityWindow, SitePair, Surface
+from apps.wan.agent.links.site_routes import forward_ipv4, forward_ipv6, loosen_filters
+from apps.wan.agent.links.stall_profiles import StallProfiles
+from apps.wan.agent.proxy.interception import TcpProxy
+from apps.wan.agent.qos.duplication import PacketDuplication
+from apps.wan.agent.qos.queues import ClassQueues
+from apps.wan.agent.qos.steering import ClassSteering
+from apps.wan.agent.reservations.reconciler import Reservations
+from apps.wan.agent.reservations.routes import ReservationRoutes
+from apps.wan.agent.routing.bgp import Bgp
+from apps.wan.agent.shared.learned_names import LearnedNames
+from apps.wan.agent.standby.vrrp import Vrrp
+from apps.wan.agent.subflows.observer import Subflows
+from apps.wan.agent.tunnels.endpoint_names import EndpointNames
+from apps.wan.agent.tunnels.interfaces import Tunnels
+from apps.wan.formats.gateway_spec import (
     UNNUMBERED,
     AskedPair,
     PairSpec,
-    TwinSpec,
+    StandbySpec,
     parse_gateway_spec,
-    parse_twin_spec,
+    parse_standby_spec,
 )
-from apps.wan.agent.host_service import HostService
-from apps.wan.agent.internet import InternetAccess
-from apps.wan.agent.kept_habits import KeptHabits
-from apps.wan.agent.kernel_routes import forward_ipv4, forward_ipv6, loosen_filters
-from apps.wan.agent.learned_names import LearnedNames
-from apps.wan.agent.packet_copies import PacketCopies
-from apps.wan.agent.prober import Prober
-from apps.wan.agent.replayer import Replayer
-from apps.wan.agent.rerouter import Rerouter
-from apps.wan.agent.reservation_routes import ReservationRoutes
-from apps.wan.agent.reservations import Reservations
-from apps.wan.agent.site_pair import QualityWindow, SitePair, Surface
-from apps.wan.agent.subflows import Subflows
-from apps.wan.agent.tcp_proxy import TcpProxy
-from apps.wan.agent.tunnels import Tunnels
-from apps.wan.agent.twin import Twin
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.kernel_watch import KernelWatch
@@ -73,24 +73,24 @@ class Gateway:
         self._is_reconciled = False
         self._rerouter = Rerouter()
         self._tunnels = Tunnels()
-        self._kept = KeptHabits(context.state_dir)
+        self._kept = StallProfiles(context.state_dir)
         self._proxy = TcpProxy(context.sample)
         reserved = ReservationRoutes()
         self._queues = ClassQueues(lambda: reserved.grants)
         self._reservations = Reservations(reserved, self._queues, context.sample)
         self._is_sorting: bool | None = None  # an earlier life may have
-        self._ways = ClassWays()
-        self._copies = PacketCopies()
+        self._ways = ClassSteering()
+        self._copies = PacketDuplication()
         self._names = LearnedNames()
         self._subflows = Subflows(self._rerouter.mapping, context.sample)
-        self._drills = Drills()
+        self._drills = LinkCuts()
         self._internet = InternetAccess(
             lambda: self._prober.states() if self._prober else {},
             lambda: self._prober.ask_state() if self._prober else None,
         )
-        self._hosts = HostService(context.state_dir)
-        self._twin = Twin(context.state_dir)
-        self._twin_spec: TwinSpec | None = None
+        self._hosts = DhcpServer(context.state_dir)
+        self._twin = Vrrp(context.state_dir)
+        self._twin_spec: StandbySpec | None = None
         # Part of the work -> site pair -> what this device lacks for it.
         self._lacking: dict[str, dict[int, InvalidInputError]] = {}
         # Pair whose other end has just fallen silent -> looks that are left. And what wakes the keeper.
@@ -119,7 +119,7 @@ class Gateway:
             InvalidInputError: names the pairs that could not follow, the field, and what to do.
         """
         asked = parse_gateway_spec(spec, self._asked.values())
-        twin_spec = parse_twin_spec(spec["twin"]) if "twin" in spec else None
+        twin_spec = parse_standby_spec(spec["twin"]) if "twin" in spec else None
         neighbours = parse_neighbours(spec)
         async with self._busy:
             self._neighbours = neighbours

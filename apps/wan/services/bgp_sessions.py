@@ -8,7 +8,7 @@ from django.db import transaction
 from django.utils import timezone
 
 from apps.wan.agent.bgp_spec import MAX_NEIGHBOURS
-from apps.wan.agent.gateway_spec import MAX_LEARNED, parse_prefixes
+from apps.wan.formats.gateway_spec import MAX_LEARNED, parse_prefixes
 from apps.wan.models import BgpNeighbour
 from apps.wan.services.site_routes import routing_lock, site_routes_refresh
 from nfvportal.alarms.services import alarm_clear, alarm_report

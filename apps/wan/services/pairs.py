@@ -12,8 +12,8 @@ from django.core.exceptions import ValidationError
 from django.db import IntegrityError, connection, transaction
 from django.db.models import Model, Q
 
-from apps.wan.agent.gateway_spec import MAX_PAIR_NUMBER, MAX_PAIRS
 from apps.wan.engine.addresses import of_version
+from apps.wan.formats.gateway_spec import MAX_PAIR_NUMBER, MAX_PAIRS
 from apps.wan.models import SitePair, VirtualSubnet, WanLink, prefix_overlaps
 from apps.wan.models.internet import INTERNET_FIELDS
 from apps.wan.services.announcements import announce_pair, announce_removed

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 from django.db import connection, transaction
 from django.db.models import Q
 
-from apps.wan.agent.gateway_spec import MAX_LEARNED
 from apps.wan.engine.route_policy import Announcement, review
 from apps.wan.engine.site_prefixes import containing, summarise
+from apps.wan.formats.gateway_spec import MAX_LEARNED
 from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, VirtualSubnet
 from apps.wan.services.standbys import with_standbys_mark
 from nfvportal.inventory.desired_states import device_announce

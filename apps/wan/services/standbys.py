@@ -6,8 +6,8 @@ from typing import Any, Final
 from django.db import transaction
 from django.db.models import Q
 
-from apps.wan.agent.gateway_spec import TWIN_KEY
 from apps.wan.engine.addresses import parse_shared
+from apps.wan.formats.gateway_spec import STANDBY_KEY
 from apps.wan.models import SitePair, Standby
 from apps.wan.services.announcements import announce_pairs
 from apps.wan.specs import pairs_of_device
@@ -29,7 +29,7 @@ TWIN: Final = Batch(
     "twin",
     {
         "is_active": lambda value: isinstance(value, bool),
-        "public_key": text(TWIN_KEY),
+        "public_key": text(STANDBY_KEY),
     },
     {},
 )

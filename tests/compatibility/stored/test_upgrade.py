@@ -17,7 +17,7 @@ from apps.cluster.models import Cluster
 from apps.cluster.models import Deployment as ClusterDeployment
 from apps.mptcp.models import Capture, Sensor, Subscription
 from apps.mptcp.services.captures import capture_open
-from apps.wan.agent.gateway_spec import parse_gateway_spec
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import BgpNeighbour
 from nfvportal.accounts.sealing import unseal
 from nfvportal.agent.desired import DesiredStore

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.kept_habits import KeptHabits
+from apps.wan.agent.links.stall_profiles import StallProfiles
 from apps.wan.engine.silence_habit import SilenceHabit
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.client import LabClient
@@ -179,7 +179,7 @@ def running_branch(multiplier: int = 5, habits: Mapping[str, SilenceHabit] | Non
             (agents / node / "desired.json").write_text(json.dumps(desired))
         for node in GATEWAYS:
             (agents / node / "wan.gateway").mkdir()
-            KeptHabits(agents / node / "wan.gateway").save(habits or {})
+            StallProfiles(agents / node / "wan.gateway").save(habits or {})
         arguments = ["--agents-dir", str(agents), "--portal", "none", "--journal"]
         with launched_lab(Path(name), "branch", arguments) as client:
             branch = Branch(client, agents)

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.class_queues import TABLE, ClassQueues, replay_queues
-from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
-from apps.wan.agent.learned_names import LearnedNames
-from apps.wan.agent.replay_ring import ReplayRing
+from apps.wan.agent.links.replay_ring import ReplayRing
+from apps.wan.agent.qos.queues import TABLE, ClassQueues, replay_queues
+from apps.wan.agent.shared.learned_names import LearnedNames
+from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip

@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.class_ways import RULE_PRIORITY, TABLE, ClassWays, other_ways
-from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
-from apps.wan.agent.rerouter import Rerouter
+from apps.wan.agent.links.rerouter import Rerouter
+from apps.wan.agent.qos.steering import RULE_PRIORITY, TABLE, ClassSteering, class_detours
 from apps.wan.engine.map_planner import Move
+from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed
 from tests.wan.agent.test_packet_copies import datagram, numbers, wire
@@ -31,7 +31,7 @@ def avoiding_pair(side: str = "a") -> PairSpec:
     ],
 )
 def test_only_what_rides_on_an_avoided_link_takes_another_way(mapping: Any, ways: Any) -> None:
-    assert other_ways(avoiding_pair(), mapping) == ways
+    assert class_detours(avoiding_pair(), mapping) == ways
 
 
 @in_namespace
@@ -49,7 +49,7 @@ def test_backups_leave_by_the_other_link_and_fail_over_with_it(side: str) -> Non
         ip("address delete 10.1.1.1/24 dev lan0")
         ip("address delete 10.1.2.1/24 dev lan0")
         ends = ("10.2.0.7", "10.1.2.10")
-    pair, ways, rerouter = avoiding_pair(side), ClassWays(), Rerouter()
+    pair, ways, rerouter = avoiding_pair(side), ClassSteering(), Rerouter()
     rerouter.adopt(pair, {1: "fiber", 2: "dsl"})
     rerouter.reconcile()
     before = ip("rule show"), ip("-4 route show table all")
@@ -69,6 +69,6 @@ def test_backups_leave_by_the_other_link_and_fail_over_with_it(side: str) -> Non
     rerouter.flip(12, [Move(1, "dsl", "fiber")])
     rerouter.reconcile()
     assert leaves() == {"fiber": [1], "dsl": [2]}
-    ClassWays().follow([], {})
+    ClassSteering().follow([], {})
     assert (ip("rule show"), ip("-4 route show table all")) == before
     assert str(RULE_PRIORITY) not in ip("rule show"), TABLE

@@ -11,10 +11,12 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent import diagnostics, endpoint_names, host_checks
+from apps.wan.agent.diagnostics import host_checks
+from apps.wan.agent.diagnostics import runner as diagnostics
+from apps.wan.agent.diagnostics.link_checks import ObservedLink, check_mtu, check_uplink
 from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.gateway_spec import parse_pair_spec
-from apps.wan.agent.link_checks import ObservedLink, check_mtu, check_uplink
+from apps.wan.agent.tunnels import endpoint_names
+from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.agent import portal_names
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import wait_until

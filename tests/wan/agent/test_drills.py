@@ -2,8 +2,8 @@
 
 import time
 
-from apps.wan.agent.drills import TABLE, Drills
-from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.agent.failover_tests.link_cuts import TABLE, LinkCuts
+from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
 from nfvportal.linux.nftables import has_table
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
@@ -34,7 +34,7 @@ def test_a_drill_ends_with_the_last_other_link_or_by_itself() -> None:
     add_lan()
     add_wan_wires()
     ip("neighbour replace 10.1.1.10 lladdr 02:00:00:00:00:02 dev lan0")
-    drills, pairs = Drills(), drilled(600, 600)
+    drills, pairs = LinkCuts(), drilled(600, 600)
     drills.follow(pairs, WELL)
     wait_until(lambda: passing() == [2, 3], "the link is cut")
     drills.follow(pairs, {12: state_of(fiber=("down", 3), dsl=("unknown", 3))})

@@ -9,11 +9,11 @@ import threading
 
 import pytest
 
-from apps.wan.agent import endpoint_names
 from apps.wan.agent import gateway as gateway_module
-from apps.wan.agent.endpoint_names import EndpointNames
 from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.gateway_spec import parse_gateway_spec
+from apps.wan.agent.tunnels import endpoint_names
+from apps.wan.agent.tunnels.endpoint_names import EndpointNames
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from nfvportal.agent import portal_names
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import PATIENCE_S

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.gateway_spec import parse_pair_spec
-from apps.wan.agent.kernel_routes import IPV4
-from apps.wan.agent.rerouter import Rerouter
+from apps.wan.agent.links.rerouter import Rerouter
+from apps.wan.agent.links.site_routes import IPV4
 from apps.wan.engine.map_planner import Move
+from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.wan.agent.specs import CLASSES, GATEWAY, Context, add_lan, add_wan_wires, changed, leaves_by

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from apps.wan.agent.internet_rules import TABLE
+from apps.wan.agent.internet.rules import TABLE
 from tests.support.waiting import wait_until
 from tests.wan.agent.internet_bed import (
     BACKUP_PORT,

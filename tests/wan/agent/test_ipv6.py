@@ -7,13 +7,13 @@ from ipaddress import ip_address
 
 import pytest
 
-from apps.wan.agent.class_queues import ClassQueues
-from apps.wan.agent.class_ways import ClassWays
-from apps.wan.agent.gateway_spec import parse_pair_spec
-from apps.wan.agent.kernel_routes import IPV6, forward_ipv6
-from apps.wan.agent.replayer import Replayer
-from apps.wan.agent.rerouter import Reconciled, Rerouter
+from apps.wan.agent.links.replayer import Replayer
+from apps.wan.agent.links.rerouter import Reconciled, Rerouter
+from apps.wan.agent.links.site_routes import IPV6, forward_ipv6
+from apps.wan.agent.qos.queues import ClassQueues
+from apps.wan.agent.qos.steering import ClassSteering
 from apps.wan.engine.map_planner import Move
+from apps.wan.formats.gateway_spec import parse_pair_spec
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.wan.agent.specs import CLASSES, DUAL, add_wan_wires
@@ -52,7 +52,7 @@ def test_a_subnet_of_ipv6_has_all_that_one_of_ipv4_has(side: str) -> None:
     assert (IPV6 / "wan1/accept_ra").read_text() == "2\n", "the provider's router is still heard"
     wires = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(KIND))
     wires.settimeout(PATIENCE_S)
-    rerouter, ways, queues, replayer = Rerouter(), ClassWays(), ClassQueues(), Replayer()
+    rerouter, ways, queues, replayer = Rerouter(), ClassSteering(), ClassQueues(), Replayer()
     replayer.start()
     replayer.follow([pair])
     rerouter.adopt(pair, pair.home)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.kept_habits import KeptHabits
+from apps.wan.agent.links.stall_profiles import StallProfiles
 from apps.wan.engine.silence_habit import BUCKET_COUNT, SilenceHabit
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.wan.agent.specs import Context, changed
@@ -24,17 +24,17 @@ def habit_of(pause_count: int, interval_s: float = 0.01, now_s: float = 0.0) -> 
 
 
 def test_patience_is_the_same_after_a_reboot_unless_probes_changed(tmp_path: Path) -> None:
-    KeptHabits(tmp_path).save({"lte": habit_of(60), "slower": habit_of(60)})
+    StallProfiles(tmp_path).save({"lte": habit_of(60), "slower": habit_of(60)})
     after = {"lte": SilenceHabit(0.01, 0.03, 5000), "slower": SilenceHabit(0.1, 0.3, 5000)}
-    KeptHabits(tmp_path).hand_to(after, {})
+    StallProfiles(tmp_path).hand_to(after, {})
     assert after["lte"].patience(5000) == pytest.approx(habit_of(60).patience(0))
     assert after["slower"].patience(5000).down_s == 0.3
 
 
 def test_a_few_hiccups_are_not_written_and_a_disk_that_takes_nothing_is_no_error(tmp_path: Path) -> None:
-    KeptHabits(tmp_path).save({"fiber": habit_of(5)})
+    StallProfiles(tmp_path).save({"fiber": habit_of(5)})
     assert not list(tmp_path.iterdir())
-    KeptHabits(Path("/dev/full")).save({"lte": habit_of(60)})
+    StallProfiles(Path("/dev/full")).save({"lte": habit_of(60)})
 
 
 @pytest.mark.parametrize(
@@ -43,13 +43,13 @@ def test_a_few_hiccups_are_not_written_and_a_disk_that_takes_nothing_is_no_error
 def test_a_damaged_file_teaches_nothing(tmp_path: Path, kept: object) -> None:
     (tmp_path / "link-habits.json").write_text(json.dumps({"lte": kept}))
     habit = habit_of(0)
-    KeptHabits(tmp_path).hand_to({"lte": habit}, {})
+    StallProfiles(tmp_path).hand_to({"lte": habit}, {})
     assert habit == habit_of(0)
 
 
 @in_namespace
 def test_a_gateway_keeps_them_through_new_settings_and_its_own_end(tmp_path: Path) -> None:
-    KeptHabits(tmp_path).save(dict.fromkeys(("b1-dsl", "gone"), habit_of(60, now_s=time.monotonic())))
+    StallProfiles(tmp_path).save(dict.fromkeys(("b1-dsl", "gone"), habit_of(60, now_s=time.monotonic())))
 
     async def body(_: Gateway, context: Context) -> None:
         context.state_dir = tmp_path

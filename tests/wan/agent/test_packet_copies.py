@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
-from apps.wan.agent.packet_copies import PacketCopies, numbering, second_links
-from apps.wan.agent.rerouter import Rerouter
+from apps.wan.agent.links.rerouter import Rerouter
+from apps.wan.agent.qos.duplication import PacketDuplication, numbering, second_links
+from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed
 
@@ -32,7 +32,7 @@ def follow(pair: PairSpec) -> None:
     """Copy the calls of a pair; skip where the kernel lets nobody change packets."""
     if not numbering():
         pytest.skip("in a user namespace this kernel lets nobody change packets")
-    PacketCopies().follow([pair], {})
+    PacketDuplication().follow([pair], {})
 
 
 def state_of(**links: tuple[str, int]) -> dict[str, Any]:

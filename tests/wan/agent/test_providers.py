@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent import wireguard
-from apps.wan.agent.carried_data import CarriedData, counted_bytes
-from apps.wan.agent.gateway_spec import GatewayLink, Tunnel
-from apps.wan.agent.replayer import Replayer
-from apps.wan.agent.tunnels import Tunnels
+from apps.wan.agent.links.carried_data import CarriedData, counted_bytes
+from apps.wan.agent.links.replayer import Replayer
+from apps.wan.agent.tunnels import wireguard
+from apps.wan.agent.tunnels.interfaces import Tunnels
 from apps.wan.engine.map_planner import Move
+from apps.wan.formats.gateway_spec import GatewayLink, Tunnel
 from nfvportal.linux.netlink import Link
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import wait_until

@@ -12,15 +12,15 @@ from typing import Literal
 
 import pytest
 
-from apps.wan.agent import hedger, replay_ring, replayer
-from apps.wan.agent.gateway_spec import PairSpec, parse_pair_spec
-from apps.wan.agent.hedger import Hedger
-from apps.wan.agent.replay_ring import ReplayRing
-from apps.wan.agent.replayer import QUEUE_S, Replayer, neighbours
+from apps.wan.agent.links import hedger, replay_ring, replayer
+from apps.wan.agent.links.hedger import Hedger
+from apps.wan.agent.links.replay_ring import ReplayRing
+from apps.wan.agent.links.replayer import QUEUE_S, Replayer, neighbours
 from apps.wan.engine.hedging import Hedge
 from apps.wan.engine.map_planner import Move
 from apps.wan.engine.packet_repair import as_on_wire
 from apps.wan.engine.unacknowledged import LAYOUTS, data_of
+from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
 from tests.wan.engine.test_packet_repair import pseudo_header, summed

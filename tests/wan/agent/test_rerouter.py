@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.gateway_spec import parse_pair_spec
-from apps.wan.agent.kernel_routes import PRIORITY_BASE, id_of, routes_of
-from apps.wan.agent.rerouter import Rerouter
+from apps.wan.agent.links.rerouter import Rerouter
+from apps.wan.agent.links.site_routes import PRIORITY_BASE, id_of, routes_of
 from apps.wan.engine.map_planner import Move
+from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.netlink import Netlink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.wan.agent.specs import GATEWAY, add_lan, add_wan_wires, changed, leaves_by

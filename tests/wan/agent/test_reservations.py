@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.replay_ring import ReplayRing
+from apps.wan.agent.links.replay_ring import ReplayRing
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.support.waiting import wait_until

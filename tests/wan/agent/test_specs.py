@@ -7,8 +7,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.agent.gateway_spec import parse_gateway_spec, parse_pair_spec
 from apps.wan.agent.host import parse_host_spec
+from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
 from tests.wan.agent.specs import CLASSES, GATEWAY, HOST, PROXY, changed
 

@@ -9,13 +9,13 @@ from ipaddress import ip_address
 
 import pytest
 
-from apps.wan.agent.class_ways import ClassWays
-from apps.wan.agent.gateway_spec import parse_pair_spec
-from apps.wan.agent.kernel_routes import forward_ipv6
-from apps.wan.agent.replayer import Replayer
-from apps.wan.agent.rerouter import Reconciled, Rerouter
-from apps.wan.agent.subflows import Subflows
+from apps.wan.agent.links.replayer import Replayer
+from apps.wan.agent.links.rerouter import Reconciled, Rerouter
+from apps.wan.agent.links.site_routes import forward_ipv6
+from apps.wan.agent.qos.steering import ClassSteering
+from apps.wan.agent.subflows.observer import Subflows
 from apps.wan.engine.map_planner import Move
+from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.nftables import nft
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -44,7 +44,7 @@ class Gateway:
         rerouter, self.reports = Rerouter(), []
         rerouter.adopt(self.pair, self.pair.home)
         wait_until(lambda: rerouter.reconcile() == Reconciled(), "the routes are installed")
-        ClassWays().follow([self.pair], {12: {"links": [{"mtu_bytes": 1400}]}})
+        ClassSteering().follow([self.pair], {12: {"links": [{"mtu_bytes": 1400}]}})
         self.subflows = Subflows(rerouter.mapping, self.reports.append)
 
     def forward(self, port, option=DATA_ACK, flags=ACK):

@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent import wireguard
 from apps.wan.agent.gateway import Gateway
+from apps.wan.agent.tunnels import wireguard
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import daemons
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare

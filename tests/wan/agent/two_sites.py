@@ -14,8 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from apps.wan.agent import wireguard
 from apps.wan.agent.gateway import Gateway
+from apps.wan.agent.tunnels import wireguard
 from nfvportal.linux.syscalls import inside_network
 from tests.support.waiting import wait_until
 from tests.wan.agent.specs import CLASSES, PROXY

@@ -1,0 +1,266 @@
+"""Runs a gateway's troubleshooting checks, in worker threads and outside the gateway's lock.
+
+Checks that send no packets run periodically, and their failures are reported as ``health``. All checks run once for
+each entry of the spec's ``diagnoses``; the results are reported for as long as the entry stays in the spec.
+"""
+
+import asyncio
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict, dataclass, replace
+from functools import cache
+from ipaddress import ip_network
+from typing import Any
+
+from apps.wan.agent.diagnostics import firewall_checks
+from apps.wan.agent.diagnostics.firewall_checks import (
+    check_forwarding,
+    check_input,
+    check_translation,
+    traffic_of,
+)
+from apps.wan.agent.diagnostics.host_checks import check_dns, check_ping
+from apps.wan.agent.diagnostics.link_checks import (
+    RECEIVING,
+    ObservedLink,
+    check_endpoint_name,
+    check_mtu,
+    check_nat,
+    check_tunnel,
+    check_uplink,
+)
+from apps.wan.agent.internet.access import InternetAccess
+from apps.wan.agent.links.prober import Prober
+from apps.wan.agent.tunnels.endpoint_names import EndpointNames
+from apps.wan.agent.tunnels.interfaces import Tunnels
+from apps.wan.engine.diagnosis import MAX_RESULTS, Result, parse_host
+from apps.wan.engine.firewall import Table
+from apps.wan.engine.provider_health import DOWN
+from apps.wan.formats.gateway_spec import MAX_LISTED, MAX_PAIR_NUMBER, MAX_PAIRS, AskedPair, PairSpec
+from nfvportal.agent.role import end_task
+from nfvportal.lib.checks import flag_of, list_of, object_of, whole_of
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.nft_state import generation
+
+logger = logging.getLogger(__name__)
+WATCH_EVERY_S = 10.0
+NO_DNS = Result("dns", "skipped", "The lab has no name server.")
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """The settings of one run.
+
+    Args:
+        pair: number of the site pair.
+        host: what to ping; may be empty.
+        lan_prefixes: of this gateway's site.
+        outside: link -> the address that the other end uses for this gateway.
+        is_lab: the gateway is emulated. It sees the name servers of the portal's machine, but cannot reach them.
+    """
+
+    pair: int
+    host: str
+    lan_prefixes: tuple[str, ...]
+    outside: Mapping[str, str]
+    is_lab: bool = False
+
+
+def parse_requests(value: object) -> dict[int, Request]:
+    """Return the ``diagnoses`` of a spec by ID.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    requests = {}
+    for at, each in enumerate(list_of("diagnoses", value, 0, MAX_PAIRS)):
+        path = f"diagnoses[{at}]"
+        item = object_of(path, each)
+        listed = list_of(f"{path}.lan_prefixes", item.get("lan_prefixes", []), 0, MAX_LISTED)
+        try:
+            prefixes = tuple(str(ip_network(str(prefix))) for prefix in listed)
+        except ValueError as error:
+            raise InvalidInputError(f"{path}.lan_prefixes", "must be prefixes like 10.1.1.0/24") from error
+        requests[whole_of(f"{path}.id", item.get("id"), 1, 2**53)] = Request(
+            whole_of(f"{path}.pair", item.get("pair"), 0, MAX_PAIR_NUMBER),
+            parse_host(f"{path}.host", item.get("host", "")),
+            prefixes,
+            object_of(f"{path}.outside", item.get("outside", {})),
+            flag_of(f"{path}.is_lab", item.get("is_lab", False)),
+        )
+    return requests
+
+
+class Diagnostics:
+    """The checks of one gateway. The gateway keeps ``link_states`` current, so watching needs no lock of the prober."""
+
+    def __init__(
+        self,
+        due: Callable[[], Mapping[int, AskedPair]],
+        tunnels: Tunnels,
+        names: EndpointNames,
+        internet: InternetAccess,
+    ) -> None:
+        self.link_states: dict[str, str] = {}
+        self._due, self._tunnels = due, tunnels
+        self._names, self._internet = names, internet
+        self._requests: Mapping[int, Request] = {}
+        self._results: Mapping[int, list[dict[str, Any]]] = {}
+        self._findings: list[dict[str, Any]] | None = None
+        self._watcher: asyncio.Task[None] | None = None
+        self._runner: asyncio.Task[None] | None = None
+        self._nft: tuple[int, list[Table]] = (-1, [])
+        self._forwarding: tuple[object, list[Result]] = (None, [])
+
+    def follow(self, value: object, prober: Prober) -> None:
+        """Start watching, and run the new entries of a spec's ``diagnoses``.
+
+        Raises:
+            InvalidInputError: names the field.
+        """
+        self._watcher = self._watcher or asyncio.create_task(self._watch(prober), name="wan-health")
+        self._requests = parse_requests(value)
+        self._results = {key: results for key, results in self._results.items() if key in self._requests}
+        if self._runner is None or self._runner.done():
+            self._runner = asyncio.create_task(self._run(prober), name="wan-diagnoses")
+
+    def snapshot(self) -> dict[str, object]:
+        """Return this part of the gateway's state. ``findings`` is ``None`` before the first check."""
+        finished = [{"id": key, "results": results} for key, results in self._results.items()]
+        return {"health": {"findings": self._findings}, "diagnoses": finished}
+
+    async def close(self) -> None:
+        """Stop checking."""
+        await end_task(self._watcher)
+        await end_task(self._runner)
+        self._watcher = self._runner = None
+
+    async def _watch(self, prober: Prober) -> None:
+        while True:
+            await asyncio.sleep(WATCH_EVERY_S)
+            pairs = [item.spec for item in self._due().values() if item.spec]
+            try:
+                findings = await asyncio.to_thread(_merged, self._failures(pairs))
+            except Exception:
+                logger.exception("the health checks failed")
+                continue
+            if findings != self._findings:
+                self._findings = findings
+                prober.ask_state()
+
+    async def _run(self, prober: Prober) -> None:
+        while pending := self._requests.keys() - self._results.keys():
+            key = min(pending)
+            request = self._requests[key]
+            asked = self._due().get(request.pair)
+            if asked is None or asked.spec is None:
+                reason = (asked.problem or asked.error) if asked else "it is the standby"
+                message = f"This gateway does not serve the site pair: {reason}."
+                results = [Result("tunnel", "failed", message, "Correct that, and run the checks again.")]
+            else:
+                state = prober.states().get(request.pair, {})
+                results = await asyncio.to_thread(self._check_all, asked.spec, state, request)
+            self._results = {**self._results, key: _merged(results)}
+            prober.ask_state()
+
+    def _tables(self) -> list[Table]:
+        """Return the firewalls of other software. nft runs only after a change of the ruleset."""
+        if (current := generation()) != self._nft[0]:
+            self._nft = current, firewall_checks.nft_tables()
+        return [*self._nft[1], *firewall_checks.legacy_tables()]
+
+    def _readable_tables(self) -> list[Table]:
+        try:
+            return self._tables()
+        except (OSError, ValueError) as error:
+            logger.debug("cannot read the firewall: %s", error)  # the firewall check of a run reports it
+            return self._nft[1]
+
+    def _failures(self, pairs: Collection[PairSpec]) -> Iterator[Result]:
+        """Yield what blocks forwarding, and the local cause for each link that does not work."""
+        tables = self._readable_tables()
+        traffic = list(traffic_of(pairs)) if tables else []
+        if self._forwarding[0] != (tables, traffic):
+            results = (result for each in traffic for result in check_forwarding(tables, each))
+            self._forwarding = (tables, traffic), [each for each in results if each.status == "failed"]
+        yield from self._forwarding[1]
+        facts, uplink_of = {each.link: each for each in self._tunnels.facts}, cache(check_uplink)
+        for pair in pairs:
+            for link in pair.links:
+                if (state := self.link_states.get(link.name, "unknown")) not in RECEIVING:
+                    seen = ObservedLink(pair, link, state, facts.get(link.name))
+                    name, target, router = seen.path
+                    # Once per interface at a headquarters: a route lookup for each of its peers is quadratic.
+                    uplink = uplink_of(name, target if pair.side == "a" else "", router)
+                    causes = [uplink] if uplink.status == "failed" else _obstacles(seen, tables)
+                    causes += check_endpoint_name(seen, self._names.unresolved)
+                    yield from (replace(each, links=(link.name,)) for each in causes)
+
+    def _check_all(self, pair: PairSpec, state: Mapping[str, Any], request: Request) -> list[Result]:
+        facts = {each.link: each for each in self._tunnels.facts}
+        states = {each["name"]: each for each in state.get("links", ())}
+        down = {each["link"] for each in self._internet.report if each["state"] == DOWN}
+        cut_off = [link.tunnel.underlay for link in pair.links if link.tunnel and link.name in down]
+        # Generators: each runs when a worker reads it.
+        checks = [
+            ("dns", iter([NO_DNS]) if request.is_lab else check_dns(pair, request.lan_prefixes, cut_off)),
+            ("ping", check_ping(pair, request.host, request.lan_prefixes)),
+            ("firewall", self._check_firewall(pair)),
+        ]
+        for link in pair.links:
+            row = states.get(link.name, {})
+            seen = ObservedLink(
+                pair, link, row.get("state", "unknown"), facts.get(link.name), row.get("mtu_bytes")
+            )
+            checks.append(("tunnel", self._check_link(seen, request.outside.get(link.name, ""), cut_off)))
+        with ThreadPoolExecutor(len(checks)) as pool:
+            return [
+                result for results in pool.map(lambda each: _completed(*each), checks) for result in results
+            ]
+
+    def _check_link(self, seen: ObservedLink, outside: str, cut_off: Collection[str]) -> Iterator[Result]:
+        results = [check_uplink(*seen.path, pings_router=not seen.is_working)]
+        if seen.is_working or results[0].status != "failed":
+            obstacles = [] if seen.is_working else _obstacles(seen, self._readable_tables())
+            results += [*check_nat(seen, outside), *(obstacles or check_tunnel(seen)), *check_mtu(seen)]
+        else:
+            results.append(Result("tunnel", "skipped", "NAT, tunnel and MTU checks need a working uplink."))
+        if seen.path[0] in cut_off and results[0].status != "failed":
+            message = f"{seen.path[0]} is up, but its provider does not reach the Internet."
+            fix = "Check the modem, the provider, and the health check targets on the Internet tab."
+            results[0] = Result("uplink", "failed", message, fix)
+        results += check_endpoint_name(seen, self._names.unresolved)
+        yield from (replace(each, links=(seen.link.name,)) for each in results)
+
+    def _check_firewall(self, pair: PairSpec) -> Iterator[Result]:
+        tables, traffic = self._tables(), list(traffic_of([pair]))
+        yield from (result for each in traffic for result in check_translation(tables, each))
+        results = [result for each in traffic for result in check_forwarding(tables, each)]
+        yield from results or [Result("firewall", "ok", "No forward chain drops the site's traffic.")]
+
+
+def _obstacles(seen: ObservedLink, tables: Sequence[Table]) -> list[Result]:
+    """Return what on this gateway prevents a link from working, apart from its uplink."""
+    if seen.facts and seen.facts.problem:
+        message = f"The tunnel cannot be set up: {seen.facts.problem.rstrip('.')}."
+        return [Result("tunnel", "failed", message, "The gateway retries automatically once that is fixed.")]
+    return list(check_input(tables, seen.pair, seen.link))
+
+
+def _completed(check: str, results: Iterable[Result]) -> list[Result]:
+    """Run a check. Its error must not cost the results of the others."""
+    try:
+        return list(results)
+    except Exception as error:
+        logger.exception("the %s check failed", check)
+        return [Result(check, "warning", f"The check could not run: {error}"[:500], "See the agent's log.")]
+
+
+def _merged(results: Iterable[Result]) -> list[dict[str, Any]]:
+    """Return results as plain data; those that differ only in their links become one."""
+    links: dict[Result, set[str]] = defaultdict(set)
+    for result in results:
+        links[replace(result, links=())].update(result.links)
+    return [{**asdict(result), "links": sorted(names)} for result, names in links.items()][:MAX_RESULTS]

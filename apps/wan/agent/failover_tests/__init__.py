@@ -1,0 +1,1 @@
+"""Failover tests, which cut one link for a limited time."""

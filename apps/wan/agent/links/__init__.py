@@ -1,0 +1,1 @@
+"""Link probing, failover, retransmission and the routes between sites."""

@@ -1,0 +1,1 @@
+"""The TCP proxy, which carries plain TCP over all links."""

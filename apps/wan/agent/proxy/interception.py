@@ -1,0 +1,331 @@
+"""Carries TCP of hosts without Multipath TCP over all links: what the kernel needs for it, and the process for it.
+
+The kernel hands the first packet of a connection to the process (``tproxy``) when it would leave over a link of the
+site pair and brings no Multipath TCP of its own. While nobody listens, that rule does not match and the packet is
+forwarded as ever: a process, or an agent, that died costs the connections it carried, never new ones.
+
+What is handed over passes the device's input chains instead of those for forwarded packets. Where a firewall filters
+the latter, nothing is taken until it knows our mark: the proxy must be no way around it. Input chains may refuse what
+others let through. So each first packet shuts its port out, and opens it again once it has passed all, see ``_filter``.
+"""
+
+import asyncio
+import contextlib
+import hashlib
+import json
+import logging
+import re
+import sys
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from ipaddress import IPv4Network, collapse_addresses
+from typing import Any, Final
+
+from apps.wan.agent.commands import run_command
+from apps.wan.agent.proxy.process import End
+from apps.wan.agent.shared.marks import IS_RESERVED
+from apps.wan.engine.addresses import EVERYWHERE
+from apps.wan.engine.multipath_switches import SENDER_SWITCHES
+from apps.wan.formats.gateway_spec import PairSpec
+from nfvportal.agent.role import end_task
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, switches_set
+from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, NetlinkError, Route, Rule
+from nfvportal.linux.nftables import NftTable, has_table
+from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.linux.repairs import record_check
+from nfvportal.plane.sources import child_environment
+
+logger = logging.getLogger(__name__)
+
+TABLE: Final = "nfvportal_wan_proxy"
+PROTOCOL: Final = 201
+# Packets of carried connections have this mark, for which a table of the same number says: to us.
+MARK: Final = str(0x4E440001)
+# Before the operator's own: a rule for the hosts' prefixes would send packets away that are for us.
+RULE_PRIORITY: Final = 1
+RULE: Final = Rule(EVERYWHERE[4], int(MARK), RULE_PRIORITY, PROTOCOL, mark=int(MARK))
+LOOPBACK_INDEX: Final = 1
+ROUTE: Final = Route(EVERYWHERE[4], RULE.table, 0, PROTOCOL, kind=ROUTE_LOCAL, oif=LOOPBACK_INDEX)
+# A chain for forwarded packets that may refuse some: by its policy, or with a rule.
+FORWARD_FILTER: Final = re.compile(r"type filter hook forward [^;]*; policy (drop|accept;\n\t\t\S)")
+# Ports that the device's own firewall keeps from us, by interface.
+SHUT_OUT: Final = "shut_out"
+# Of our endpoints; others keep theirs.
+ENDPOINT_IDS: Final = range(200, 208)
+# Of subflows beside the first: ours, and the kernel's own.
+SUBFLOW_LIMIT, SUBFLOW_LIMIT_BEFORE = 8, 2
+RESTART_PAUSE_S: Final = 1.0
+MAX_PORTS_TOLD: Final = 5
+NOTHING: Final = b"[]\n"
+TELL_AGAIN_S: Final = 10.0
+
+
+class TcpProxy:
+    """Keeps rules and process in line with the site pairs.
+
+    Args:
+        sample: takes how many connections are carried, as columns; ``None``: the other gateway does not answer.
+    """
+
+    def __init__(self, sample: Callable[[Mapping[str, list[Any]]], None]) -> None:
+        self._sample = sample
+        self._names: dict[int, str] = {}
+        self._line = NOTHING
+        self._table = NftTable(TABLE)
+        self._routes = PolicyRoutes("TCP proxy", PROTOCOL, {RULE.table})
+        self._is_removed = False
+        self._process: asyncio.subprocess.Process | None = None
+        self._keeper: asyncio.Task[None] | None = None
+
+    async def follow(self, pairs: Collection[PairSpec]) -> None:
+        """Take what these site pairs ask for, and nothing else; what is carried already goes on until it ends.
+
+        Raises:
+            InvalidInputError: the device lacks something; says what.
+            OSError: a command failed.
+        """
+        pairs = sorted((pair for pair in pairs if pair.proxy is not None), key=lambda pair: pair.number)
+        self._names = {pair.number: pair.name for pair in pairs if pair.side == "a"}
+        trouble = await asyncio.to_thread(_way_around) if pairs else ""
+        if trouble:
+            pairs = []
+        line = json.dumps([_end_of(pair) for pair in pairs]).encode() + b"\n"
+        if not pairs:
+            self._table = NftTable(TABLE)  # ports that were shut out have another chance afterwards
+        shut_out = await asyncio.to_thread(self._set_up, pairs) if pairs else []
+        if line != self._line:
+            self._line = line
+            if self._process is not None and self._process.stdin is not None:
+                self._process.stdin.write(line)
+        is_kept = self._keeper is not None and not self._keeper.done()
+        if pairs and not is_kept:
+            self._keeper = asyncio.create_task(self._keep(), name="wan-proxy")
+        elif not pairs and not is_kept and not self._is_removed:
+            await asyncio.to_thread(self._remove)
+        self._is_removed = not pairs and not is_kept
+        if trouble := trouble or _firewall_words(shut_out):
+            raise InvalidInputError("tcp_proxy", trouble)
+
+    async def close(self) -> None:
+        """End the process; new connections are forwarded from now on."""
+        await end_task(self._keeper)
+        self._keeper = None
+
+    def _set_up(self, pairs: Collection[PairSpec]) -> list[tuple[str, int]]:
+        """Tell the kernel whose packets are ours, and over which addresses it opens subflows.
+
+        Returns:
+            Interface and port of connections that the device's own firewall kept from us.
+        """
+        switches_set(SENDER_SWITCHES, is_wanted=True)
+        if refused := self._routes.ensure([ROUTE], [RULE]).refused:
+            raise OSError(f"the kernel rejected the proxy's route: {refused[RULE.table]}")
+        try:
+            _set_endpoints([address for pair in pairs if pair.side == "a" for address in _addresses(pair)])
+        except NetlinkError as error:
+            words = f"needs a kernel with Multipath TCP on this device ({error})"
+            raise InvalidInputError("tcp_proxy", words) from error
+        try:
+            is_new = self._table.ensure(_filter(pairs))
+        except OSError as error:
+            words = f"needs a kernel with nft_tproxy, nft_socket and nft_fib on this device ({error})"
+            raise InvalidInputError("tcp_proxy", words[:400]) from error
+        return [] if is_new else _shut_out()
+
+    def _remove(self) -> None:
+        """Take back what this life or an earlier one set."""
+        with Netlink() as kernel:
+            if RULE not in kernel.rules(PROTOCOL) and not has_table(TABLE):
+                return
+        self._table.ensure("")
+        _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
+        switches_set(SENDER_SWITCHES, is_wanted=False)
+        self._routes.ensure([], [])
+
+    async def _keep(self) -> None:
+        while True:
+            try:
+                await self._run_once()
+            except OSError as error:
+                logger.warning("the proxy could not start: %s", error)
+            if self._line == NOTHING:
+                return
+            logger.warning("the TCP proxy exited; its connections were reset")
+            await asyncio.sleep(RESTART_PAUSE_S)
+
+    async def _run_once(self) -> None:
+        pipe = asyncio.subprocess.PIPE
+        self._process = process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-m", "apps.wan.agent.proxy.process"),
+            stdin=pipe,
+            stdout=pipe,
+            env=child_environment(),
+        )
+        assert process.stdin is not None
+        assert process.stdout is not None
+        try:
+            process.stdin.write(self._line)
+            counts: dict[str, int] = {}
+            while True:
+                try:
+                    async with asyncio.timeout(TELL_AGAIN_S):
+                        line = await process.stdout.readline()
+                    if not line:
+                        return
+                    counts = json.loads(line)
+                except TimeoutError:
+                    pass  # tell them again: the portal may have missed them
+                self._tell(counts)
+        finally:
+            self._process = None
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            await process.wait()
+            self._tell({})
+
+    def _tell(self, counts: Mapping[str, int]) -> None:
+        if self._names:
+            self._sample(
+                {
+                    "at_s": [round(time.time(), 3)] * len(self._names),
+                    "pair": list(self._names.values()),
+                    "connection_count": [counts.get(str(number)) for number in self._names],
+                }
+            )
+
+
+def listens_at(number: int) -> str:
+    """Return the address at which the process takes the hosts' connections of a site pair.
+
+    >>> listens_at(258)
+    '127.78.1.2'
+    """
+    return f"127.78.{number >> 8}.{number & 255}"
+
+
+def _end_of(pair: PairSpec) -> End:
+    proxy = pair.proxy
+    assert proxy is not None
+    key = hashlib.blake2s(pair.probe_key, person=b"tcpproxy").hexdigest()
+    takes_at, port = (listens_at(pair.number), pair.probe_port), pair.probe_port
+    if pair.side == "b":
+        return End(pair.number, "b", key, takes_at, (proxy.addresses[0], port), proxy.peer_hosts)
+    return End(pair.number, "a", key, takes_at, (proxy.peer, port), proxy.peer_hosts, proxy.addresses)
+
+
+def _filter(pairs: Collection[PairSpec]) -> str:
+    """Return the rules for nft: who is taken, and what is carried already.
+
+    Firewalls that refuse with an answer leave no second try to a host. So a port stays shut out for a day, or until the
+    proxy is switched on again.
+    """
+    port = f"@{SHUT_OUT} {{ iif . tcp dport }}"
+    begins = "tcp flags & (syn | ack) == syn"
+    sentences = (
+        f"table ip {TABLE} {{",
+        f"set {SHUT_OUT} {{",
+        "type iface_index . inet_service; size 65535; flags dynamic, timeout; timeout 1d",
+        "}\nchain hosts {",
+        f"{IS_RESERVED} return",
+        *_takings(pairs, f"add {port}"),
+        "}\nchain take {",
+        "type filter hook prerouting priority mangle",
+        # First: a host may use a port again of which the kernel still remembers the last connection.
+        f"{begins} tcp option mptcp missing iif . tcp dport != @{SHUT_OUT} jump hosts",
+        # What routers say of a connection is for who holds it.
+        f"meta l4proto {{ tcp, icmp }} socket transparent 1 meta mark set {MARK} accept",
+        "}\nchain arrive {",
+        "type filter hook input priority 1000",
+        f"meta mark {MARK} {begins} delete {port}",
+        "}\n}\n",
+    )
+    return "\n".join(sentences)
+
+
+def _shut_out() -> list[tuple[str, int]]:
+    """Return (interface, port) of what this device's firewall keeps from us.
+
+    Raises:
+        OSError: our rules are gone.
+    """
+    told = json.loads(_run("nft", "-json", "list", "set", "ip", TABLE, SHUT_OUT))["nftables"]
+    elements = [item for entry in told for item in entry.get("set", {}).get("elem", [])]
+    return sorted(
+        (str(name), int(port)) for name, port in (item["elem"]["val"]["concat"] for item in elements)
+    )
+
+
+def _way_around() -> str:
+    """Return why the proxy would be a way around this device's firewall; empty: it would not."""
+    tables = re.split(r"^(?=table )", _run("nft", "--terse", "list", "ruleset"), flags=re.MULTILINE)
+    others = [table for table in tables if not re.match(r"table \w+ nfvportal_", table)]
+    if any(map(FORWARD_FILTER.search, others)) and not any(f"{int(MARK):#x}" in table for table in others):
+        return (
+            "is inactive: this device's firewall filters forwarded traffic, and proxied connections use its input "
+            f"chains instead. Add input rules for packets with mark {int(MARK):#x}"
+        )
+    return ""
+
+
+def _firewall_words(shut_out: Sequence[tuple[str, int]]) -> str:
+    if not shut_out:
+        return ""
+    told = ", ".join(f"{port} from {name}" for name, port in shut_out[:MAX_PORTS_TOLD])
+    more = f" and {len(shut_out) - MAX_PORTS_TOLD} more" if len(shut_out) > MAX_PORTS_TOLD else ""
+    return (
+        f"bypasses TCP to port {told}{more}: this device's firewall rejects it. "
+        f"Accept packets with mark {int(MARK):#x} in its input chain, then disable and enable the proxy"
+    )
+
+
+def _takings(pairs: Collection[PairSpec], note: str) -> Iterator[str]:
+    for pair in pairs:
+        if pair.proxy is None:
+            continue
+        links = ", ".join(f'"{link.interface}"' for link in pair.links)
+        hosts, bypass = _set_of(pair.proxy.hosts), _set_of(pair.proxy.bypass_prefixes)
+        ports = ", ".join(map(str, pair.proxy.bypass_ports))
+        yield " ".join(
+            (
+                f"meta l4proto tcp ip saddr {{ {hosts} }}",
+                f"ip daddr != {{ {bypass} }}" if bypass else "",
+                f"tcp dport != {{ {ports} }}" if ports else "",
+                f"fib daddr . mark oifname {{ {links} }}",
+                f"tproxy to {listens_at(pair.number)}:{pair.probe_port} meta mark set {MARK} {note} accept",
+            )
+        )
+
+
+def _set_of(prefixes: Iterable[str]) -> str:
+    """Return prefixes as nft takes them: none within another."""
+    return ", ".join(map(str, collapse_addresses(map(IPv4Network, prefixes))))
+
+
+def _addresses(pair: PairSpec) -> tuple[str, ...]:
+    return pair.proxy.addresses if pair.proxy is not None else ()
+
+
+def _set_endpoints(addresses: Sequence[str], subflow_limit: int = SUBFLOW_LIMIT) -> None:
+    """Have the kernel open a subflow over each of these addresses; endpoints of others stay."""
+    kernel = MptcpKernel()
+    try:
+        wanted = {MptcpEndpoint(address, 0) for address in addresses[: len(ENDPOINT_IDS)]}
+        held = kernel.endpoints()
+        ours = {endpoint: number for endpoint, number in held.items() if number in ENDPOINT_IDS}
+        for endpoint in ours.keys() - wanted:
+            kernel.delete_endpoint(ours.pop(endpoint))
+        free = [number for number in ENDPOINT_IDS if number not in ours.values()]
+        for endpoint, number in zip(sorted(wanted - held.keys()), free, strict=False):
+            kernel.add_endpoint(endpoint, number)
+        held_limit, accepted_limit = kernel.limits()
+        if held_limit != subflow_limit:
+            kernel.set_limits(subflow_limit, accepted_limit)
+        is_intact = wanted <= held.keys() and held_limit == subflow_limit
+        record_check("MPTCP endpoints", (wanted, subflow_limit), is_intact=is_intact)
+    finally:
+        kernel.close()
+
+
+def _run(*words: str, text: str = "") -> str:
+    return run_command(*words, text=text, packages="nftables and iproute2")

@@ -1,0 +1,1 @@
+"""Traffic classes: queues, steering and packet duplication."""

@@ -1,0 +1,153 @@
+"""Keeps classes of traffic off links that they should use only when nothing else works.
+
+Such a packet is treated as if it came from, or went to, another virtual subnet of its branch: one that rides on a link
+without that reserve. So it follows that one's nexthop, and moves as fast as everything else when a link fails.
+
+nft marks the packet with the number of the other subnet's table, and a rule for the mark looks there. Side ``a`` has
+such tables (``kernel_routes.py``), side ``b`` gets one with the prefixes that take another way.
+Disjoint paths (``subflow_rules.py``) use the same marks, so such a pair gets a rule and table for each subnet.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from itertools import product
+from typing import Any, Final
+
+from apps.wan.agent.links.site_routes import LEAST_MTU_6, id_of
+from apps.wan.engine.addresses import EVERYWHERE, version_of
+from apps.wan.formats.gateway_spec import MAX_PAIR_NUMBER, PairSpec
+from nfvportal.linux.netlink import Route, Rule
+from nfvportal.linux.nftables import FAMILIES, NftTable, matches_of
+from nfvportal.linux.policy_routes import PolicyRoutes
+
+TABLE: Final = "nfvportal_wan_ways"
+PROTOCOL: Final = 201
+# Before the rules of virtual subnets.
+RULE_PRIORITY: Final = 9_500
+# Site pairs with their ``class_detours``.
+Ways = Collection[tuple[PairSpec, Mapping[str, Mapping[int, int]]]]
+
+
+class ClassSteering:
+    """Keeps marks, rules and tables in line with the site pairs. Its calls wait for commands."""
+
+    def __init__(self) -> None:
+        self._table = NftTable(TABLE)
+        self._routes = PolicyRoutes(
+            "QoS steering", PROTOCOL, range(id_of(0, 0), id_of(MAX_PAIR_NUMBER + 1, 0))
+        )
+
+    def follow(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
+        """Lead the classes of these site pairs around the links that they avoid, as far as others work.
+
+        Args:
+            states: of the running pairs by number, see ``SitePair.state``.
+
+        Raises:
+            InvalidInputError: the device lacks a program.
+            OSError: a command failed.
+        """
+        ways = [(pair, class_detours(pair, states.get(pair.number, {}).get("map", {}))) for pair in pairs]
+        ways = [(pair, found) for pair, found in ways if found]
+        detours = [(pair, _all_detours(pair)) for pair in pairs if pair.has_disjoint_paths]
+        marking = "\n".join(line for version in FAMILIES for line in _marking(ways, version))
+        # The kernel rejects routes over a nexthop without carrier. Their packets take the normal route meanwhile.
+        self._routes.ensure(*_routing([*ways, *detours], states))
+        self._table.ensure(marking)
+
+
+def _all_detours(pair: PairSpec) -> dict[str, dict[int, int]]:
+    """Return, in the shape of ``class_detours``, the route of every subnet for every subnet of its IP version."""
+    versions = {index: version_of(prefix) for index, prefix in pair.subnets.items()}
+    return {
+        str(other): {index: other for index in versions if versions[index] == version}
+        for other, version in versions.items()
+    }
+
+
+def _mtu_bytes(state: Mapping[str, Any], version: int) -> int:
+    """Return the smallest path MTU of a pair's links, as its main routes have it; 0 if none is limited."""
+    least = min((link["mtu_bytes"] for link in state.get("links", ()) if link.get("mtu_bytes")), default=0)
+    return max(least, LEAST_MTU_6) if least and version == 6 else least
+
+
+def _routing(ways: Ways, states: Mapping[int, Mapping[str, Any]]) -> tuple[set[Route], set[Rule]]:
+    """Return the routes and rules that marked packets need."""
+    routes, rules = set(), set()
+    for version in FAMILIES:
+        for pair, found in _of_version(ways, version):
+            mtu_bytes = _mtu_bytes(states.get(pair.number, {}), version)
+            for index, other in (item for each in found.values() for item in each.items()):
+                table = id_of(pair.number, other)
+                rules.add(Rule(EVERYWHERE[version], table, RULE_PRIORITY, PROTOCOL, mark=table))
+                if pair.side == "b":
+                    routes.add(Route(pair.subnets[index], table, table, PROTOCOL, mtu_bytes=mtu_bytes))
+    return routes, rules
+
+
+def _of_version(ways: Ways, version: int) -> Ways:
+    """Return the ways of the virtual subnets of one version of IP."""
+    kept = []
+    for pair, found in ways:
+        own = {
+            name: {
+                index: other for index, other in each.items() if version_of(pair.subnets[index]) == version
+            }
+            for name, each in found.items()
+        }
+        if any(own.values()):
+            kept.append((pair, {name: each for name, each in own.items() if each}))
+    return kept
+
+
+def class_detours(pair: PairSpec, mapping: Mapping[str, str]) -> dict[str, dict[int, int]]:
+    """Return class -> virtual subnet -> the one whose way it takes instead; empty where all ride where they may.
+
+    Args:
+        mapping: index, as text -> link that the subnet rides on now.
+    """
+    rates = {link.name: link.rate_bps for link in pair.links}
+    riding = {index: mapping[str(index)] for index in pair.subnets if mapping.get(str(index)) in rates}
+    found: dict[str, dict[int, int]] = {}
+    for each, version in product(pair.classes, FAMILIES):
+        own = [index for index in riding if version_of(pair.subnets[index]) == version]
+        free = [index for index in own if riding[index] not in each.avoids]
+        if free and len(free) < len(own):
+            best = max(free, key=lambda index: (rates[riding[index]], -index))
+            found.setdefault(each.name, {}).update({index: best for index in own if index not in free})
+    return found
+
+
+def _marking(ways: Ways, version: int) -> Iterator[str]:
+    """Yield the rules for nft; who has a mark already belongs to somebody else."""
+    ways, family = _of_version(ways, version), FAMILIES[version]
+    if not ways:
+        return
+    yield f"table {family} {TABLE} {{"
+    places = []
+    for pair, found in ways:
+        end = "saddr" if pair.side == "a" else "daddr"
+        yield f"chain sort_{pair.number} {{"
+        chains = []
+        for at, each in enumerate(sorted(pair.classes, key=lambda each: not each.match)):
+            does = "return"
+            if each.name in found:
+                tables = ", ".join(
+                    f"{pair.subnets[index]} : {id_of(pair.number, other):#x}"
+                    for index, other in found[each.name].items()
+                )
+                does = f"goto mark_{pair.number}_{at}"
+                chains.append(
+                    f"chain mark_{pair.number}_{at} {{\nmeta mark set {family} {end} map {{ {tables} }}\n}}"
+                )
+            yield from (f"{match} {does}" for match in matches_of(each.match, version))
+            if not each.match:
+                yield does
+        yield "}"
+        yield from chains
+        moved = {index for each in found.values() for index in each}
+        places += [(end, f"{pair.subnets[index]} : jump sort_{pair.number}") for index in sorted(moved)]
+    yield "chain arrive {\ntype filter hook prerouting priority mangle + 1"
+    for end in ("saddr", "daddr"):
+        if own := ", ".join(place for where, place in places if where == end):
+            yield f"meta mark 0 {family} {end} vmap {{ {own} }}"
+    yield "}\n}"

@@ -1,0 +1,115 @@
+"""The nftables rules that mark reserved traffic and select its queue. A failover changes none of them."""
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from ipaddress import collapse_addresses, ip_network
+from typing import Any, Final
+
+from apps.wan.agent.qos.queues import reserved_queues
+from apps.wan.agent.reservations.probes import MAGIC
+from apps.wan.agent.shared.marks import IS_RESERVED, ROUTED_MARK, mark_of
+from apps.wan.engine.addresses import of_version
+from apps.wan.engine.reservation_spec import TrafficMatch
+from apps.wan.formats.gateway_spec import PairSpec
+from nfvportal.linux.nftables import FAMILIES, place_of
+
+TABLE: Final = "nfvportal_wan_reservations"
+
+
+def rules_text(pairs: Collection[PairSpec]) -> str:
+    """Return the tables for all site pairs of a gateway; empty without reservations."""
+    reserving = [pair for pair in pairs if pair.reservations]
+    dual = [pair for pair in reserving if branch_prefixes(pair, 6)]
+    lines = []
+    for version, own in ((4, reserving), (6, dual)):
+        if own:
+            lines += [f"table {FAMILIES[version]} {TABLE} {{", *_marking(own, version)]
+            lines += [*_queueing(pairs, version), *(_probe_replies(own) if version == 4 else ()), "}"]
+    return "\n".join(lines)
+
+
+def branch_prefixes(pair: PairSpec, version: int) -> list[str]:
+    """Return the networks of a pair's branch, without overlaps."""
+    return _collapsed([*pair.subnets.values(), *pair.lan_prefixes], version)
+
+
+def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
+    family, jumps, branches = FAMILIES[version], [], {}
+    for pair in pairs:
+        yield f"chain match_{pair.number} {{"
+        for each in pair.reservations:
+            for match in (match for match in each.matches if match.applies_to(version)):
+                conditions = " ".join(_conditions(match, pair.side, version))
+                yield f"{conditions} meta mark set {mark_of(pair, each.slot):#x} accept"
+        # Only what is routed over the pair's links anyway: a reservation opens no new path.
+        yield f"}}\nchain pair_{pair.number} {{\nfib daddr oifname {_interfaces([pair])} goto match_{pair.number}\n}}"
+        own, jump = branch_prefixes(pair, version), f"jump pair_{pair.number}"
+        if pair.side == "b":
+            branches.update(dict.fromkeys(own, jump))
+        elif own and (remote := _collapsed(pair.remote_prefixes, version)):
+            jumps.append(f"{family} saddr {_set(own)} {family} daddr {_set(remote)} {jump}")
+    if branches:
+        jumps.append(f"{family} daddr vmap {_set(map(' : '.join, branches.items()))}")
+    # Before Internet steering, the TCP proxy and QoS steering.
+    yield from ("chain arrive {\ntype filter hook prerouting priority mangle - 2", *jumps, "}")
+    encrypted = (each for pair in pairs for each in pair.reservations if each.requires_encryption)
+    if any(match.has_ports and match.protocol != "tcp" for each in encrypted for match in each.matches):
+        # Later fragments have no ports. Any use of conntrack makes the kernel reassemble them first.
+        yield "chain reassemble {\nct state new\n}"
+
+
+def _conditions(match: TrafficMatch, side: str, version: int) -> Iterator[str]:
+    family = FAMILIES[version]
+    if match.protocol == "icmp" and version == 6:
+        yield "meta l4proto 58"
+    elif match.protocol or match.has_ports:
+        yield f"meta l4proto {match.protocol or '{ tcp, udp }'}"
+    branch, remote = ("s", "d") if side == "a" else ("d", "s")
+    values = {
+        f"{family} {branch}addr": match.branch_prefix,
+        f"{family} {remote}addr": match.remote_prefix,
+        f"th {branch}port": match.branch_ports,
+        f"th {remote}port": match.remote_ports,
+        f"{family} dscp": match.dscp,
+    }
+    yield from (f"{key} {value}" for key, value in values.items() if value is not None)
+
+
+def _queueing(pairs: Collection[PairSpec], version: int) -> Iterator[str]:
+    queues = [
+        f"{place_of(link, version)} . {mark_of(pair, slot):#x} : {queue}"
+        for pair, link, slot, queue in reserved_queues(pairs)
+        if link.peer_of(version)
+    ]
+    yield f"map queues {{\ntype ifname . ipv{version}_addr . mark : classid"
+    yield f"elements = {_set(queues)}\n}}" if queues else "}"
+    yield "chain leave {\ntype filter hook postrouting priority mangle + 1"  # after the QoS classes
+    select = "meta priority set oifname . rt nexthop . meta mark map @queues"
+    yield f"{IS_RESERVED} {select} meta mark set {ROUTED_MARK:#x} accept"
+    # Other links stay closed even while a route or rule is missing.
+    yield f"{IS_RESERVED} oifname {_interfaces(pairs)} drop\n}}"
+
+
+def _probe_replies(pairs: Sequence[PairSpec]) -> Iterator[str]:
+    marks = {
+        each.slot: mark_of(pair, each.slot)
+        for pair in pairs
+        if pair.side == "b"
+        for each in pair.reservations
+    }
+    if marks:
+        by_slot = _set(f"{slot} : {mark:#x}" for slot, mark in marks.items())
+        yield "chain probe_replies {\ntype filter hook output priority mangle"
+        yield f"icmp type echo-reply @th,64,32 {MAGIC:#x} meta mark set icmp id map {by_slot}\n}}"
+
+
+def _collapsed(prefixes: Iterable[str], version: int) -> list[str]:
+    networks: list[Any] = [ip_network(prefix) for prefix in of_version(version, prefixes)]
+    return [str(network) for network in collapse_addresses(networks)]
+
+
+def _interfaces(pairs: Iterable[PairSpec]) -> str:
+    return _set(sorted({f'"{link.interface}"' for pair in pairs for link in pair.links}))
+
+
+def _set(elements: Iterable[str]) -> str:
+    return f"{{ {', '.join(elements)} }}"

@@ -1,0 +1,1 @@
+"""BGP with the routers of a site's LAN."""

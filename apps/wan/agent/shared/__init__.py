@@ -1,0 +1,1 @@
+"""What several parts of a gateway use. It imports none of them."""

@@ -1,0 +1,175 @@
+"""Two gateways of one site: the one that holds the site's addresses does the work, the other waits.
+
+keepalived moves the addresses (VRRP, RFC 5798), without the portal. Who has taken over stays at work when the other
+one returns: going back would interrupt the site a second time.
+
+Both need the same key for their tunnels, so that the far end sees nothing but a peer that has moved. Each works it out
+from its own private key and the other's public one (X25519): no secret leaves a device.
+"""
+
+import base64
+import hashlib
+import re
+import shutil
+from collections.abc import Collection
+from ipaddress import ip_interface
+from pathlib import Path
+from typing import Final
+
+from apps.wan.agent.commands import held_addresses, run_command, secret_write
+from apps.wan.engine.addresses import of_version, version_of
+from apps.wan.formats.gateway_spec import PairSpec, StandbySpec
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.daemons import Daemon
+from nfvportal.linux.sysctls import ensure_sysctl
+
+COMMAND: Final = "keepalived --vrrp --use-file={}.conf --pid={}.pid --vrrp_pid={}-vrrp.pid"
+FIRST_PRIORITY, SECOND_PRIORITY = 150, 100
+# The other one takes over after 3.6 times as long.
+ADVERTISE_S: Final = 0.2
+# Else the kernel would remove an interface's own address together with the site's.
+PROMOTE: Final = "net/ipv4/conf/all/promote_secondaries"
+ALONE: Final = "# The site has no other gateway.\n"
+SETTINGS: Final = """\
+vrrp_instance site {{
+  version 3
+  state BACKUP
+  nopreempt
+  interface {interface}
+  mcast_src_ip {own}
+  virtual_router_id {number}
+  priority {priority}
+  advert_int {advertise_s}
+  garp_master_delay 1
+  garp_master_refresh 10
+  virtual_ipaddress {{
+    {first}
+  }}
+  virtual_ipaddress_excluded {{
+    {others}
+  }}
+}}
+"""
+
+
+class Vrrp:
+    """This gateway's part. Its calls wait for commands.
+
+    Attributes:
+        is_active: whether this gateway shall do the site's work; always where it is the only one.
+        public_key: for the other one; empty until this one is ready for it.
+        key_path: of the private key that tunnels shall have.
+    """
+
+    def __init__(self, state_dir: Path) -> None:
+        self.is_active, self.public_key = True, ""
+        self.key_path = self._alone_path = state_dir / "wireguard.key"
+        self._folder = state_dir
+        self._daemon = Daemon("keepalived", state_dir, COMMAND, can_reload=True)
+
+    def follow(self, spec: StandbySpec | None, pairs: Collection[PairSpec] = ()) -> None:
+        """Take part, if this device could carry these site pairs; or leave.
+
+        Raises:
+            InvalidInputError: the device lacks something; says what.
+        """
+        try:
+            if spec is None:
+                self._leave()
+            else:
+                self._take_part(spec, pairs)
+        except OSError as error:
+            raise InvalidInputError("standby", str(error)) from error
+
+    def _take_part(self, spec: StandbySpec, pairs: Collection[PairSpec]) -> None:
+        held, before = held_addresses(), self._daemon.settings
+        # Until the first one has told its key it holds the addresses without a word: the second would take them too.
+        self.is_active = spec.addresses[0] in held if before or spec.peer_key else spec.is_first
+        self.key_path = self._common_key(spec.peer_key) if spec.peer_key else self._alone_path
+        ensure_sysctl(PROMOTE, "1")
+        try:
+            _check_programs(pairs)
+            settings = _settings(spec, held - set(spec.addresses))
+        except InvalidInputError:
+            self._daemon.follow(
+                before
+            )  # after a power cut, one provider that is late must not keep the site down
+            raise
+        if spec.is_first or spec.peer_key:
+            self._daemon.follow(settings)
+            self.public_key = (
+                self.public_key or _openssl("pkey", "-pubout", "-in", self._own_key()).split("\n")[1]
+            )
+
+    def _leave(self) -> None:
+        """End keepalived, which takes the addresses along; a gateway that was left alone gets them back."""
+        self.is_active, self.public_key, self.key_path = True, "", self._alone_path
+        settings = self._daemon.settings
+        self._daemon.follow("")
+        if settings.startswith(ALONE):
+            lines = [f"address replace {place}" for place in re.findall(r"\S+ dev \S+", settings)]
+            run_command("ip", "-force", "-batch", "-", text="\n".join(lines), packages="iproute2")
+
+    def _own_key(self) -> str:
+        path = self._folder / "twin.key"
+        if not path.exists():
+            secret_write(path, _openssl("genpkey", "-algorithm", "X25519"))
+        return str(path)
+
+    def _common_key(self, peer_key: str) -> Path:
+        """Return the file with the key that both have."""
+        path = self._folder / f"wireguard-{hashlib.blake2s(peer_key.encode(), digest_size=8).hexdigest()}.key"
+        if not path.exists():
+            peer, secret = self._folder / "twin.peer", self._folder / "twin.secret"
+            peer.write_text(f"-----BEGIN PUBLIC KEY-----\n{peer_key}\n-----END PUBLIC KEY-----\n")
+            secret_write(secret, "")
+            _openssl(
+                "pkeyutl", "-derive", "-inkey", self._own_key(), "-peerkey", str(peer), "-out", str(secret)
+            )
+            key = hashlib.blake2s(secret.read_bytes(), person=b"tunnels").digest()
+            secret.unlink()
+            secret_write(path, base64.b64encode(key).decode())
+        return path
+
+
+def _check_programs(pairs: Collection[PairSpec]) -> None:
+    """Find out now what would be missing when it has to take over."""
+    needed = {
+        "keepalived": True,
+        "nft": True,
+        "wg": any(not link.has_ethernet for pair in pairs for link in pair.links),
+        "dnsmasq": any(pair.name_servers for pair in pairs),
+    }
+    if missing := [name for name, is_needed in needed.items() if is_needed and not shutil.which(name)]:
+        raise InvalidInputError(
+            "standby", f"needs the programs {', '.join(missing)} on this device: install them"
+        )
+
+
+def _settings(spec: StandbySpec, own: Collection[tuple[str, str]]) -> str:
+    """Return what keepalived is told. A provider that fails does so for both, so only the first interface is watched.
+
+    Raises:
+        InvalidInputError: an interface would be left without an address, and lose its routes.
+    """
+    sources = []
+    for interface, shared in spec.addresses:
+        found = of_version(version_of(shared), sorted(address for name, address in own if name == interface))
+        if not found and version_of(shared) == 4:
+            words = f"needs its own address on {interface}, in addition to the shared {shared}"
+            raise InvalidInputError("standby", words)
+        sources += found
+    first, *others = (f"{address} dev {interface} no_track" for interface, address in spec.addresses)
+    return ("" if spec.peer_key else ALONE) + SETTINGS.format(
+        interface=spec.addresses[0][0],
+        own=ip_interface(sources[0]).ip,
+        number=spec.number,
+        priority=FIRST_PRIORITY if spec.is_first else SECOND_PRIORITY,
+        advertise_s=ADVERTISE_S,
+        first=first,
+        others="\n    ".join(others),
+    )
+
+
+def _openssl(*words: str) -> str:
+    return run_command("openssl", *words, packages="openssl")

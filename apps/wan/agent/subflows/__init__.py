@@ -1,0 +1,1 @@
+"""MPTCP subflow reports and disjoint paths."""

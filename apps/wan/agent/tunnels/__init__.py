@@ -1,0 +1,1 @@
+"""WireGuard and VXLAN tunnels, and the rule that site traffic leaves an Internet uplink only inside them."""
