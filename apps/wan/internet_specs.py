@@ -1,8 +1,8 @@
 """The part of a gateway's spec that configures Internet access."""
 
 from collections.abc import Mapping
+from functools import lru_cache
 from ipaddress import IPv4Network, collapse_addresses
-from typing import Any
 
 from apps.wan.engine.addresses import EVERYWHERE, of_version
 from apps.wan.engine.internet_policy import (
@@ -13,8 +13,8 @@ from apps.wan.engine.internet_policy import (
     UNMANAGED,
     parse_class_modes,
 )
-from apps.wan.engine.traffic_classes import CLASSES
-from apps.wan.formats.gateway_spec import MAX_LISTED
+from apps.wan.engine.traffic_classes import CLASSES, Match, TrafficClass, parse_match
+from apps.wan.formats.pair_spec import MAX_LISTED, ClassAccess, InternetPolicy
 from apps.wan.models import SitePair
 from nfvportal.inventory.models import Link
 
@@ -42,25 +42,33 @@ def uses_mode(pair: SitePair, mode: str) -> bool:
     return own != UNMANAGED and mode in (own, *class_modes(pair).values())
 
 
-def internet_spec(pair: SitePair, side: str) -> dict[str, Any]:
-    """Return the entries that one side's spec of a pair gains; see ``InternetPolicy``."""
+def class_matches(pair: SitePair, each: TrafficClass) -> tuple[Match, ...]:
+    """Return the pair's additional matches of a traffic class, and the built-in ones."""
+    return tuple(_match(text) for text in (*pair.matches_of(each.name), *each.match))
+
+
+@lru_cache(maxsize=4096)  # a headquarters' spec has the built-in ones for every branch
+def _match(text: str) -> Match:
+    return parse_match("class_matches", text)
+
+
+def internet_policy(pair: SitePair, side: str) -> InternetPolicy | None:
+    """Return the policy for one side of a pair; ``None`` if that side needs none."""
     mode, is_backhauled = effective_mode(pair), uses_mode(pair, HEADQUARTERS)
     if side == "b" or mode == UNMANAGED:
-        hub = {"mode": HEADQUARTERS, "remote_prefixes": of_version(4, pair.remote_prefixes)}
-        return {"internet": hub} if is_backhauled else {}
+        untranslated = tuple(of_version(4, pair.remote_prefixes))
+        return InternetPolicy(HEADQUARTERS, remote_prefixes=untranslated) if is_backhauled else None
     modes = class_modes(pair)
-    policy = {
-        "mode": mode,
-        "classes": [
-            {"mode": modes[each.name], "match": [*pair.matches_of(each.name), *each.match]}
-            for each in CLASSES
-            if each.name in modes
-        ],
-        "targets": pair.internet_targets or list(DEFAULT_TARGETS),
-        "inbound": [*pair.internet_inbound, *(["tcp:22"] if pair.internet_allows_ssh else [])],
-        "adds_default_route": is_backhauled and EVERYWHERE[4] not in pair.remote_prefixes,
-    }
-    return {"internet": policy}
+    inbound = [*pair.internet_inbound, *(["tcp:22"] if pair.internet_allows_ssh else [])]
+    return InternetPolicy(
+        mode,
+        tuple(
+            ClassAccess(modes[each.name], class_matches(pair, each)) for each in CLASSES if each.name in modes
+        ),
+        tuple(pair.internet_targets or DEFAULT_TARGETS),
+        tuple(map(_match, inbound)),
+        adds_default_route=is_backhauled and EVERYWHERE[4] not in pair.remote_prefixes,
+    )
 
 
 def needs_proxy(pair: SitePair) -> bool:

@@ -75,16 +75,16 @@ MANIFEST = AppManifest(
         ),
         "wan.host": AgentRole(
             "apps.wan.agent.host:Host",
-            spec="apps.wan.specs:host_spec",
-            summary="apps.wan.specs:host_words",
+            spec="apps.wan.host_specs:host_spec",
+            summary="apps.wan.host_specs:host_words",
             samples_task="wan.ingest_host_samples",
             description="Configures an address and an MPTCP endpoint per virtual subnet, and reports subflows.",
             requires="Kernel MPTCP. At a branch, an address in one of the virtual subnets.",
         ),
         "lab.traffic": AgentRole(
             "nfvportal.lab.traffic.role:Traffic",
-            spec="apps.wan.specs:traffic_spec",
-            summary="apps.wan.specs:traffic_words",
+            spec="apps.wan.host_specs:traffic_spec",
+            summary="apps.wan.host_specs:traffic_words",
             samples_task="wan.ingest_traffic_samples",
             has_mergeable_samples=True,
             description="Sends and receives the demo's WAN traffic.",
@@ -161,6 +161,16 @@ MANIFEST = AppManifest(
             impact="lost traffic to a gateway's firewall",
             description="A forward chain of other software, such as Docker, drops the hosts' connections although "
             "the links may be up. The message names the chain and the commands that allow the traffic.",
+        ),
+        "wan.address_overlap": AlarmKind(
+            "Uplink overlaps a site's network",
+            "warning",
+            0,
+            10,
+            f"{PAIR_PAGE}troubleshoot/",
+            impact="had an uplink in a site's network",
+            description="A modem has given an uplink an address in a network of one of the sites. Site traffic stays "
+            "out of that uplink, but some of these addresses are unreachable. Give the modem another network.",
         ),
         "wan.private_endpoint": AlarmKind(
             "Headquarters address is private",

@@ -1,9 +1,10 @@
 """The part of a gateway's spec that describes bandwidth reservations."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any
 
+from apps.wan.engine.reservation_spec import parse_matches
 from apps.wan.engine.reservations import MAX_RATE_BPS, Demand, Rates
+from apps.wan.formats.pair_spec import ReservationSpec
 from apps.wan.models import Reservation, SitePair, WanLink
 from nfvportal.inventory.models import Link
 
@@ -25,31 +26,24 @@ def demand_of(row: Reservation, links: Mapping[int, WanLink]) -> Demand:
     return Demand(row.pk, row.priority, allowed, Rates(row.up_bps, row.down_bps))
 
 
-def reservations_spec(pair: SitePair) -> dict[str, Any]:
-    """Return the entries that the spec of a pair gains; see ``ReservationSpec``."""
-    links, rows = links_by_id(pair.links.all()), pair.reservations.all()
-    entries = {
-        "reservations": [_entry(row, links) for row in rows if not row.released_at],
-        "released": [row.pk for row in rows if row.released_at],
-    }
-    return {name: value for name, value in entries.items() if value}
-
-
-def _entry(row: Reservation, links: Mapping[int, WanLink]) -> dict[str, Any]:
-    copied = (
-        "revision",
-        "slot",
-        "priority",
-        "matches",
-        "up_bps",
-        "down_bps",
-        "queue_ms",
-        "requires_encryption",
+def reservation_specs(pair: SitePair) -> tuple[ReservationSpec, ...]:
+    """Return the reservations that a pair's gateways should have."""
+    links = links_by_id(pair.links.all())
+    return tuple(
+        ReservationSpec(
+            number=row.pk,
+            revision=row.revision,
+            slot=row.slot,
+            priority=row.priority,
+            links=demand_of(row, links).links,
+            matches=parse_matches("matches", row.matches),
+            up_bps=row.up_bps,
+            down_bps=row.down_bps,
+            max_up_bps=row.max_up_bps or MAX_RATE_BPS,
+            max_down_bps=row.max_down_bps or MAX_RATE_BPS,
+            queue_ms=row.queue_ms,
+            requires_encryption=row.requires_encryption,
+        )
+        for row in pair.reservations.all()
+        if not row.released_at
     )
-    return {
-        "number": row.pk,
-        "links": list(demand_of(row, links).links),
-        "max_up_bps": row.max_up_bps or MAX_RATE_BPS,
-        "max_down_bps": row.max_down_bps or MAX_RATE_BPS,
-        **{name: getattr(row, name) for name in copied},
-    }

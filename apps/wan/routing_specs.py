@@ -2,12 +2,13 @@
 
 from collections import defaultdict
 from collections.abc import Collection
+from dataclasses import replace
 from ipaddress import ip_address
-from typing import Any
 
 from apps.wan.engine.site_prefixes import containing
-from apps.wan.formats.gateway_spec import MAX_LISTED
-from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair
+from apps.wan.formats.gateway_spec import BgpSpec, Neighbour
+from apps.wan.formats.pair_spec import MAX_LISTED, GatewayLink, PairSpec
+from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, WanLink
 
 
 class RoutingSpecs:
@@ -22,44 +23,45 @@ class RoutingSpecs:
         for row in rows.order_by("address"):
             self._neighbours[row.gateway_id].append(row)
 
-    def bgp(self, gateway_id: int) -> dict[str, Any]:
-        """Return the ``bgp`` entry of a gateway's spec; nothing without neighbours."""
-        neighbours = [
-            {
-                "address": row.address,
-                "remote_as": row.remote_as,
-                "local_as": row.local_as,
-                "password": row.password,
-                "max_prefixes": row.max_prefixes,
-                "allowed": row.allowed_prefixes,
-                "accepted": row.accepted,
-                "announces_default": row.announces_default,
-            }
-            for row in self._neighbours[gateway_id]
-        ]
-        return {"bgp": {"neighbours": neighbours}} if neighbours else {}
+    def bgp(self, gateway_id: int) -> BgpSpec:
+        """Return a gateway's BGP neighbours."""
+        return BgpSpec(
+            tuple(
+                Neighbour(
+                    address=row.address,
+                    remote_as=row.remote_as,
+                    local_as=row.local_as,
+                    max_prefixes=row.max_prefixes,
+                    allowed=tuple(row.allowed_prefixes),
+                    accepted=frozenset(row.accepted),
+                    announces_default=row.announces_default,
+                    password=row.password,
+                )
+                for row in self._neighbours[gateway_id]
+            )
+        )
 
-    def extend(self, spec: dict[str, Any], pair: SitePair) -> None:
-        """Add learned prefixes, other branches and the headquarters' public address to the spec of a pair."""
-        if "problem" in spec:
-            return
-        if learned := self._learned(pair.gateway_a_id):
-            spec["lan_prefixes"] = learned
-        if spec["side"] != "a":
-            return
-        remote = list(dict.fromkeys([*spec["remote_prefixes"], *self.routed(pair)]))
-        spec["remote_prefixes"] = remote[:MAX_LISTED]
-        if more := remote[MAX_LISTED:]:  # older agents reject a longer list
-            spec["more_remote_prefixes"] = more
-        if settings := self._settings.get(pair.gateway_b_id):
-            for row, link in zip(pair.links.all(), spec["links"], strict=True):
-                far = row.link.b if row.link.b.device_id == pair.gateway_b_id else row.link.a
-                if (
-                    "tunnel" in link
-                    and not row.link.is_trusted
-                    and (host := settings.public_address_of(far.name))
-                ):
-                    link["tunnel"]["endpoint" if _is_address(host) else "endpoint_name"] = host
+    def extended(self, spec: PairSpec, pair: SitePair) -> PairSpec:
+        """Return the spec of a pair with learned prefixes, other branches and the headquarters' public address."""
+        spec = replace(spec, lan_prefixes=tuple(self._learned(pair.gateway_a_id)))
+        if spec.side != "a":
+            return spec
+        remote = tuple(dict.fromkeys([*spec.listed_prefixes, *self.routed(pair)]))
+        links = tuple(self._public(pair, *each) for each in zip(pair.links.all(), spec.links, strict=True))
+        return replace(
+            spec, links=links, listed_prefixes=remote[:MAX_LISTED], more_prefixes=remote[MAX_LISTED:]
+        )
+
+    def _public(self, pair: SitePair, row: WanLink, link: GatewayLink) -> GatewayLink:
+        """Return a link whose WireGuard tunnel leads to the headquarters' public address, if that has one."""
+        settings = self._settings.get(pair.gateway_b_id)
+        far = row.link.b if row.link.b.device_id == pair.gateway_b_id else row.link.a
+        host = settings.public_address_of(far.name) if settings else ""
+        if not host or link.tunnel is None or row.link.is_trusted:
+            return link
+        if _is_address(host):
+            return replace(link, tunnel=replace(link.tunnel, endpoint=host))
+        return replace(link, tunnel=replace(link.tunnel, endpoint_name=host))
 
     def routed(self, pair: SitePair) -> list[str]:
         """Return what a branch routes to its headquarters in addition to the configured remote prefixes."""

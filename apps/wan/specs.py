@@ -1,41 +1,55 @@
-"""What gateways, hosts and the lab's senders shall do: functions of the database, see ``nfvportal/desired.py``."""
+"""What gateways shall do: functions of the database, see ``nfvportal/desired.py``."""
 
-import contextlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from ipaddress import (
     IPv4Address,
     IPv4Interface,
-    IPv4Network,
     IPv6Interface,
-    IPv6Network,
     ip_interface,
     ip_network,
 )
-from typing import Any
+from typing import Any, Literal
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db.models import Count, OuterRef, Prefetch, Q, QuerySet, Subquery
 from django.template.defaultfilters import pluralize
 
-from apps.wan.engine.addresses import bypassed_ports, is_port, of_version
+from apps.wan.engine.addresses import bypassed_ports, is_port, of_version, parse_shared
 from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
-from apps.wan.formats.host_settings import SettingsFile, host_settings
-from apps.wan.internet_specs import internet_spec, needs_proxy, proxy_bypass
-from apps.wan.mapping import drained_of, idle_s_of, mapping_to_json, undrained_home_of
+from apps.wan.formats.gateway_spec import (
+    AskedPair,
+    CheckRequest,
+    GatewaySettings,
+    StandbySpec,
+    write_gateway_spec,
+)
+from apps.wan.formats.pair_spec import Drill as DrillSpec
+from apps.wan.formats.pair_spec import (
+    GatewayLink,
+    HoldDown,
+    PairSpec,
+    Probe,
+    Proxy,
+    QueuedClass,
+    Subnet,
+    Tunnel,
+)
+from apps.wan.internet_specs import class_matches, internet_policy, needs_proxy, proxy_bypass
+from apps.wan.mapping import drained_of, idle_s_of, mapping_from_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.diagnoses import pending_diagnoses
-from apps.wan.reservation_specs import reservations_spec
+from apps.wan.reservation_specs import reservation_specs
 from apps.wan.routing_specs import RoutingSpecs
 from nfvportal.accounts.sealing import unseal
 from nfvportal.desired import Spec, Words
+from nfvportal.inputs.records import read_record
 from nfvportal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, LinkKind
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.testbed.demo import is_traffic_heavy
 
 Address = IPv4Interface | IPv6Interface
-Network = IPv4Network | IPv6Network
 # What is read along with a site pair.
 GATEWAY_ROWS = (
     "gateway_a__site",
@@ -44,27 +58,11 @@ GATEWAY_ROWS = (
     "gateway_b__standby__device",
 )
 CLEAN_COUNT = 20
-SUBFLOW_LIMIT = 8  # of the kernel, for endpoints and subflows alike
 PROBES_PER_S = 2000
 # Of the ends of tunnels: nobody routes these, so they clash with no network of a site.
 TUNNEL_ADDRESSES = IPv4Address("169.254.0.0")
 # Coarse, so that a gateway with one more branch rarely changes what it says to the others.
 PROBE_STEPS_MS = (10, 20, 50, 100, 200, 500, 1000)
-
-# TABLE: demo traffic: name, kind, protocol, port, and what else its sender needs. Multipath TCP is for WAN-aware hosts.
-TRAFFIC: tuple[tuple[str, str, str, int, dict[str, Any]], ...] = (
-    ("bulk", "bulk", "mptcp", 5001, {}),
-    ("request", "request", "mptcp", 5002, {"interval_ms": 100}),
-    ("voice", "voice", "udp", 5003, {"interval_ms": 20, "message_bytes": 172}),
-    ("legacy", "bulk", "tcp", 5004, {"rate_bps": 1_000_000}),
-)
-# TABLE: what senders do instead while nobody watches the demo. A burst uses all subflows; a low rate only the fastest.
-TRICKLE: dict[str, dict[str, Any]] = {
-    "bulk": {"message_bytes": 300_000, "interval_ms": 5000},
-    "request": {"interval_ms": 2000},
-    "voice": {"interval_ms": 1000},
-    "legacy": {"rate_bps": 4000},
-}
 
 
 def described_pairs() -> QuerySet[SitePair]:
@@ -110,32 +108,34 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     doubled = {each.gateway_id for each in standbys}
     routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
 
-    def pair_spec(pair: SitePair, device: Device, first: Device) -> dict[str, Any]:
-        spec = _pair_spec(pair, first, counts) | reservations_spec(pair)
-        routing.extend(spec, pair)
-        if needs_proxy(pair) and "problem" not in spec:
-            with contextlib.suppress(InvalidInputError):  # an alarm says so; the links work without
-                spec["proxy"] = _proxy_spec(pair, spec["side"], interfaces)
-        if pair.gateway_b_id != first.pk and pair.gateway_b_id in doubled:
-            spec["twin_peer"] = True
-        if drill := drills.get(pair.pk):
-            until_s = drill.ends_at.timestamp() - round(device.clock_offset_s)
-            spec["drill"] = {
-                "link": drill.wan_link.link.name,
-                "until_s": until_s,
-                "duration_s": drill.duration_s,
-            }
-        return spec
+    def asked_pair(pair: SitePair, device: Device, first: Device) -> AskedPair:
+        try:
+            spec = routing.extended(_pair_spec(pair, first, counts), pair)
+        except (InvalidInputError, ImproperlyConfigured) as error:
+            return AskedPair(pair.pk, pair.name, problem=str(error))
+        spec = replace(
+            spec,
+            proxy=_proxy_spec(pair, spec.side, interfaces),
+            drill=_drill_spec(drills[pair.pk], device) if pair.pk in drills else None,
+            has_twin_peer=pair.gateway_b_id != first.pk and pair.gateway_b_id in doubled,
+            reservations=reservation_specs(pair),
+            released=tuple(row.pk for row in pair.reservations.all() if row.released_at),
+        )
+        return AskedPair(pair.pk, pair.name, spec)
 
     def whole_spec(device: Device, first: Device) -> dict[str, Any] | None:
-        specs = [pair_spec(pair, device, first) for pair in pairs_at[first.pk]]
-        twin = {"twin": _twin_spec(standby_of[device], device)} if device in standby_of else {}
+        asked = [asked_pair(pair, device, first) for pair in pairs_at[first.pk]]
+        settings = GatewaySettings(
+            _standby_spec(standby_of[device], device) if device in standby_of else None,
+            routing.bgp(first.pk),
+            tuple(read_record(CheckRequest, "diagnoses", each) for each in diagnoses.get(device.pk, ())),
+        )
+        if not (asked or settings.standby or settings.bgp.neighbours):
+            return None
+        spec = write_gateway_spec(asked, settings)
         # The first agents, which report no archive, read a single pair from the top level and reject anything else.
         is_first_agent = "kernel" in device.capabilities and "archive" not in device.capabilities
-        single = specs[0] if is_first_agent and specs else {}
-        bgp = routing.bgp(first.pk)
-        checks = {"diagnoses": diagnoses[device.pk]} if device.pk in diagnoses else {}
-        return {**single, **checks, "pairs": specs, **twin, **bgp} if specs or twin or bgp else None
+        return spec["pairs"][0] | spec if is_first_agent and asked else spec
 
     return list(map(whole_spec, devices, firsts))
 
@@ -146,14 +146,15 @@ def _near(devices: Sequence[Device]) -> Q:
     return Q(gateway__in=devices) | Q(device__in=devices) | Q(gateway__in=at_sites.values("gateway_b"))
 
 
-def _twin_spec(standby: Standby, device: Device) -> dict[str, Any]:
+def _standby_spec(standby: Standby, device: Device) -> StandbySpec:
     is_first = device == standby.gateway
-    return {
-        "number": standby.vrrp_id,
-        "addresses": standby.addresses,
-        "is_first": is_first,
-        "peer_key": standby.word_of(standby.device if is_first else standby.gateway).get("public_key", ""),
-    }
+    peer_key = standby.word_of(standby.device if is_first else standby.gateway).get("public_key", "")
+    return StandbySpec(standby.vrrp_id, parse_shared("addresses", standby.addresses), is_first, peer_key)
+
+
+def _drill_spec(drill: Drill, device: Device) -> DrillSpec:
+    until_s = drill.ends_at.timestamp() - round(device.clock_offset_s)
+    return DrillSpec(drill.wan_link.link.name, until_s, drill.duration_s)
 
 
 def gateway_words(device: Device, spec: Spec | None) -> Words:
@@ -170,7 +171,7 @@ def gateway_words(device: Device, spec: Spec | None) -> Words:
         text += f"; TCP proxy on {proxied_count}"
     if sorted_count := sum("classes" in pair for pair in pairs):
         text += f"; QoS on {sorted_count}"
-    return Words(text, _pages(pair["name"] for pair in pairs))
+    return Words(text, pair_pages(pair["name"] for pair in pairs))
 
 
 def pairs_of_device(device: Device) -> QuerySet[SitePair]:
@@ -183,7 +184,8 @@ def pairs_of_device(device: Device) -> QuerySet[SitePair]:
     return SitePair.objects.filter(is_gateway | at_site)
 
 
-def _pages(pairs: Iterable[str]) -> dict[str, str]:
+def pair_pages(pairs: Iterable[str]) -> dict[str, str]:
+    """Return the page of each site pair, by name."""
     return {name: f"/wan/pairs/{name}/" for name in pairs}
 
 
@@ -216,70 +218,64 @@ def probe_interval_ms(wanted_ms: float, link_count: int) -> float:
 
 def pair_problem(pair: SitePair) -> str:
     """Return why the gateways of a row of ``described_pairs`` cannot be told what to do; empty when they can."""
-    specs = [_pair_spec(pair, gateway, Counter()) for gateway in (pair.gateway_a, pair.gateway_b)]
-    return next((str(spec["problem"]) for spec in specs if "problem" in spec), "")
-
-
-def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> dict[str, Any]:
-    """Return what one gateway of a pair shall do for it, or in ``problem`` why nobody can say."""
     try:
-        return {"number": pair.pk, "name": pair.name, **_pair_work(pair, device, counts)}
+        for gateway in (pair.gateway_a, pair.gateway_b):
+            _pair_spec(pair, gateway, Counter())
     except (InvalidInputError, ImproperlyConfigured) as error:
-        return {"number": pair.pk, "name": pair.name, "problem": str(error)}
+        return str(error)
+    return ""
 
 
-def _pair_work(pair: SitePair, device: Device, counts: Mapping[int, int]) -> dict[str, Any]:
+def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> PairSpec:
+    """Return what follows from the pair's own rows for one of its gateways.
+
+    Raises:
+        InvalidInputError, ImproperlyConfigured: the rows are incomplete, or the probe key cannot be decrypted.
+    """
     links, subnets = list(pair.links.all()), list(pair.subnets.all())
     if not links or not subnets:
         raise InvalidInputError(f"site pair {pair.name}", "needs at least one link and one virtual subnet")
-    side = "a" if device.pk == pair.gateway_a_id else "b"
-    home, names = mapping_to_json(undrained_home_of(subnets, links)), {row.link.name for row in links}
-    chosen, has_ipv6 = pair.riding or {}, bool(of_version(6, (row.prefix for row in subnets)))
+    side: Literal["a", "b"] = "a" if device.pk == pair.gateway_a_id else "b"
+    home, names = dict(sorted(undrained_home_of(subnets, links).items())), {row.link.name for row in links}
+    chosen, has_ipv6 = (
+        mapping_from_json(pair.riding or {}),
+        bool(of_version(6, (row.prefix for row in subnets))),
+    )
     probed = max(counts[pair.gateway_a_id], counts[pair.gateway_b_id])
-    return {
-        "side": side,
-        "links": [_link_spec(link, device, side, has_ipv6=has_ipv6) for link in links],
-        "virtual_subnets": [
-            {"index": row.index, "prefix": row.prefix, "default": row.is_default} for row in subnets
-        ],
-        "remote_prefixes": pair.remote_prefixes if side == "a" else [],
-        "home": home,
+    return PairSpec(
+        number=pair.pk,
+        name=pair.name,
+        side=side,
+        links=tuple(_link_spec(link, device, side, has_ipv6=has_ipv6) for link in links),
+        virtual_subnets=tuple(Subnet(row.index, row.prefix, row.is_default) for row in subnets),
+        listed_prefixes=tuple(pair.remote_prefixes) if side == "a" else (),
+        home_links=home,
         # A link that was renamed or taken out since the map was made: its subnets are at home until the next map.
-        "map": {index: chosen[index] if chosen.get(index) in names else home[index] for index in home},
-        "epoch": pair.epoch or 0,
-        "probe": {
-            "interval_ms": probe_interval_ms(pair.probe_interval_ms, probed),
-            "multiplier": pair.probe_multiplier,
-            "port": pair.probe_port,
-            "key": unseal(pair.probe_key_sealed),
-        },
-        "hold_down": {"clean_count": CLEAN_COUNT, "base_s": pair.hold_base_s, "max_s": pair.hold_max_s},
-        "reroute": True,
-        **_classes_spec(pair),
-        **internet_spec(pair, side),
-        **({"drained": sorted(drained)} if (drained := drained_of(links)) else {}),
-        **({"disjoint_paths": True} if pair.has_disjoint_paths else {}),
-        **({"name_servers": pair.name_servers} if pair.name_servers and side == "a" else {}),
-    }
-
-
-def _classes_spec(pair: SitePair) -> dict[str, Any]:
-    """Return the classes of traffic that wait in queues of their own; nothing while none is switched on."""
-    if not pair.traffic_classes:
-        return {}
-    classes = [each for each in CLASSES if each.name in (*pair.traffic_classes, OTHER)]
-    return {
-        "classes": [
-            {
-                "name": each.name,
-                "match": [*pair.matches_of(each.name), *each.match],
-                "share": each.share,
-                "avoids": pair.avoids_of(each.name),
-                "copies": pair.call_copies if each.name == VOICE else "never",
-            }
-            for each in classes
-        ]
-    }
+        advice={index: chosen[index] if chosen.get(index) in names else home[index] for index in home},
+        epoch=pair.epoch or 0,
+        probe=Probe(
+            pair.probe_port,
+            unseal(pair.probe_key_sealed),
+            probe_interval_ms(pair.probe_interval_ms, probed),
+            pair.probe_multiplier,
+        ),
+        hold_down=HoldDown(CLEAN_COUNT, pair.hold_base_s, pair.hold_max_s),
+        classes=tuple(
+            QueuedClass(
+                each.name,
+                class_matches(pair, each),
+                each.share,
+                tuple(pair.avoids_of(each.name)),
+                pair.call_copies if each.name == VOICE else "never",
+            )
+            for each in CLASSES
+            if pair.traffic_classes and each.name in (*pair.traffic_classes, OTHER)
+        ),
+        internet=internet_policy(pair, side),
+        drained=frozenset(drained_of(links)),
+        has_disjoint_paths=pair.has_disjoint_paths,
+        name_servers=tuple(pair.name_servers) if side == "a" else (),
+    )
 
 
 def interfaces_of(pairs: Iterable[SitePair]) -> Mapping[int, Sequence[Interface]]:
@@ -333,44 +329,55 @@ def proxy_problem(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]])
 
 
 def _inner_addresses(gateway_id: int, interfaces: Mapping[int, Sequence[Interface]]) -> list[IPv4Address]:
-    return [address.ip for interface in interfaces.get(gateway_id, ()) for address in _ipv4(interface)]
+    return [address.ip for interface in interfaces.get(gateway_id, ()) for address in ipv4_of(interface)]
 
 
-def _proxy_spec(pair: SitePair, side: str, interfaces: Mapping[int, Sequence[Interface]]) -> dict[str, Any]:
+def _proxy_spec(pair: SitePair, side: str, interfaces: Mapping[int, Sequence[Interface]]) -> Proxy | None:
+    if not needs_proxy(pair):
+        return None
     prefixes = [row.prefix for row in pair.subnets.all()]
-    branch, headquarters = proxy_addresses(pair, prefixes, interfaces)
+    try:
+        branch, headquarters = proxy_addresses(pair, prefixes, interfaces)
+        ports = bypassed_ports(pair.tcp_bypass)
+    except InvalidInputError:  # an alarm says so; the links work without
+        return None
     # What the other gateway itself serves is not behind it.
     other_id = pair.gateway_b_id if side == "a" else pair.gateway_a_id
     own = [f"{address}/32" for address in _inner_addresses(other_id, interfaces)]
     hosts = {"a": of_version(4, prefixes), "b": of_version(4, pair.remote_prefixes)}
-    return {
-        "hosts": hosts[side],
-        "peer_hosts": hosts["b" if side == "a" else "a"],
-        "addresses": branch if side == "a" else headquarters[:1],
-        "peer": headquarters[0] if side == "a" else "",
-        "bypass_ports": bypassed_ports(pair.tcp_bypass),
-        "bypass_prefixes": proxy_bypass(
-            pair, side, own + [item for item in pair.tcp_bypass if not is_port(item)]
+    return Proxy(
+        addresses=tuple(branch if side == "a" else headquarters[:1]),
+        hosts=tuple(hosts[side]),
+        peer_hosts=tuple(hosts["b" if side == "a" else "a"]),
+        peer=headquarters[0] if side == "a" else "",
+        bypass_ports=tuple(ports),
+        bypass_prefixes=tuple(
+            proxy_bypass(pair, side, own + [item for item in pair.tcp_bypass if not is_port(item)])
         ),
-    }
+    )
 
 
-def _link_spec(row: WanLink, device: Device, side: str, *, has_ipv6: bool) -> dict[str, Any]:
+def _link_spec(row: WanLink, device: Device, side: str, *, has_ipv6: bool) -> GatewayLink:
     link = row.link
     ends = {link.a.device_id: (link.a, link.b), link.b.device_id: (link.b, link.a)}
     if device.pk not in ends:
         raise InvalidInputError(f"link {link.name}", f"must end at {device.name}")
     near, far = ends[device.pk]
-    if link.tunnel_port is not None:
-        way = _tunnel_spec(row, side, near, far)
-        peer6 = has_ipv6 and f"fe80::{way['peer']}"
+    if (port := link.tunnel_port) is not None:
+        first = TUNNEL_ADDRESSES + 2 * (port - TUNNEL_PORTS[0])
+        local, peer = map(str, (first, first + 1) if side == "a" else (first + 1, first))
+        interface, tunnel = (
+            f"{'vx' if link.is_trusted else 'wg'}{port}{side}",
+            _tunnel_spec(row, side, near, far),
+        )
+        peer6 = f"fe80::{peer}" if has_ipv6 else ""
     else:
-        local, peer = _ends(near, far, 4)
-        way = {"interface": near.name, "local": local, "peer": peer}
-        peer6 = has_ipv6 and _ends(near, far, 6)[1]
-    more = {"idle_s": idle_s_of(link), "upload_bps": link.upload_bps, "peer6": peer6}
-    given = {name: value for name, value in more.items() if value}
-    return {"name": link.name, "rate_bps": link.capacity_bps, **way, **given}
+        (local, peer), interface, tunnel = _ends(near, far, 4), near.name, None
+        peer6 = _ends(near, far, 6)[1] if has_ipv6 else ""
+    idle_s, upload_bps = idle_s_of(link) or 0.0, link.upload_bps or 0
+    return GatewayLink(
+        link.name, interface, local, peer, link.capacity_bps, idle_s, tunnel, peer6, upload_bps
+    )
 
 
 def _ends(near: Interface, far: Interface, version: int) -> tuple[str, str]:
@@ -381,41 +388,31 @@ def _ends(near: Interface, far: Interface, version: int) -> tuple[str, str]:
     return str(one.ip), str(other.ip)
 
 
-def _tunnel_spec(row: WanLink, side: str, near: Interface, far: Interface) -> dict[str, Any]:
+def _tunnel_spec(row: WanLink, side: str, near: Interface, far: Interface) -> Tunnel:
     """Return one end of a tunnel: over IPv4, unless an end has addresses of IPv6 alone.
 
     For WireGuard only the headquarters' interface needs an address.
     """
     port = row.link.tunnel_port
     assert port is not None
-    own, other = (0, 1) if side == "a" else (1, 0)
-    first = TUNNEL_ADDRESSES + 2 * (port - TUNNEL_PORTS[0])
-    version = 6 if any(end.addresses and not _ipv4(end) for end in (near, far)) else 4
+    version = 6 if any(end.addresses and not ipv4_of(end) for end in (near, far)) else 4
     if row.link.is_trusted:
-        kind, (source, endpoint) = "vx", _ends(near, far, version)
-        ends = {"source": source, "endpoint": endpoint, "peer_key": ""}
-    else:
-        keys = {end.device_id: end.public_key for end in row.tunnel_ends.all()}
-        kind, endpoint = "wg", str(_needed(far, version)[0].ip) if side == "a" else ""
-        ends = {"endpoint": endpoint, "peer_key": keys.get(far.device_id, "")}
-    if near.router:
-        ends["router"] = near.router
-    return {
-        "interface": f"{kind}{port}{side}",
-        "local": str(first + own),
-        "peer": str(first + other),
-        "tunnel": {"underlay": near.name, "port": port, **ends},
-    }
+        source, endpoint = _ends(near, far, version)
+        return Tunnel(near.name, port, endpoint, source=source, router=near.router or "")
+    keys = {end.device_id: end.public_key for end in row.tunnel_ends.all()}
+    endpoint = str(_needed(far, version)[0].ip) if side == "a" else ""
+    return Tunnel(near.name, port, endpoint, keys.get(far.device_id, ""), router=near.router or "")
 
 
 def _needed(interface: Interface, version: int) -> list[Address]:
     """Return the interface's addresses of one version, at least one."""
-    if found := [address for address in _addresses(interface) if address.version == version]:
+    if found := [address for address in addresses_of(interface) if address.version == version]:
         return found
     raise InvalidInputError(f"interface {interface}", f"needs an IPv{version} address in the inventory")
 
 
-def _addresses(interface: Interface) -> list[Address]:
+def addresses_of(interface: Interface) -> list[Address]:
+    """Return an interface's addresses."""
     return list(map(_address, interface.addresses))
 
 
@@ -424,168 +421,6 @@ def _address(text: str) -> Address:
     return ip_interface(text)
 
 
-def _ipv4(interface: Interface) -> list[IPv4Interface]:
+def ipv4_of(interface: Interface) -> list[IPv4Interface]:
+    """Return an interface's IPv4 addresses."""
     return [IPv4Interface(address) for address in of_version(4, interface.addresses)]
-
-
-def host_spec(device: Device) -> dict[str, Any] | None:
-    """Return the spec of ``wan.host``: an address in every virtual subnet of its site; ``None`` without site pairs.
-
-    Where only remote prefixes are, the host needs no address, but accepts the subflows of those that have them.
-    Complexity: a constant number of queries; they read the addresses of one site.
-
-    Raises:
-        InvalidInputError: the host has no address in any virtual subnet, would get another's, or has no gateway there.
-    """
-    limits = {"subflow_limit": SUBFLOW_LIMIT, "add_addr_accepted": SUBFLOW_LIMIT}
-    at_site = VirtualSubnet.objects.filter(pair__gateway_a__site=device.site_id)
-    subnets = {ip_network(row.prefix): row for row in at_site.select_related("pair__gateway_a")}
-    if not subnets:
-        is_remote = SitePair.objects.filter(gateway_b__site=device.site_id).exists()
-        return {"addresses": [], **limits} if is_remote else None
-    networks = list(subnets)[:SUBFLOW_LIMIT]
-    site: dict[Device, list[Interface]] = {}
-    for interface in Interface.objects.filter(device__site=device.site_id).select_related("device"):
-        site.setdefault(interface.device, []).append(interface)
-    name, own = _host_addresses(device, site.get(device, []), networks)
-    _check_free(device, own, site, networks)
-    addresses: dict[int, dict[str, Any]] = {}
-    for address in own:
-        row = subnets[address.network]
-        index = row.index if row.index not in addresses else max(addresses) + 1  # of a second site pair
-        gateway = _address_in(address.network, row.pair.gateway_a, site.get(row.pair.gateway_a, []))
-        addresses[index] = {"index": index, "address": str(address), "gateway": gateway}
-    return {"interface": name, "addresses": list(addresses.values()), **limits}
-
-
-def host_files(device: Device) -> list[SettingsFile]:
-    """Return the files that let a host use all links without our agent.
-
-    Raises:
-        InvalidInputError: it has no address in a virtual subnet of its site, or that site is in no site pair.
-    """
-    spec = host_spec(device)
-    if spec is None:
-        raise InvalidInputError(f"device {device.name}", "must be at a site of a site pair")
-    lists = SitePair.objects.filter(gateway_a__site=device.site_id).values_list("name_servers", flat=True)
-    return host_settings(spec, list(dict.fromkeys(server for servers in lists for server in servers)))
-
-
-def host_words(device: Device, spec: Spec | None) -> Words:
-    """Return the spec of ``wan.host`` in words. One query."""
-    if spec is None:
-        return Words("Not configured: its site belongs to no site pair")
-    pages = _pages(pairs_of_device(device).values_list("name", flat=True))
-    text = f"Host of {len(pages)} site pair{pluralize(pages)}"
-    pages["agentless configuration"] = f"/wan/hosts/{device.name}/"
-    if not spec["addresses"]:
-        return Words(f"{text}, accepts MPTCP subflows from other sites", pages)
-    addresses = [one["address"].partition("/")[0] for one in spec["addresses"]]
-    count = f"{len(addresses)} address{pluralize(addresses, 'es')}"
-    return Words(f"{text}, with {count} for Multipath TCP ({', '.join(addresses)})", pages)
-
-
-def _host_addresses(
-    host: Device, interfaces: Iterable[Interface], networks: Sequence[Network]
-) -> tuple[str, list[Address]]:
-    """Return the host's interface and its address in each network: everywhere the number that it has in the first."""
-    for interface in interfaces:
-        for own in sorted(_addresses(interface), key=lambda address: address.version):
-            home = next((network for network in networks if own.ip in network), None)
-            if home is None:
-                continue
-            number = int(own.ip) - int(home.network_address)
-            if small := [network for network in networks if number >= network.num_addresses - 1]:
-                words = f"has host number {number} in {home}, which does not fit in {small[0]}"
-                raise InvalidInputError(f"device {host.name}", words)
-            return interface.name, [
-                ip_interface(f"{network[number]}/{network.prefixlen}") for network in networks
-            ]
-    words = f"needs an address in one of its site's virtual subnets: {', '.join(map(str, networks))}"
-    raise InvalidInputError(f"device {host.name}", words)
-
-
-def _check_free(
-    host: Device,
-    own: Iterable[Address],
-    site: Mapping[Device, Sequence[Interface]],
-    networks: Sequence[Network],
-) -> None:
-    """Refuse addresses that another device of the site has, or gets in the same way."""
-    wanted = {address.ip for address in own}
-    for device, interfaces in site.items():
-        taken = {address.ip for interface in interfaces for address in _addresses(interface)}
-        if "wan.host" in device.roles:
-            with contextlib.suppress(InvalidInputError):  # that device's own problem
-                taken |= {address.ip for address in _host_addresses(device, interfaces, networks)[1]}
-        if device != host and (both := sorted(wanted & taken, key=int)):
-            words = (
-                f"would get {both[0]}, which conflicts with {device.name}; change the address of one of them"
-            )
-            raise InvalidInputError(f"device {host.name}", words)
-
-
-def _address_in(network: Network, gateway: Device, interfaces: Iterable[Interface]) -> str:
-    for interface in interfaces:
-        for address in _addresses(interface):
-            if address.ip in network:
-                return str(address.ip)
-    raise InvalidInputError(f"device {gateway.name}", f"needs an address in {network}")
-
-
-def traffic_spec(device: Device) -> dict[str, Any] | None:
-    """Return the spec of ``lab.traffic``: hosts of side ``a`` send what they can, the first of side ``b`` receives.
-
-    Raises:
-        InvalidInputError: there is nobody to receive, or somebody has no address.
-    """
-    at_site = Q(gateway_a__site=device.site_id) | Q(gateway_b__site=device.site_id)
-    pair = SitePair.objects.filter(at_site).select_related("gateway_b").first()
-    if pair is None:
-        return None
-    receivers = Device.objects.filter(site=pair.gateway_b.site_id, roles__contains=["lab.traffic"])
-    receiver = receivers.first()
-    if receiver is None:
-        raise InvalidInputError(
-            "lab.traffic", f"needs a receiver: a device of {pair.gateway_b.site} with this role"
-        )
-    address = _first_ip(receiver)
-    flows = [
-        {
-            "name": name,
-            "kind": kind,
-            "protocol": protocol,
-            "address": address,
-            "port": port,
-            **more,
-        }
-        for name, kind, protocol, port, more in TRAFFIC
-    ]
-    pace = {} if is_traffic_heavy("lab.traffic") else {"is_trickle": True}
-    if device == receiver:
-        return {"flows": [{**flow, "part": "receiver"} for flow in flows], **pace}
-    if device.site_id == receiver.site_id:
-        return None
-    is_aware = "wan.host" in device.roles
-    if pace:
-        flows = [{**flow, **TRICKLE[flow["name"]]} for flow in flows]
-    sender = {"part": "sender", "local_address": _first_ip(device)}
-    own = [{**flow, **sender} for flow in flows if (flow["protocol"] == "mptcp") == is_aware]
-    return {"flows": own, **pace}
-
-
-def traffic_words(device: Device, spec: Spec | None) -> Words:
-    """Return the spec of ``lab.traffic`` in words."""
-    if spec is None:
-        return Words("Idle: its site has no demo traffic")
-    flows = spec["flows"]
-    verb = "Receives" if any(flow["part"] == "receiver" for flow in flows) else "Sends"
-    names = ", ".join(flow["name"] for flow in flows)
-    return Words(f"{verb} {len(flows)} flow{pluralize(flows)} of demo traffic: {names}")
-
-
-def _first_ip(device: Device) -> str:
-    addresses = [address for interface in device.interfaces.all() for address in _ipv4(interface)]
-    if not addresses:
-        raise InvalidInputError(f"device {device.name}", "needs an IPv4 address in the inventory")
-    return str(addresses[0].ip)

@@ -28,11 +28,16 @@ def replace_json(path: Path, content: object) -> None:
     Raises:
         OSError: the disk is full, or the folder is not ours.
     """
+    replace_text(path, json.dumps(content))  # json.dump would encode in Python, piece by piece
+
+
+def replace_text(path: Path, text: str) -> None:
+    """Like ``replace_json``, for text."""
     temporary = path.with_suffix(".new")
     temporary.unlink(missing_ok=True)
     temporary.touch(mode=0o600)
     with temporary.open("w") as file:
-        file.write(json.dumps(content))  # json.dump would encode in Python, piece by piece
+        file.write(text)
         file.flush()
         os.fsync(file.fileno())
     temporary.replace(path)

@@ -14,12 +14,10 @@ from typing import Final
 
 from nfvportal.linux import netlink
 from nfvportal.linux.netlink import EXISTS, GONE, Netlink, Route, Rule, family_of
-from nfvportal.linux.uplinks import OWN_PROTOCOLS, Uplink, find_uplink
+from nfvportal.linux.numbers import PORTAL_PROTOCOL, PORTAL_RULE, PORTAL_TABLES
+from nfvportal.linux.uplinks import Uplink, find_uplink
 
 logger = logging.getLogger(__name__)
-PROTOCOL: Final = OWN_PROTOCOLS[-1]
-TABLE_BASE: Final = 0x4E4D0000  # plus the interface's index
-RULE_PRIORITY: Final = 8000
 KEEP_S: Final = 600.0  # after the last use, so that an unstable provider does not keep changing the rules
 
 
@@ -75,12 +73,12 @@ class PortalRoutes:
             assert path.uplink is not None
             given = path.uplink.router if path.uplink.origin == "operator" else ""
             if uplink := find_uplink(path.uplink.interface, path.server, given):
-                prefix, table = str(ip_network(path.server)), TABLE_BASE + uplink.index
-                route = Route(prefix, table, 0, PROTOCOL, oif=uplink.index, gateway=uplink.router)
+                prefix, table = str(ip_network(path.server)), PORTAL_TABLES[uplink.index % len(PORTAL_TABLES)]
+                route = Route(prefix, table, 0, PORTAL_PROTOCOL, oif=uplink.index, gateway=uplink.router)
                 routes[route.place] = route
-                rules.add(Rule(str(ip_network(uplink.source)), table, RULE_PRIORITY, PROTOCOL))
+                rules.add(Rule(str(ip_network(uplink.source)), table, PORTAL_RULE, PORTAL_PROTOCOL))
         with Netlink() as kernel:
-            held_routes, held_rules = set(kernel.routes(PROTOCOL)), set(kernel.rules(PROTOCOL))
+            held_routes, held_rules = set(kernel.routes(PORTAL_PROTOCOL)), set(kernel.rules(PORTAL_PROTOCOL))
             messages = [
                 *map(netlink.pack_rule_delete, held_rules - rules),
                 *(netlink.pack_route_delete(route) for route in held_routes if route.place not in routes),

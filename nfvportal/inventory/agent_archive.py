@@ -16,8 +16,8 @@ from typing import Final
 from nfvportal.plugins.discovery import BUNDLED, AppError, device_names, entry_point, manifest_of
 
 _CORE: Final = (
-    "nfvportal.agent", "nfvportal.inputs", "nfvportal.lab", "nfvportal.conf.layout", "nfvportal.lib", "nfvportal.plane",
-    "nfvportal.plugins", "nfvportal.sdk", "websockets", "yaml",
+    "nfvportal.agent", "nfvportal.inputs", "nfvportal.lab", "nfvportal.conf.layout", "nfvportal.lib", "nfvportal.linux",
+    "nfvportal.plane", "nfvportal.plugins", "nfvportal.sdk", "websockets", "yaml",
 )  # fmt: skip
 _SKIPPED: Final = {".pyc", ".so"}  # Python cannot load extension modules from a zip file
 _LONG_AGO: Final = (2020, 1, 1, 0, 0, 0)  # equal sources make equal archives

@@ -8,9 +8,19 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from nfvportal.lib.errors import InvalidInputError
+
 COMMAND_TIMEOUT_S: Final = 10.0
 # Searched after PATH, which lacks the first two for ordinary users on Debian. The last is the virtual environment.
 SYSTEM_DIRECTORIES: Final = ("/usr/sbin", "/sbin", str(Path(sys.executable).parent))
+
+# Program -> its Debian package, where the names differ.
+PACKAGES: Final = {
+    **dict.fromkeys(("ip", "tc", "bridge"), "iproute2"),
+    "nft": "nftables",
+    "wg": "wireguard-tools",
+    "dnsmasq": "dnsmasq-base",
+}
 
 
 class CommandError(OSError):
@@ -18,7 +28,7 @@ class CommandError(OSError):
 
     def __init__(self, command: str, reason: str) -> None:
         super().__init__(f"{command}: {reason}")
-        self.reason = reason
+        self.command, self.reason = command, reason
 
 
 class ProgramMissingError(CommandError):
@@ -66,3 +76,30 @@ def run_command(
         reason = done.stderr.strip() or done.stdout.strip() or f"exit code {done.returncode}"
         raise CommandError(" ".join(argv), reason)
     return done.stdout
+
+
+def require_program(name: str) -> None:
+    """Check that a program is installed.
+
+    Raises:
+        InvalidInputError: it is not; names the package.
+    """
+    try:
+        find_program(name)
+    except ProgramMissingError as error:
+        limit = f"{name} is not installed on this device: install {PACKAGES.get(name, name)}"
+        raise InvalidInputError("", limit) from error
+
+
+def run_program(*argv: str, text: str = "") -> str:
+    """Run a program that a spec needs, and return its output.
+
+    Raises:
+        InvalidInputError: it is not installed.
+        CommandError: it failed.
+    """
+    try:
+        return run_command(argv, text)
+    except ProgramMissingError:
+        require_program(argv[0])
+        raise

@@ -9,9 +9,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.commands import run_command
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import COMMAND_TIMEOUT_S
+from nfvportal.linux.commands import COMMAND_TIMEOUT_S, run_program
 from nfvportal.linux.repairs import record_check
 
 logger = logging.getLogger(__name__)
@@ -19,17 +18,17 @@ logger = logging.getLogger(__name__)
 SYSTEMD: Final = Path("/run/systemd/system")
 
 
-def start_outside(name: str, *command: str, packages: str) -> None:
+def start_outside(name: str, *command: str) -> None:
     """Start what shall outlive the agent: systemd ends all that is in a service's group, but not what has its own."""
     if SYSTEMD.exists():
         scope = ("systemd-run", "--quiet", "--scope", "--collect", f"--unit=nfvportal-{name}")
         try:
-            run_command(*scope, *command, packages="systemd")
+            run_program(*scope, *command)
         except (OSError, InvalidInputError) as error:
             logger.warning("%s will stop when the agent stops: %s", name, error)
         else:
             return
-    run_command(*command, packages=packages)
+    run_program(*command)
 
 
 class Daemon:
@@ -52,7 +51,7 @@ class Daemon:
         """What it was last told, in this life of the agent or an earlier one."""
         return self._settings.read_text() if self._settings.exists() else ""
 
-    def follow(self, settings: str) -> None:
+    def reconcile(self, settings: str) -> None:
         """Have it run with these settings; without any, not at all.
 
         Raises:
@@ -71,7 +70,7 @@ class Daemon:
         if settings and not pid:
             for path in self._pid.parent.glob(f"{self._package}*.pid"):
                 path.unlink()  # since the machine restarted, others may have these numbers
-            start_outside(self._package, *self._command, packages=self._package)
+            start_outside(self._package, *self._command)
             self._wait(self._running, "start")
         if settings:
             record_check(f"process {self._package}", settings, is_intact=bool(pid))

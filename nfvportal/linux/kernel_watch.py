@@ -9,6 +9,7 @@ from typing import Final
 
 from nfvportal.linux.netfilter import DELETE_ELEMENT, NETLINK_NETFILTER, NEW_ELEMENT
 from nfvportal.linux.netlink import RECEIVE_BYTES, RTM_DELROUTE, RTM_NEWNEXTHOP, RTM_NEWROUTE, iter_messages
+from nfvportal.linux.numbers import SITE_PROTOCOL
 
 GROUPS: Final = {
     # Links and queues; IPv4 addresses, routes, rules and sysctls; the same of IPv6; nexthops.
@@ -16,7 +17,6 @@ GROUPS: Final = {
     NETLINK_NETFILTER: (7,),
 }
 NEW_GENERATION: Final = 0xA0F
-FAILOVER_PROTOCOL: Final = 200
 BGP_PROTOCOLS: Final = (12, 186)
 # Changes come in bursts: an address, then its routes.
 SETTLE_S, URGENT_SETTLE_S = 0.2, 0.02
@@ -97,7 +97,7 @@ class KernelWatch:
 def _matters(kind: int, payload: bytes) -> bool:
     """Whether a notification needs a pass. Failovers, subflow detours and BGP updates are frequent and do not."""
     if kind == RTM_NEWNEXTHOP:
-        return payload[2] != FAILOVER_PROTOCOL
+        return payload[2] != SITE_PROTOCOL
     if kind in (RTM_NEWROUTE, RTM_DELROUTE):
-        return payload[5] not in BGP_PROTOCOLS and (kind, payload[5]) != (RTM_NEWROUTE, FAILOVER_PROTOCOL)
+        return payload[5] not in BGP_PROTOCOLS and (kind, payload[5]) != (RTM_NEWROUTE, SITE_PROTOCOL)
     return kind not in (NEW_ELEMENT, DELETE_ELEMENT, NEW_GENERATION)

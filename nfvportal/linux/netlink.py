@@ -53,7 +53,7 @@ ALL_BITS: Final = 0xFFFF_FFFF
 ACTION_TO_TABLE: Final = 1
 NEXTHOP_ON_LINK: Final = 4
 IFF_UP, IFF_PROMISC, IFF_LOWER_UP = 0x1, 0x100, 0x10000
-ARPHRD_ETHER: Final = 1
+ARPHRD_ETHER, ETHERNET_BYTES = 1, 14
 # The kernel sends at most this much at once; a larger buffer would be taken from the system anew for every call.
 RECEIVE_BYTES: Final = 1 << 15
 BATCH_COUNT: Final = 64

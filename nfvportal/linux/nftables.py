@@ -1,14 +1,12 @@
-"""What our tables of nftables have in common. Each exists once for a version of IP."""
+"""Keeps nftables tables as a feature wants them, and writes the parts that such tables have in common."""
 
 import threading
-from collections.abc import Collection, Iterator, Sequence
-from ipaddress import IPv4Address, IPv6Address
+from collections.abc import Collection, Iterable
 from typing import Final
 
-from apps.wan.agent.commands import run_command
-from apps.wan.engine.traffic_classes import Match, ranges_of
-from apps.wan.formats.gateway_spec import GatewayLink
+from nfvportal.linux.commands import run_program
 from nfvportal.linux.nft_state import fingerprints, generation
+from nfvportal.linux.numbers import Hook
 from nfvportal.linux.repairs import record_repair
 
 # Version of IP -> what nft calls it.
@@ -17,7 +15,7 @@ INSTALL_ATTEMPTS: Final = 3
 
 
 class NftTable:
-    """Keeps the tables of one name, in any family, as they were installed. Thread-safe; errors as of ``run_command``.
+    """Keeps the tables of one name, in any family, as they were installed. Thread-safe; errors as of ``run_program``.
 
     While no program changes nftables, a check is one netlink request.
 
@@ -79,8 +77,8 @@ class NftTable:
 
 
 def nft(*words: str, text: str = "") -> str:
-    """Return what nft prints; errors as of ``run_command``."""
-    return run_command("nft", *words, text=text, packages="nftables")
+    """Return what nft prints; errors as of ``run_program``."""
+    return run_program("nft", *words, text=text)
 
 
 def has_table(name: str) -> bool:
@@ -88,24 +86,17 @@ def has_table(name: str) -> bool:
     return bool(generation() and fingerprints(name))
 
 
-def place_of(link: GatewayLink, version: int = 4) -> str:
-    """Return how nft knows packets that leave by a link: interface and gateway."""
-    return f'"{link.interface}" . {link.peer_of(version)}'
+def chain(name: str, hook: Hook | str, *rules: str) -> str:
+    """Return a chain; a regular one has an empty ``hook``. Empty rules are left out."""
+    return "\n".join(filter(None, [f"chain {name} {{", str(hook), *rules, "}"]))
 
 
-def matches_of(matches: Collection[Match], version: int = 4) -> Iterator[str]:
-    """Yield what nft matches; a server's answers are known as its requests are."""
-    family, address = FAMILIES[version], IPv6Address if version == 6 else IPv4Address
-    if dscp := ranges_of(matches, "dscp"):
-        yield f"{family} dscp {{ {_words(dscp)} }}"
-    for end in ("d", "s"):
-        if udp := ranges_of(matches, "udp"):
-            yield f"udp {end}port {{ {_words(udp)} }}"
-        if tcp := ranges_of(matches, "tcp"):
-            yield f"tcp {end}port {{ {_words(tcp)} }}"
-        if prefixes := ranges_of(matches, "prefix6" if version == 6 else "prefix"):
-            yield f"{family} {end}addr {{ {_words([(address(first), address(last)) for first, last in prefixes])} }}"
+def named_set(name: str, kind: str, elements: Collection[str]) -> str:
+    """Return a named set, which may be empty."""
+    listed = f"elements = {{ {', '.join(sorted(set(elements)))} }}\n" if elements else ""
+    return f"set {name} {{\ntype {kind}\n{listed}}}"
 
 
-def _words(ranges: Sequence[tuple[object, object]]) -> str:
-    return ", ".join(f"{first}-{last}" if last != first else str(first) for first, last in ranges)
+def quoted(interfaces: Iterable[str]) -> str:
+    """Return an anonymous set of interface names."""
+    return "{ " + ", ".join(f'"{name}"' for name in sorted(set(interfaces))) + " }"

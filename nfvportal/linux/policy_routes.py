@@ -3,11 +3,30 @@
 import os
 from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
+from typing import Final
 
 from nfvportal.linux import netlink
-from nfvportal.linux.netlink import EXISTS, GONE, ROUTE_UNICAST, Netlink, Route, Rule
+from nfvportal.linux.netlink import (
+    EXISTS,
+    GONE,
+    PROTOCOL_BOOT,
+    PROTOCOL_DHCP,
+    PROTOCOL_KERNEL,
+    PROTOCOL_OSPF,
+    PROTOCOL_STATIC,
+    ROUTE_UNICAST,
+    TABLE_MAIN,
+    Netlink,
+    Route,
+    Rule,
+)
 from nfvportal.linux.repairs import record_repair
 
+# Of a black hole behind the other routes to its prefix.
+BLACK_HOLE_METRIC: Final = 1 << 31
+# Of routes to prefixes learned by BGP: the administrator's own route to the same prefix stays, and wins.
+LEARNED_METRIC: Final = 2000
+LEAST_MTU_6: Final = 1280
 # An entry and its interface, which routes leave out of comparisons.
 _Entry = tuple[Route | Rule, int]
 
@@ -77,3 +96,13 @@ def _addition(item: Route | Rule) -> bytes:
     if isinstance(item, Rule):
         return netlink.pack_rule_add(item)
     return netlink.pack_route_replace(item, is_limit_news=item.nexthop_id != 0)
+
+
+def main_routes(kernel: Netlink) -> list[Route]:
+    """Return the main table. What BGP brings is left out: the Internet is no network of the site."""
+    return [
+        route
+        for protocol in (PROTOCOL_KERNEL, PROTOCOL_BOOT, PROTOCOL_STATIC, PROTOCOL_DHCP, PROTOCOL_OSPF)
+        for route in kernel.routes(protocol)
+        if route.table == TABLE_MAIN
+    ]

@@ -1,4 +1,4 @@
-"""Collects what a role had to restore in the kernel, and reports it as the event ``wan.state_repaired``.
+"""Collects what a role had to restore in the kernel, and reports it as an event.
 
 A repair restores state that was correct before. First installations and configuration changes are not repairs.
 """
@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 logger = logging.getLogger(__name__)
-EVENT: Final = "wan.state_repaired"
 # Repairs within this time share an event and count once: one firewall reload may take several passes.
 REPORT_EVERY_S: Final = 10.0
 REPEAT_COUNT, REPEAT_WINDOW_S = 3, 600.0
@@ -51,9 +50,12 @@ class RepairLog:
     """The repairs of one role."""
 
     def __init__(
-        self, emit: Callable[[str, Mapping[str, object]], None], clock: Callable[[], float] = time.monotonic
+        self,
+        event: str,
+        emit: Callable[[str, Mapping[str, object]], None],
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._emit, self._clock = emit, clock
+        self._event, self._emit, self._clock = event, emit, clock
         self._wanted: Mapping[str, object] = {}
         self._unreported: set[str] = set()
         self._reports: list[tuple[float, set[str]]] = []
@@ -80,7 +82,7 @@ class RepairLog:
             each for each in (*self._reports, (now_s, items)) if now_s - each[0] < REPEAT_WINDOW_S
         ]
         repeated = [item for item in items if sum(item in each for _, each in self._reports) >= REPEAT_COUNT]
-        self._emit(EVENT, {"what": _summary(items), "repeated": _summary(repeated)})
+        self._emit(self._event, {"what": _summary(items), "repeated": _summary(repeated)})
 
 
 def _summary(items: Collection[str]) -> str:

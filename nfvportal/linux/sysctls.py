@@ -1,10 +1,16 @@
 """Keeps kernel settings at their values. Names are paths below ``/proc/sys``, as interface names may contain dots."""
 
 import contextlib
+import logging
 import os
+from collections.abc import Iterable
 from pathlib import Path
 
 from nfvportal.linux.repairs import record_check
+
+logger = logging.getLogger(__name__)
+# Settings by interface; not there on a device without IPv6.
+IPV4, IPV6 = Path("/proc/sys/net/ipv4/conf"), Path("/proc/sys/net/ipv6/conf")
 
 
 def read_sysctl(name: str) -> str:
@@ -31,3 +37,39 @@ def ensure_sysctl(name: str, value: str) -> None:
     if not is_intact:
         Path("/proc/sys", name).write_text(value)
     record_check(f"sysctl {name.replace('/', '.')}", value, is_intact=is_intact)
+
+
+def forward_ipv4(interfaces: Iterable[str]) -> None:
+    """Let the kernel forward, also from these interfaces, and replace nexthops without announcing every route."""
+    settings = {"ip_forward": "1", "nexthop_compat_mode": "0"} | {
+        f"conf/{name}/forwarding": "1" for name in interfaces
+    }
+    for name, value in settings.items():
+        try:
+            ensure_sysctl(f"net/ipv4/{name}", value)
+        except OSError as error:  # read-only in some containers
+            logger.warning("could not set %s: %s", name, error)
+
+
+def forward_ipv6() -> None:
+    """Let the kernel forward IPv6. That alone would make it deaf to its providers' routers, and lose the way out."""
+    if (IPV6 / "all/forwarding").read_text().strip() == "0":
+        for path in IPV6.glob("*/accept_ra"):
+            if path.read_text().strip() == "1":
+                path.write_text("2")
+    ensure_sysctl("net/ipv6/conf/all/forwarding", "1")
+
+
+def loosen_filters(interfaces: Iterable[str]) -> None:
+    """Let packets come by these interfaces although their answers take another, where a strict filter forbids that.
+
+    The two gateways of a pair do not always use the same link, and copies come by a second one. Of an interface's
+    ``rp_filter`` and that of ``all`` the larger counts: 1 is strict, 2 loose (RFC 3704).
+    """
+    of_all = read_sysctl("net/ipv4/conf/all/rp_filter")
+    for name in interfaces:
+        if own := read_sysctl(f"net/ipv4/conf/{name}/rp_filter"):
+            is_strict = max(of_all, own) == "1"
+            if is_strict:
+                (IPV4 / name / "rp_filter").write_text("2")
+            record_check(f"sysctl net.ipv4.conf.{name}.rp_filter", "not strict", is_intact=not is_strict)

@@ -4,6 +4,7 @@ In order: the operator's choice, the main table, any other table, a point-to-poi
 """
 
 import contextlib
+import json
 import socket
 import struct
 from collections.abc import Iterator
@@ -12,12 +13,12 @@ from ipaddress import ip_address, ip_interface
 from typing import Final, Literal, NamedTuple
 
 from nfvportal.linux import netlink
+from nfvportal.linux.commands import run_program
 from nfvportal.linux.dhcp_leases import leased_routers
 from nfvportal.linux.netlink import Netlink, family_of, iter_attributes, pack_attribute
+from nfvportal.linux.numbers import OWN_PROTOCOLS, PORTAL_PROTOCOL
 
 INTERNET: Final = {4: "0.0.0.0", 6: "::"}
-# What the agent installs is derived from uplinks. Reading it back would keep a router that is long gone.
-OWN_PROTOCOLS: Final = range(200, 220)
 TUNNEL_KINDS: Final = (b"wireguard", b"tun", b"vxlan")
 RTA_MULTIPATH, NHA_GROUP = 9, 2
 IFF_LOOPBACK, IFF_POINTOPOINT = 0x8, 0x10
@@ -86,6 +87,36 @@ def all_uplinks(destination: str) -> list[Uplink]:
     return [uplink for uplink in found if uplink]
 
 
+class KnownUplinks:
+    """``find_uplink`` that falls back on an interface's last router for as long as its address stays the same.
+
+    A flap deletes static routes, and not every network manager restores them.
+    """
+
+    def __init__(self) -> None:
+        self._last: dict[tuple[str, str, str], Uplink] = {}
+
+    def find(self, interface: str, destination: str = INTERNET[4], router: str = "") -> Uplink | None:
+        """Return how an interface reaches an address; ``None`` if it cannot."""
+        key = interface, destination, router
+        if uplink := find_uplink(*key):
+            self._last[key] = uplink
+            return uplink
+        last = self._last.get(key)
+        uplink = last and find_uplink(interface, destination, last.router)
+        return uplink if uplink and last and uplink.source == last.source else None
+
+
+def held_addresses() -> set[tuple[str, str]]:
+    """Return interface and address with length of every global address, also of tentative ones and the agent's own."""
+    return {
+        (row["ifname"], f"{one['local']}/{one['prefixlen']}")
+        for row in json.loads(run_program("ip", "-json", "address"))
+        for one in row["addr_info"]
+        if one["scope"] == "global"
+    }
+
+
 def ports() -> list[Port]:
     """Return all interfaces except the loopback."""
     with _Kernel() as kernel:
@@ -148,6 +179,7 @@ class _Kernel(Netlink):
         target = ip_address(destination)
         for length, protocol, fields in self._routes_by(port, family_of(destination)):
             difference = int.from_bytes(fields.get(netlink.RTA_DST, b"")) ^ int(target)
+            # What the agent installs is derived from uplinks. Reading it back would keep a router that is long gone.
             if protocol not in OWN_PROTOCOLS and not difference >> (target.max_prefixlen - length):
                 is_other = _number(fields, netlink.RTA_TABLE) != netlink.TABLE_MAIN
                 rank = is_other, -length, _number(fields, netlink.RTA_PRIORITY)
@@ -159,7 +191,7 @@ class _Kernel(Netlink):
     def role_router(self, port: Port, family: int) -> str:
         """Return a router that a role uses on this interface, outside the main table; empty if there is none."""
         for _, protocol, fields in self._routes_by(port, family):
-            is_of_role = protocol in OWN_PROTOCOLS[:-1]  # the last is that of the routes to the portal
+            is_of_role = protocol in OWN_PROTOCOLS and protocol != PORTAL_PROTOCOL
             is_other = _number(fields, netlink.RTA_TABLE) != netlink.TABLE_MAIN
             if is_of_role and is_other and (router := self._router(port, fields)):
                 return router

@@ -3,6 +3,8 @@
 Nothing in this package imports Django, so agents read the same manifests as the portal. See ``docs/plugins.md``.
 """
 
+from nfvportal.linux.allocation import KernelNumbers
+from nfvportal.plugins.kernel_numbers import numbers_of
 from nfvportal.plugins.manifest import (
     Action,
     AgentRole,
@@ -38,6 +40,7 @@ __all__ = [
     "EventType",
     "Field",
     "JobKind",
+    "KernelNumbers",
     "MapLink",
     "Metric",
     "NavItem",
@@ -51,4 +54,5 @@ __all__ = [
     "Tile",
     "Topic",
     "UserRole",
+    "numbers_of",
 ]

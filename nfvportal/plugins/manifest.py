@@ -10,6 +10,7 @@ from enum import StrEnum
 from math import inf
 from typing import Any, Literal
 
+from nfvportal.linux.allocation import KernelNumbers
 from nfvportal.plugins.schema import Fields
 
 AlarmSeverity = Literal["warning", "critical"]
@@ -316,6 +317,7 @@ class AppManifest:
     roles: Mapping[str, AgentRole] = field(default_factory=dict)
     agent_modules: Sequence[str] = ()
     kernels: Sequence[str] = ()
+    kernel_numbers: Mapping[str, KernelNumbers] = field(default_factory=dict)
 
     # Monitoring
     events: Mapping[str, EventType] = field(default_factory=dict)

@@ -6,6 +6,7 @@ from typing import Final, TypeVar
 
 from nfvportal.manifest import MANIFEST
 from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, enabled_names, manifest_of
+from nfvportal.plugins.kernel_numbers import allocate_all
 from nfvportal.plugins.manifest import AppManifest
 from nfvportal.workers.queues import QUEUES
 
@@ -32,6 +33,7 @@ class Registry:
     def __init__(self, platform: AppManifest, apps: Sequence[AppManifest]) -> None:
         for app in apps:
             _validate(app)
+        allocate_all(apps)
         self.apps = {app.name: app for app in apps}
         self.manifests = (platform, *apps)
         self.navigation = self._joined(lambda app: app.navigation)
@@ -93,7 +95,15 @@ def _validate(app: AppManifest) -> None:
     if app.name in RESERVED_NAMES:
         raise AppError(f"An app cannot be named {app.name!r}: the portal uses that name.")
     # By the prefix, the core recognises stored rows that belong to a disabled app.
-    for name in (*app.alarms, *app.events, *app.queries, *app.actions, *app.jobs, *app.config_sections):
+    for name in (
+        *app.alarms,
+        *app.events,
+        *app.queries,
+        *app.actions,
+        *app.jobs,
+        *app.config_sections,
+        *app.kernel_numbers,
+    ):
         if not name.startswith(f"{app.name}."):
             raise AppError(f"App {app.name!r} declares {name!r}; the name must start with '{app.name}.'.")
     for name in (*app.events, *app.actions):

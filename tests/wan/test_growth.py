@@ -14,7 +14,8 @@ from django.db import connection
 from django.utils import timezone
 
 from apps.wan import tasks
-from apps.wan.formats.gateway_spec import MAX_PAIR_NUMBER, MAX_PAIRS, parse_gateway_spec
+from apps.wan.formats.gateway_spec import MAX_PAIRS, parse_gateway_spec
+from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
 from apps.wan.models import LinkLatest, LinkState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.selectors import pair_data, pair_list
 from apps.wan.selectors.summaries import pair_summaries

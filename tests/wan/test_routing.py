@@ -3,9 +3,9 @@
 from datetime import timedelta
 
 import pytest
+from apps.wan.agent.bgp_spec import parse_neighbours
 from django.utils import timezone
 
-from apps.wan.agent.bgp_spec import parse_neighbours
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import BgpNeighbour, SitePair
 from apps.wan.services.pairs import Subnet, pair_delete, pair_save

@@ -4,11 +4,11 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
+from apps.wan.agent.diagnostics.runner import Request, parse_requests
 from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
-from apps.wan.agent.diagnostics.runner import Request, parse_requests
 from apps.wan.models import LinkState, SitePair
 from apps.wan.models.diagnoses import Diagnosis
 from apps.wan.selectors.summaries import pair_summaries

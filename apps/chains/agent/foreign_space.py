@@ -23,6 +23,7 @@ import time
 from typing import Final
 
 from nfvportal.linux.commands import run_command
+from nfvportal.linux.numbers import CHAIN_INGRESS
 from nfvportal.linux.syscalls import CLONE_NEWNET, offloads_off, unshare, write_sysctls
 from nfvportal.plane.bursts import Burst
 from nfvportal.plane.frame_ring import RingSocket, frame_copy, give_back, receive
@@ -160,7 +161,7 @@ class Space:
 
     def _add_marker_bypass(self) -> None:
         rule = f'ether type 0x88b5 @ll,112,{_KEY_BYTES * 8} 0x{self._key.hex()} fwd to "out"'
-        hook = 'type filter hook ingress device "in" priority -500'
+        hook = CHAIN_INGRESS.on("in")
         text = f"table netdev marker {{\n chain ingress {{\n {hook};\n {rule}\n }}\n}}\n"
         # Where this is refused, they pass the bridge like packets, and rules may drop them.
         with contextlib.suppress(OSError):

@@ -10,12 +10,10 @@ import time
 from typing import Final
 
 from nfvportal.agent.probe_socket import DSCP_CS6, PRIORITY_CONTROL, SO_TIMESTAMPNS, Arrivals
+from nfvportal.linux.icmp import echo_body, echo_request, reply_socket
 
-ECHO_REPLY, ECHO_REQUEST = 0, 8
-SOL_RAW, ICMP_FILTER = 255, 1
-# type, code, checksum, identifier, sequence number; then ours: a secret, so that nobody answers for the neighbour, the
-# number of the probe and when it left.
-_ECHO: Final = struct.Struct("!BBHHH8sQd")
+# The sequence number; then ours: a secret, so that nobody answers for the neighbour, the probe's number, and its time.
+_BODY: Final = struct.Struct("!2xH8sQd")
 
 
 class EchoSocket:
@@ -26,8 +24,7 @@ class EchoSocket:
     """
 
     def __init__(self, interface: str, neighbour: str) -> None:
-        kinds = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
-        self._socket = socket.socket(socket.AF_INET, kinds, socket.IPPROTO_ICMP)
+        self._socket = reply_socket()
         self._arrivals = Arrivals(self._socket)
         self._secret = os.urandom(8)
         self._neighbour = neighbour
@@ -36,7 +33,6 @@ class EchoSocket:
             self._socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, PRIORITY_CONTROL)
             self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, DSCP_CS6)
-            self._socket.setsockopt(SOL_RAW, ICMP_FILTER, struct.pack("=I", ~(1 << ECHO_REPLY) & 0xFFFFFFFF))
         except OSError:
             self._socket.close()
             raise
@@ -47,12 +43,7 @@ class EchoSocket:
 
     def send(self, number: int) -> None:
         """Send a probe; a link that cannot take it loses it."""
-        fields = self._secret, number, time.monotonic()
-        blank = _ECHO.pack(ECHO_REQUEST, 0, 0, 0, number & 0xFFFF, *fields)
-        total = sum(struct.unpack(f"!{_ECHO.size // 2}H", blank))
-        while total >> 16:
-            total = (total & 0xFFFF) + (total >> 16)
-        packet = _ECHO.pack(ECHO_REQUEST, 0, ~total & 0xFFFF, 0, number & 0xFFFF, *fields)
+        packet = echo_request(_BODY.pack(number & 0xFFFF, self._secret, number, time.monotonic()))
         try:
             self._socket.sendto(packet, (self._neighbour, 0))
         except OSError:
@@ -62,9 +53,8 @@ class EchoSocket:
         """Return the probes answered since the last call: number, and round-trip time in s."""
         found = []
         for at_s, packet, _ in self._arrivals.drain():
-            message = packet[(packet[0] & 15) * 4 :]
-            if len(message) == _ECHO.size:
-                _, _, _, _, _, secret, number, sent_s = _ECHO.unpack(message)
+            if len(body := echo_body(packet)) == _BODY.size:
+                _, secret, number, sent_s = _BODY.unpack(body)
                 if secret == self._secret:
                     found.append((number, max(0.0, at_s - sent_s)))
         return found

@@ -17,13 +17,17 @@ from typing import Any, Final
 from apps.cluster.engine.repair_results import RELAY_PORT
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
+from nfvportal.linux.numbers import RELAY_RULES, RELAY_TABLES
+from nfvportal.linux.sysctls import ensure_sysctl
 
 PORT: Final = RELAY_PORT
 CAP_NET_ADMIN: Final = 12
 PREFIX: Final = "nfvrelay"
-TABLE_BASE: Final = 0x44000000
 # What comes by the relay goes to a member or nowhere. Values: table and name of the interface.
-RULES: Final = ("iif {1} lookup {0} priority 4900", "iif {1} blackhole priority 4901")
+RULES: Final = (
+    f"iif {{1}} lookup {{0}} priority {RELAY_RULES[0]}",
+    f"iif {{1}} blackhole priority {RELAY_RULES[1]}",
+)
 MTU: Final = 1_450
 # Only what comes by the relay is forwarded, also where the way back to its sender is another one.
 SETTINGS: Final = {"forwarding": "1", "rp_filter": "2", "accept_redirects": "0"}
@@ -108,13 +112,13 @@ def relays_apply(wanted: Mapping[str, Relay]) -> None:
 
 
 def _make(relay: Relay, mark: str) -> None:
-    name, table = relay.name, TABLE_BASE + relay.number % 2**24
+    name, table = relay.name, RELAY_TABLES[relay.number % len(RELAY_TABLES)]
     _run(
         f"ip link add {name} type vxlan id {relay.number % 2**24} dstport {PORT} local {relay.own} nolearning"
     )
     _run(f"ip link set {name} address {_hardware(relay.own)} mtu {MTU} up")
     for setting, value in SETTINGS.items():
-        Path(f"/proc/sys/net/ipv4/conf/{name}/{setting}").write_text(value)
+        ensure_sysctl(f"net/ipv4/conf/{name}/{setting}", value)
     _run(
         "bridge -batch -",
         "".join(f"fdb append {_hardware(one)} dev {name} dst {one}\n" for one in relay.members),

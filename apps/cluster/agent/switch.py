@@ -6,13 +6,11 @@ their carrier on are known from probes. Both are moved behind all others until t
 The same thread runs fallback routing, for failures that the static routes do not cover.
 """
 
-import contextlib
 import logging
 import threading
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, Final
 
 from apps.cluster.agent.echo_socket import EchoSocket
@@ -33,13 +31,13 @@ from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
 from nfvportal.linux.realtime import use_realtime
+from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S: Final = 5.0
 REPORT_CHANGES_EVERY_S: Final = 0.5
 REPORT_EVERY_S: Final = 5.0
 LOOKS_PER_PROBE: Final = 3  # carriers are looked at more often than probes are sent
-SETTINGS: Final = Path("/proc/sys/net/ipv4")
 
 
 @dataclass(slots=True)
@@ -108,8 +106,7 @@ class Switch:
         self._clusters = ()
         self._reconcile()
         for setting, before in read_json(self._settings_path, {}).items():
-            with contextlib.suppress(FileNotFoundError):
-                (SETTINGS / setting).write_text(before)
+            ensure_sysctl(f"net/ipv4/{setting}", before)
         self._settings_path.unlink(missing_ok=True)
 
     async def close(self) -> None:
@@ -237,10 +234,8 @@ class Switch:
         ours = {f"conf/{name}/{key}": value for name in names for key, value in SYSCTLS.items()}
         found = {}
         for setting, value in {"ip_forward": "1", **ours}.items():
-            path = SETTINGS / setting
-            with contextlib.suppress(FileNotFoundError):  # the interface has just gone
-                if (before := path.read_text().strip()) != value:
-                    found[setting] = before
-                    path.write_text(value)
+            if (before := read_sysctl(f"net/ipv4/{setting}")) not in (value, ""):
+                found[setting] = before
+                ensure_sysctl(f"net/ipv4/{setting}", value)
         if found:
             replace_json(self._settings_path, {**found, **read_json(self._settings_path, {})})

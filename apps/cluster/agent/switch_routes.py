@@ -2,7 +2,7 @@
 
 Each in-port has a routing table, chosen by a rule, as in ``formats/linux.py``. The numbers of the tables follow from
 their content: other routes get other tables, which are complete before a rule leads to them, and the old ones go last.
-Everything carries protocol number 201; entries of others are never touched.
+Entries of others are never touched.
 """
 
 import errno
@@ -16,14 +16,16 @@ from apps.cluster.agent.switch_spec import ClusterRoutes
 from apps.cluster.engine.routes.values import FROM_MEMBER, RoutedPort
 from nfvportal.linux import netlink
 from nfvportal.linux.netlink import EXISTS, GONE, Netlink, Route, Rule
+from nfvportal.linux.numbers import (
+    PROTECTION_PROTOCOL,
+    PROTECTION_RULES,
+    PROTECTION_TABLES,
+    STEERING_PROTOCOL,
+)
 
-PROTOCOL: Final = 201
-TABLE_BASE: Final = 0x43000000
-PLANS: Final = 1 << 16
-# Rules of cluster n have priority FIRST + 2 (n mod 1000), and one more for packets that come by no link: the same order
-# of clusters at all switches.
-PRIORITY_FIRST: Final = 5_000
-PRIORITIES: Final = 1_000
+PLANS: Final = len(PROTECTION_TABLES) // 256
+# Each cluster has two rule priorities, the second for packets that come by no link. Their order is the same everywhere.
+PRIORITIES: Final = len(PROTECTION_RULES) // 2
 # Added to the metrics of links that are not fit: they come after all others, and before nothing at all.
 LAST_RESORT: Final = 1_000
 # Detours precede the static routes of their table. Not 0: deleting a route without a metric deletes any route.
@@ -50,11 +52,11 @@ def wanted_routes(
     """
     wanted = SwitchRoutes()
     for cluster in clusters:
-        priority = PRIORITY_FIRST + 2 * (cluster.number % PRIORITIES)
+        priority = PROTECTION_RULES[2 * (cluster.number % PRIORITIES)]
         for in_port, table in _table_numbers(cluster).items():
             begins = in_port == FROM_MEMBER
             iif, source = ("", cluster.source) if begins else (cluster.ports[in_port].interface, "")
-            wanted.rules.add(Rule(ANY, table, priority + begins, PROTOCOL, iif))
+            wanted.rules.add(Rule(ANY, table, priority + begins, PROTECTION_PROTOCOL, iif))
             for member, out_ports in cluster.table[in_port].items():
                 for rank, port in enumerate((cluster.ports[name] for name in out_ports), DETOUR_METRIC + 1):
                     if oif := interfaces.get(port.interface):
@@ -77,17 +79,23 @@ def detour_routes(
 
 def _table_numbers(cluster: ClusterRoutes) -> dict[str, int]:
     content = repr((cluster.number, cluster.source, cluster.members, cluster.ports, cluster.table)).encode()
-    first = TABLE_BASE + 256 * (zlib.crc32(content) % PLANS)
+    first = PROTECTION_TABLES[256 * (zlib.crc32(content) % PLANS)]
     return {in_port: number for number, in_port in enumerate(cluster.table, first)}
 
 
 def _route(address: str, table: int, metric: int, port: RoutedPort, oif: int, source: str) -> Route:
-    return Route(f"{address}/32", table, 0, PROTOCOL, metric, oif=oif, gateway=port.next_hop, source=source)
+    return Route(
+        f"{address}/32", table, 0, PROTECTION_PROTOCOL, metric, oif=oif, gateway=port.next_hop, source=source
+    )
 
 
 def read_routes(kernel: Netlink) -> SwitchRoutes:
-    """Return what the kernel holds of ours."""
-    return SwitchRoutes(set(kernel.routes(PROTOCOL)), set(kernel.rules(PROTOCOL)))
+    """Return what the kernel holds of ours. Up to release 0.7.0, it had the protocol number of other features."""
+    protocols = PROTECTION_PROTOCOL, STEERING_PROTOCOL
+    return SwitchRoutes(
+        {route for each in protocols for route in kernel.routes(each) if route.table in PROTECTION_TABLES},
+        {rule for each in protocols for rule in kernel.rules(each) if rule.table in PROTECTION_TABLES},
+    )
 
 
 def pack_changes(held: SwitchRoutes, wanted: SwitchRoutes) -> list[bytes]:

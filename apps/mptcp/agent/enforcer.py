@@ -19,14 +19,16 @@ from typing import Any, Final
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.checks import list_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import CommandError, ProgramMissingError, run_command
+from nfvportal.linux.commands import require_program
+from nfvportal.linux.nftables import NftTable, chain, nft
+from nfvportal.linux.numbers import BLOCK_FORWARD, BLOCK_INPUT, BLOCK_OUTPUT
 
 TABLE: Final = "nfvportal_mptcp"
 VERDICTS_MAX: Final = 256
 FLOWS_MAX: Final = 256
 TOKENS_MAX: Final = 64
 CHECK_EVERY_S: Final = 10.0
-HOOKS: Final = ("forward", "input", "output")
+HOOKS: Final = (BLOCK_FORWARD, BLOCK_INPUT, BLOCK_OUTPUT)
 Flow = tuple[str, int, str, int]
 
 
@@ -87,26 +89,16 @@ def _moment(field: str, value: object) -> int:
 
 
 def table_text(verdicts: Sequence[EnforcedVerdict]) -> str:
-    """Return the commands that make our table hold exactly these verdicts; without any there is no table."""
-    lines = [f"table inet {TABLE} {{ }}", f"delete table inet {TABLE}"]
+    """Return the table that holds exactly these verdicts; empty without any."""
     if not verdicts:
-        return "\n".join(lines) + "\n"
-    lines.append(f"table inet {TABLE} {{")
-    for verdict in verdicts:
-        lines += [f" chain verdict-{verdict.id} {{", *_rules(verdict), " }"]
-    lines += [
-        " chain verdicts {",
-        *(f"  meta time < {verdict.expires_at_s} jump verdict-{verdict.id}" for verdict in verdicts),
-        " }",
+        return ""
+    jumps = (f"meta time < {verdict.expires_at_s} jump verdict-{verdict.id}" for verdict in verdicts)
+    chains = [
+        *(chain(f"verdict-{verdict.id}", "", *_rules(verdict)) for verdict in verdicts),
+        chain("verdicts", "", *jumps),
+        *(chain(hook.name, hook, "meta l4proto tcp jump verdicts") for hook in HOOKS),
     ]
-    for hook in HOOKS:
-        lines += [
-            f" chain {hook} {{",
-            f"  type filter hook {hook} priority -10; policy accept;",
-            "  meta l4proto tcp jump verdicts",
-            " }",
-        ]
-    return "\n".join([*lines, "}"]) + "\n"
+    return "\n".join([f"table inet {TABLE} {{", *chains, "}"])
 
 
 def _rules(verdict: EnforcedVerdict) -> list[str]:
@@ -116,27 +108,13 @@ def _rules(verdict: EnforcedVerdict) -> list[str]:
         ends = [f"{a} . {p} . {b} . {q}, {b} . {q} . {a} . {p}" for a, p, b, q in flows]
         if ends:
             key = f"{family} saddr . tcp sport . {family} daddr . tcp dport"
-            rules.append(f"  {key} {{ {', '.join(dict.fromkeys(ends))} }} counter drop")
+            rules.append(f"{key} {{ {', '.join(dict.fromkeys(ends))} }} counter drop")
     if verdict.tokens:
         tokens = ", ".join(f"0x{token:08x}" for token in dict.fromkeys(verdict.tokens))
         # MP_JOIN of a SYN: kind 30, length 12, subtype 1 in the upper half of the third byte, token from the fifth on.
         join = "tcp flags & (syn | ack) == syn tcp option @30,16,4 1 tcp option @30,32,32"
-        rules.append(f"  {join} {{ {tokens} }} counter drop")
+        rules.append(f"{join} {{ {tokens} }} counter drop")
     return rules
-
-
-def run_nft(arguments: Sequence[str], text: str = "") -> str:
-    """Return what nft prints.
-
-    Raises:
-        RuntimeError: nft is missing, or says why it refused.
-    """
-    try:
-        return run_command(["nft", *arguments], text)
-    except ProgramMissingError as error:
-        raise RuntimeError("nft is missing; install the package nftables on this gateway") from error
-    except CommandError as error:
-        raise RuntimeError(f"nft failed: {error.reason[:500]}") from error
 
 
 class Enforcer:
@@ -148,15 +126,18 @@ class Enforcer:
         self._in_force: tuple[EnforcedVerdict, ...] = ()
         self._keeper: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
+        self._table = NftTable(TABLE)
 
     async def apply(self, spec: Mapping[str, Any]) -> None:
         """Stop what the spec names, and nothing else.
 
         Raises:
-            InvalidInputError: a field breaks its limit.
-            RuntimeError: nft is missing or refuses.
+            InvalidInputError: a field breaks its limit, or nft is missing.
+            OSError: nft rejects the rules.
         """
         self._wanted = parse_enforcer_spec(spec)
+        if spec:
+            require_program("nft")
         await self._enforce()
         if self._keeper is None:
             self._keeper = asyncio.create_task(self._keep(), name="mptcp enforcer")
@@ -181,33 +162,24 @@ class Enforcer:
         async with self._lock:
             now_s = time.time()
             alive = tuple(verdict for verdict in self._wanted if verdict.expires_at_s > now_s)
-            await asyncio.to_thread(run_nft, ["-f", "-"], table_text(alive))
+            await asyncio.to_thread(self._table.ensure, table_text(alive))
             self._in_force = alive
 
     async def _keep(self) -> None:
         """Take away what is over, and put back what somebody else took away."""
         while True:
             await asyncio.sleep(CHECK_EVERY_S)
-            now_s = time.time()
-            is_over = any(verdict.expires_at_s <= now_s for verdict in self._in_force)
             try:
-                if is_over or bool(self._in_force) != await asyncio.to_thread(has_table):
-                    await self._enforce()
-            except (RuntimeError, OSError) as error:
+                await self._enforce()
+            except (InvalidInputError, OSError) as error:
                 self._context.emit("mptcp.enforcer_failed", {"error": str(error)[:500]})
-
-
-def has_table() -> bool:
-    """Whether our table is there."""
-    tables = json.loads(run_nft(["--json", "list", "tables"]))["nftables"]
-    return any(row.get("table", {}).get("name") == TABLE for row in tables)
 
 
 def dropped_counts() -> dict[int, int]:
     """Return verdict -> packets stopped since its rules were last replaced; empty where nothing is in force."""
     try:
-        rows = json.loads(run_nft(["--json", "list", "table", "inet", TABLE]))["nftables"]
-    except (RuntimeError, OSError):
+        rows = json.loads(nft("--json", "list", "table", "inet", TABLE))["nftables"]
+    except (InvalidInputError, OSError):
         return {}
     counts: dict[int, int] = {}
     for row in rows:

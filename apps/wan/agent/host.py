@@ -32,14 +32,11 @@ from nfvportal.linux import netlink
 from nfvportal.linux.kernel_watch import KernelWatch
 from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, Subflow, switches_set
 from nfvportal.linux.netlink import EXISTS, GONE, Address, Netlink, NetlinkError, Route, Rule
+from nfvportal.linux.numbers import HOST_RULES, HOST_TABLES, SITE_PROTOCOL
 from nfvportal.linux.policy_routes import PolicyRoutes
 from nfvportal.linux.repairs import RepairLog, record_check
 
 logger = logging.getLogger(__name__)
-PROTOCOL = 200
-TABLE_BASE = 20_000
-PRIORITY_BASE = 20_000
-TABLES = range(TABLE_BASE + 1, TABLE_BASE + 256)
 RECONCILE_EVERY_S = 5.0
 SAMPLE_EVERY_S = 1.0
 # For so long after new endpoints, connections that were being established or idle then get what they lack.
@@ -115,8 +112,8 @@ class Host:
         self._spec = UNTOUCHED
         self._kernel = Netlink()
         self._mptcp = MptcpKernel()
-        self._routes = PolicyRoutes("host", PROTOCOL, TABLES)
-        self._repairs = RepairLog(context.emit)
+        self._routes = PolicyRoutes("host", SITE_PROTOCOL, HOST_TABLES[1:])
+        self._repairs = RepairLog("wan.state_repaired", context.emit)
         self._tasks: list[asyncio.Task[None]] = []
         self._is_ok = False
         self._look_until_s = 0.0
@@ -189,13 +186,13 @@ class Host:
         spec, kernel = self._spec, self._kernel
         number = socket.if_nametoindex(spec.interface) if spec.addresses else 0
         switches_set(HOST_SWITCHES, is_wanted=spec is not UNTOUCHED)
-        held = {rule for rule in kernel.rules(PROTOCOL) if rule.table in TABLES}
+        held = {rule for rule in kernel.rules(SITE_PROTOCOL) if rule.table in HOST_TABLES[1:]}
         wanted = {
             Rule(
                 str(ip_network(item.address.ip)),
-                TABLE_BASE + item.index,
-                PRIORITY_BASE + item.index,
-                PROTOCOL,
+                HOST_TABLES.start + item.index,
+                HOST_RULES.start + item.index,
+                SITE_PROTOCOL,
             )
             for item in spec.addresses
         }
@@ -205,9 +202,9 @@ class Host:
         routes = [
             Route(
                 EVERYWHERE[item.address.version],
-                TABLE_BASE + item.index,
+                HOST_TABLES.start + item.index,
                 0,
-                PROTOCOL,
+                SITE_PROTOCOL,
                 oif=number,
                 gateway=str(item.gateway),
             )
@@ -220,8 +217,8 @@ class Host:
 
     def _set_addresses(self, number: int) -> None:
         """Add missing addresses, and remove those that we set for an earlier spec; those of others stay."""
-        wanted = [Address(str(item.address), number, PROTOCOL) for item in self._spec.addresses]
-        gone = sorted(set(self._kernel.addresses(PROTOCOL)).difference(wanted))
+        wanted = [Address(str(item.address), number, SITE_PROTOCOL) for item in self._spec.addresses]
+        gone = sorted(set(self._kernel.addresses(SITE_PROTOCOL)).difference(wanted))
         self._kernel.send_all(
             list(map(netlink.pack_address_delete, gone)), ignore=GONE | {errno.EADDRNOTAVAIL}
         )

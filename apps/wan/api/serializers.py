@@ -6,7 +6,7 @@ from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from apps.wan.events import LINK_STATES
-from apps.wan.formats.gateway_spec import MAX_DRILL_S
+from apps.wan.formats.pair_spec import MAX_DRILL_S
 from apps.wan.models import (
     Drill,
     FailoverEvent,

@@ -11,11 +11,13 @@ from nfvportal.lib.errors import InvalidInputError
 # Check -> its label, in the order in which one fault causes the next.
 CHECKS: Final = {
     "uplink": "Uplink",
+    "address": "Addresses",
     "dns": "DNS",
     "nat": "NAT",
     "tunnel": "Tunnel",
     "mtu": "MTU",
     "firewall": "Forwarding firewall",
+    "proxy": "TCP proxy",
     "ping": "Ping",
 }
 STATUSES: Final = ("failed", "warning", "ok", "skipped")

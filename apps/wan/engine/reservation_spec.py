@@ -1,20 +1,17 @@
-"""A reservation as gateways receive it, with the traffic that it matches."""
+"""The traffic that a reservation matches."""
 
 import contextlib
 import re
-from collections.abc import Collection
-from dataclasses import dataclass, fields
+from dataclasses import asdict, dataclass, fields
 from ipaddress import ip_network
 from typing import Final
 
 from apps.wan.engine.addresses import version_of
-from apps.wan.engine.reservations import MAX_PER_PAIR, MAX_PRIORITY, MAX_QUEUE_MS, MAX_RATE_BPS, Demand, Rates
-from nfvportal.lib.checks import choice_of, fields_of, flag_of, list_of, number_of, object_of, whole_of
+from nfvportal.lib.checks import choice_of, fields_of, list_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 
 MAX_MATCHES: Final = 16
 MAX_NUMBER: Final = 2**53
-MAX_RELEASED: Final = 100_000
 PROTOCOLS: Final = ("tcp", "udp", "icmp")
 _PORTS: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
 
@@ -35,67 +32,19 @@ class TrafficMatch:
         """Whether it reads the transport header."""
         return bool(self.branch_ports or self.remote_ports)
 
+    def to_json(self) -> dict[str, object]:
+        """Return the conditions that are given."""
+        return {name: value for name, value in asdict(self).items() if value is not None}
+
     def applies_to(self, version: int) -> bool:
         """Whether it can match packets of an IP version."""
         return all(version_of(each) == version for each in (self.branch_prefix, self.remote_prefix) if each)
-
-
-@dataclass(frozen=True, slots=True)
-class ReservationSpec:
-    """One reservation. Its ``slot`` is unique within the site pair, and numbers its mark, table and queues."""
-
-    demand: Demand
-    revision: int
-    slot: int
-    matches: tuple[TrafficMatch, ...]
-    maximum: Rates
-    queue_ms: float
-    requires_encryption: bool
 
 
 def parse_matches(field: str, value: object) -> tuple[TrafficMatch, ...]:
     """Return checked matches in canonical form, or raise ``InvalidInputError``."""
     return tuple(
         _match(f"{field}[{at}]", item) for at, item in enumerate(list_of(field, value, 1, MAX_MATCHES))
-    )
-
-
-def parse_reservations(value: object, links: Collection[str]) -> tuple[ReservationSpec, ...]:
-    """Return the reservations of a site pair in the order in which they match, or raise ``InvalidInputError``."""
-    items = enumerate(list_of("reservations", value, 0, MAX_PER_PAIR))
-    found = [_reservation(f"reservations[{at}]", item, sorted(links)) for at, item in items]
-    if not len({each.slot for each in found}) == len({each.demand.number for each in found}) == len(found):
-        raise InvalidInputError("reservations", "must have different numbers and slots")
-    return tuple(sorted(found, key=lambda each: (-each.demand.priority, each.demand.number)))
-
-
-def parse_released(value: object) -> tuple[int, ...]:
-    """Return the numbers of the reservations whose removal the portal awaits, or raise ``InvalidInputError``."""
-    return tuple(
-        whole_of("released", each, 1, MAX_NUMBER) for each in list_of("released", value, 0, MAX_RELEASED)
-    )
-
-
-def _reservation(path: str, value: object, links: Collection[str]) -> ReservationSpec:
-    item = object_of(path, value)
-
-    def whole(name: str, low: int, high: int) -> int:
-        return whole_of(f"{path}.{name}", item.get(name), low, high)
-
-    allowed = list_of(f"{path}.links", item.get("links"), 0, len(links))
-    return ReservationSpec(
-        demand=Demand(
-            number=whole("number", 1, MAX_NUMBER),
-            priority=whole("priority", 0, MAX_PRIORITY),
-            links=tuple(choice_of(f"{path}.links", name, links) for name in allowed),
-            rates=Rates(*(whole(name, 1, MAX_RATE_BPS) for name in Rates._fields)),
-        ),
-        revision=whole("revision", 1, MAX_NUMBER),
-        slot=whole("slot", 0, MAX_PER_PAIR - 1),
-        matches=parse_matches(f"{path}.matches", item.get("matches")),
-        maximum=Rates(*(whole(f"max_{name}", 1, MAX_RATE_BPS) for name in Rates._fields)),
-        queue_ms=number_of(f"{path}.queue_ms", item.get("queue_ms"), 1, MAX_QUEUE_MS),
-        requires_encryption=flag_of(f"{path}.requires_encryption", item.get("requires_encryption")),
     )
 
 

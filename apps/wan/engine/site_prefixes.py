@@ -32,13 +32,18 @@ def containing(prefix: str, networks: Iterable[str]) -> str:
     return next((network for network in networks if _bits(prefix).startswith(_bits(network))), "")
 
 
+def is_default_route(prefix: str) -> bool:
+    """Whether a prefix stands for the Internet, and not for a site."""
+    return len(_bits(prefix)) - 1 < MIN_LENGTH
+
+
 def filter_reason(prefix: str, allowed: Collection[str]) -> str:
     """Return why a neighbour's import filter rejects a prefix; empty if it passes.
 
     >>> filter_reason("10.5.0.0/24", []), filter_reason("0.0.0.0/1", ["0.0.0.0/0"])
     ('', 'default route, or shorter than /8')
     """
-    if len(_bits(prefix)) - 1 < MIN_LENGTH:
+    if is_default_route(prefix):
         return f"default route, or shorter than /{MIN_LENGTH}"
     if containing(prefix, allowed or PRIVATE):
         return ""

@@ -87,6 +87,23 @@ class Match:
     last: int
     name: str = ""
 
+    def to_json(self) -> str:
+        """Return the text that ``parse_match`` reads.
+
+        >>> [parse_match("", text).to_json() for text in ("udp:5-9", "dscp:46", "name:a.b", "::/0", "10.0.0.0/8")]
+        ['udp:5-9', 'dscp:46', 'name:a.b', '::/0', '10.0.0.0/8']
+        """
+        if self.kind == "name":
+            return f"name:{self.name}"
+        if self.kind in HIGHEST:
+            return f"{self.kind}:{self.first}" + (f"-{self.last}" if self.last != self.first else "")
+        size_bytes = 16 if self.kind == "prefix6" else 4
+        return str(
+            ip_network(
+                (self.first.to_bytes(size_bytes), 8 * size_bytes - (self.last - self.first).bit_length())
+            )
+        )
+
 
 def parse_match(field: str, text: object) -> Match:
     """Return the match of ``udp:5060-5061``, ``tcp:22``, ``dscp:46``, ``name:example.com`` or ``10.2.0.7/32``.

@@ -10,8 +10,8 @@ from typing import Any, Final, NamedTuple
 
 from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.engine.multipath_switches import HOST_SWITCHES
+from nfvportal.linux.numbers import HOST_TABLES
 
-TABLE_BASE: Final = 20_000
 # NetworkManager's flags "enabled" and "subflow", since 1.40: it makes the endpoints itself.
 NM_SUBFLOW: Final = 0x22
 
@@ -85,7 +85,7 @@ def _networkd(name: str, addresses: Sequence[Mapping[str, Any]], name_servers: S
         "".join(f"\nDNS={server}" for server in name_servers) or "\n# Add your DNS server: DNS=ADDRESS"
     )
     for one in addresses:
-        table = TABLE_BASE + one["index"]
+        table = HOST_TABLES[one["index"]]
         blocks.append(f"[Route]\nGateway={one['gateway']}\nTable={table}")
         blocks.append(f"[RoutingPolicyRule]\nFrom={_ip(one)}\nTable={table}\nPriority={table}")
     return "\n\n".join(blocks) + "\n"
@@ -104,7 +104,7 @@ def _keyfile(name: str, addresses: Sequence[Mapping[str, Any]], name_servers: Se
         servers = ";".join(of_version(version, name_servers))
         lines.append(f"dns={servers};" if servers else "# Add your DNS server: dns=ADDRESS;")
         for at, one in enumerate(own, 1):
-            table = TABLE_BASE + one["index"]
+            table = HOST_TABLES[one["index"]]
             lines.append(f"address{at}={one['address']}" + (f",{one['gateway']}" if at == 1 else ""))
             lines += [f"route{at}={EVERYWHERE[version]},{one['gateway']}", f"route{at}_options=table={table}"]
             lines.append(f"routing-rule{at}=priority {table} from {_ip(one)} table {table}")
@@ -123,7 +123,7 @@ def _unit(commands: Iterable[str]) -> str:
 def _commands(name: str, addresses: Sequence[Mapping[str, Any]]) -> Iterable[str]:
     yield "# OpenWrt needs the package ip-full"
     for one in addresses:
-        table = TABLE_BASE + one["index"]
+        table = HOST_TABLES[one["index"]]
         yield f"ip address replace {one['address']} dev {name}"
         yield f"ip route replace default via {one['gateway']} dev {name} table {table}"
         yield f"ip -{version_of(one['address'])} rule add from {_ip(one)} table {table} priority {table}"

@@ -471,7 +471,7 @@ class ClassRates(models.Model):
 
 
 class LinkLatest(models.Model):
-    """The newest measurement of a link by side ``a``."""
+    """The newest measurement of a link by side ``a``. ``peer_rx_bps`` leaves out the uplink's other traffic."""
 
     wan_link = models.OneToOneField(
         WanLink, on_delete=models.CASCADE, primary_key=True, related_name="latest"
@@ -482,6 +482,7 @@ class LinkLatest(models.Model):
     loss_ratio = models.FloatField(null=True)
     rx_bps = models.FloatField(null=True)
     tx_bps = models.FloatField(null=True)
+    peer_rx_bps = models.FloatField(null=True)
 
     def __str__(self) -> str:
         return f"{self.wan_link} at {self.at:%H:%M:%S}"

@@ -3,8 +3,8 @@
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 
-from apps.wan.agent.bgp_spec import MAX_AS
-from apps.wan.formats.gateway_spec import MAX_LEARNED
+from apps.wan.formats.gateway_spec import MAX_AS
+from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models.validators import validate_prefixes
 from nfvportal.accounts.sealing import unseal
 from nfvportal.inventory.models import Device

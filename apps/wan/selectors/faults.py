@@ -18,6 +18,14 @@ def forwarding_faults(pair: SitePair, findings: Findings) -> Iterator[tuple[Devi
             yield gateway, _forwarding_message(gateway, found)
 
 
+def pair_findings(pair: SitePair, findings: Findings, check: str) -> Iterator[tuple[Device, str]]:
+    """Yield each gateway on which a periodic check has found something, with the causes and the fix."""
+    for gateway in _gateways(pair):
+        if found := _findings(gateway, pair.links.all(), findings, check):
+            causes = " ".join(dict.fromkeys(each["message"] for each in found))
+            yield gateway, f"{gateway.name}: {causes} {found[0]['fix']}"
+
+
 def _forwarding_message(gateway: Device, found: Sequence[Mapping[str, Any]]) -> str:
     """Return one message with the commands of all findings, or none of them if they would be truncated."""
     scripts = (script for each in found for script in each["fix"].split("`")[1::2])

@@ -13,7 +13,13 @@ from apps.wan.mapping import worst_state
 from apps.wan.models import LinkLatest, SitePair, WanLink
 from apps.wan.selectors import FRESH, is_drilled, pair_data
 from apps.wan.selectors.diagnoses import Findings, findings_of
-from apps.wan.selectors.faults import forwarding_faults, link_fault, offline_fault, private_endpoint_fault
+from apps.wan.selectors.faults import (
+    forwarding_faults,
+    link_fault,
+    offline_fault,
+    pair_findings,
+    private_endpoint_fault,
+)
 from apps.wan.selectors.internet import provider_data, provider_faults
 from apps.wan.specs import interfaces_of, pair_problem, proxy_problem
 from nfvportal.alarms.models import Alarm
@@ -147,6 +153,9 @@ def causes_of(
     for gateway, words in forwarding_faults(pair, findings):
         origins = (f"the firewall of {gateway.name}",)
         yield Cause("wan.forwarding_blocked", f"{key}/{gateway.pk}", pair.name, words, origins=origins)
+    for gateway, words in pair_findings(pair, findings, "address"):
+        origins = (f"the modem of {gateway.name}",)
+        yield Cause("wan.address_overlap", f"{key}/{gateway.pk}", pair.name, words, origins=origins)
     failed = [row for row, state in states.items() if state is None or state.state in ("down", "unknown")]
     if words := private_endpoint_fault(pair, failed, findings):
         origins = (f"the address of {pair.gateway_b.name}",)
@@ -179,6 +188,10 @@ def _providers(rows: Iterable[WanLink]) -> tuple[str, ...]:
 
 
 def _is_carrying(pair: SitePair) -> bool:
-    """Whether frames arrive at side ``a``: then a firewall, not the links, keeps the gateways from each other."""
+    """Whether the peer's frames arrive at side ``a``: then a firewall, not the links, blocks the probes."""
     newest: list[LinkLatest] = [row.latest for row in pair.links.all() if hasattr(row, "latest")]
-    return any(timezone.now() - row.at < FRESH and (row.rx_bps or 0) > CARRYING_BPS for row in newest)
+    fresh = (row for row in newest if timezone.now() - row.at < FRESH)
+    rates = (
+        row.rx_bps if row.peer_rx_bps is None else row.peer_rx_bps for row in fresh
+    )  # None: an older agent
+    return any((rate_bps or 0) > CARRYING_BPS for rate_bps in rates)

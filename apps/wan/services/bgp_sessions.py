@@ -7,12 +7,13 @@ from typing import Final, NamedTuple
 from django.db import transaction
 from django.utils import timezone
 
-from apps.wan.agent.bgp_spec import MAX_NEIGHBOURS
-from apps.wan.formats.gateway_spec import MAX_LEARNED, parse_prefixes
+from apps.wan.formats.gateway_spec import MAX_NEIGHBOURS
+from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models import BgpNeighbour
 from apps.wan.services.site_routes import routing_lock, site_routes_refresh
 from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.events.models import Event
+from nfvportal.inputs import records
 from nfvportal.inventory.desired_states import device_announce
 from nfvportal.lib.checks import flag_of, list_of, object_of
 from nfvportal.lib.errors import InvalidInputError
@@ -34,6 +35,9 @@ class _Report(NamedTuple):
     state: str
     message: str
     received: list[str]
+
+
+_PREFIXES = records.items(records.prefix(4, 6), 0, 2 * MAX_LEARNED)
 
 
 def sessions_record(*, event: Event) -> None:
@@ -71,7 +75,7 @@ def alarm_key(neighbour: BgpNeighbour) -> str:
 def _report(value: object) -> tuple[str, _Report]:
     item = object_of("bgp", value)
     is_established = flag_of("is_established", item.get("is_established"))
-    networks = set(map(ip_network, parse_prefixes("prefixes", item.get("prefixes"), 2 * MAX_LEARNED)))
+    networks = set(map(ip_network, _PREFIXES("prefixes", item.get("prefixes"))))
     return str(item.get("address")), _Report(
         BgpNeighbour.ESTABLISHED if is_established else BgpNeighbour.DOWN,
         str(item.get("message", ""))[:200],

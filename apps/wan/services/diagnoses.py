@@ -7,7 +7,7 @@ from django.db import transaction
 from django.utils import timezone
 
 from apps.wan.engine.diagnosis import CHECKS, MAX_RESULTS, STATUSES, address_of, parse_host
-from apps.wan.formats.gateway_spec import MAX_LISTED
+from apps.wan.formats.pair_spec import MAX_LISTED
 from apps.wan.models import SitePair, TunnelEnd, WanLink
 from apps.wan.models.diagnoses import Diagnosis, GatewayHealth
 from apps.wan.selectors.diagnoses import gateway_runs

@@ -13,7 +13,9 @@ from django.db import IntegrityError, connection, transaction
 from django.db.models import Model, Q
 
 from apps.wan.engine.addresses import of_version
-from apps.wan.formats.gateway_spec import MAX_PAIR_NUMBER, MAX_PAIRS
+from apps.wan.formats.gateway_spec import MAX_PAIRS
+from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
+from apps.wan.host_specs import Network
 from apps.wan.models import SitePair, VirtualSubnet, WanLink, prefix_overlaps
 from apps.wan.models.internet import INTERNET_FIELDS
 from apps.wan.services.announcements import announce_pair, announce_removed
@@ -23,7 +25,6 @@ from apps.wan.services.maps import map_follow
 from apps.wan.services.site_routes import site_routes_refresh
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs import (
-    Network,
     described_pairs,
     interfaces_of,
     link_counts,

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from django.db import transaction
 
-from apps.wan.agent.bgp_spec import MAX_NEIGHBOURS, parse_password, parse_unicast
+from apps.wan.formats.gateway_spec import MAX_NEIGHBOURS, parse_password, parse_unicast
 from apps.wan.models import BgpNeighbour, GatewayRouting, Standby
 from apps.wan.services.bgp_sessions import alarm_key
 from apps.wan.services.site_routes import routing_lock, site_routes_refresh, with_peers_mark

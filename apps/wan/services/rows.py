@@ -30,6 +30,7 @@ GATEWAY: Final = Batch(
         "loss_ratio": number(0, 1),
         "rx_bps": number(0, MAX_BPS),
         "tx_bps": number(0, MAX_BPS),
+        "peer_rx_bps": number(0, MAX_BPS),
         "probe_gap_ms_max": number(0, MAX_MS),
     },
 )

@@ -171,7 +171,7 @@ def latest_set(rows: Iterable[Sequence[Any]]) -> None:
     """Replace the newest measurements of links, in one statement; an older one changes nothing.
 
     Args:
-        rows: wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps; each link once.
+        rows: wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps; each link once.
     """
     columns = [list(column) for column in zip(*rows, strict=True)]
     if not columns:
@@ -179,12 +179,13 @@ def latest_set(rows: Iterable[Sequence[Any]]) -> None:
     with connection.cursor() as cursor:
         cursor.execute(
             """
-            INSERT INTO wan_linklatest (wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps)
+            INSERT INTO wan_linklatest (wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps)
             SELECT * FROM unnest(%s::bigint[], %s::timestamptz[], %s::float8[], %s::float8[], %s::float8[],
-                                 %s::float8[], %s::float8[])
+                                 %s::float8[], %s::float8[], %s::float8[])
             ON CONFLICT (wan_link_id) DO UPDATE SET
                 at = excluded.at, rtt_ms = excluded.rtt_ms, jitter_ms = excluded.jitter_ms,
-                loss_ratio = excluded.loss_ratio, rx_bps = excluded.rx_bps, tx_bps = excluded.tx_bps
+                loss_ratio = excluded.loss_ratio, rx_bps = excluded.rx_bps, tx_bps = excluded.tx_bps,
+                peer_rx_bps = excluded.peer_rx_bps
             WHERE wan_linklatest.at < excluded.at
             """,
             columns,

@@ -10,7 +10,7 @@ from django.db.models import Q
 
 from apps.wan.engine.route_policy import Announcement, review
 from apps.wan.engine.site_prefixes import containing, summarise
-from apps.wan.formats.gateway_spec import MAX_LEARNED
+from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, VirtualSubnet
 from apps.wan.services.standbys import with_standbys_mark
 from nfvportal.inventory.desired_states import device_announce

@@ -84,7 +84,7 @@ def class_samples_ingest(*, device_id: int, columns: Columns) -> None:
 
 def _latest_set(seen: list[tuple[KnownLink, Mapping[str, Any]]]) -> None:
     """Store and tell the newest measurement of each link."""
-    measures = ("rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps")
+    measures = ("rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps", "peer_rx_bps")
     latest_set((link.id, _stamp(row["at_s"]), *(row[name] for name in measures)) for link, row in seen)
     measured = []
     for link, row in seen:

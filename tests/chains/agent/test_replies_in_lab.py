@@ -117,7 +117,7 @@ def test_who_sends_learns_of_a_smaller_link_beyond_the_chain(lab: Rack) -> None:
 def test_hosts_may_leave_cutting_and_checksums_to_their_interfaces(lab: Rack) -> None:
     """As containers and virtual machines do: up to 64 kB come as one frame without a checksum. 100 MB each way."""
     chain = chain_of(NAT, FIREWALL, ("kernel", "nftables", {"ruleset": RULES}), name="foreign")
-    call = "import sys; from nfvportal.plane import linux; getattr(linux, sys.argv[1])('lan0')"
+    call = "import sys; from nfvportal.linux import syscalls; getattr(syscalls, sys.argv[1])('lan0')"
 
     def offloads(function: str) -> None:
         for node in ("dc-generator", "dc-sink"):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.formats.gateway_spec import GatewayLink
+from apps.wan.formats.pair_spec import GatewayLink
 from nfvportal.agent.probe_socket import SO_TIMESTAMPNS, Arrivals, ProbeSocket
 from nfvportal.lib.errors import InvalidInputError
 from tests.nfvportal.agent.in_namespace import in_namespace, ip

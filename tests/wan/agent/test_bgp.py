@@ -11,11 +11,10 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from apps.wan.agent.bgp_spec import Neighbour
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.routing.bgp import NOT_CONNECTED, Bgp
 from apps.wan.engine.map_planner import Move
-from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
 from nfvportal.linux import daemons
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.support.lan_router import LanRouter, needs_bird

@@ -9,9 +9,11 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.links.replay_ring import ReplayRing
-from apps.wan.agent.qos.queues import TABLE, ClassQueues, replay_queues
+from apps.wan.agent.qos.queues import TABLE, ClassQueues
 from apps.wan.agent.shared.learned_names import LearnedNames
-from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.agent.shared.queue_layout import replay_queues
+from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
@@ -55,7 +57,7 @@ def test_each_class_waits_in_its_own_queue_of_the_link_it_takes() -> None:
         ip(f"neighbour replace {peer} lladdr 02:00:00:00:00:01 dev {wire}")
         ip(f"route add {target} via {peer}")
     queues = ClassQueues()
-    queues.follow([sorted_pair()], {"fiber": 12.0})
+    queues.reconcile([sorted_pair()], {"fiber": 12.0})
     queues.rates()
     send(10, "10.2.0.10", 5005)
     send(20, "10.3.0.10", 9, tos=46 << 2)
@@ -81,17 +83,17 @@ def test_queues_stay_while_nothing_changes_and_go_without_a_trace() -> None:
         """Return the queues without their count of packets: the kernel sends some of its own at any time."""
         return re.sub(r"direct_packets_stat \d+", "", run("tc", "qdisc", "show", "dev", "wan1"))
 
-    queues.follow([sorted_pair()], {})
+    queues.reconcile([sorted_pair()], {})
     first = made()
     assert len(kernel.queues(number)) == 2 + len(CLASSES)
-    queues.follow([sorted_pair()], {"fiber": 29.0})
+    queues.reconcile([sorted_pair()], {"fiber": 29.0})
     assert made() == first, "a little more delay is no reason to lose what waits"
     run("tc", "qdisc", "delete", "dev", "wan1", "root")
     run("nft", "flush", "ruleset")
-    queues.follow([sorted_pair()], {})
+    queues.reconcile([sorted_pair()], {})
     assert len(kernel.queues(number)) == 2 + len(CLASSES)
     assert TABLE in run("nft", "list", "tables")
-    ClassQueues().follow([], {})  # of an agent that was killed
+    ClassQueues().reconcile([], {})  # of an agent that was killed
     assert run("tc", "qdisc", "show") == before
     assert TABLE not in run("nft", "list", "tables")
 
@@ -102,7 +104,7 @@ def test_queues_of_somebody_else_stay_and_are_named() -> None:
     run("tc", "qdisc", "add", "dev", "wan1", "root", "handle", "1:", "htb")
     queues = ClassQueues()
     with pytest.raises(InvalidInputError, match="tc qdisc delete dev wan1 root"):
-        queues.follow([sorted_pair()], {})
+        queues.reconcile([sorted_pair()], {})
     assert "htb 1: root" in run("tc", "qdisc", "show", "dev", "wan1")
     assert "htb 4e46: root" in run("tc", "qdisc", "show", "dev", "wan2"), "the other link has its queues"
 
@@ -125,8 +127,8 @@ def test_many_branches_share_one_interface() -> None:
         spec = {**changed(GATEWAY, ("links",), links), "home": homes, "map": homes, "classes": CLASSES}
         pairs.append(parse_pair_spec(spec, number, f"b{number}"))
     queues = ClassQueues()
-    queues.follow(pairs, {})
-    queues.follow(pairs, {})
+    queues.reconcile(pairs, {})
+    queues.reconcile(pairs, {})
     queues.rates()
     assert len(queues.rates()) == 50 * 2 * len(CLASSES)
 
@@ -136,7 +138,7 @@ def test_each_side_shapes_to_what_probes_leave_of_its_own_direction() -> None:
     add_wan_wires()
     links = changed(GATEWAY, ("links", 0, "upload_bps"), 1_000_000)["links"]
     for side, ceiling in (("a", "913808bit"), ("b", "49668Kbit")):
-        ClassQueues().follow([sorted_pair(side=side, links=links)], {})
+        ClassQueues().reconcile([sorted_pair(side=side, links=links)], {})
         assert f"ceil {ceiling}" in run("tc", "class", "show", "dev", "wan1")
 
 
@@ -153,14 +155,14 @@ def test_a_class_takes_the_addresses_that_dns_tells_for_its_name(family: int, re
         with socket.socket(family, socket.SOCK_DGRAM) as server:
             server.bind((resolver, 53))
             async with asyncio.timeout(PATIENCE_S):
-                while (pairs := names.follow([pair])) == [pair]:
+                while (pairs := names.reconcile([pair])) == [pair]:
                     server.sendto(answer("meet.example.com", "10.2.0.9"), (resolver, 9))
                     await asyncio.sleep(0.02)
         return pairs
 
     queues = ClassQueues()
-    queues.follow([pair], {})
-    queues.follow(asyncio.run(learn()), {})
+    queues.reconcile([pair], {})
+    queues.reconcile(asyncio.run(learn()), {})
     queues.rates()
     send(10, "10.2.0.9", 9)
     send(20, "10.2.0.10", 9)
@@ -170,7 +172,7 @@ def test_a_class_takes_the_addresses_that_dns_tells_for_its_name(family: int, re
 @in_namespace
 def test_what_is_sent_again_waits_in_a_queue_that_has_room_for_it() -> None:
     add_wan_wires()
-    ClassQueues().follow([sorted_pair()], {"fiber": 10.0})
+    ClassQueues().reconcile([sorted_pair()], {"fiber": 10.0})
     ring, class_id = ReplayRing("wan1", 50_000_000), replay_queues([sorted_pair()])["wan1", "192.0.2.2"]
     ring.use_queue(class_id)
     for number in range(120):  # three times what other queues hold

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.commands import held_addresses
 from apps.wan.agent.lan.dhcp import DhcpServer
 from apps.wan.agent.standby.vrrp import Vrrp
 from apps.wan.formats.gateway_spec import StandbySpec, parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.uplinks import held_addresses
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.wan.agent.specs import DUAL, add_lan
@@ -32,27 +32,27 @@ def test_a_gateway_shares_its_addresses_only_when_that_is_safe_and_gets_them_bac
     add_lan()
     twin = Vrrp(tmp_path)
     with pytest.raises(InvalidInputError, match="own address on lan0"):
-        twin.follow(FIRST)
+        twin.reconcile(FIRST)
     assert (twin.is_active, twin.public_key) == (True, ""), "it works on alone, and lets no second one begin"
     ip("address add 10.1.1.2/24 dev lan0")
     ip("route add 10.9.0.0/16 via 10.1.1.9")
     try:
-        twin.follow(replace(FIRST, is_first=False))
+        twin.reconcile(replace(FIRST, is_first=False))
         assert (twin.is_active, list(tmp_path.glob("*.pid"))) == (False, [])
-        twin.follow(FIRST)
+        twin.reconcile(FIRST)
         wait_until(lambda: set(FIRST.addresses) <= held_addresses(), "keepalived holds all")
         process = (tmp_path / "keepalived.pid").read_text()
         again = Vrrp(tmp_path)
-        again.follow(FIRST)
+        again.reconcile(FIRST)
         assert (again.is_active, again.public_key) == (True, twin.public_key)
         assert (tmp_path / "keepalived.pid").read_text() == process
         os.kill(int(process), signal.SIGTERM)
         wait_until(lambda: not (tmp_path / "keepalived.pid").exists(), "all is as after a power cut")
         with pytest.raises(InvalidInputError, match="own address on late0"):
-            Vrrp(tmp_path).follow(replace(FIRST, addresses=(*FIRST.addresses, ("late0", "192.0.2.1/24"))))
+            Vrrp(tmp_path).reconcile(replace(FIRST, addresses=(*FIRST.addresses, ("late0", "192.0.2.1/24"))))
         wait_until(lambda: set(FIRST.addresses) <= held_addresses(), "the site has its gateway all the same")
     finally:
-        Vrrp(tmp_path).follow(None)
+        Vrrp(tmp_path).reconcile(None)
     assert held_addresses() == {*FIRST.addresses, ("lan0", "10.1.1.2/24")}
     assert ip("route show 10.9.0.0/16")
 
@@ -66,11 +66,11 @@ def test_router_advertisements_last_long_enough_for_android(tmp_path: Path) -> N
         host.settimeout(PATIENCE_S)
         host.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
         try:
-            DhcpServer(tmp_path).follow([parse_pair_spec({**DUAL, "name_servers": ["10.2.0.53"]})])
+            DhcpServer(tmp_path).reconcile([parse_pair_spec({**DUAL, "name_servers": ["10.2.0.53"]})])
             host.sendto(bytes([133]) + bytes(7), ("ff02::1", 0, 0, socket.if_nametoindex("lan0-far")))
             advertisement = next(each for each in (host.recv(2000) for _ in range(100)) if each[0] == 134)
         finally:
-            DhcpServer(tmp_path).follow([])
+            DhcpServer(tmp_path).reconcile([])
     assert int.from_bytes(advertisement[6:8]) == 1800
 
 
@@ -96,10 +96,10 @@ def test_a_host_is_offered_an_address_its_gateway_and_name_servers(tmp_path: Pat
         try:
             pair = parse_pair_spec({**DUAL, "name_servers": ["10.2.0.53"]})
             with pytest.raises(InvalidInputError, match="cannot serve fd00:1::/64"):
-                DhcpServer(tmp_path).follow([pair], [("lan0", "10.1.1.7/24")])
+                DhcpServer(tmp_path).reconcile([pair], [("lan0", "10.1.1.7/24")])
             offer = wait_until(offered, "an offer comes")
         finally:
-            DhcpServer(tmp_path).follow([])
+            DhcpServer(tmp_path).reconcile([])
     assert bytes([10, 1, 1, 128]) <= offer[16:20] <= bytes([10, 1, 1, 254])
     assert bytes([3, 4, 10, 1, 1, 7]) in offer, "the router is the address that moves"
     assert bytes([6, 4, 10, 2, 0, 53]) in offer

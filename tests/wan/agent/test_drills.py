@@ -3,7 +3,8 @@
 import time
 
 from apps.wan.agent.failover_tests.link_cuts import TABLE, LinkCuts
-from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.nftables import has_table
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
@@ -35,13 +36,13 @@ def test_a_drill_ends_with_the_last_other_link_or_by_itself() -> None:
     add_wan_wires()
     ip("neighbour replace 10.1.1.10 lladdr 02:00:00:00:00:02 dev lan0")
     drills, pairs = LinkCuts(), drilled(600, 600)
-    drills.follow(pairs, WELL)
+    drills.reconcile(pairs, WELL)
     wait_until(lambda: passing() == [2, 3], "the link is cut")
-    drills.follow(pairs, {12: state_of(fiber=("down", 3), dsl=("unknown", 3))})
-    drills.follow(pairs, WELL)
+    drills.reconcile(pairs, {12: state_of(fiber=("down", 3), dsl=("unknown", 3))})
+    drills.reconcile(pairs, WELL)
     assert passing() == [1, 2, 3]
-    drills.follow(drilled(600, -1), WELL)
+    drills.reconcile(drilled(600, -1), WELL)
     assert not has_table(TABLE), "one that was heard of too late"
-    drills.follow(drilled(1, 86_400), WELL)  # a wrong clock, and then the agent dies
+    drills.reconcile(drilled(1, 86_400), WELL)  # a wrong clock, and then the agent dies
     assert has_table(TABLE)
     wait_until(lambda: passing() == [1, 2, 3], "the kernel has ended it")

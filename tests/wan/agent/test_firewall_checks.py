@@ -13,8 +13,8 @@ import pytest
 
 from apps.wan.agent.diagnostics.firewall_checks import check_forwarding, legacy_tables, nft_tables, traffic_of
 from apps.wan.engine.diagnosis import Result
-from apps.wan.engine.internet_policy import InternetPolicy
-from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace
 from tests.wan.agent.test_tunnels import spec_of

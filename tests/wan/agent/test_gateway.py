@@ -8,10 +8,10 @@ import pytest
 
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.links.site_routes import IPV4
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.sysctls import IPV4
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.wan.agent.specs import CLASSES, GATEWAY, Context, add_lan, add_wan_wires, changed, leaves_by
 
@@ -193,7 +193,7 @@ def test_who_cannot_copy_calls_gives_them_their_queue_all_the_same() -> None:
         def refuse(*_: object) -> None:
             raise OSError("the kernel lets nobody change packets")
 
-        gateway._copies.follow = refuse  # type: ignore[method-assign]
+        gateway._copies.reconcile = refuse  # type: ignore[method-assign]
         await gateway.apply({"pairs": [pair(1, classes=CLASSES)]})
         assert "htb" in ip("-details link show dev wan1")
 

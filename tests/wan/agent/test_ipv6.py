@@ -9,11 +9,11 @@ import pytest
 
 from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.links.rerouter import Reconciled, Rerouter
-from apps.wan.agent.links.site_routes import IPV6, forward_ipv6
 from apps.wan.agent.qos.queues import ClassQueues
 from apps.wan.agent.qos.steering import ClassSteering
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
+from nfvportal.linux.sysctls import IPV6, forward_ipv6
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.wan.agent.specs import CLASSES, DUAL, add_wan_wires
@@ -54,12 +54,12 @@ def test_a_subnet_of_ipv6_has_all_that_one_of_ipv4_has(side: str) -> None:
     wires.settimeout(PATIENCE_S)
     rerouter, ways, queues, replayer = Rerouter(), ClassSteering(), ClassQueues(), Replayer()
     replayer.start()
-    replayer.follow([pair])
+    replayer.reconcile([pair])
     rerouter.adopt(pair, pair.home)
     wait_until(lambda: rerouter.reconcile() == Reconciled(), "the kernel holds what was asked")
     assert rerouter.held_mapping(pair) == pair.home
-    ways.follow([pair], {12: {"map": DUAL["home"]}})
-    queues.follow([pair], {})
+    ways.reconcile([pair], {12: {"map": DUAL["home"]}})
+    queues.reconcile([pair], {})
     queues.rates()
     forward(side, "fd00:9::7")
     assert left_by(wires) == "wan1"
@@ -79,7 +79,7 @@ def test_a_subnet_of_ipv6_has_all_that_one_of_ipv4_has(side: str) -> None:
     rerouter.limit(12, 1200)
     assert rerouter.reconcile() == Reconciled()
     assert rerouter.held_mapping(pair)[4] == "fiber"
-    ways.follow([], {})
+    ways.reconcile([], {})
     rerouter.drop(12)
     rerouter.reconcile()
     assert "proto 20" not in ip("-6 route show table all") + ip("-6 rule") + ip("nexthop")

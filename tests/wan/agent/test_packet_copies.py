@@ -11,7 +11,8 @@ import pytest
 
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.qos.duplication import PacketDuplication, numbering, second_links
-from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.formats.pair_spec import PairSpec
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed
 
@@ -28,11 +29,11 @@ def copied_pair(copies: str = "always", side: str = "a") -> PairSpec:
     return parse_pair_spec(spec, 12, "b1-hq")
 
 
-def follow(pair: PairSpec) -> None:
+def reconcile(pair: PairSpec) -> None:
     """Copy the calls of a pair; skip where the kernel lets nobody change packets."""
     if not numbering():
         pytest.skip("in a user namespace this kernel lets nobody change packets")
-    PacketDuplication().follow([pair], {})
+    PacketDuplication().reconcile([pair], {})
 
 
 def state_of(**links: tuple[str, int]) -> dict[str, Any]:
@@ -86,7 +87,7 @@ def test_calls_leave_on_both_links_with_one_number() -> None:
     rerouter = Rerouter()
     rerouter.adopt(pair, {1: "fiber", 2: "dsl"})
     rerouter.reconcile()
-    follow(pair)
+    reconcile(pair)
     with ExitStack() as stack:
         lan, one, two = (stack.enter_context(wire(name)) for name in ("lan0", "wan1", "wan2"))
         for port in (5060, 5060, 9):
@@ -105,7 +106,7 @@ def test_what_comes_twice_is_delivered_once(side: str) -> None:
     add_lan()
     ip("address add 10.2.0.1/24 dev lan0")
     source, target = ("10.2.0.10", "10.1.1.1") if side == "a" else ("10.1.1.10", "10.2.0.1")
-    follow(copied_pair(side=side))
+    reconcile(copied_pair(side=side))
     with (
         wire("wan1") as one,
         wire("wan2") as two,

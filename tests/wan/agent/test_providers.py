@@ -18,7 +18,7 @@ from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.tunnels import wireguard
 from apps.wan.agent.tunnels.interfaces import Tunnels
 from apps.wan.engine.map_planner import Move
-from apps.wan.formats.gateway_spec import GatewayLink, Tunnel
+from apps.wan.formats.pair_spec import GatewayLink, Tunnel
 from nfvportal.linux.netlink import Link
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import wait_until
@@ -40,13 +40,13 @@ def checked_tunnel(folder: Path, endpoint: str = PEER) -> Iterator[Callable[[], 
     )
 
     def check() -> str:
-        tunnels.follow([link], folder / "key")
+        tunnels.reconcile([link], folder / "key")
         return tunnels.facts[0].problem
 
     try:
         yield check
     finally:
-        tunnels.follow([], folder / "key")
+        tunnels.reconcile([], folder / "key")
 
 
 def outer_route(target: str = PEER) -> str:
@@ -131,7 +131,7 @@ def test_packets_are_retransmitted_over_a_raw_ip_interface() -> None:
     add_wire("w1", "192.0.2.1/24")
     modem, wire, replayer, sent = add_raw_ip("w2"), Wire("w1"), Replayer(), frame("10.1.1.10", 7)
     replayer.start()
-    replayer.follow([two_links()])
+    replayer.reconcile([two_links()])
 
     def has_arrived() -> bool:
         wire.send(sent)

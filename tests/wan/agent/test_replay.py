@@ -20,7 +20,8 @@ from apps.wan.engine.hedging import Hedge
 from apps.wan.engine.map_planner import Move
 from apps.wan.engine.packet_repair import as_on_wire
 from apps.wan.engine.unacknowledged import LAYOUTS, data_of
-from apps.wan.formats.gateway_spec import PairSpec, parse_pair_spec
+from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.formats.pair_spec import PairSpec
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
 from tests.wan.engine.test_packet_repair import pseudo_header, summed
@@ -182,7 +183,7 @@ def on_two_wires(body: Callable[[Replayer, Wire, FarEnd], None]) -> None:
     add_wire("w2", "198.51.100")
     spec, running = two_links(), Replayer()
     running.start()
-    running.follow([spec])
+    running.reconcile([spec])
     wait_until(lambda: len(running._rings) == 2, "the rings are there")
     try:
         body(running, Wire("w1"), FarEnd("w2"))
@@ -250,7 +251,7 @@ class Hedged:
         add_wire("w1", "192.0.2")
         add_wire("w2", "198.51.100")
         self.hedger, self._rings = Hedger(), {name: ReplayRing(name, RATE_BPS) for name in ("w1", "w2")}
-        self.hedger.follow(replace(two_links(), side=side), {(1, "one"): Hedge("two", 10**12, 1.0)})
+        self.hedger.reconcile(replace(two_links(), side=side), {(1, "one"): Hedge("two", 10**12, 1.0)})
 
     def cross(self, wire: str, packet: bytes) -> None:
         Wire(wire).send(bytes(12) + b"\x08\x00" + packet)

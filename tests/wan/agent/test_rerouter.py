@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.links.site_routes import PRIORITY_BASE, id_of, routes_of
+from apps.wan.agent.links.site_routes import PRIORITY_BASE, routes_of
+from apps.wan.agent.shared.marks import id_of
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.netlink import Netlink

@@ -11,12 +11,12 @@ import pytest
 
 from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.links.rerouter import Reconciled, Rerouter
-from apps.wan.agent.links.site_routes import forward_ipv6
 from apps.wan.agent.qos.steering import ClassSteering
 from apps.wan.agent.subflows.observer import Subflows
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.nftables import nft
+from nfvportal.linux.sysctls import forward_ipv6
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web import eventually
@@ -44,7 +44,7 @@ class Gateway:
         rerouter, self.reports = Rerouter(), []
         rerouter.adopt(self.pair, self.pair.home)
         wait_until(lambda: rerouter.reconcile() == Reconciled(), "the routes are installed")
-        ClassSteering().follow([self.pair], {12: {"links": [{"mtu_bytes": 1400}]}})
+        ClassSteering().reconcile([self.pair], {12: {"links": [{"mtu_bytes": 1400}]}})
         self.subflows = Subflows(rerouter.mapping, self.reports.append)
 
     def forward(self, port, option=DATA_ACK, flags=ACK):
@@ -59,7 +59,7 @@ class Gateway:
         return left_by(self.wires)
 
     async def separate(self):
-        await self.subflows.follow([self.pair])
+        await self.subflows.reconcile([self.pair])
         self.forward(1, CAPABLE)
         self.forward(2, JOIN, SYN)
         await eventually(lambda: self.forward(2) == "wan2")
@@ -72,11 +72,13 @@ def test_detour_survives_a_flushed_ruleset_and_spares_metered_links(side):
     async def run(gateway):
         await gateway.separate()
         nft("flush", "ruleset")
-        await gateway.subflows.follow([gateway.pair])
+        await gateway.subflows.reconcile([gateway.pair])
         assert gateway.forward(2) == "wan2"
-        await gateway.subflows.follow([parse_pair_spec(changed(gateway.spec, ("links", 1, "idle_s"), 1), 12)])
+        await gateway.subflows.reconcile(
+            [parse_pair_spec(changed(gateway.spec, ("links", 1, "idle_s"), 1), 12)]
+        )
         assert gateway.forward(2) == "wan1"
-        await gateway.subflows.follow([])
+        await gateway.subflows.reconcile([])
         assert nft("list", "tables") == ""
 
     asyncio.run(run(Gateway(side)))
@@ -86,7 +88,7 @@ def test_detour_survives_a_flushed_ruleset_and_spares_metered_links(side):
 @in_namespace
 def test_one_packet_is_enough_for_a_report():
     async def run(gateway):
-        await gateway.subflows.follow([parse_pair_spec(DUAL, 12)])
+        await gateway.subflows.reconcile([parse_pair_spec(DUAL, 12)])
         gateway.forward(6, b"", SYN)
         gateway.forward(7, JOIN, SYN)
         await eventually(lambda: gateway.reports)
@@ -100,7 +102,7 @@ def test_one_packet_is_enough_for_a_report():
 def test_packets_of_a_detour_are_retransmitted_after_a_failover():
     gateway, replayer = Gateway("a"), Replayer()
     replayer.start()
-    replayer.follow([gateway.pair])
+    replayer.reconcile([gateway.pair])
     asyncio.run(gateway.separate())
 
     def is_retransmitted():

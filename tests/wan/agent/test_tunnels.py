@@ -273,7 +273,7 @@ def test_what_carries_a_tunnel_is_no_part_of_the_agent_s_service(
         (tmp_path / "systemd-run").write_text("#!/bin/sh\nexit 1\n")
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(daemons, "SYSTEMD", tmp_path)
-    daemons.start_outside("wg40001a", "wireguard-go", "wg40001a", packages="wireguard-go")
+    daemons.start_outside("wg40001a", "wireguard-go", "wg40001a")
     said = (tmp_path / "said").read_text()
     assert said.startswith("systemd-run --quiet --scope") == can_scope
     assert said.endswith("wireguard-go wg40001a\n")

@@ -5,9 +5,10 @@ import socket
 from pathlib import Path
 from typing import Final
 
-from apps.chains.agent.attachment.programs import ip_rows, require
+from apps.chains.agent.attachment.programs import ip_rows
 from apps.chains.agent.attachment.spec import Attachment
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import require_program
 from nfvportal.linux.netlink import Netlink
 
 _CAPABILITIES: Final = {"CAP_NET_ADMIN": 12, "CAP_NET_RAW": 13}
@@ -21,11 +22,11 @@ def machine_check(netlink: Netlink, attachment: Attachment) -> None:
         InvalidInputError: the first that is missing or unfit, by name.
     """
     _privileges_check()
-    require("ip")
+    require_program("ip")
     if attachment.is_routed:
-        require("tc")
+        require_program("tc")
     if attachment.has_rules:
-        require("nft")
+        require_program("nft")
     interfaces_check(netlink, attachment)
     if attachment.is_routed and attachment.wan and netlink.link(attachment.wan) is None:
         raise InvalidInputError("egress", f"{attachment.wan} does not exist")

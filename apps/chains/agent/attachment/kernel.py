@@ -11,12 +11,13 @@ from typing import Any, Final
 
 from apps.chains.agent.attachment import rules, veths
 from apps.chains.agent.attachment.checks import interfaces_check
-from apps.chains.agent.attachment.programs import run
+from apps.chains.agent.attachment.programs import reported, run
 from apps.chains.agent.attachment.public_addresses import public_addresses_ensure
 from apps.chains.agent.attachment.spec import Attachment
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Link, Netlink
+from nfvportal.linux.nftables import NftTable
 from nfvportal.linux.syscalls import offloads_on
 
 # The forwarder reports once a second. One late report must not open the bypass.
@@ -38,9 +39,9 @@ class AttachmentKernel:
         self.lease_until_s = 0.0
         self.is_bypass_armed = False
         self._path = record_path
-        # What the tables were last made from, and how nft listed them then.
+        self._table = NftTable(rules.TABLE)
+        # What the tables were last made from.
         self._source: object = None
-        self._listing = ""
 
     @property
     def is_in_use(self) -> bool:
@@ -77,7 +78,8 @@ class AttachmentKernel:
             return
         record = self._record()
         if record["has_tables"] and not (attachment and attachment.has_rules):
-            run("nft", "-f", "-", text=rules.REMOVAL)
+            with reported():
+                self._table.install("")
             record["has_tables"], self._source, self.is_bypass_armed = False, None, False
         if not (attachment and attachment.public_addresses):
             public_addresses_ensure(None)
@@ -128,22 +130,15 @@ class AttachmentKernel:
         """Replace the tables in one transaction if they differ; rules refer to interfaces by index."""
         tables = rules.tables_of(attachment, {name: link.mac for name, link in links.items()})
         source = (tables, [link.index for link in links.values()])
-        if not tables or (source == self._source and self._listing and _listing(tables) == self._listing):
+        if not tables or (source == self._source and self._table.is_intact()):
             return
         lease = self._lease(attachment) if attachment.fails_open else ""
-        run("nft", "-f", "-", text=rules.REMOVAL + "".join(tables.values()) + lease)
-        self._source, self._listing = source, _listing(tables)
+        with reported():
+            self._table.install("".join(tables.values()) + lease)
+        self._source = source
 
 
 def _link(netlink: Netlink, name: str) -> Link:
     if (link := netlink.link(name)) is None:
         raise InvalidInputError("", f"{name} does not exist")
     return link
-
-
-def _listing(tables: dict[str, str]) -> str:
-    """Return our tables as the kernel has them, without the lease; empty if one is missing."""
-    try:
-        return "".join(run("nft", "--terse", "list", "table", family, rules.TABLE) for family in tables)
-    except InvalidInputError:
-        return ""

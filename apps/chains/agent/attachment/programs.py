@@ -1,25 +1,23 @@
 """Runs ``ip``, ``tc`` and ``nft``; their failures become errors that the portal shows."""
 
 import json
-from typing import Any, Final
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
 
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import CommandError, ProgramMissingError, find_program, run_command
-
-_PACKAGES: Final = {"ip": "iproute2", "tc": "iproute2", "nft": "nftables"}
+from nfvportal.linux.commands import CommandError, run_program
 
 
-def require(program: str) -> None:
-    """Check that a program is installed.
-
-    Raises:
-        InvalidInputError: it is not.
-    """
+@contextmanager
+def reported() -> Iterator[None]:
+    """Turn a command's failure into an ``InvalidInputError``."""
     try:
-        find_program(program)
-    except ProgramMissingError as error:
-        limit = f"{program} is not installed on this device: install {_PACKAGES[program]}"
-        raise InvalidInputError("", limit) from error
+        yield
+    except CommandError as error:
+        raise InvalidInputError(
+            "", f"`{error.command}` failed: {' '.join(error.reason.split())[:300]}"
+        ) from error
 
 
 def run(*argv: str, text: str = "") -> str:
@@ -28,12 +26,8 @@ def run(*argv: str, text: str = "") -> str:
     Raises:
         InvalidInputError: the program is missing or failed.
     """
-    require(argv[0])
-    try:
-        return run_command(argv, text)
-    except CommandError as error:
-        reason = " ".join(error.reason.split())[:300]
-        raise InvalidInputError("", f"`{' '.join(argv)}` failed: {reason}") from error
+    with reported():
+        return run_program(*argv, text=text)
 
 
 def ip_rows(*arguments: str) -> list[dict[str, Any]]:

@@ -10,8 +10,9 @@ from typing import Final
 
 from apps.chains.agent.attachment.programs import ip_rows, run
 from apps.chains.agent.attachment.spec import Attachment
+from nfvportal.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
 
-PROTOCOL: Final = "203"
+PROTOCOL: Final = str(PUBLIC_ADDRESS_PROTOCOL)
 
 
 def public_addresses_ensure(attachment: Attachment | None) -> None:

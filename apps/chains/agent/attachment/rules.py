@@ -9,14 +9,18 @@ from typing import Final
 
 from apps.chains.agent.attachment.spec import Attachment
 from apps.chains.agent.attachment.veths import EGRESS, INGRESS, LAN_END, STACK_END
+from nfvportal.linux.nftables import chain
+from nfvportal.linux.numbers import (
+    ANTI_SPOOFING,
+    ATTACHMENT_MARK,
+    CHAIN_EGRESS,
+    CHAIN_INGRESS,
+    FORWARDER_INGRESS,
+)
 
 TABLE: Final = "nfvportal_attachment"
 # On a frame between two of our hooks: do not divert it again. It is cleared before other rules see the frame.
-MARK: Final = "0x4e430001"
-REMOVAL: Final = "".join(
-    f"add table {family} {TABLE}\ndelete table {family} {TABLE}\n" for family in ("netdev", "inet")
-)
-_FIRST, _LAST = -500, 500
+MARK: Final = f"{ATTACHMENT_MARK:#x}"
 _NOT_FORWARDED: Final = "{ local, broadcast, multicast, anycast }"
 _TAGS: Final = "{ 0x8100, 0x88a8 }"
 
@@ -46,11 +50,6 @@ def lease_of(attachment: Attachment, duration_s: float) -> str:
     return f"{flush}add element netdev {TABLE} lease {{ {elements} }}\n"
 
 
-def _chain(name: str, hook: str, device: str, *rules: str, priority: int = _FIRST) -> str:
-    head = f'type filter hook {hook} device "{device}" priority {priority};'
-    return "\n".join((f"chain {name} {{", head, *filter(None, rules), "}"))
-
-
 def _routed(attachment: Attachment) -> Iterator[str]:
     """Divert exactly the IP packets that the machine forwards from or to the LAN.
 
@@ -59,10 +58,9 @@ def _routed(attachment: Attachment) -> Iterator[str]:
     lan, public = attachment.lan, ", ".join(attachment.public_addresses)
     # Other VLANs are other interfaces. The kernel treats VLAN 0 as untagged, however many such tags there are.
     other_vlans = f"@ll,96,16 {_TAGS} @ll,116,12 != 0 accept"
-    yield _chain(
+    yield chain(
         "from_lan",
-        "ingress",
-        lan,
+        CHAIN_INGRESS.on(lan),
         f"meta mark {MARK} meta mark set 0 meta pkttype set host accept",
         "iifname != @lease accept" if attachment.fails_open else "",
         f'arp operation reply arp daddr ip {{ {public} }} fwd to "{LAN_END}"' if public else "",
@@ -74,10 +72,9 @@ def _routed(attachment: Attachment) -> Iterator[str]:
         f"fib daddr type {_NOT_FORWARDED} accept",
         f'fwd to "{LAN_END}"',
     )
-    yield _chain(
+    yield chain(
         "to_lan",
-        "egress",
-        lan,
+        CHAIN_EGRESS.on(lan),
         f"meta mark {MARK} meta mark set 0 accept",
         "oifname != @lease accept" if attachment.fails_open else "",
         other_vlans,
@@ -89,17 +86,17 @@ def _routed(attachment: Attachment) -> Iterator[str]:
         f"fib saddr type {_NOT_FORWARDED} accept",
         f'fwd to "{STACK_END}"',
     )
-    yield _chain("chain_to_lan", "ingress", LAN_END, f'meta mark set {MARK} fwd to "{lan}"')
-    yield _chain("chain_to_stack", "egress", EGRESS, f"meta mark set {MARK}")
+    yield chain("chain_to_lan", CHAIN_INGRESS.on(LAN_END), f'meta mark set {MARK} fwd to "{lan}"')
+    yield chain("chain_to_stack", CHAIN_EGRESS.on(EGRESS), f"meta mark set {MARK}")
     # The forwarder's sockets have their copy by now; the stack must not get one.
-    yield _chain("forwarder_ingress", "ingress", INGRESS, "drop", priority=_LAST)
-    yield _chain("forwarder_egress", "ingress", EGRESS, "drop", priority=_LAST)
+    yield chain("forwarder_ingress", FORWARDER_INGRESS.on(INGRESS), "drop")
+    yield chain("forwarder_egress", FORWARDER_INGRESS.on(EGRESS), "drop")
 
 
 def _against_spoofing(lan: str) -> str:
     """IPv6 forwards packets whose source is the machine's own address, and ``to_lan`` would exempt them."""
     rule = f'oifname "{lan}" fib saddr type {_NOT_FORWARDED} drop'
-    return f"chain spoofed {{\ntype filter hook forward priority 0;\n{rule}\n}}"
+    return chain("spoofed", ANTI_SPOOFING, rule)
 
 
 def _bypass(attachment: Attachment, macs: Mapping[str, str]) -> Iterator[str]:
@@ -109,11 +106,10 @@ def _bypass(attachment: Attachment, macs: Mapping[str, str]) -> Iterator[str]:
         ("wan", attachment.wan, attachment.lan),
     ):
         copy = f'meta mark set {MARK} dup to "{there}" meta mark set 0'
-        yield _chain(f"from_{side}", "ingress", here, f"iifname != @lease meta pkttype != host {copy}")
-        yield _chain(
+        yield chain(f"from_{side}", CHAIN_INGRESS.on(here), f"iifname != @lease meta pkttype != host {copy}")
+        yield chain(
             f"to_{side}",
-            "egress",
-            here,
+            CHAIN_EGRESS.on(here),
             f"meta mark {MARK} meta mark set 0 accept",
             f"oifname != @lease ether saddr != {macs[here]} drop",
         )

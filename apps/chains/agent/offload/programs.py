@@ -9,11 +9,11 @@ import socket
 import struct
 from typing import Final, NamedTuple
 
-from apps.chains.agent.attachment.rules import MARK
 from apps.chains.engine.packets.protocols import TCP, UDP
 from nfvportal.linux import bpf_code as op
 from nfvportal.linux.bpf import Instruction
 from nfvportal.linux.bpf_code import Code
+from nfvportal.linux.numbers import ATTACHMENT_MARK
 
 # Ethernet header without a tag, protocol, side, VLAN tag, then addresses and ports.
 KEY: Final = struct.Struct("=14sBB4s36s")
@@ -107,7 +107,7 @@ def forward_program(maps: Maps, side: int, target: int) -> list[Instruction]:
         code.do(op.ADD, 5, value=flags)
         _add_to_checksum(code, _L4_SUM, change)
     # An open bypass drops unmarked frames from the forwarder, and never sees the original of this one.
-    code.do(op.SET, 1, value=int(MARK, 16))
+    code.do(op.SET, 1, value=ATTACHMENT_MARK)
     code.do(op.STORE_32, _SKB, 1, _MARK)
     code.do(op.SET, 1, value=target)
     code.do(op.SET, 2, value=0)

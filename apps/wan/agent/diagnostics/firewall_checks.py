@@ -8,14 +8,14 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from apps.wan.agent.tunnels.interfaces import OUR_NAME
 from apps.wan.engine.addresses import is_within, of_version
 from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.firewall import Packets, Table, range_of, verdicts_of
 from apps.wan.engine.firewall_rules import iptables_tables, nft_table
-from apps.wan.formats.gateway_spec import GatewayLink, PairSpec
+from apps.wan.formats.pair_spec import TUNNEL_NAME, GatewayLink, PairSpec
 from nfvportal.linux.commands import CommandError, ProgramMissingError, run_command
 from nfvportal.linux.nftables import FAMILIES
+from nfvportal.linux.numbers import PROXY_MARK
 from nfvportal.linux.uplinks import interface_addresses
 
 HOOKS: Final = ("input", "forward", "postrouting")
@@ -40,6 +40,7 @@ class Traffic(NamedTuple):
     lan: tuple[str, ...]
     local: tuple[str, ...]
     remote: tuple[str, ...]
+    is_proxied: bool = False
 
     def packets(self, state: str, *, is_outbound: bool) -> Packets:
         """Return the TCP and UDP packets of one direction and connection state."""
@@ -105,7 +106,7 @@ def traffic_of(pairs: Collection[PairSpec]) -> Iterator[Traffic]:
     links = {link.interface for pair in pairs for link in pair.links}
     held = {name: prefixes for name, prefixes in interface_addresses().items() if name not in links}
     inner = tuple(
-        name for name in held if held[name] and not OUR_NAME.fullmatch(name) and not NOT_LAN.match(name)
+        name for name in held if held[name] and not TUNNEL_NAME.fullmatch(name) and not NOT_LAN.match(name)
     )
     for pair in pairs:
         for version, family in FAMILIES.items():
@@ -113,10 +114,19 @@ def traffic_of(pairs: Collection[PairSpec]) -> Iterator[Traffic]:
             hub = tuple(of_version(version, pair.remote_prefixes))
             local, remote = (branch, hub) if pair.side == "a" else (hub, branch)
             lan = tuple(name for name in held if _has_address_in(held[name], local)) if local else ()
+            is_proxied = version == 4 and pair.proxy is not None
             for link in pair.links if branch else ():
                 pattern = f"{link.interface[:2]}*" if link.tunnel else link.interface
                 yield Traffic(
-                    link.name, link.interface, pattern, OTHER_SITE, family, lan or inner, local, remote
+                    link.name,
+                    link.interface,
+                    pattern,
+                    OTHER_SITE,
+                    family,
+                    lan or inner,
+                    local,
+                    remote,
+                    is_proxied,
                 )
                 if version == 4 and pair.side == "a" and pair.internet and pair.internet.uses("local"):
                     name = link.tunnel.underlay if link.tunnel and not link.tunnel.source else ""
@@ -149,6 +159,17 @@ def check_forwarding(tables: Sequence[Table], traffic: Traffic) -> Iterator[Resu
                 f"{advice}, run `{_forward_commands(table, chain, traffic)}`. {PERSIST}",
                 (traffic.link,),
             )
+
+
+def check_proxy(tables: Sequence[Table], traffic: Traffic) -> Iterator[Result]:
+    """Yield a warning for each forward chain that may drop TCP connections, which the proxy takes past it."""
+    for table, chain in _chains(tables, "forward"):
+        for is_outbound in (True, False):
+            packets = {**traffic.packets("new", is_outbound=is_outbound), "protocol": ["tcp"]}
+            if "drop" in verdicts_of(table, chain, packets):
+                message = f"{_title(table, chain)} does not see proxied connections."
+                fix = f"Repeat its restrictions in an input chain, for packets with the mark {PROXY_MARK:#x}."
+                yield Result("proxy", "warning", message, fix, (traffic.link,))
 
 
 def check_translation(tables: Sequence[Table], traffic: Traffic) -> Iterator[Result]:

@@ -12,7 +12,8 @@ from typing import Final
 
 from apps.wan.engine.addresses import is_within, of_version, version_of
 from apps.wan.engine.diagnosis import Result
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.linux.icmp import echo_request
 from nfvportal.linux.netlink import family_of
 from nfvportal.linux.uplinks import interface_addresses
 
@@ -49,9 +50,8 @@ def ping(address: str, *, source: str = "", interface: str = "", size_bytes: int
         opened.connect((address, 0))
         for _ in range(PING_COUNT):
             body, sent_s = os.urandom((size_bytes - HEADER_BYTES) & ~1), time.monotonic()
-            checksum = -((request << 8) + int.from_bytes(body)) % 0xFFFF
             with contextlib.suppress(OSError):  # a timeout or an ICMP error: no reply
-                opened.send(struct.pack("!BxH", request, checksum) + body)
+                opened.send(echo_request(body, request))
                 while (left_s := sent_s + TIMEOUT_S - time.monotonic()) > 0:
                     opened.settimeout(left_s)
                     message = opened.recv(65_535)[-len(body) - 4 :]

@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.diagnostics.host_checks import ping
-from apps.wan.agent.tunnels.interfaces import TunnelFacts
+from apps.wan.agent.shared.part import TunnelFacts
+from apps.wan.agent.shared.uplinks import Uplinks
 from apps.wan.engine.addresses import version_of
 from apps.wan.engine.diagnosis import Result, is_private, private_endpoint
 from apps.wan.engine.pair_verdict import WORKING
-from apps.wan.formats.gateway_spec import GatewayLink, PairSpec
+from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 from nfvportal.lib.probe_codec import SIZES
 from nfvportal.linux.netlink import Netlink
 from nfvportal.linux.uplinks import find_uplink, interface_addresses
@@ -81,6 +82,19 @@ def check_uplink(name: str, target: str, router: str, *, pings_router: bool = Fa
     if is_silent:
         return Result("uplink", "warning", f"Router {uplink.router} on {name} does not reply to ping.", fix)
     return Result("uplink", "ok", f"{name} is up with address {uplink.source} and router {uplink.router}.")
+
+
+def check_addresses(pair: PairSpec, uplinks: Uplinks) -> Iterator[Result]:
+    """Yield a failure for each uplink whose network overlaps one of the pair's sites."""
+    found = {(uplink, network): prefix for uplink, network, prefix in uplinks.overlaps(pair)}
+    for (uplink, network), prefix in found.items():
+        yield Result(
+            "address",
+            "failed",
+            f"{uplink} is in the network {network}, which overlaps the site prefix {prefix}.",
+            "Give the modem another network. Until then, some of these addresses are unreachable.",
+            tuple(link.name for link in pair.links),
+        )
 
 
 def check_endpoint_name(seen: ObservedLink, unresolved: Collection[str]) -> Iterator[Result]:

@@ -11,10 +11,12 @@ from typing import Any, Final
 
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.pair_verdict import WORKING
-from apps.wan.formats.gateway_spec import Drill, PairSpec
+from apps.wan.formats.pair_spec import Drill, PairSpec
 from nfvportal.linux.nftables import FAMILIES, NftTable
+from nfvportal.linux.numbers import FAILOVER_TEST
 
 TABLE: Final = "nfvportal_wan_drills"
+_DROP: Final = 'drop comment "a failover test has cut this link"'
 
 
 class LinkCuts:
@@ -25,7 +27,7 @@ class LinkCuts:
         self._ruled: set[Drill] = set()
         self._table = NftTable(TABLE)
 
-    def follow(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
+    def reconcile(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
         """Cut the links that these site pairs ask for; a drill that has ended never begins again.
 
         Args:
@@ -58,12 +60,12 @@ def _rules(pair: PairSpec, drill: Drill, left_s: float) -> Iterator[str]:
     link = next(link for link in pair.links if link.name == drill.link)
     far = [
         link.peer,
-        *(pair.remote_prefixes if pair.side == "a" else (*pair.subnets.values(), *pair.lan_prefixes)),
+        *(pair.remote_prefixes if pair.side == "a" else pair.branch_prefixes),
     ]
     name, element = f"drill_{pair.number}", f'"{link.interface}" timeout {math.ceil(left_s)}s'
     for version, family in FAMILIES.items():
         yield f"table {family} {TABLE} {{"
         yield f"set {name} {{\ntype ifname\nflags timeout\nelements = {{ {element} }}\n}}"
-        yield f"chain {name} {{\ntype filter hook prerouting priority raw - 1"
-        yield from (f"iifname @{name} {family} saddr {prefix} drop" for prefix in of_version(version, far))
+        yield f"chain {name} {{\n{FAILOVER_TEST}"
+        yield from (f"iifname @{name} {family} saddr {prefix} {_DROP}" for prefix in of_version(version, far))
         yield "}\n}"

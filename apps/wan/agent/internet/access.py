@@ -1,59 +1,55 @@
-"""Internet access on a gateway: a routing table per provider, health checks, and the rules of ``internet_rules.py``."""
+"""Internet access on a gateway: a routing table per provider, health checks, and the rules of ``rules.py``."""
 
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from ipaddress import ip_interface, ip_network
-from typing import Any, Final
 
+from apps.wan.agent.internet.health_probes import EchoSocket
 from apps.wan.agent.internet.rules import (
-    MARK_BASE,
+    FROM_TUNNEL_MARK,
     TABLE,
     UNTRANSLATED_MARK,
     Networks,
     branch_rules,
     headquarters_rules,
 )
-from apps.wan.agent.links.site_routes import look_around, loosen_filters
-from apps.wan.agent.routing.bgp import PROTOCOL as LEARNED_PROTOCOL
 from apps.wan.agent.shared.learned_names import LearnedNames
-from apps.wan.agent.shared.uplinks import KnownUplinks
+from apps.wan.agent.shared.marks import id_of, provider_mark
+from apps.wan.agent.shared.part import GatewayState
+from apps.wan.agent.shared.uplinks import Uplinks, look_around
 from apps.wan.engine.addresses import EVERYWHERE
-from apps.wan.engine.internet_policy import LOCAL, ClassAccess, InternetPolicy
+from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.provider_health import TICK_S, Provider, evaluate
-from apps.wan.formats.gateway_spec import PairSpec, QueuedClass, Tunnel
+from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass, Tunnel
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.icmp import EchoSocket
 from nfvportal.linux.netfilter import delete_connections
-from nfvportal.linux.netlink import Netlink, Route, Rule
+from nfvportal.linux.netlink import ROUTE_BLACK_HOLE, Netlink, Route, Rule
 from nfvportal.linux.nftables import NftTable
-from nfvportal.linux.policy_routes import PolicyRoutes
-from nfvportal.linux.uplinks import interface_addresses
+from nfvportal.linux.numbers import (
+    BGP_PROTOCOL,
+    INTERNET_FALLBACK_RULES,
+    INTERNET_MARKS,
+    INTERNET_PROTOCOL,
+    INTERNET_RULE,
+)
+from nfvportal.linux.policy_routes import BLACK_HOLE_METRIC, PolicyRoutes
+from nfvportal.linux.sysctls import loosen_filters
+from nfvportal.linux.uplinks import KnownUplinks
 
 logger = logging.getLogger(__name__)
-PROTOCOL: Final = 207
-# Before the rules of QoS and virtual subnets, whose tables may have a default route.
-RULE_PRIORITY: Final = 9_200
-# After the main table. Without any route to a server, even a loose reverse-path filter drops its replies.
-FALLBACK_PRIORITY: Final = 33_000
 
 
 class InternetAccess:
-    """Keeps Internet access equal to the site pairs' policies. For the event loop's thread.
+    """Keeps Internet access equal to the site pairs' policies. For the event loop's thread."""
 
-    Args:
-        pair_states: returns ``SitePair.state`` of the running pairs, by number.
-        on_change: called when ``report`` has changed.
-    """
-
-    def __init__(self, pair_states: Callable[[], Mapping[int, Any]], on_change: Callable[[], None]) -> None:
+    def __init__(self, state: GatewayState) -> None:
         self.report: list[dict[str, object]] = []
-        self._pair_states, self._on_change = pair_states, on_change
+        self._state = state
         self._table = NftTable(TABLE)
-        self._routes = PolicyRoutes("Internet", PROTOCOL, range(MARK_BASE, MARK_BASE + 65_536))
+        self._routes = PolicyRoutes("Internet", INTERNET_PROTOCOL, INTERNET_MARKS)
         self._uplinks = KnownUplinks()
         self._names = LearnedNames()
         # By mark, the preferred one first.
@@ -66,7 +62,9 @@ class InternetAccess:
         self._installing = asyncio.Lock()
         self._is_removed = False
 
-    async def follow(self, pairs: Collection[PairSpec], *, is_active: bool = True) -> None:
+    async def reconcile(
+        self, pairs: Collection[PairSpec], uplinks: Uplinks, *, is_active: bool = True
+    ) -> None:
         """Install what these pairs need, and remove the rest.
 
         Args:
@@ -83,12 +81,14 @@ class InternetAccess:
         branch = next((pair for pair in managed if pair.side == "a"), None)
         policy = self._with_learned_names(branch)
         tunnels = _internet_tunnels(branch) if branch and policy and policy.uses(LOCAL) and is_active else {}
-        routed = await asyncio.to_thread(self._route, tunnels.values())
+        routed = await asyncio.to_thread(self._route, branch if is_active else None)
         await self._monitor_providers(tunnels, policy.targets if policy else ())
         if branch:
             self._update_providers(branch, routed)
         networks = (
-            await asyncio.to_thread(_networks, pairs, [branch] if branch else managed) if managed else None
+            await asyncio.to_thread(_networks, pairs, [branch] if branch else managed, uplinks)
+            if managed
+            else None
         )
         backhauled = [pair for pair in managed if pair.side == "b"]
         self._branch = (policy, networks) if policy and networks else None
@@ -101,46 +101,43 @@ class InternetAccess:
 
     async def close(self) -> None:
         """Stop the health checks. The kernel keeps using the active provider."""
-        self._names.follow([])
+        self._names.reconcile([])
         await self._monitor_providers({}, ())
 
     def _with_learned_names(self, branch: PairSpec | None) -> InternetPolicy | None:
         """Return a branch's policy, with the addresses that its classes' DNS names have so far."""
         if branch is None or branch.internet is None:
-            self._names.follow([])
+            self._names.reconcile([])
             return None
         classes = tuple(QueuedClass(each.mode, each.match, 1.0) for each in branch.internet.classes)
-        (learned,) = self._names.follow([replace(branch, classes=classes)])
+        (learned,) = self._names.reconcile([replace(branch, classes=classes)])
         return replace(
             branch.internet, classes=tuple(ClassAccess(each.name, each.match) for each in learned.classes)
         )
 
-    def _route(self, tunnels: Collection[Tunnel]) -> set[int]:
-        """Keep a routing table for the underlay of each tunnel; return the marks of those that have a route."""
+    def _route(self, branch: PairSpec | None) -> set[int]:
+        """Keep a routing table for each provider and for replies through the tunnels; return those with a route."""
         routes, rules, anywhere = set(), set(), EVERYWHERE[4]
+        tunnels = _internet_tunnels(branch).values() if branch else ()
         for at, tunnel in enumerate(tunnels):
-            mark = MARK_BASE + tunnel.port
-            rules.add(Rule(anywhere, mark, RULE_PRIORITY, PROTOCOL, mark=mark))
-            rules.add(Rule(anywhere, mark, FALLBACK_PRIORITY + at, PROTOCOL))
+            mark = provider_mark(tunnel)
+            rules.add(Rule(anywhere, mark, INTERNET_RULE, INTERNET_PROTOCOL, mark=mark))
+            rules.add(Rule(anywhere, mark, INTERNET_FALLBACK_RULES[at], INTERNET_PROTOCOL))
             if uplink := self._uplinks.find(tunnel.underlay, router=tunnel.router):
-                routes.add(
-                    Route(
-                        anywhere,
-                        mark,
-                        0,
-                        PROTOCOL,
-                        oif=uplink.index,
-                        gateway=uplink.router,
-                        source=uplink.source,
-                    )
-                )
+                route = Route(anywhere, mark, 0, INTERNET_PROTOCOL, oif=uplink.index)
+                routes.add(replace(route, gateway=uplink.router, source=uplink.source))
+        if branch and (index := branch.default_subnet(4)) and anywhere not in branch.remote_prefixes:
+            mark = FROM_TUNNEL_MARK
+            rules.add(Rule(anywhere, mark, INTERNET_RULE, INTERNET_PROTOCOL, mark=mark))
+            routes.add(Route(anywhere, mark, id_of(branch.number, index), INTERNET_PROTOCOL))
+            routes.add(Route(anywhere, mark, 0, INTERNET_PROTOCOL, BLACK_HOLE_METRIC, ROUTE_BLACK_HOLE))
         loosen_filters({tunnel.underlay for tunnel in tunnels})
         refused = self._routes.ensure(routes, rules).refused
         return {route.table for route in routes} - refused.keys()
 
     async def _monitor_providers(self, tunnels: Mapping[str, Tunnel], targets: Sequence[str]) -> None:
         """Restart the health checks if the uplinks or the targets have changed."""
-        uplinks = [(MARK_BASE + tunnel.port, link, tunnel.underlay) for link, tunnel in tunnels.items()]
+        uplinks = [(provider_mark(tunnel), link, tunnel.underlay) for link, tunnel in tunnels.items()]
         if (uplinks, targets) == self._monitored and not (self._monitor and self._monitor.done()):
             return
         monitor, self._monitor, self._monitored = self._monitor, None, None
@@ -185,7 +182,7 @@ class InternetAccess:
 
     def _evaluate(self, now_s: float) -> None:
         providers = self._providers.values()
-        states = {} if all(each.is_verified(now_s) for each in providers) else self._pair_states()
+        states = {} if all(each.is_verified(now_s) for each in providers) else self._state.pair_states()
         evaluate(
             providers,
             {link["name"]: link["state"] for pair in states.values() for link in pair["links"]},
@@ -197,7 +194,7 @@ class InternetAccess:
         ]
         if report != self.report:
             self.report = report
-            self._on_change()
+            self._state.report_soon()
 
     def _usable_marks(self) -> list[int]:
         usable = (mark for mark, each in self._providers.items() if each.is_usable)
@@ -220,32 +217,32 @@ def _internet_tunnels(pair: PairSpec) -> dict[str, Tunnel]:
     return {link.name: link.tunnel for link in pair.links if link.tunnel and not link.tunnel.source}
 
 
-def _networks(pairs: Collection[PairSpec], managed: Collection[PairSpec]) -> Networks:
+def _networks(pairs: Collection[PairSpec], managed: Collection[PairSpec], uplinks: Uplinks) -> Networks:
     """Return the gateway's networks, with the uplinks of the ``managed`` pairs."""
-    with Netlink() as kernel:
-        around = look_around(kernel)
-        learned = [route.prefix for route in kernel.routes(LEARNED_PROTOCOL)]
-    links = [link for pair in pairs for link in pair.links]
-    interfaces = frozenset(link.interface for link in links)
-    underlays = {tunnel.underlay for pair in managed for tunnel in _internet_tunnels(pair).values()}
-    lans = [ip_network(prefix) for pair in pairs if pair.side == "a" for prefix in pair.subnets.values()]
-    held = interface_addresses()
-    addresses = {name: list(map(ip_interface, held.get(name, ()))) for name in underlays - interfaces}
-    uplinks = {
-        name for name, own in addresses.items() if not any(each.ip in lan for each in own for lan in lans)
+    marks = {
+        tunnel.underlay: provider_mark(tunnel)
+        for pair in managed
+        for tunnel in _internet_tunnels(pair).values()
+        if tunnel.underlay in uplinks.networks
     }
-    nearby = frozenset(str(each.network) for name in uplinks for each in addresses[name])
-    indexes = {around.interfaces.get(name) for name in uplinks}
+    with Netlink() as kernel:
+        around = look_around(kernel, marks)
+        learned = [route.prefix for route in kernel.routes(BGP_PROTOCOL)]
     internal = {
         *learned,
-        *(around.connected - nearby),
-        *(prefix for prefix, index in around.routed if index not in indexes),
+        *around.connected,
+        *(prefix for prefix, index in around.routed if index not in around.uplinks),
     }
     for pair in pairs:
-        internal.update(pair.subnets.values(), pair.lan_prefixes, pair.remote_prefixes)
+        internal.update(pair.branch_prefixes, pair.remote_prefixes)
         internal.update(pair.internet.remote_prefixes if pair.internet else ())
+    links = [link for pair in pairs for link in pair.links]
     tunnels = (link.tunnel for link in links if link.tunnel)
-    ports = frozenset(tunnel.port for tunnel in tunnels if tunnel.source or not tunnel.endpoint)
     return Networks(
-        frozenset(uplinks), nearby, frozenset(internal - set(EVERYWHERE.values())), interfaces, ports
+        marks,
+        frozenset(network for name in marks for network in uplinks.networks[name]),
+        frozenset(internal - set(EVERYWHERE.values())),
+        frozenset(link.interface for link in links),
+        frozenset(tunnel.port for tunnel in tunnels if tunnel.source or not tunnel.endpoint),
+        any(EVERYWHERE[4] in pair.remote_prefixes for pair in managed),
     )

@@ -3,26 +3,37 @@
 The first packet of a connection selects its exit, which the conntrack mark stores. A connection whose mark is no longer
 usable is classified again. It then leaves by another interface, and for a masqueraded connection the kernel responds by
 deleting the conntrack entry (``nf_nat_oif_changed``), so that the next packet gets the new provider's address.
+An inbound connection gets the mark of the provider or tunnel that it came by, and only its replies are steered.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from apps.wan.engine.addresses import of_version
-from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE, InternetPolicy
-from apps.wan.formats.gateway_spec import PairSpec
-from nfvportal.linux.nftables import FAMILIES, matches_of
+from apps.wan.agent.shared.marks import PROVIDER_MARKS
+from apps.wan.agent.shared.nft import matches_of, prefix_set
+from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
+from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
+from nfvportal.linux.nftables import FAMILIES, chain, named_set, quoted
+from nfvportal.linux.numbers import (
+    AFTER_DNAT,
+    AFTER_SNAT,
+    FIREWALL_FORWARD,
+    FIREWALL_INPUT,
+    INTERNET_CONNECTIONS,
+    INTERNET_STEERING,
+    REPLY_STEERING,
+    SOURCE_NAT,
+)
 
 TABLE: Final = "nfvportal_wan_internet"
-# A provider's mark and routing table are MARK_BASE + the port of its tunnel, which is at least 10,000.
-MARK_BASE: Final = 0x4E430000
-HEADQUARTERS_MARK: Final = MARK_BASE + 1
+HEADQUARTERS_MARK: Final = INTERNET_CONNECTIONS[1]
 # Of connections that began without NAT. It cannot be added later, so the agent deletes their conntrack entries.
-UNTRANSLATED_MARK: Final = MARK_BASE + 2
-_PROVIDER_MARKS: Final = f"{MARK_BASE + 10_000:#x}-{MARK_BASE + 65_535:#x}"
-_REJECT: Final = {4: "reject with icmp type admin-prohibited", 6: "reject with icmpv6 type admin-prohibited"}
+UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
+# Of connections from the Internet that came through the headquarters.
+FROM_TUNNEL_MARK: Final = INTERNET_CONNECTIONS[3]
 _DROP_UNTRANSLATED: Final = f"ct status & snat == 0 ct mark set {UNTRANSLATED_MARK:#x} drop"
+_DROP_UNSOLICITED: Final = 'drop comment "unsolicited traffic from a provider"'
 _CLAMP_MSS: Final = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
 _LINK_PROTOCOLS: Final = {
     4: ("udp sport 67 udp dport 68", "meta l4proto { 2, 112 }"),  # DHCP; IGMP and VRRP
@@ -35,18 +46,20 @@ class Networks:
     """What a gateway is connected to.
 
     Args:
-        uplinks: interfaces that lead to an Internet provider and to nothing else.
+        uplinks: interface that leads to an Internet provider and to nothing else -> the provider's mark.
         nearby: prefixes of those interfaces, where the providers' routers are.
         internal: prefixes of this site and the others.
         links: interfaces of all WAN links.
         tunnel_ports: UDP ports on which tunnels listen.
+        has_default_route: whether the branch routes ``0.0.0.0/0`` to its headquarters.
     """
 
-    uplinks: frozenset[str]
+    uplinks: Mapping[str, int]
     nearby: frozenset[str]
     internal: frozenset[str]
     links: frozenset[str]
     tunnel_ports: frozenset[int]
+    has_default_route: bool = False
 
 
 def branch_rules(policy: InternetPolicy, networks: Networks, marks: Collection[int]) -> str:
@@ -55,34 +68,39 @@ def branch_rules(policy: InternetPolicy, networks: Networks, marks: Collection[i
     Args:
         marks: of the usable providers, the active one first.
     """
-    ipv4 = [*_firewall(policy, networks, 4), *_steering(policy, networks, marks), *_branch_nat()]
+    ipv4 = [
+        *_firewall(policy, networks, 4),
+        *_steering(policy, networks, marks),
+        *_return_path(networks),
+        *_branch_nat(),
+    ]
     return _table(4, networks, ipv4) + _table(6, networks, _firewall(policy, networks, 6))
 
 
 def headquarters_rules(pairs: Iterable[PairSpec], networks: Networks) -> str:
     """Return the table that translates the addresses of these pairs' branches, also for the TCP proxy."""
-    prefixes = [prefix for pair in pairs for prefix in (*pair.subnets.values(), *pair.lan_prefixes)]
+    prefixes = [prefix for pair in pairs for prefix in pair.branch_prefixes]
     outbound = "ip saddr @branches ip daddr != @internal"
     inbound = "iifname @uplinks ip daddr @branches ip saddr != @internal ip saddr != @private"
     parts = [
-        _prefix_set("branches", 4, prefixes),
-        _chain(
+        prefix_set("branches", 4, prefixes),
+        chain(
             "hub_nat",
-            "nat hook postrouting priority srcnat + 5",
+            SOURCE_NAT,
             f"{outbound} ip daddr != @private masquerade",
         ),
-        _chain(
+        chain(
             "hub_forward",
-            "filter hook forward priority filter + 5",
-            f"{inbound} ct state {{ new, invalid }} ct status & dnat == 0 drop",
+            FIREWALL_FORWARD,
+            f"{inbound} ct state {{ new, invalid }} ct status & dnat == 0 {_DROP_UNSOLICITED}",
         ),
         # After NAT: what still has a branch's address was not translated.
-        _chain(
+        chain(
             "hub_leak_guard",
-            "filter hook postrouting priority srcnat + 10",
+            AFTER_SNAT,
             f"oifname @uplinks {outbound} goto hub_untranslated",
         ),
-        _chain(
+        chain(
             "hub_untranslated", "", "ip daddr @private ip daddr @nearby accept", _DROP_UNTRANSLATED, "drop"
         ),
     ]
@@ -92,22 +110,26 @@ def headquarters_rules(pairs: Iterable[PairSpec], networks: Networks) -> str:
 def _steering(policy: InternetPolicy, networks: Networks, marks: Collection[int]) -> Iterator[str]:
     active = next(iter(marks), 0)
     exits = {
-        LOCAL: f"ct mark set {active:#x} meta mark set {active:#x} accept" if active else _REJECT[4],
+        LOCAL: f"ct mark set {active:#x} meta mark set {active:#x} accept"
+        if active
+        else _reject(4, "no provider is available"),
         HEADQUARTERS: f"ct mark set {HEADQUARTERS_MARK:#x} accept",
-        OFF: _REJECT[4],
+        OFF: _reject(4, "Internet access is off"),
     }
-    links = ", ".join(f'"{name}"' for name in sorted(networks.links))  # nft 1.0 takes no named set after fib
-    yield _chain(
+    links = quoted(networks.links)  # nft 1.0 takes no named set after fib
+    yield chain(
         "steer",
-        "filter hook prerouting priority mangle - 1",  # before the TCP proxy and QoS steering
+        INTERNET_STEERING,
+        "iifname @uplinks goto from_uplink",
+        "ct direction reply goto reply",
+        f"ip daddr @internal iifname {links} ip saddr != @internal ct mark 0 ct mark set {FROM_TUNNEL_MARK:#x}"
+        if not networks.has_default_route
+        else "",
         "ip daddr @internal accept",
-        "iifname @uplinks accept",
-        "ct direction reply accept",
         *(f"ct mark {mark:#x} meta mark set {mark:#x} accept" for mark in marks),
         f"ct mark {HEADQUARTERS_MARK:#x} accept" if policy.uses(HEADQUARTERS) else "",
         "fib daddr type { local, broadcast, multicast } accept",
-        # Internet access must not open the headquarters' other networks to the branch.
-        f"ip daddr @private fib daddr oifname {{ {links} }} {_REJECT[4]}"
+        f"ip daddr @private fib daddr oifname {links} {_reject(4, 'a private network that is no remote prefix')}"
         if policy.adds_default_route
         else "",
         "ip daddr @private accept",
@@ -115,24 +137,40 @@ def _steering(policy: InternetPolicy, networks: Networks, marks: Collection[int]
         *(f"{match} {exits[each.mode]}" for each in policy.classes for match in matches_of(each.match)),
         exits[policy.mode],
     )
-    yield _chain(
+    yield chain(
         "redirected",
-        "filter hook prerouting priority dstnat + 5",
-        f"meta mark {_PROVIDER_MARKS} ct status dnat ip daddr @internal meta mark set 0",
+        AFTER_DNAT,
+        f"meta mark {PROVIDER_MARKS} ct direction original ct status dnat ip daddr @internal meta mark set 0",
+    )
+
+
+def _return_path(networks: Networks) -> Iterator[str]:
+    """Yield the chains that send replies out where their connection came in."""
+    yield chain(
+        "from_uplink",
+        "",
+        "ct state != new accept",
+        "ip saddr @nearby accept",
+        *(f'iifname "{name}" ct mark 0 ct mark set {mark:#x}' for name, mark in networks.uplinks.items()),
+    )
+    marks = (f"{FROM_TUNNEL_MARK:#x}", PROVIDER_MARKS)
+    yield chain("reply", "", *(f"ct mark {each} meta mark set ct mark" for each in marks))
+    # ICMP errors about an outbound connection are replies too, but go to the LAN.
+    yield chain(
+        "own_reply", REPLY_STEERING, "meta mark 0 ct direction reply ip daddr != @internal goto reply"
     )
 
 
 def _branch_nat() -> Iterator[str]:
-    yield _chain(
+    yield chain(
         "branch_nat",
-        "nat hook postrouting priority srcnat + 5",
-        f"ct mark {_PROVIDER_MARKS} meta mark {_PROVIDER_MARKS} masquerade",
+        SOURCE_NAT,
+        f"ct mark {PROVIDER_MARKS} meta mark {PROVIDER_MARKS} masquerade",
         "oifname @uplinks fib saddr type != local masquerade",
     )
-    yield _chain(
-        "leak_guard",
-        "filter hook postrouting priority srcnat + 10",
-        f"meta mark {_PROVIDER_MARKS} ct mark {_PROVIDER_MARKS} ct state != related {_DROP_UNTRANSLATED}",
+    marked = f"meta mark {PROVIDER_MARKS} ct mark {PROVIDER_MARKS}"
+    yield chain(
+        "leak_guard", AFTER_SNAT, f"{marked} ct direction original ct state != related {_DROP_UNTRANSLATED}"
     )
 
 
@@ -141,71 +179,62 @@ def _firewall(policy: InternetPolicy, networks: Networks, version: int) -> Itera
     trusted = [match for match in exceptions if " saddr " in match]
     ports = [match for match in exceptions if " dport " in match]
     ports += [f"udp dport {port}" for port in sorted(networks.tunnel_ports)]
-    yield _chain("input", "filter hook input priority filter + 5", "iifname @uplinks goto to_gateway")
-    yield _chain(
+    yield chain("input", FIREWALL_INPUT, "iifname @uplinks goto to_gateway")
+    yield chain(
         "to_gateway",
         "",
         "meta l4proto != tcp ct state { established, related } accept",
         # TCP is filtered by its SYN alone, so that sessions survive which are older than connection tracking.
         "tcp flags & (syn | ack) != syn accept",
         *(f"{match} accept" for match in (*_LINK_PROTOCOLS[version], *ports, *trusted, "ct status dnat")),
-        "drop",
+        _DROP_UNSOLICITED,
     )
-    yield _chain(
+    yield chain(
         "forward",
-        "filter hook forward priority filter + 5",
+        FIREWALL_FORWARD,
         "iifname @uplinks goto from_provider",
         "oifname @uplinks goto to_provider",
     )
-    yield _chain(
+    yield chain(
         "from_provider",
         "",
         _CLAMP_MSS,
         "ct state { established, related } accept",
         *(f"{match} accept" for match in (*trusted, "ct status dnat")),
-        "drop",
+        _DROP_UNSOLICITED,
     )
     if version == 4:
         nearby = ["ip daddr @nearby"] if policy.uses(LOCAL) else []
-        allowed = [f"meta mark {_PROVIDER_MARKS}", *nearby]
+        allowed = [f"meta mark {PROVIDER_MARKS}", *nearby]
     else:
         public = "ip6 saddr != @private ip6 daddr != @private ip6 daddr != @internal"
         allowed = [public] if policy.mode == LOCAL else []
     restricted = [each for each in policy.classes if version == 6 and each.mode != LOCAL]
-    yield _chain(
+    yield chain(
         "to_provider",
         "",
         "ct state { invalid, untracked } drop",  # NAT skips these
         _CLAMP_MSS,
         "ct direction reply accept",
-        *(f"{match} {_REJECT[6]}" for each in restricted for match in matches_of(each.match, 6)),
+        *(
+            f"{match} {_reject(6, 'this class may not use IPv6 break-out')}"
+            for each in restricted
+            for match in matches_of(each.match, 6)
+        ),
         *(f"{match} accept" for match in allowed),
-        _REJECT[version],
+        _reject(version, "this traffic may not leave by a provider"),
     )
 
 
 def _table(version: int, networks: Networks, parts: Iterable[str]) -> str:
     sets = (
-        _interface_set("uplinks", networks.uplinks),
-        _prefix_set("private", version, PRIVATE),
-        _prefix_set("nearby", version, networks.nearby),
-        _prefix_set("internal", version, networks.internal),
+        named_set("uplinks", "ifname", [f'"{name}"' for name in networks.uplinks]),
+        prefix_set("private", version, PRIVATE),
+        prefix_set("nearby", version, networks.nearby),
+        prefix_set("internal", version, networks.internal),
     )
     return "\n".join([f"table {FAMILIES[version]} {TABLE} {{", *sets, *parts, "}\n"])
 
 
-def _chain(name: str, hook: str, *rules: str) -> str:
-    return "\n".join(filter(None, [f"chain {name} {{", hook and f"type {hook}", *rules, "}"]))
-
-
-def _prefix_set(name: str, version: int, prefixes: Iterable[str]) -> str:
-    return _set(name, f"ipv{version}_addr; flags interval; auto-merge", of_version(version, prefixes))
-
-
-def _interface_set(name: str, interfaces: Iterable[str]) -> str:
-    return _set(name, "ifname", [f'"{each}"' for each in interfaces])
-
-
-def _set(name: str, kind: str, elements: Collection[str]) -> str:
-    listed = f"elements = {{ {', '.join(sorted(set(elements)))} }}\n" if elements else ""
-    return f"set {name} {{\ntype {kind}\n{listed}}}"
+def _reject(version: int, reason: str) -> str:
+    return f'reject with {"icmpv6" if version == 6 else "icmp"} type admin-prohibited comment "{reason}"'

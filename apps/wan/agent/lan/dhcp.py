@@ -9,11 +9,11 @@ from ipaddress import ip_interface, ip_network
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.commands import held_addresses
 from apps.wan.engine.addresses import of_version, version_of
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.daemons import Daemon
+from nfvportal.linux.uplinks import held_addresses
 
 COMMAND: Final = "dnsmasq --conf-file={}.conf --pid-file={}.pid --dhcp-leasefile={}.leases"
 # No DNS. A lease that it does not know, as one of the site's other gateway, is renewed.
@@ -30,7 +30,7 @@ class DhcpServer:
     def __init__(self, state_dir: Path) -> None:
         self._daemon = Daemon("dnsmasq-base", state_dir, COMMAND)
 
-    def follow(self, pairs: Collection[PairSpec], shared: Collection[tuple[str, str]] = ()) -> None:
+    def reconcile(self, pairs: Collection[PairSpec], shared: Collection[tuple[str, str]] = ()) -> None:
         """Serve the hosts of those site pairs that ask for it, in all subnets where that can be done.
 
         Args:
@@ -56,7 +56,7 @@ class DhcpServer:
             )
         ]
         try:
-            self._daemon.follow("\n".join([*GENERAL, *dict.fromkeys(lines), ""]) if lines else "")
+            self._daemon.reconcile("\n".join([*GENERAL, *dict.fromkeys(lines), ""]) if lines else "")
         except OSError as error:
             raise InvalidInputError("name_servers", f"DHCP is not running: {error}") from error
         if missing := ", ".join(str(network) for network in served if network not in own):

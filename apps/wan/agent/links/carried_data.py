@@ -5,9 +5,8 @@ import socket
 from collections import Counter
 
 from nfvportal.lib.probe_codec import HEADER_BYTES
-from nfvportal.linux.netlink import Link, Netlink
+from nfvportal.linux.netlink import ETHERNET_BYTES, Link, Netlink
 
-ETHERNET_BYTES = 14
 WIREGUARD_BLOCK_BYTES = WIREGUARD_HEADER_BYTES = WIREGUARD_TAG_BYTES = 16
 
 

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from apps.wan.agent.links.replay_ring import BRANCH_ADDRESS, ReplayRing
 from apps.wan.engine.hedging import Hedge, Outstanding
-from apps.wan.formats.gateway_spec import GatewayLink, PairSpec
+from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 
 logger = logging.getLogger(__name__)
 # Every packet of a hedged interface is read, in the process that also probes. Who finds more of them takes a rest.
@@ -51,7 +51,7 @@ class Hedger:
         """Whether any virtual subnet is hedged."""
         return bool(self._subnets)
 
-    def follow(self, pair: PairSpec, hedges: Mapping[tuple[int, str], Hedge[str]]) -> None:
+    def reconcile(self, pair: PairSpec, hedges: Mapping[tuple[int, str], Hedge[str]]) -> None:
         """Take a site pair's hedges by (virtual subnet, its link). The earlier ones hold for what has left already."""
         links = {link.name: link for link in pair.links}
         interfaces = frozenset(link.interface for link in pair.links)

@@ -14,7 +14,7 @@ from apps.wan.agent.links.arrival_history import ArrivalHistory
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.links.site_pair import SAMPLE_EVERY_S, QualityWindow, SitePair
 from apps.wan.engine.silence_habit import SilenceHabit
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.linux.realtime import use_realtime
 
@@ -93,11 +93,11 @@ class Prober(threading.Thread):
             self._listen(number, pair.sockets)
         os.eventfd_write(self._wake, 1)
 
-    def follow(self, spec: PairSpec) -> None:
+    def update(self, spec: PairSpec) -> None:
         """Take over a spec whose pair goes on with its links and probes."""
         with self._lock:
             self._rerouter.adopt(spec, self._rerouter.mapping(spec.number))
-            self._pairs[spec.number].follow(spec)
+            self._pairs[spec.number].update(spec)
 
     def remove(self, number: int) -> None:
         """Stop probing for a pair and forget its map."""

@@ -23,12 +23,12 @@ from pathlib import Path
 
 from apps.wan.agent.links.hedger import Hedger
 from apps.wan.agent.links.replay_ring import BRANCH_ADDRESS, ReplayRing, block_count
-from apps.wan.agent.qos.queues import replay_queues
+from apps.wan.agent.shared.queue_layout import replay_queues
 from apps.wan.engine.hedging import Hedge
 from apps.wan.engine.map_planner import Move
 from apps.wan.engine.packet_repair import as_on_wire
 from apps.wan.engine.unacknowledged import delivered
-from apps.wan.formats.gateway_spec import GatewayLink, PairSpec
+from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 
 logger = logging.getLogger(__name__)
 KEEP_EVERY_S = 0.01
@@ -77,7 +77,7 @@ class Replayer(threading.Thread):
         self._hedger = Hedger()
         self._queues: Mapping[tuple[str, str], int] = {}
 
-    def follow(self, pairs: Sequence[PairSpec]) -> None:
+    def reconcile(self, pairs: Sequence[PairSpec]) -> None:
         """Keep a ring for every interface over which a pair may have to replay; returns at once."""
         numbers = {name: number for number, name in socket.if_nameindex()}
         rates: Counter[tuple[str, int]] = Counter()
@@ -90,8 +90,8 @@ class Replayer(threading.Thread):
         self._orders.put(partial(self._hedger.keep_only, {pair.number for pair in pairs}))
 
     def hedge(self, pair: PairSpec, hedges: Mapping[tuple[int, str], Hedge[str]]) -> None:
-        """From now on copy what is overdue by these hedges of a site pair; see ``Hedger.follow``. Returns at once."""
-        self._orders.put(partial(self._hedger.follow, pair, hedges))
+        """From now on copy what is overdue by these hedges of a site pair; see ``Hedger``. Returns at once."""
+        self._orders.put(partial(self._hedger.reconcile, pair, hedges))
 
     def can_hedge(self, pair: PairSpec) -> bool:
         """Whether it would copy for a site pair now."""

@@ -7,22 +7,21 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from apps.wan.agent.links.site_routes import (
-    PROTOCOL,
     KernelRoutes,
-    Surroundings,
     add_missing,
-    id_of,
-    look_around,
     nexthop_of,
     read_routes,
     remove_unwanted,
     routes_of,
     wanted_routes,
 )
+from apps.wan.agent.shared.marks import id_of
+from apps.wan.agent.shared.uplinks import Surroundings, look_around
 from apps.wan.engine.map_planner import Move
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux import netlink
 from nfvportal.linux.netlink import Netlink, NetlinkError
+from nfvportal.linux.numbers import SITE_PROTOCOL
 from nfvportal.linux.repairs import record_repair
 
 logger = logging.getLogger(__name__)
@@ -126,7 +125,9 @@ class Rerouter:
             for link in pair.links
             for peer in (link.peer, link.peer6)
         }
-        links = {item.id: by_path.get((item.gateway, item.oif)) for item in self._slow.nexthops(PROTOCOL)}
+        links = {
+            item.id: by_path.get((item.gateway, item.oif)) for item in self._slow.nexthops(SITE_PROTOCOL)
+        }
         held = {index: links.get(id_of(pair.number, index)) for index in pair.subnets}
         return {index: link for index, link in held.items() if link is not None}
 
@@ -170,18 +171,19 @@ class Rerouter:
                 self._fast.close()
                 self._fast = Netlink()
 
-    def reconcile(self, kept: Collection[int] = ()) -> Reconciled:
+    def reconcile(self, kept: Collection[int] = (), uplinks: Collection[str] = ()) -> Reconciled:
         """Make the kernel follow all maps, whatever others did to our entries.
 
         All is read without the lock: with many pairs that takes milliseconds, and a flip must not wait for it.
 
         Args:
             kept: pairs that we do not carry out but whose routes stay.
+            uplinks: the names of a branch's Internet uplinks.
 
         Raises:
             OSError: the kernel did not answer, or kept what should go.
         """
-        around = self._around = look_around(self._slow)
+        around = self._around = look_around(self._slow, uplinks)
         for _ in range(MAX_RETRIES):
             version, pairs, wanted = self._version, dict(self._pairs), {}
             for number, routed in pairs.items():

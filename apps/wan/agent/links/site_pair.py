@@ -10,8 +10,8 @@ from apps.wan.agent.links.arrival_history import ArrivalHistory
 from apps.wan.agent.links.carried_data import CarriedData
 from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.qos.steering import class_detours
-from apps.wan.agent.reservations.routes import LinkHealth
+from apps.wan.agent.shared.detours import class_detours
+from apps.wan.agent.shared.part import LinkHealth
 from apps.wan.engine.bulk_sending import NO_BULK, Bulk, BulkSending
 from apps.wan.engine.detector import Action as DetectorAction
 from apps.wan.engine.detector import DataReceived, Detector, LinkDown, LinkUp
@@ -19,7 +19,7 @@ from apps.wan.engine.hearing import AllSilent, HearingAgain
 from apps.wan.engine.hedging import Hedge, hedged_links, plan_hedges
 from apps.wan.engine.map_planner import Move, Usable, plan_pair
 from apps.wan.engine.path_mtu import PathMtu
-from apps.wan.formats.gateway_spec import GatewayLink, PairSpec
+from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_exchange import ProbeExchange, Start
@@ -163,7 +163,7 @@ class SitePair:
         """What the device lacks for some links, in words."""
         return [link.problem for link in self._links.values() if link.problem is not None]
 
-    def follow(self, spec: PairSpec) -> None:
+    def update(self, spec: PairSpec) -> None:
         """Take over a spec with the same links and probes but other maps or routes."""
         self.spec, self._hedges = spec, None
         if self._mtu_bytes:

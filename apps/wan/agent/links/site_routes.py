@@ -11,31 +11,25 @@ sorts by destination: PREFIX_v over N_pv in the main table. Two more kinds of ro
   default route to the Internet;
 - networks of the gateway's own site are none of a site route's business: T_pv throws back to the main table what is
   connected, or routed more exactly by an interface that is no link of the pair. Else a remote prefix ``0.0.0.0/0``
-  would take the gateway away from its own LAN.
+  would take the gateway away from its own LAN. What lies behind an Internet uplink is never part of the site.
 """
 
-import logging
-import socket
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
-from pathlib import Path
 
+from apps.wan.agent.shared.marks import id_of
+from apps.wan.agent.shared.uplinks import Surroundings, site_prefixes
 from apps.wan.engine.addresses import is_within, of_version, version_of
 from apps.wan.engine.internet_policy import PRIVATE
 from apps.wan.engine.site_prefixes import containing
-from apps.wan.formats.gateway_spec import MAX_PAIR_NUMBER, PairSpec
+from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, PairSpec
 from nfvportal.linux import netlink
 from nfvportal.linux.netlink import (
     EXISTS,
     GONE,
-    PROTOCOL_BOOT,
-    PROTOCOL_DHCP,
-    PROTOCOL_KERNEL,
-    PROTOCOL_OSPF,
-    PROTOCOL_STATIC,
     ROUTE_BLACK_HOLE,
     ROUTE_THROW,
     TABLE_MAIN,
@@ -44,38 +38,11 @@ from nfvportal.linux.netlink import (
     Route,
     Rule,
 )
-from nfvportal.linux.repairs import record_check
-from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
+from nfvportal.linux.numbers import FORMER_SITE_TABLES, SITE_PROTOCOL, SITE_RULES, SITE_TABLES
+from nfvportal.linux.policy_routes import BLACK_HOLE_METRIC, LEARNED_METRIC, LEAST_MTU_6
 
-logger = logging.getLogger(__name__)
-PROTOCOL = 200
-# Nexthop and table of virtual subnet v of pair p have the number ID_BASE + 256 p + v.
-ID_BASE = 0x4E460000
-# Metric of the black holes of pair p: BLACK_HOLE_METRIC + p.
-BLACK_HOLE_METRIC = 1 << 31
-# Of routes to prefixes learned by BGP: the administrator's own route to the same prefix stays, and wins.
-LEARNED_METRIC = 2000
-PRIORITY_BASE = 10_000
-LEAST_MTU_6 = 1280
-# Settings by interface; not there on a device without IPv6.
-IPV4, IPV6 = Path("/proc/sys/net/ipv4/conf"), Path("/proc/sys/net/ipv6/conf")
-# Tables of earlier versions, which knew one pair and called it 0 as we do.
-EARLIER_TABLES = range(10_001, 10_256)
-
-
-@dataclass(frozen=True, slots=True)
-class Surroundings:
-    """What routes depend on.
-
-    Args:
-        interfaces: name -> number of those that exist.
-        connected: prefixes of the networks that the gateway itself is in.
-        routed: (prefix, number of the interface) of what others have routed in the main table.
-    """
-
-    interfaces: Mapping[str, int]
-    connected: frozenset[str]
-    routed: frozenset[tuple[str, int]]
+# Rules follow by falling length of their pair's shortest remote prefix, from /128 on.
+_LONGEST = 128
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,18 +54,13 @@ class KernelRoutes:
     rules: set[Rule] = field(default_factory=set)
 
 
-def id_of(number: int, index: int) -> int:
-    """Return the number of a virtual subnet's nexthop and table."""
-    return ID_BASE + 256 * number + index
-
-
 def nexthop_of(pair: PairSpec, index: int, link_name: str, interfaces: Mapping[str, int]) -> Nexthop | None:
     """Return the nexthop of a virtual subnet when it rides on a link; ``None`` when the link's interface is missing."""
     link = next(link for link in pair.links if link.name == link_name)
     peer = link.peer_of(version_of(pair.subnets[index]))
     if link.interface not in interfaces or not peer:
         return None
-    return Nexthop(id_of(pair.number, index), peer, interfaces[link.interface], PROTOCOL)
+    return Nexthop(id_of(pair.number, index), peer, interfaces[link.interface], SITE_PROTOCOL)
 
 
 @lru_cache(maxsize=4096)  # a headquarters asks for hundreds of prefixes each time it compares its routes
@@ -133,7 +95,12 @@ def routes_of(pair: PairSpec, index: int, connected: frozenset[str], mtu_bytes: 
     learned = set(prefixes[1:] if pair.side == "b" else ())
     return [
         Route(
-            prefix, table, number, PROTOCOL, LEARNED_METRIC if prefix in learned else 0, mtu_bytes=mtu_bytes
+            prefix,
+            table,
+            number,
+            SITE_PROTOCOL,
+            LEARNED_METRIC if prefix in learned else 0,
+            mtu_bytes=mtu_bytes,
         )
         for prefix in of_version(version, prefixes)
         if not _is_own(prefix, connected, peers)
@@ -143,22 +110,26 @@ def routes_of(pair: PairSpec, index: int, connected: frozenset[str], mtu_bytes: 
 def _guards_of(pair: PairSpec, index: int, around: Surroundings) -> Iterable[Route]:
     """Yield the black holes behind the site routes of a virtual subnet, and what its table leaves to the main one."""
     for route in routes_of(pair, index, around.connected):
-        metric = BLACK_HOLE_METRIC + pair.number
-        yield Route(route.prefix, route.table, 0, PROTOCOL, metric, ROUTE_BLACK_HOLE)
+        metric = BLACK_HOLE_METRIC + pair.number  # in the main table, this tells whose it is
+        yield Route(route.prefix, route.table, 0, SITE_PROTOCOL, metric, ROUTE_BLACK_HOLE)
     if pair.side == "a":
         links = {around.interfaces.get(link.interface) for link in pair.links}
         inner = {
             prefix for prefix, oif in around.routed if oif not in links and prefix not in pair.remote_prefixes
         }
+        outer = {prefix for prefix, oif in around.routed if oif in around.uplinks}
         if pair.internet:  # DHCP clients add routes to public name servers, which are not part of the site
             uplinks = {around.interfaces.get(link.tunnel.underlay) for link in pair.links if link.tunnel}
             inner -= {
                 prefix for prefix, oif in around.routed if oif in uplinks and not containing(prefix, PRIVATE)
             }
         remote = of_version(version_of(pair.subnets[index]), pair.remote_prefixes)
+        sites = site_prefixes(pair)
+        inner = {prefix for prefix in inner if not (prefix in outer and containing(prefix, sites))}
+        inner |= {prefix for prefix in around.nearby if not containing(prefix, sites)}
         for prefix in around.connected | inner | set(pair.lan_prefixes).difference(remote):
             if containing(prefix, remote):
-                yield Route(prefix, id_of(pair.number, index), 0, PROTOCOL, kind=ROUTE_THROW)
+                yield Route(prefix, id_of(pair.number, index), 0, SITE_PROTOCOL, kind=ROUTE_THROW)
 
 
 def wanted_routes(
@@ -177,84 +148,26 @@ def wanted_routes(
             # The pair with the longest prefixes is asked first: one that carries 0.0.0.0/0 gets what no other wants.
             remote = of_version(version_of(pair.subnets[index]), pair.remote_prefixes)
             shortest = min((int(prefix.rpartition("/")[2]) for prefix in remote), default=32)
-            priority, (own, *learned) = PRIORITY_BASE + 32 - shortest, pair.prefixes_of(index)
-            wanted.rules.add(Rule(own, table, priority, PROTOCOL))
+            priority, (own, *learned) = SITE_RULES[_LONGEST - shortest], pair.prefixes_of(index)
+            wanted.rules.add(Rule(own, table, priority, SITE_PROTOCOL))
             # After the virtual subnets, which a learned prefix may contain.
-            wanted.rules.update(Rule(prefix, table, priority + 1, PROTOCOL) for prefix in learned)
+            wanted.rules.update(Rule(prefix, table, priority + 1, SITE_PROTOCOL) for prefix in learned)
     return wanted
-
-
-def forward_ipv4(interfaces: Iterable[str]) -> None:
-    """Let the kernel forward, also from these interfaces, and replace nexthops without announcing every route."""
-    settings = {"ip_forward": "1", "nexthop_compat_mode": "0"} | {
-        f"conf/{name}/forwarding": "1" for name in interfaces
-    }
-    for name, value in settings.items():
-        try:
-            ensure_sysctl(f"net/ipv4/{name}", value)
-        except OSError as error:  # read-only in some containers
-            logger.warning("could not set %s: %s", name, error)
-
-
-def forward_ipv6() -> None:
-    """Let the kernel forward IPv6. That alone would make it deaf to its providers' routers, and lose the way out."""
-    if (IPV6 / "all/forwarding").read_text().strip() == "0":
-        for path in IPV6.glob("*/accept_ra"):
-            if path.read_text().strip() == "1":
-                path.write_text("2")
-    ensure_sysctl("net/ipv6/conf/all/forwarding", "1")
-
-
-def loosen_filters(interfaces: Iterable[str]) -> None:
-    """Let packets come by these interfaces although their answers take another, where a strict filter forbids that.
-
-    The two gateways of a pair do not always use the same link, and copies come by a second one. Of an interface's
-    ``rp_filter`` and that of ``all`` the larger counts: 1 is strict, 2 loose (RFC 3704).
-    """
-    of_all = read_sysctl("net/ipv4/conf/all/rp_filter")
-    for name in interfaces:
-        if own := read_sysctl(f"net/ipv4/conf/{name}/rp_filter"):
-            is_strict = max(of_all, own) == "1"
-            if is_strict:
-                (IPV4 / name / "rp_filter").write_text("2")
-            record_check(f"sysctl net.ipv4.conf.{name}.rp_filter", "not strict", is_intact=not is_strict)
-
-
-def main_routes(kernel: Netlink) -> list[Route]:
-    """Return the main table. What BGP brings is left out: the Internet is no network of the site."""
-    return [
-        route
-        for protocol in (PROTOCOL_KERNEL, PROTOCOL_BOOT, PROTOCOL_STATIC, PROTOCOL_DHCP, PROTOCOL_OSPF)
-        for route in kernel.routes(protocol)
-        if route.table == TABLE_MAIN
-    ]
-
-
-def look_around(kernel: Netlink) -> Surroundings:
-    """Return what there is on the device."""
-    main = main_routes(kernel)
-    return Surroundings(
-        {name: number for number, name in socket.if_nameindex()},
-        frozenset(route.prefix for route in main if route.protocol == PROTOCOL_KERNEL),
-        frozenset(
-            (route.prefix, route.oif) for route in main if route.protocol != PROTOCOL_KERNEL and route.oif
-        ),
-    )
 
 
 def read_routes(kernel: Netlink) -> dict[int, KernelRoutes]:
     """Return what the kernel holds of ours, by the number of the pair; the host role has the protocol number too."""
     held: dict[int, KernelRoutes] = defaultdict(KernelRoutes)
-    for nexthop in kernel.nexthops(PROTOCOL):
+    for nexthop in kernel.nexthops(SITE_PROTOCOL):
         if (number := _pair_of(nexthop.id)) is not None:
             held[number].nexthops.add(nexthop)
-    for route in kernel.routes(PROTOCOL):
+    for route in kernel.routes(SITE_PROTOCOL):
         number = _pair_of(route.nexthop_id or route.table)
         if route.table == TABLE_MAIN and route.kind == ROUTE_BLACK_HOLE:
             number = route.metric - BLACK_HOLE_METRIC
         if number is not None and 0 <= number <= MAX_PAIR_NUMBER:
             held[number].routes.add(route)
-    for rule in kernel.rules(PROTOCOL):
+    for rule in kernel.rules(SITE_PROTOCOL):
         if (number := _pair_of(rule.table)) is not None:
             held[number].rules.add(rule)
     return dict(held)
@@ -262,9 +175,9 @@ def read_routes(kernel: Netlink) -> dict[int, KernelRoutes]:
 
 def _pair_of(number: int) -> int | None:
     """Return the pair that a nexthop's or table's number tells, ``None`` when it is not ours."""
-    if number in EARLIER_TABLES:
+    if number in FORMER_SITE_TABLES:
         return 0
-    pair, index = divmod(number - ID_BASE, 256)
+    pair, index = divmod(number - SITE_TABLES.start, 256)
     return pair if index and 0 <= pair <= MAX_PAIR_NUMBER else None
 
 

@@ -21,17 +21,24 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from ipaddress import IPv4Network, collapse_addresses
 from typing import Any, Final
 
-from apps.wan.agent.commands import run_command
 from apps.wan.agent.proxy.process import End
 from apps.wan.agent.shared.marks import IS_RESERVED
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import SENDER_SWITCHES
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, switches_set
 from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, NetlinkError, Route, Rule
-from nfvportal.linux.nftables import NftTable, has_table
+from nfvportal.linux.nftables import NftTable, has_table, nft
+from nfvportal.linux.numbers import (
+    PROXY_ENDPOINTS,
+    PROXY_INPUT,
+    PROXY_INTERCEPTION,
+    PROXY_MARK,
+    PROXY_RULE,
+    STEERING_PROTOCOL,
+)
 from nfvportal.linux.policy_routes import PolicyRoutes
 from nfvportal.linux.repairs import record_check
 from nfvportal.plane.sources import child_environment
@@ -39,20 +46,14 @@ from nfvportal.plane.sources import child_environment
 logger = logging.getLogger(__name__)
 
 TABLE: Final = "nfvportal_wan_proxy"
-PROTOCOL: Final = 201
-# Packets of carried connections have this mark, for which a table of the same number says: to us.
-MARK: Final = str(0x4E440001)
-# Before the operator's own: a rule for the hosts' prefixes would send packets away that are for us.
-RULE_PRIORITY: Final = 1
-RULE: Final = Rule(EVERYWHERE[4], int(MARK), RULE_PRIORITY, PROTOCOL, mark=int(MARK))
+# Packets of proxied connections have the mark, whose table delivers everything locally.
+RULE: Final = Rule(EVERYWHERE[4], PROXY_MARK, PROXY_RULE, STEERING_PROTOCOL, mark=PROXY_MARK)
 LOOPBACK_INDEX: Final = 1
-ROUTE: Final = Route(EVERYWHERE[4], RULE.table, 0, PROTOCOL, kind=ROUTE_LOCAL, oif=LOOPBACK_INDEX)
+ROUTE: Final = Route(EVERYWHERE[4], RULE.table, 0, STEERING_PROTOCOL, kind=ROUTE_LOCAL, oif=LOOPBACK_INDEX)
 # A chain for forwarded packets that may refuse some: by its policy, or with a rule.
 FORWARD_FILTER: Final = re.compile(r"type filter hook forward [^;]*; policy (drop|accept;\n\t\t\S)")
 # Ports that the device's own firewall keeps from us, by interface.
 SHUT_OUT: Final = "shut_out"
-# Of our endpoints; others keep theirs.
-ENDPOINT_IDS: Final = range(200, 208)
 # Of subflows beside the first: ours, and the kernel's own.
 SUBFLOW_LIMIT, SUBFLOW_LIMIT_BEFORE = 8, 2
 RESTART_PAUSE_S: Final = 1.0
@@ -73,12 +74,12 @@ class TcpProxy:
         self._names: dict[int, str] = {}
         self._line = NOTHING
         self._table = NftTable(TABLE)
-        self._routes = PolicyRoutes("TCP proxy", PROTOCOL, {RULE.table})
+        self._routes = PolicyRoutes("TCP proxy", STEERING_PROTOCOL, {RULE.table})
         self._is_removed = False
         self._process: asyncio.subprocess.Process | None = None
         self._keeper: asyncio.Task[None] | None = None
 
-    async def follow(self, pairs: Collection[PairSpec]) -> None:
+    async def reconcile(self, pairs: Collection[PairSpec]) -> None:
         """Take what these site pairs ask for, and nothing else; what is carried already goes on until it ends.
 
         Raises:
@@ -106,6 +107,11 @@ class TcpProxy:
         self._is_removed = not pairs and not is_kept
         if trouble := trouble or _firewall_words(shut_out):
             raise InvalidInputError("tcp_proxy", trouble)
+
+    @property
+    def is_intercepting(self) -> bool:
+        """Whether new connections are proxied."""
+        return self._line != NOTHING
 
     async def close(self) -> None:
         """End the process; new connections are forwarded from now on."""
@@ -136,7 +142,7 @@ class TcpProxy:
     def _remove(self) -> None:
         """Take back what this life or an earlier one set."""
         with Netlink() as kernel:
-            if RULE not in kernel.rules(PROTOCOL) and not has_table(TABLE):
+            if RULE not in kernel.rules(STEERING_PROTOCOL) and not has_table(TABLE):
                 return
         self._table.ensure("")
         _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
@@ -230,14 +236,14 @@ def _filter(pairs: Collection[PairSpec]) -> str:
         f"{IS_RESERVED} return",
         *_takings(pairs, f"add {port}"),
         "}\nchain take {",
-        "type filter hook prerouting priority mangle",
+        str(PROXY_INTERCEPTION),
         # First: a host may use a port again of which the kernel still remembers the last connection.
         f"{begins} tcp option mptcp missing iif . tcp dport != @{SHUT_OUT} jump hosts",
         # What routers say of a connection is for who holds it.
-        f"meta l4proto {{ tcp, icmp }} socket transparent 1 meta mark set {MARK} accept",
+        f"meta l4proto {{ tcp, icmp }} socket transparent 1 meta mark set {PROXY_MARK} accept",
         "}\nchain arrive {",
-        "type filter hook input priority 1000",
-        f"meta mark {MARK} {begins} delete {port}",
+        str(PROXY_INPUT),
+        f"meta mark {PROXY_MARK} {begins} delete {port}",
         "}\n}\n",
     )
     return "\n".join(sentences)
@@ -249,7 +255,7 @@ def _shut_out() -> list[tuple[str, int]]:
     Raises:
         OSError: our rules are gone.
     """
-    told = json.loads(_run("nft", "-json", "list", "set", "ip", TABLE, SHUT_OUT))["nftables"]
+    told = json.loads(nft("-json", "list", "set", "ip", TABLE, SHUT_OUT))["nftables"]
     elements = [item for entry in told for item in entry.get("set", {}).get("elem", [])]
     return sorted(
         (str(name), int(port)) for name, port in (item["elem"]["val"]["concat"] for item in elements)
@@ -258,12 +264,12 @@ def _shut_out() -> list[tuple[str, int]]:
 
 def _way_around() -> str:
     """Return why the proxy would be a way around this device's firewall; empty: it would not."""
-    tables = re.split(r"^(?=table )", _run("nft", "--terse", "list", "ruleset"), flags=re.MULTILINE)
+    tables = re.split(r"^(?=table )", nft("--terse", "list", "ruleset"), flags=re.MULTILINE)
     others = [table for table in tables if not re.match(r"table \w+ nfvportal_", table)]
-    if any(map(FORWARD_FILTER.search, others)) and not any(f"{int(MARK):#x}" in table for table in others):
+    if any(map(FORWARD_FILTER.search, others)) and not any(f"{PROXY_MARK:#x}" in table for table in others):
         return (
             "is inactive: this device's firewall filters forwarded traffic, and proxied connections use its input "
-            f"chains instead. Add input rules for packets with mark {int(MARK):#x}"
+            f"chains instead. Add input rules for packets with mark {PROXY_MARK:#x}"
         )
     return ""
 
@@ -275,7 +281,7 @@ def _firewall_words(shut_out: Sequence[tuple[str, int]]) -> str:
     more = f" and {len(shut_out) - MAX_PORTS_TOLD} more" if len(shut_out) > MAX_PORTS_TOLD else ""
     return (
         f"bypasses TCP to port {told}{more}: this device's firewall rejects it. "
-        f"Accept packets with mark {int(MARK):#x} in its input chain, then disable and enable the proxy"
+        f"Accept packets with mark {PROXY_MARK:#x} in its input chain, then disable and enable the proxy"
     )
 
 
@@ -292,7 +298,7 @@ def _takings(pairs: Collection[PairSpec], note: str) -> Iterator[str]:
                 f"ip daddr != {{ {bypass} }}" if bypass else "",
                 f"tcp dport != {{ {ports} }}" if ports else "",
                 f"fib daddr . mark oifname {{ {links} }}",
-                f"tproxy to {listens_at(pair.number)}:{pair.probe_port} meta mark set {MARK} {note} accept",
+                f"tproxy to {listens_at(pair.number)}:{pair.probe_port} meta mark set {PROXY_MARK} {note} accept",
             )
         )
 
@@ -310,12 +316,12 @@ def _set_endpoints(addresses: Sequence[str], subflow_limit: int = SUBFLOW_LIMIT)
     """Have the kernel open a subflow over each of these addresses; endpoints of others stay."""
     kernel = MptcpKernel()
     try:
-        wanted = {MptcpEndpoint(address, 0) for address in addresses[: len(ENDPOINT_IDS)]}
+        wanted = {MptcpEndpoint(address, 0) for address in addresses[: len(PROXY_ENDPOINTS)]}
         held = kernel.endpoints()
-        ours = {endpoint: number for endpoint, number in held.items() if number in ENDPOINT_IDS}
+        ours = {endpoint: number for endpoint, number in held.items() if number in PROXY_ENDPOINTS}
         for endpoint in ours.keys() - wanted:
             kernel.delete_endpoint(ours.pop(endpoint))
-        free = [number for number in ENDPOINT_IDS if number not in ours.values()]
+        free = [number for number in PROXY_ENDPOINTS if number not in ours.values()]
         for endpoint, number in zip(sorted(wanted - held.keys()), free, strict=False):
             kernel.add_endpoint(endpoint, number)
         held_limit, accepted_limit = kernel.limits()
@@ -325,7 +331,3 @@ def _set_endpoints(addresses: Sequence[str], subflow_limit: int = SUBFLOW_LIMIT)
         record_check("MPTCP endpoints", (wanted, subflow_limit), is_intact=is_intact)
     finally:
         kernel.close()
-
-
-def _run(*words: str, text: str = "") -> str:
-    return run_command(*words, text=text, packages="nftables and iproute2")

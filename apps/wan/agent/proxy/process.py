@@ -240,7 +240,7 @@ class Proxy:
         self._headquarters: dict[int, Headquarters] = {}
         self._tasks: dict[End | Address, asyncio.Task[None]] = {}
 
-    def follow(self, ends: set[End]) -> None:
+    def reconcile(self, ends: set[End]) -> None:
         """Take connections for these ends, and no others; what is under way goes on."""
         wanted: set[End | Address] = {*ends, *(end.called_at for end in ends if end.side == "b")}
         for gone in self._tasks.keys() - wanted:
@@ -326,7 +326,7 @@ async def main() -> None:
             if not line.result():
                 return
             ends = set(map(_end, json.loads(line.result())))
-            proxy.follow(ends)
+            proxy.reconcile(ends)
             is_needed = bool(ends)
             line = asyncio.create_task(reader.readline())
         carried = proxy.carried

@@ -12,9 +12,11 @@ from functools import cache
 from typing import Any, Final
 
 from apps.wan.agent.shared.marks import IS_RESERVED
+from apps.wan.agent.shared.nft import matches_of, place_of
 from apps.wan.engine.addresses import of_version
-from apps.wan.formats.gateway_spec import GatewayLink, PairSpec
-from nfvportal.linux.nftables import NftTable, matches_of, nft, place_of
+from apps.wan.formats.pair_spec import GatewayLink, PairSpec
+from nfvportal.linux.nftables import NftTable, nft
+from nfvportal.linux.numbers import DEDUPLICATION, DUPLICATION
 
 logger = logging.getLogger(__name__)
 TABLE: Final = "nfvportal_wan_copies"
@@ -30,7 +32,7 @@ class PacketDuplication:
         self._table = NftTable(TABLE)
         self._ways = ""
 
-    def follow(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
+    def reconcile(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
         """Copy what these site pairs ask for, and nothing else.
 
         Args:
@@ -116,9 +118,9 @@ def _rules(pairs: Collection[PairSpec]) -> Iterator[str]:
             for prefix in of_version(4, pair.subnets.values()):
                 arriving[pair.side].setdefault(f'"{link.interface}" . {prefix}', f"goto arrive_{number}")
     # What a firewall refuses is gone by then.
-    yield "chain leave {\ntype filter hook forward priority 100"
+    yield f"chain leave {{\n{DUPLICATION}"
     yield f"{WHOLE} oifname . rt nexthop vmap {{ {_map_of(leaving)} }}\n}}"
-    yield "chain arrive {\ntype filter hook prerouting priority raw"
+    yield f"chain arrive {{\n{DEDUPLICATION}"
     for side, end in (("a", "daddr"), ("b", "saddr")):
         if arriving[side]:
             yield f"{WHOLE} ip id != 0 iifname . ip {end} vmap {{ {_map_of(arriving[side])} }}"

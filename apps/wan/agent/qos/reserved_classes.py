@@ -6,8 +6,8 @@ HTB sends a class that is within its rate at once, so reserved traffic does not 
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from apps.wan.agent.shared.queue_layout import Lane
 from apps.wan.engine.reservations import Grant
-from apps.wan.formats.gateway_spec import GatewayLink, PairSpec
 
 MIN_QUEUE_BYTES: Final = 4 * 1514
 MAX_QUEUE_BYTES: Final = 1 << 30
@@ -26,17 +26,16 @@ class ReservedClass(NamedTuple):
     is_in_use: bool
 
 
-def reserved_classes(
-    pair: PairSpec, link: GatewayLink, link_bps: int, grants: Mapping[int, Grant]
-) -> Iterator[ReservedClass]:
+def reserved_classes(lane: Lane, link_bps: int, grants: Mapping[int, Grant]) -> Iterator[ReservedClass]:
     """Yield a class for each reservation that may use the link, which is shaped to ``link_bps``."""
-    for each in pair.reservations:
+    link = lane.link
+    for each in lane.pair.reservations:
         if link.name in each.demand.links:
-            rate_bps, is_in_use = each.demand.rates.sent_by(pair.side), False
+            rate_bps, is_in_use = each.demand.rates.sent_by(lane.sender), False
             if (grant := grants.get(each.demand.number)) and grant.link == link.name:
                 floor_bps = min(rate_bps, max(8, int(link_bps * FLOOR_SHARE)))
-                rate_bps, is_in_use = max(floor_bps, grant.rates.sent_by(pair.side)), True
-            ceil_bps = min(link_bps, each.maximum.sent_by(pair.side))
+                rate_bps, is_in_use = max(floor_bps, grant.rates.sent_by(lane.sender)), True
+            ceil_bps = min(link_bps, each.maximum.sent_by(lane.sender))
             rate_bps = min(rate_bps, ceil_bps)
             limit_bytes = min(MAX_QUEUE_BYTES, max(MIN_QUEUE_BYTES, int(rate_bps * each.queue_ms / 8000)))
             yield ReservedClass(each.slot, rate_bps, ceil_bps, limit_bytes, is_in_use)

@@ -4,25 +4,24 @@ Such a packet is treated as if it came from, or went to, another virtual subnet 
 without that reserve. So it follows that one's nexthop, and moves as fast as everything else when a link fails.
 
 nft marks the packet with the number of the other subnet's table, and a rule for the mark looks there. Side ``a`` has
-such tables (``kernel_routes.py``), side ``b`` gets one with the prefixes that take another way.
-Disjoint paths (``subflow_rules.py``) use the same marks, so such a pair gets a rule and table for each subnet.
+such tables (``links/site_routes.py``), side ``b`` gets one with the prefixes that take another way.
+Disjoint paths (``subflows/rules.py``) use the same marks, so such a pair gets a rule and table for each subnet.
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from itertools import product
 from typing import Any, Final
 
-from apps.wan.agent.links.site_routes import LEAST_MTU_6, id_of
+from apps.wan.agent.shared.detours import class_detours
+from apps.wan.agent.shared.marks import id_of
+from apps.wan.agent.shared.nft import matches_of
 from apps.wan.engine.addresses import EVERYWHERE, version_of
-from apps.wan.formats.gateway_spec import MAX_PAIR_NUMBER, PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.netlink import Route, Rule
-from nfvportal.linux.nftables import FAMILIES, NftTable, matches_of
-from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.linux.nftables import FAMILIES, NftTable
+from nfvportal.linux.numbers import CLASS_STEERING, DETOUR_RULE, SITE_TABLES, STEERING_PROTOCOL
+from nfvportal.linux.policy_routes import LEAST_MTU_6, PolicyRoutes
 
 TABLE: Final = "nfvportal_wan_ways"
-PROTOCOL: Final = 201
-# Before the rules of virtual subnets.
-RULE_PRIORITY: Final = 9_500
 # Site pairs with their ``class_detours``.
 Ways = Collection[tuple[PairSpec, Mapping[str, Mapping[int, int]]]]
 
@@ -32,11 +31,9 @@ class ClassSteering:
 
     def __init__(self) -> None:
         self._table = NftTable(TABLE)
-        self._routes = PolicyRoutes(
-            "QoS steering", PROTOCOL, range(id_of(0, 0), id_of(MAX_PAIR_NUMBER + 1, 0))
-        )
+        self._routes = PolicyRoutes("QoS steering", STEERING_PROTOCOL, SITE_TABLES)
 
-    def follow(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
+    def reconcile(self, pairs: Collection[PairSpec], states: Mapping[int, Mapping[str, Any]]) -> None:
         """Lead the classes of these site pairs around the links that they avoid, as far as others work.
 
         Args:
@@ -78,9 +75,11 @@ def _routing(ways: Ways, states: Mapping[int, Mapping[str, Any]]) -> tuple[set[R
             mtu_bytes = _mtu_bytes(states.get(pair.number, {}), version)
             for index, other in (item for each in found.values() for item in each.items()):
                 table = id_of(pair.number, other)
-                rules.add(Rule(EVERYWHERE[version], table, RULE_PRIORITY, PROTOCOL, mark=table))
+                rules.add(Rule(EVERYWHERE[version], table, DETOUR_RULE, STEERING_PROTOCOL, mark=table))
                 if pair.side == "b":
-                    routes.add(Route(pair.subnets[index], table, table, PROTOCOL, mtu_bytes=mtu_bytes))
+                    routes.add(
+                        Route(pair.subnets[index], table, table, STEERING_PROTOCOL, mtu_bytes=mtu_bytes)
+                    )
     return routes, rules
 
 
@@ -97,24 +96,6 @@ def _of_version(ways: Ways, version: int) -> Ways:
         if any(own.values()):
             kept.append((pair, {name: each for name, each in own.items() if each}))
     return kept
-
-
-def class_detours(pair: PairSpec, mapping: Mapping[str, str]) -> dict[str, dict[int, int]]:
-    """Return class -> virtual subnet -> the one whose way it takes instead; empty where all ride where they may.
-
-    Args:
-        mapping: index, as text -> link that the subnet rides on now.
-    """
-    rates = {link.name: link.rate_bps for link in pair.links}
-    riding = {index: mapping[str(index)] for index in pair.subnets if mapping.get(str(index)) in rates}
-    found: dict[str, dict[int, int]] = {}
-    for each, version in product(pair.classes, FAMILIES):
-        own = [index for index in riding if version_of(pair.subnets[index]) == version]
-        free = [index for index in own if riding[index] not in each.avoids]
-        if free and len(free) < len(own):
-            best = max(free, key=lambda index: (rates[riding[index]], -index))
-            found.setdefault(each.name, {}).update({index: best for index in own if index not in free})
-    return found
 
 
 def _marking(ways: Ways, version: int) -> Iterator[str]:
@@ -146,7 +127,7 @@ def _marking(ways: Ways, version: int) -> Iterator[str]:
         yield from chains
         moved = {index for each in found.values() for index in each}
         places += [(end, f"{pair.subnets[index]} : jump sort_{pair.number}") for index in sorted(moved)]
-    yield "chain arrive {\ntype filter hook prerouting priority mangle + 1"
+    yield f"chain arrive {{\n{CLASS_STEERING}"
     for end in ("saddr", "daddr"):
         if own := ", ".join(place for where, place in places if where == end):
             yield f"meta mark 0 {family} {end} vmap {{ {own} }}"

@@ -13,30 +13,25 @@ from typing import Any, Final
 
 from apps.wan.agent.shared.marks import mark_of
 from apps.wan.engine.delay_histogram import bucket_of
-from apps.wan.engine.reservation_spec import ReservationSpec
-from apps.wan.formats.gateway_spec import GatewayLink, PairSpec
+from apps.wan.formats.pair_spec import GatewayLink, PairSpec, ReservationSpec
 from nfvportal.agent.probe_socket import SO_TIMESTAMPNS, Arrivals
-from nfvportal.linux.icmp import ECHO_REPLY, ECHO_REQUEST, ICMP_FILTER, SOL_RAW
+from nfvportal.linux.icmp import MAGIC, echo_request, reply_socket
 
-MAGIC: Final = 0x4E465652
 TICK_S: Final = 0.05
 SLOWEST_TICKS: Final = 20
 # From this guarantee on, a probe per tick takes at most 5 % of it, even in a tunnel.
 FULL_PACE_BPS: Final = 500_000
 TIMEOUT_S: Final = 2.0
 IP_PKTINFO: Final = 8
-# Type, checksum, slot as the identifier, MAGIC, random token.
-_ECHO: Final = struct.Struct("!BxHH2xI8s")
+# The slot as the identifier, MAGIC, a random token.
+_BODY: Final = struct.Struct("!H2xI8s")
 
 
 class ReservationProbes:
     """Never blocks. Not thread-safe."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(
-            socket.AF_INET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMP
-        )
-        self._socket.setsockopt(SOL_RAW, ICMP_FILTER, ~(1 << ECHO_REPLY))
+        self._socket = reply_socket()
         self._socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
         self._arrivals = Arrivals(self._socket)
         self._pending: dict[bytes, tuple[int, float]] = {}
@@ -58,13 +53,12 @@ class ReservationProbes:
             self._lost[reservation.demand.number] += 1
             return
         token = secrets.token_bytes(8)
-        fields = reservation.slot, MAGIC, token
-        checksum = -int.from_bytes(_ECHO.pack(ECHO_REQUEST, 0, *fields)) % 0xFFFF
+        request = echo_request(_BODY.pack(reservation.slot, MAGIC, token))
         source = socket.IPPROTO_IP, IP_PKTINFO, struct.pack("4x4s4x", socket.inet_aton(link.local))
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark_of(pair, reservation.slot))
         self._pending[token] = reservation.demand.number, time.monotonic()
         with contextlib.suppress(OSError):
-            self._socket.sendmsg([_ECHO.pack(ECHO_REQUEST, checksum, *fields)], [source], 0, (link.peer, 0))
+            self._socket.sendmsg([request], [source], 0, (link.peer, 0))
 
     def receive(self) -> None:
         """Count the waiting replies, with the kernel's arrival times."""

@@ -4,26 +4,16 @@ import socket
 import threading
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final, NamedTuple
 
-from apps.wan.agent.links.site_routes import BLACK_HOLE_METRIC, LEAST_MTU_6
 from apps.wan.agent.reservations.rules import branch_prefixes
-from apps.wan.agent.shared.marks import MARKS, mark_of
+from apps.wan.agent.shared.marks import mark_of
+from apps.wan.agent.shared.part import LinkHealth
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.reservations import Grant, allocate, reservable
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.netlink import ROUTE_BLACK_HOLE, Route, Rule
-from nfvportal.linux.policy_routes import PolicyRoutes
-
-PROTOCOL: Final = 201
-RULE_PRIORITY: Final = 9_400
-
-
-class LinkHealth(NamedTuple):
-    """The usable links of a site pair as ``allocate`` takes them, and their smallest path MTU or 0."""
-
-    tiers: tuple[frozenset[str], ...]
-    mtu_bytes: int = 0
+from nfvportal.linux.numbers import RESERVATION_MARKS, RESERVATION_RULE, STEERING_PROTOCOL
+from nfvportal.linux.policy_routes import BLACK_HOLE_METRIC, LEAST_MTU_6, PolicyRoutes
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +30,7 @@ class ReservationRoutes:
         self.health: dict[int, LinkHealth] = {}
         self.grants: Mapping[int, Grant] = {}
         self._lock = threading.Lock()
-        self._kernel = PolicyRoutes("reservation", PROTOCOL, MARKS)
+        self._kernel = PolicyRoutes("reservation", STEERING_PROTOCOL, RESERVATION_MARKS)
         self._pairs: Collection[PairSpec] = ()
         self._plans: dict[int, _Plan] = {}
 
@@ -89,10 +79,16 @@ def _entries(
         mtu = max(mtu_bytes, LEAST_MTU_6) if mtu_bytes and version == 6 else mtu_bytes
         for each in pair.reservations:
             table, link = mark_of(pair, each.slot), grants[each.demand.number].link
-            yield Rule(everywhere, table, RULE_PRIORITY, PROTOCOL, mark=table)
-            yield Route(everywhere, table, 0, PROTOCOL, BLACK_HOLE_METRIC, ROUTE_BLACK_HOLE)
+            yield Rule(everywhere, table, RESERVATION_RULE, STEERING_PROTOCOL, mark=table)
+            yield Route(everywhere, table, 0, STEERING_PROTOCOL, BLACK_HOLE_METRIC, ROUTE_BLACK_HOLE)
             if link and peers[link]:
                 for prefix in prefixes:
                     yield Route(
-                        prefix, table, 0, PROTOCOL, oif=oifs[link], gateway=peers[link], mtu_bytes=mtu
+                        prefix,
+                        table,
+                        0,
+                        STEERING_PROTOCOL,
+                        oif=oifs[link],
+                        gateway=peers[link],
+                        mtu_bytes=mtu,
                     )

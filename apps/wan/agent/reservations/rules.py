@@ -4,15 +4,22 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from ipaddress import collapse_addresses, ip_network
 from typing import Any, Final
 
-from apps.wan.agent.qos.queues import reserved_queues
-from apps.wan.agent.reservations.probes import MAGIC
-from apps.wan.agent.shared.marks import IS_RESERVED, ROUTED_MARK, mark_of
+from apps.wan.agent.shared.marks import IS_RESERVED, mark_of
+from apps.wan.agent.shared.nft import place_of, reservation_matches
+from apps.wan.agent.shared.queue_layout import reserved_queues
 from apps.wan.engine.addresses import of_version
-from apps.wan.engine.reservation_spec import TrafficMatch
-from apps.wan.formats.gateway_spec import PairSpec
-from nfvportal.linux.nftables import FAMILIES, place_of
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.linux.icmp import HAS_MAGIC
+from nfvportal.linux.nftables import FAMILIES, chain, quoted
+from nfvportal.linux.numbers import (
+    RESERVATION_MARKING,
+    RESERVATION_PROBES,
+    RESERVATION_QUEUEING,
+    ROUTED_RESERVATION_MARK,
+)
 
 TABLE: Final = "nfvportal_wan_reservations"
+_DROP: Final = 'drop comment "its reservation may not use this link"'
 
 
 def rules_text(pairs: Collection[PairSpec]) -> str:
@@ -29,7 +36,7 @@ def rules_text(pairs: Collection[PairSpec]) -> str:
 
 def branch_prefixes(pair: PairSpec, version: int) -> list[str]:
     """Return the networks of a pair's branch, without overlaps."""
-    return _collapsed([*pair.subnets.values(), *pair.lan_prefixes], version)
+    return _collapsed(pair.branch_prefixes, version)
 
 
 def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
@@ -37,8 +44,7 @@ def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
     for pair in pairs:
         yield f"chain match_{pair.number} {{"
         for each in pair.reservations:
-            for match in (match for match in each.matches if match.applies_to(version)):
-                conditions = " ".join(_conditions(match, pair.side, version))
+            for conditions in reservation_matches(each, pair.side, version):
                 yield f"{conditions} meta mark set {mark_of(pair, each.slot):#x} accept"
         # Only what is routed over the pair's links anyway: a reservation opens no new path.
         yield f"}}\nchain pair_{pair.number} {{\nfib daddr oifname {_interfaces([pair])} goto match_{pair.number}\n}}"
@@ -49,29 +55,11 @@ def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
             jumps.append(f"{family} saddr {_set(own)} {family} daddr {_set(remote)} {jump}")
     if branches:
         jumps.append(f"{family} daddr vmap {_set(map(' : '.join, branches.items()))}")
-    # Before Internet steering, the TCP proxy and QoS steering.
-    yield from ("chain arrive {\ntype filter hook prerouting priority mangle - 2", *jumps, "}")
+    yield chain("arrive", RESERVATION_MARKING, *jumps)
     encrypted = (each for pair in pairs for each in pair.reservations if each.requires_encryption)
     if any(match.has_ports and match.protocol != "tcp" for each in encrypted for match in each.matches):
         # Later fragments have no ports. Any use of conntrack makes the kernel reassemble them first.
         yield "chain reassemble {\nct state new\n}"
-
-
-def _conditions(match: TrafficMatch, side: str, version: int) -> Iterator[str]:
-    family = FAMILIES[version]
-    if match.protocol == "icmp" and version == 6:
-        yield "meta l4proto 58"
-    elif match.protocol or match.has_ports:
-        yield f"meta l4proto {match.protocol or '{ tcp, udp }'}"
-    branch, remote = ("s", "d") if side == "a" else ("d", "s")
-    values = {
-        f"{family} {branch}addr": match.branch_prefix,
-        f"{family} {remote}addr": match.remote_prefix,
-        f"th {branch}port": match.branch_ports,
-        f"th {remote}port": match.remote_ports,
-        f"{family} dscp": match.dscp,
-    }
-    yield from (f"{key} {value}" for key, value in values.items() if value is not None)
 
 
 def _queueing(pairs: Collection[PairSpec], version: int) -> Iterator[str]:
@@ -82,11 +70,12 @@ def _queueing(pairs: Collection[PairSpec], version: int) -> Iterator[str]:
     ]
     yield f"map queues {{\ntype ifname . ipv{version}_addr . mark : classid"
     yield f"elements = {_set(queues)}\n}}" if queues else "}"
-    yield "chain leave {\ntype filter hook postrouting priority mangle + 1"  # after the QoS classes
+    yield f"chain leave {{\n{RESERVATION_QUEUEING}"
     select = "meta priority set oifname . rt nexthop . meta mark map @queues"
-    yield f"{IS_RESERVED} {select} meta mark set {ROUTED_MARK:#x} accept"
+    # The mark is replaced, since VXLAN routes its outer packet by the mark of the inner one.
+    yield f"{IS_RESERVED} {select} meta mark set {ROUTED_RESERVATION_MARK:#x} accept"
     # Other links stay closed even while a route or rule is missing.
-    yield f"{IS_RESERVED} oifname {_interfaces(pairs)} drop\n}}"
+    yield f"{IS_RESERVED} oifname {_interfaces(pairs)} {_DROP}\n}}"
 
 
 def _probe_replies(pairs: Sequence[PairSpec]) -> Iterator[str]:
@@ -98,8 +87,8 @@ def _probe_replies(pairs: Sequence[PairSpec]) -> Iterator[str]:
     }
     if marks:
         by_slot = _set(f"{slot} : {mark:#x}" for slot, mark in marks.items())
-        yield "chain probe_replies {\ntype filter hook output priority mangle"
-        yield f"icmp type echo-reply @th,64,32 {MAGIC:#x} meta mark set icmp id map {by_slot}\n}}"
+        yield f"chain probe_replies {{\n{RESERVATION_PROBES}"
+        yield f"icmp type echo-reply {HAS_MAGIC} meta mark set icmp id map {by_slot}\n}}"
 
 
 def _collapsed(prefixes: Iterable[str], version: int) -> list[str]:
@@ -108,7 +97,7 @@ def _collapsed(prefixes: Iterable[str], version: int) -> list[str]:
 
 
 def _interfaces(pairs: Iterable[PairSpec]) -> str:
-    return _set(sorted({f'"{link.interface}"' for pair in pairs for link in pair.links}))
+    return quoted(link.interface for pair in pairs for link in pair.links)
 
 
 def _set(elements: Iterable[str]) -> str:

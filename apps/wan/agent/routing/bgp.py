@@ -12,8 +12,6 @@ from ipaddress import ip_address, ip_interface
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.bgp_spec import Neighbour
-from apps.wan.agent.links.site_routes import LEARNED_METRIC
 from apps.wan.agent.routing.bird import (
     FALLBACK_ROUTER_ID,
     MAX_FILTERED_LISTED,
@@ -25,15 +23,16 @@ from apps.wan.agent.routing.bird import (
     session_name,
 )
 from apps.wan.engine.addresses import of_version
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.gateway_spec import Neighbour
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
 from nfvportal.linux.commands import ProgramMissingError
 from nfvportal.linux.netlink import TABLE_MAIN, Route
-from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.linux.numbers import BGP_PROTOCOL
+from nfvportal.linux.policy_routes import LEARNED_METRIC, PolicyRoutes
 from nfvportal.linux.uplinks import interface_addresses
 
 logger = logging.getLogger(__name__)
-PROTOCOL: Final = 209
 POLL_S: Final = 1.0
 NOT_CONNECTED: Final = "The gateway has no address in the neighbour's network"
 
@@ -51,7 +50,7 @@ class Bgp:
     def __init__(self, state_dir: Path, on_change: Callable[[], object]) -> None:
         self.report: list[dict[str, object]] = []
         self._bird, self._on_change = Bird(state_dir), on_change
-        self._kernel = PolicyRoutes("BGP routes", PROTOCOL, {TABLE_MAIN})
+        self._kernel = PolicyRoutes("BGP routes", BGP_PROTOCOL, {TABLE_MAIN})
         self._sessions: dict[str, Session] = {}
         self._routes: list[LearnedRoute] = []
         self._filtered: dict[str, list[str]] = {}
@@ -180,6 +179,6 @@ def _kernel_routes(learned: Iterable[LearnedRoute], neighbours: Iterable[Neighbo
     routes: dict[str, Route] = {}
     for each in learned:
         if each.prefix in accepted.get(each.session, ()) and (oif := interfaces.get(each.interface)):
-            route = Route(each.prefix, TABLE_MAIN, 0, PROTOCOL, LEARNED_METRIC, oif=oif, gateway=each.via)
+            route = Route(each.prefix, TABLE_MAIN, 0, BGP_PROTOCOL, LEARNED_METRIC, oif=oif, gateway=each.via)
             routes.setdefault(each.prefix, route)
     return set(routes.values())

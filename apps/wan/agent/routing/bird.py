@@ -11,9 +11,9 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.bgp_spec import Neighbour
 from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.engine.site_prefixes import MIN_LENGTH, PRIVATE
+from apps.wan.formats.gateway_spec import Neighbour
 from nfvportal.linux.commands import find_program
 from nfvportal.linux.daemons import Daemon
 
@@ -121,7 +121,7 @@ class Bird:
         path = self._folder / "bird2.conf"
         if text and not path.exists():
             path.touch(mode=0o600)  # it may hold passwords
-        Daemon("bird2", self._folder, command, can_reload=True).follow(text)
+        Daemon("bird2", self._folder, command, can_reload=True).reconcile(text)
 
     def sessions(self) -> dict[str, Session]:
         """Return the BGP sessions by name."""

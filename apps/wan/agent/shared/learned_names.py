@@ -13,7 +13,7 @@ from typing import Final
 
 from apps.wan.engine.name_book import NameBook
 from apps.wan.engine.traffic_classes import prefix_match
-from apps.wan.formats.gateway_spec import PairSpec, QueuedClass
+from apps.wan.formats.pair_spec import PairSpec, QueuedClass
 from nfvportal.plane.packet_filter import Op, Step, assembled, attach
 from nfvportal.plane.packet_ring import ETH_P_ALL
 
@@ -51,7 +51,7 @@ class LearnedNames:
         self._book = NameBook()
         self._reader: asyncio.Task[None] | None = None
 
-    def follow(self, pairs: Sequence[PairSpec]) -> list[PairSpec]:
+    def reconcile(self, pairs: Sequence[PairSpec]) -> list[PairSpec]:
         """Listen for the names of these site pairs; return the pairs with the addresses that are known so far."""
         names = {match.name for pair in pairs for each in pair.classes for match in each.match if match.name}
         self._book.watch(names)

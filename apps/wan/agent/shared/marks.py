@@ -1,16 +1,27 @@
-"""The packet marks of reserved traffic. A mark is also the number of its routing table."""
+"""The marks and tables of subnets, reservations and providers. A mark is also the number of its routing table."""
 
 from typing import Final
 
 from apps.wan.engine.reservations import MAX_PER_PAIR
-from apps.wan.formats.gateway_spec import MAX_PAIR_NUMBER, PairSpec
+from apps.wan.formats.pair_spec import PairSpec, Tunnel
+from nfvportal.linux.numbers import INTERNET_CONNECTIONS, RESERVATION_MARKS, SITE_TABLES
 
-MARKS: Final = range(0x4D000000, 0x4D000000 + MAX_PER_PAIR * (MAX_PAIR_NUMBER + 1))
-# Replaces the mark after routing, since VXLAN routes its outer packet by the mark of the inner one.
-ROUTED_MARK: Final = MARKS.stop
-IS_RESERVED: Final = f"meta mark {MARKS[0]:#x}-{MARKS[-1]:#x}"
+IS_RESERVED: Final = f"meta mark {RESERVATION_MARKS[0]:#x}-{RESERVATION_MARKS[-1]:#x}"
+# The port of a tunnel is at least 10,000, which leaves the numbers below for other uses.
+LEAST_PORT: Final = 10_000
+PROVIDER_MARKS: Final = f"{INTERNET_CONNECTIONS[LEAST_PORT]:#x}-{INTERNET_CONNECTIONS[-1]:#x}"
+
+
+def id_of(number: int, index: int) -> int:
+    """Return the number of a virtual subnet's nexthop and table, by the number of its site pair."""
+    return SITE_TABLES[256 * number + index]
 
 
 def mark_of(pair: PairSpec, slot: int) -> int:
     """Return a reservation's mark. A headquarters shares marks between pairs, because routing rules are a list."""
-    return MARKS[slot + (MAX_PER_PAIR * pair.number if pair.side == "a" else 0)]
+    return RESERVATION_MARKS[slot + (MAX_PER_PAIR * pair.number if pair.side == "a" else 0)]
+
+
+def provider_mark(tunnel: Tunnel) -> int:
+    """Return the mark of connections that use the provider below a tunnel."""
+    return INTERNET_CONNECTIONS[tunnel.port]

@@ -1,20 +1,110 @@
-"""Remembers providers' routers. A flap deletes static routes, and not every network manager restores them."""
+"""What a gateway is connected to: which interfaces lead to Internet providers, and which networks are its own."""
 
-from nfvportal.linux.uplinks import INTERNET, Uplink, find_uplink
+import socket
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from ipaddress import ip_interface
+
+from apps.wan.engine.site_prefixes import containing, is_default_route
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.linux.netlink import PROTOCOL_KERNEL, Netlink
+from nfvportal.linux.policy_routes import main_routes
+from nfvportal.linux.uplinks import interface_addresses
 
 
-class KnownUplinks:
-    """``find_uplink`` that falls back on an interface's last router for as long as its address stays the same."""
+@dataclass(frozen=True, slots=True)
+class Uplinks:
+    """The interfaces below WireGuard tunnels that lead to a provider and to nothing else.
 
-    def __init__(self) -> None:
-        self._last: dict[tuple[str, str, str], Uplink] = {}
+    Args:
+        networks: uplink -> its own prefixes, where the modem is.
+        links: link -> its uplink. Of a branch's links on one uplink, the one that its other traffic counts for.
+        lans: prefix -> interface and address, of the gateway's other networks.
+    """
 
-    def find(self, interface: str, destination: str = INTERNET[4], router: str = "") -> Uplink | None:
-        """Return how an interface reaches an address; ``None`` if it cannot."""
-        key = interface, destination, router
-        if uplink := find_uplink(*key):
-            self._last[key] = uplink
-            return uplink
-        last = self._last.get(key)
-        uplink = last and find_uplink(interface, destination, last.router)
-        return uplink if uplink and last and uplink.source == last.source else None
+    networks: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    links: Mapping[str, str] = field(default_factory=dict)
+    lans: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+
+    def overlaps(self, pair: PairSpec) -> Iterator[tuple[str, str, str]]:
+        """Yield uplink, its prefix, and a prefix of the pair's sites that overlaps it."""
+        for uplink, networks in self.networks.items():
+            for network in networks:
+                for prefix in (*pair.branch_prefixes, *site_prefixes(pair)):
+                    if containing(prefix, [network]) or containing(network, [prefix]):
+                        yield uplink, network, prefix
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """What routes depend on.
+
+    Args:
+        interfaces: name -> index of those that exist.
+        connected: prefixes of the networks that the gateway is in, apart from its uplinks.
+        routed: (prefix, index of the interface) of what others have routed in the main table.
+        nearby: prefixes of the networks that a branch's uplinks are in.
+        uplinks: the indexes of those uplinks.
+    """
+
+    interfaces: Mapping[str, int]
+    connected: frozenset[str]
+    routed: frozenset[tuple[str, int]]
+    nearby: frozenset[str] = frozenset()
+    uplinks: frozenset[int] = frozenset()
+
+
+def site_prefixes(pair: PairSpec) -> list[str]:
+    """Return a branch's remote prefixes without default routes."""
+    return [prefix for prefix in pair.remote_prefixes if not is_default_route(prefix)]
+
+
+def find_uplinks(pairs: Collection[PairSpec]) -> Uplinks:
+    """Return the uplinks of these site pairs.
+
+    An interface with an address in a virtual subnet carries the LAN, unless another interface does.
+    """
+    links = [(pair, link) for pair in pairs for link in pair.links]
+    interfaces = {link.interface for _, link in links}
+    underlays = {link.tunnel.underlay for _, link in links if link.tunnel and not link.tunnel.source}
+    if not underlays:
+        return Uplinks()
+    held = {
+        name: {str(each.network): str(each.ip) for each in map(ip_interface, addresses)}
+        for name, addresses in interface_addresses().items()
+        if name not in interfaces
+    }
+    lans = {
+        network: (name, address)
+        for name in held.keys() - underlays
+        for network, address in held[name].items()
+    }
+    subnets = [prefix for pair in pairs if pair.side == "a" for prefix in pair.subnets.values()]
+    unserved = [each for each in subnets if not any(containing(own, [each]) for _, own in lans.values())]
+    networks = {
+        name: tuple(sorted(held.get(name, ())))
+        for name in sorted(underlays - interfaces)
+        if not any(containing(address, unserved) for address in held.get(name, {}).values())
+    }
+    owners: dict[str, str] = {}
+    for pair, link in sorted(links, key=lambda each: (not each[0].internet, -each[1].rate_bps)):
+        if pair.side == "a" and link.tunnel and not link.tunnel.source and link.tunnel.underlay in networks:
+            owners.setdefault(link.tunnel.underlay, link.name)
+    return Uplinks(networks, {link: uplink for uplink, link in owners.items()}, lans)
+
+
+def look_around(kernel: Netlink, uplinks: Collection[str] = ()) -> Surroundings:
+    """Return the device's interfaces and main table, given the names of a branch's uplinks."""
+    interfaces = {name: index for index, name in socket.if_nameindex()}
+    indexes = frozenset(interfaces[name] for name in uplinks if name in interfaces)
+    main = main_routes(kernel)
+    connected = [route for route in main if route.protocol == PROTOCOL_KERNEL]
+    return Surroundings(
+        interfaces,
+        frozenset(route.prefix for route in connected if route.oif not in indexes),
+        frozenset(
+            (route.prefix, route.oif) for route in main if route.protocol != PROTOCOL_KERNEL and route.oif
+        ),
+        frozenset(route.prefix for route in connected if route.oif in indexes),
+        indexes,
+    )

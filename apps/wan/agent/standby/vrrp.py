@@ -16,12 +16,15 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.commands import held_addresses, run_command, secret_write
 from apps.wan.engine.addresses import of_version, version_of
-from apps.wan.formats.gateway_spec import PairSpec, StandbySpec
+from apps.wan.formats.gateway_spec import StandbySpec
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.files import replace_text
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import run_program
 from nfvportal.linux.daemons import Daemon
 from nfvportal.linux.sysctls import ensure_sysctl
+from nfvportal.linux.uplinks import held_addresses
 
 COMMAND: Final = "keepalived --vrrp --use-file={}.conf --pid={}.pid --vrrp_pid={}-vrrp.pid"
 FIRST_PRIORITY, SECOND_PRIORITY = 150, 100
@@ -67,7 +70,7 @@ class Vrrp:
         self._folder = state_dir
         self._daemon = Daemon("keepalived", state_dir, COMMAND, can_reload=True)
 
-    def follow(self, spec: StandbySpec | None, pairs: Collection[PairSpec] = ()) -> None:
+    def reconcile(self, spec: StandbySpec | None, pairs: Collection[PairSpec] = ()) -> None:
         """Take part, if this device could carry these site pairs; or leave.
 
         Raises:
@@ -91,12 +94,12 @@ class Vrrp:
             _check_programs(pairs)
             settings = _settings(spec, held - set(spec.addresses))
         except InvalidInputError:
-            self._daemon.follow(
+            self._daemon.reconcile(
                 before
             )  # after a power cut, one provider that is late must not keep the site down
             raise
         if spec.is_first or spec.peer_key:
-            self._daemon.follow(settings)
+            self._daemon.reconcile(settings)
             self.public_key = (
                 self.public_key or _openssl("pkey", "-pubout", "-in", self._own_key()).split("\n")[1]
             )
@@ -105,15 +108,15 @@ class Vrrp:
         """End keepalived, which takes the addresses along; a gateway that was left alone gets them back."""
         self.is_active, self.public_key, self.key_path = True, "", self._alone_path
         settings = self._daemon.settings
-        self._daemon.follow("")
+        self._daemon.reconcile("")
         if settings.startswith(ALONE):
             lines = [f"address replace {place}" for place in re.findall(r"\S+ dev \S+", settings)]
-            run_command("ip", "-force", "-batch", "-", text="\n".join(lines), packages="iproute2")
+            run_program("ip", "-force", "-batch", "-", text="\n".join(lines))
 
     def _own_key(self) -> str:
         path = self._folder / "twin.key"
         if not path.exists():
-            secret_write(path, _openssl("genpkey", "-algorithm", "X25519"))
+            replace_text(path, _openssl("genpkey", "-algorithm", "X25519"))
         return str(path)
 
     def _common_key(self, peer_key: str) -> Path:
@@ -122,13 +125,13 @@ class Vrrp:
         if not path.exists():
             peer, secret = self._folder / "twin.peer", self._folder / "twin.secret"
             peer.write_text(f"-----BEGIN PUBLIC KEY-----\n{peer_key}\n-----END PUBLIC KEY-----\n")
-            secret_write(secret, "")
+            replace_text(secret, "")
             _openssl(
                 "pkeyutl", "-derive", "-inkey", self._own_key(), "-peerkey", str(peer), "-out", str(secret)
             )
             key = hashlib.blake2s(secret.read_bytes(), person=b"tunnels").digest()
             secret.unlink()
-            secret_write(path, base64.b64encode(key).decode())
+            replace_text(path, base64.b64encode(key).decode())
         return path
 
 
@@ -172,4 +175,4 @@ def _settings(spec: StandbySpec, own: Collection[tuple[str, str]]) -> str:
 
 
 def _openssl(*words: str) -> str:
-    return run_command("openssl", *words, packages="openssl")
+    return run_program("openssl", *words)

@@ -10,17 +10,18 @@ from ipaddress import ip_address
 from itertools import count, islice
 from typing import Any, Final
 
-from apps.wan.agent.links.site_routes import id_of
+from apps.wan.agent.shared.marks import id_of
 from apps.wan.agent.subflows.routes import SubflowRoutes
-from apps.wan.agent.subflows.rules import DETOURS, LOG_GROUP, TABLE, detour_key, link_label, rules_text
+from apps.wan.agent.subflows.rules import DETOURS, TABLE, detour_key, link_label, rules_text
 from apps.wan.engine.subflow_packets import Flow, parse_packet
 from apps.wan.engine.subflow_table import MAX_SUBFLOWS
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import netfilter
 from nfvportal.linux.nft_state import element_count
 from nfvportal.linux.nftables import NftTable
+from nfvportal.linux.numbers import SUBFLOW_LOG_GROUP
 from nfvportal.linux.repairs import record_repair
 
 logger = logging.getLogger(__name__)
@@ -59,7 +60,7 @@ class Subflows:
         self._log: socket.socket | None = None
         self._ticker: asyncio.Task[None] | None = None
 
-    async def follow(self, pairs: Sequence[PairSpec]) -> None:
+    async def reconcile(self, pairs: Sequence[PairSpec]) -> None:
         """Observe and separate the subflows of these running site pairs, and of no others.
 
         Raises:
@@ -77,7 +78,7 @@ class Subflows:
         self._settled_maps = {
             number: self._settled_maps.get(number, mapping) for number, mapping in self._last_maps.items()
         }
-        self._routes.follow(self._pairs, self._settled_maps)
+        self._routes.reconcile(self._pairs, self._settled_maps)
         try:
             await self._install_rules(rules_text(pairs))
         except OSError as error:
@@ -86,7 +87,7 @@ class Subflows:
         self._install_detours()
 
     async def close(self) -> None:
-        """Stop observing. Detours stay in the kernel until the next ``follow``."""
+        """Stop observing. Detours stay in the kernel until the next ``reconcile``."""
         await end_task(self._ticker)
         if self._log is not None:
             asyncio.get_running_loop().remove_reader(self._log)
@@ -98,7 +99,7 @@ class Subflows:
     async def _install_rules(self, rules: str) -> None:
         self._control = self._control or netfilter.netfilter_socket()
         if rules and self._log is None:
-            self._log = netfilter.log_socket(LOG_GROUP)
+            self._log = netfilter.log_socket(SUBFLOW_LOG_GROUP)
             asyncio.get_running_loop().add_reader(self._log, self._read, self._log)
             self._ticker = asyncio.create_task(self._tick(), name="wan-subflows")
         is_intact = rules == self._rules and await asyncio.to_thread(self._table.is_intact)
@@ -124,7 +125,7 @@ class Subflows:
         self._install_detours()
 
     def _install_detours(self) -> None:
-        """Send changed detours to the kernel. After a failure, the next ``follow`` installs everything again."""
+        """Send changed detours to the kernel. After a failure, the next ``reconcile`` installs everything again."""
         changed = self._routes.table.rerouted
         while changed and self._rules and self._control is not None:
             flows = [changed.pop() for _ in range(min(BATCH_COUNT, len(changed)))]
@@ -163,7 +164,7 @@ class Subflows:
                 self._last_maps[number] = dict(self._mapping_of(number))
             if self._last_maps[number] == last:
                 self._settled_maps[number] = last
-        self._routes.follow(self._pairs, self._settled_maps)
+        self._routes.reconcile(self._pairs, self._settled_maps)
 
     def _report(self) -> None:
         flows = list(islice(self._unreported, ROWS_PER_REPORT))

@@ -5,12 +5,12 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import lru_cache
 from ipaddress import ip_network
 
-from apps.wan.agent.qos.steering import class_detours
+from apps.wan.agent.shared.detours import class_detours
 from apps.wan.engine.addresses import version_of
 from apps.wan.engine.disjoint_paths import Demand, plan_routes
 from apps.wan.engine.subflow_packets import SubflowPacket
 from apps.wan.engine.subflow_table import Connection, Subflow, SubflowTable
-from apps.wan.formats.gateway_spec import PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 
 
 class _Planner:
@@ -26,7 +26,7 @@ class _Planner:
         self.routes = lru_cache(maxsize=64)(self._routes)
 
     def demand(self, subflow: Subflow) -> Demand:
-        """Return a subflow's normal route and excluded links, classifying it as ``class_ways`` does."""
+        """Return a subflow's normal route and excluded links, classifying it as QoS steering does."""
         flow = subflow.flow
         values = {
             "dscp": (subflow.dscp,),
@@ -66,7 +66,7 @@ class SubflowRoutes:
         # (address bytes, host bits) -> network -> (number of the pair, index of the virtual subnet)
         self._subnets: dict[tuple[int, int], dict[int, list[tuple[int, int]]]] = {}
 
-    def follow(self, pairs: Collection[PairSpec], mappings: Mapping[int, Mapping[int, str]]) -> None:
+    def reconcile(self, pairs: Collection[PairSpec], mappings: Mapping[int, Mapping[int, str]]) -> None:
         """Plan again for the site pairs whose spec or subnet map changed, and forget all that are not listed."""
         before, self._planners = self._planners, {}
         for pair in pairs:

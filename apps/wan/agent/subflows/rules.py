@@ -8,20 +8,20 @@ import struct
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from apps.wan.agent.links.site_routes import id_of
+from apps.wan.agent.shared.nft import place_of
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.subflow_packets import MP_CAPABLE, MP_JOIN, Flow
 from apps.wan.engine.subflow_table import MAX_SUBFLOWS
-from apps.wan.formats.gateway_spec import MAX_PAIR_NUMBER, PairSpec
-from nfvportal.linux.nftables import FAMILIES, place_of
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.linux.nftables import FAMILIES
+from nfvportal.linux.numbers import SITE_TABLES, SUBFLOW_LOG, SUBFLOW_LOG_GROUP, SUBFLOW_STEERING
 
 TABLE: Final = "nfvportal_wan_subflows"
 DETOURS: Final = "detours"
-LOG_GROUP: Final = 20038
 REPEAT_S: Final = 10
 # Per rule. The process that reads the copies also probes the links.
 _LIMIT: Final = "limit rate 500/second burst 500 packets"
-_LOG: Final = f"log group {LOG_GROUP}"
+_LOG: Final = f"log group {SUBFLOW_LOG_GROUP}"
 _IS_MPTCP: Final = "tcp option mptcp exists"
 
 
@@ -51,8 +51,8 @@ def _table(pairs: Collection[PairSpec], version: int) -> Iterator[str]:
     if any(pair.has_disjoint_paths for pair in pairs):
         yield f"map {DETOURS} {{\n{flow_type} : mark\n}}"
         # After NAT, so that addresses are the logged ones. The only mark that it replaces is that of a QoS class.
-        yield "chain steer {\ntype filter hook prerouting priority dstnat + 10"
-        for mark in ("0", f"{id_of(0, 0):#x}-{id_of(MAX_PAIR_NUMBER, 255):#x}"):
+        yield f"chain steer {{\n{SUBFLOW_STEERING}"
+        for mark in ("0", f"{SITE_TABLES[0]:#x}-{SITE_TABLES[-1]:#x}"):
             yield f"meta mark {mark} {_IS_MPTCP} meta mark set {flow} map @{DETOURS}"
         yield "}"
         rules += [
@@ -76,4 +76,4 @@ def _table(pairs: Collection[PairSpec], version: int) -> Iterator[str]:
         yield f"set {name} {{\n{flow_type}\nflags dynamic, timeout\ntimeout {REPEAT_S}s\nsize {2 * MAX_SUBFLOWS}\n}}"
     yield from ("chain observe {", *rules, "}")
     # After the firewall: what it drops uses no link.
-    yield f"chain pass {{\ntype filter hook forward priority 110\n{_IS_MPTCP} jump observe\n}}\n}}"
+    yield f"chain pass {{\n{SUBFLOW_LOG}\n{_IS_MPTCP} jump observe\n}}\n}}"

@@ -13,10 +13,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.bgp_spec import parse_unicast
-from apps.wan.agent.commands import secret_write
 from apps.wan.engine.addresses import of_version, version_of
-from apps.wan.formats.gateway_spec import AskedPair, GatewayLink
+from apps.wan.formats.gateway_spec import AskedPair, parse_unicast
+from apps.wan.formats.pair_spec import GatewayLink
+from nfvportal.agent.files import replace_text
 from nfvportal.agent.portal_names import RESOLVE_WITHIN_S, PortalNames
 from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.agent.role import end_task
@@ -99,7 +99,7 @@ class EndpointNames:
         self._addresses[name] = addresses
         self._on_change()
         try:
-            secret_write(self._path, json.dumps(self._addresses))
+            replace_text(self._path, json.dumps(self._addresses))
         except OSError as error:
             logger.warning("could not store the address of %s: %s", name, error)
 

@@ -1,14 +1,13 @@
 """Tunnels of links: one interface per link, whose ends have private addresses.
 
 The headquarters listens at one address, on a port of the link's own, and learns from what arrives where the branch is:
-behind NAT, and now and then elsewhere. ``tunnel_routes.py`` keeps each tunnel on its own provider.
+behind NAT, and now and then elsewhere. ``routes.py`` keeps each tunnel on its own provider.
 
 Where the kernel has no WireGuard, ``wireguard-go`` does its work. The private key is made here and never leaves the
 device. That is for the Internet; VXLAN is for providers that one trusts, where both ends have fixed addresses.
 """
 
 import logging
-import re
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -16,20 +15,22 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.commands import run_command
-from apps.wan.agent.links.site_routes import LEAST_MTU_6, loosen_filters
+from apps.wan.agent.shared.part import TunnelFacts
 from apps.wan.agent.tunnels import wireguard
 from apps.wan.agent.tunnels.routes import TunnelPath, TunnelRoutes
 from apps.wan.agent.tunnels.wireguard import Peer, Settings
 from apps.wan.engine.addresses import version_of
-from apps.wan.formats.gateway_spec import GatewayLink, Tunnel
+from apps.wan.formats.pair_spec import TUNNEL_NAME, GatewayLink, Tunnel
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import run_program
 from nfvportal.linux.netlink import Link, Netlink
 from nfvportal.linux.nftables import FAMILIES, NftTable
+from nfvportal.linux.numbers import MSS_CLAMP
+from nfvportal.linux.policy_routes import LEAST_MTU_6
 from nfvportal.linux.repairs import record_check
+from nfvportal.linux.sysctls import loosen_filters
 
 logger = logging.getLogger(__name__)
-OUR_NAME: Final = re.compile(r"(?:wg|vx)[0-9]{5}[ab]")
 # What WireGuard adds to a packet, over IPv6; VXLAN adds less.
 OVERHEAD_BYTES: Final = 80
 # Of IP and TCP, by version.
@@ -39,22 +40,6 @@ KEEPALIVE_S: Final = 25
 FRESH_S: Final = 180.0
 FILTER: Final = "nfvportal_wan_mss"
 MAX_PROBLEM_LENGTH: Final = 300
-
-
-@dataclass(frozen=True, slots=True)
-class TunnelFacts:
-    """A tunnel as this end sees it. ``handshake_at_s`` is 0 until the first handshake.
-
-    ``endpoint`` is the configured address at a branch, and at the headquarters where the branch was last seen.
-    ``problem`` says why this end cannot build it. A VXLAN tunnel has no key, and is reported only with a problem.
-    """
-
-    link: str
-    public_key: str
-    is_up: bool
-    endpoint: str
-    handshake_at_s: float
-    problem: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +74,7 @@ class Tunnels:
         self._last_endpoints: dict[Tunnel, str] = {}
         self.facts: tuple[TunnelFacts, ...] = ()
 
-    def follow(self, links: Collection[GatewayLink], key_path: Path) -> None:
+    def reconcile(self, links: Collection[GatewayLink], key_path: Path) -> None:
         """Make the tunnels of these links, and no others. One that fails does not hold up the rest.
 
         Args:
@@ -107,7 +92,9 @@ class Tunnels:
         with Netlink() as kernel:
             addresses = {(each.oif, each.address) for each in kernel.addresses(0)}
             held = _Held(kernel.links(), addresses, wireguard.read_all() if is_encrypted else {})
-        for name in filter(OUR_NAME.fullmatch, held.interfaces.keys() - {link.interface for link in wanted}):
+        for name in filter(
+            TUNNEL_NAME.fullmatch, held.interfaces.keys() - {link.interface for link in wanted}
+        ):
             _ip(f"link delete {name}")
         self._last_endpoints = {
             tunnel: held.peer(link, tunnel).endpoint or self._last_endpoints.get(tunnel, "")
@@ -122,7 +109,7 @@ class Tunnels:
             try:
                 self._ensure(link, tunnel, paths[tunnel], held)
             except InvalidInputError as error:
-                lacking, problem = error, f"tunnels {error.limit}"
+                lacking, problem = error, error.limit
             except OSError as error:
                 logger.warning("%s has no tunnel: %s", link.name, error)
                 problem = problem or f"{link.interface} cannot be configured: {' '.join(str(error).split())}"
@@ -137,7 +124,7 @@ class Tunnels:
             raise lacking
 
     def renew(self, links: Collection[GatewayLink]) -> None:
-        """Have a branch start a new handshake at the next ``follow``.
+        """Have a branch start a new handshake at the next ``reconcile``.
 
         The headquarters' other gateway knows neither the session nor where the branch is. WireGuard itself would wait
         for 15 s.
@@ -219,7 +206,7 @@ def _clamps(interfaces: Sequence[str], mtu_bytes: int) -> str:
     """Return the tables that limit TCP segments to what fits into every tunnel, whichever link they use."""
     names = ", ".join(f'"{name}"' for name in interfaces)
     return "\n".join(
-        f"table {family} {FILTER} {{\nchain {match}_sites {{\ntype filter hook forward priority mangle\n"
+        f"table {family} {FILTER} {{\nchain {match}_sites {{\n{MSS_CLAMP}\n"
         f"{match} {{ {names} }} tcp flags & (syn|rst) == syn "
         f"tcp option maxseg size set {mtu_bytes - HEADER_BYTES[version]}\n}}\n}}"
         for version, family in FAMILIES.items()
@@ -228,4 +215,4 @@ def _clamps(interfaces: Sequence[str], mtu_bytes: int) -> str:
 
 
 def _ip(command: str, *more: str) -> None:
-    run_command("ip", *command.split(), *more, packages="iproute2")
+    run_program("ip", *command.split(), *more)

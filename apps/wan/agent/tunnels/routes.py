@@ -11,18 +11,14 @@ from functools import cache
 from ipaddress import ip_network
 from typing import Final
 
-from apps.wan.agent.links.site_routes import main_routes
-from apps.wan.agent.shared.uplinks import KnownUplinks
+from apps.wan.agent.shared.marks import LEAST_PORT
 from apps.wan.engine.addresses import EVERYWHERE, version_of
-from apps.wan.formats.gateway_spec import Tunnel
+from apps.wan.formats.pair_spec import Tunnel
 from nfvportal.linux.netlink import ROUTE_THROW, ROUTE_UNREACHABLE, Link, Netlink, Route, Rule
-from nfvportal.linux.policy_routes import PolicyRoutes
-from nfvportal.linux.uplinks import INTERNET, Uplink, interface_addresses
+from nfvportal.linux.numbers import STEERING_PROTOCOL, TUNNEL_FALLBACK_RULE, TUNNEL_MARKS, TUNNEL_RULE
+from nfvportal.linux.policy_routes import PolicyRoutes, main_routes
+from nfvportal.linux.uplinks import INTERNET, KnownUplinks, Uplink, interface_addresses
 
-PROTOCOL: Final = 201
-# Mark and table are MARK_BASE + the tunnel's port. The listening tunnels of an interface share one below all ports.
-MARK_BASE, LEAST_PORT = 0x4E450000, 10_000
-RULE_PRIORITY, FALLBACK_PRIORITY = 9_000, 32_800
 UNREACHABLE_METRIC: Final = 4_278_198_272
 
 
@@ -41,7 +37,7 @@ class TunnelRoutes:
     """The routes and rules of all tunnels of a gateway."""
 
     def __init__(self) -> None:
-        self._routes = PolicyRoutes("tunnel", PROTOCOL, range(MARK_BASE, MARK_BASE + 0x10000))
+        self._routes = PolicyRoutes("tunnel", STEERING_PROTOCOL, TUNNEL_MARKS)
         self._uplinks = KnownUplinks()
 
     def ensure(self, tunnels: Collection[Tunnel], interfaces: Mapping[str, Link]) -> dict[Tunnel, TunnelPath]:
@@ -99,11 +95,13 @@ def _interface_problem(tunnel: Tunnel, interface: Link | None, addresses: Collec
 
 def _calling_path(tunnel: Tunnel, uplink: Uplink | None) -> TunnelPath:
     """Return the path of a tunnel to a known endpoint."""
-    table, everywhere = MARK_BASE + tunnel.port, EVERYWHERE[version_of(tunnel.endpoint)]
+    table, everywhere = TUNNEL_MARKS[tunnel.port], EVERYWHERE[version_of(tunnel.endpoint)]
     path = TunnelPath(table)
     if not tunnel.source:
-        path.routes.append(Route(everywhere, table, 0, PROTOCOL, UNREACHABLE_METRIC, ROUTE_UNREACHABLE))
-        path.rules.append(Rule(everywhere, table, RULE_PRIORITY, PROTOCOL, mark=table))
+        path.routes.append(
+            Route(everywhere, table, 0, STEERING_PROTOCOL, UNREACHABLE_METRIC, ROUTE_UNREACHABLE)
+        )
+        path.rules.append(Rule(everywhere, table, TUNNEL_RULE, STEERING_PROTOCOL, mark=table))
     if uplink is None:
         path.problem = (
             f"interface {tunnel.underlay} has no router towards {tunnel.endpoint}: "
@@ -112,7 +110,7 @@ def _calling_path(tunnel: Tunnel, uplink: Uplink | None) -> TunnelPath:
         return path
     source, target = (str(ip_network(each)) for each in (tunnel.source or uplink.source, tunnel.endpoint))
     path.routes.append(_route(target, table, uplink))
-    path.rules.append(Rule(source, table, FALLBACK_PRIORITY, PROTOCOL, target=target))
+    path.rules.append(Rule(source, table, TUNNEL_FALLBACK_RULE, STEERING_PROTOCOL, target=target))
     return path
 
 
@@ -126,15 +124,17 @@ def _listening_path(uplink: Uplink | None) -> TunnelPath:
     defaults = sorted((route.metric, route.oif) for route in main if route.prefix == everywhere)
     if defaults and defaults[0][1] == uplink.index:
         return TunnelPath()
-    table = MARK_BASE + uplink.index % LEAST_PORT
+    table = TUNNEL_MARKS[uplink.index % LEAST_PORT]  # the listening tunnels of an interface share it
     specific = {route.prefix for route in main if route.oif == uplink.index} - {everywhere}
-    throws = [Route(prefix, table, 0, PROTOCOL, kind=ROUTE_THROW) for prefix in specific]
+    throws = [Route(prefix, table, 0, STEERING_PROTOCOL, kind=ROUTE_THROW) for prefix in specific]
     rules = [
-        Rule(everywhere, table, RULE_PRIORITY, PROTOCOL, mark=table),
-        Rule(f"{uplink.source}/32", table, FALLBACK_PRIORITY, PROTOCOL),
+        Rule(everywhere, table, TUNNEL_RULE, STEERING_PROTOCOL, mark=table),
+        Rule(f"{uplink.source}/32", table, TUNNEL_FALLBACK_RULE, STEERING_PROTOCOL),
     ]
     return TunnelPath(table, [*throws, _route(everywhere, table, uplink)], rules)
 
 
 def _route(prefix: str, table: int, uplink: Uplink) -> Route:
-    return Route(prefix, table, 0, PROTOCOL, oif=uplink.index, gateway=uplink.router, source=uplink.source)
+    return Route(
+        prefix, table, 0, STEERING_PROTOCOL, oif=uplink.index, gateway=uplink.router, source=uplink.source
+    )

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.commands import run_command, secret_write
+from nfvportal.agent.files import replace_text
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import run_program
 from nfvportal.linux.daemons import start_outside
 
 logger = logging.getLogger(__name__)
-PACKAGES: Final = "wireguard-tools, nftables, and wireguard-go where the kernel has no WireGuard"
 # Threads of wireguard-go that may run at once, also on fewer CPUs. One that waits for its socket keeps its turn
 # for up to 20 ms, and a full tunnel has such a reader and such a writer. With no turn left, its link seems to fail.
 LEAST_THREADS: Final = 4
@@ -47,21 +47,21 @@ def create(name: str) -> None:
         InvalidInputError: the device has neither implementation.
     """
     try:
-        run_command("ip", "link", "add", name, "type", "wireguard", packages="iproute2")
+        run_program("ip", "link", "add", name, "type", "wireguard")
     except OSError:
         threads = max(LEAST_THREADS, len(os.sched_getaffinity(0)))
         try:
-            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, packages=PACKAGES)
+            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name)
         except OSError as error:
             logger.warning("cannot create %s: %s", name, error)
-            words = "need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
-            raise InvalidInputError("links", words) from error
+            words = "tunnels need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
+            raise InvalidInputError("", words) from error
 
 
 def public_key(key_path: Path) -> str:
     """Return the public key of a private one, which is generated if the file does not exist."""
     if not key_path.exists():
-        secret_write(key_path, _wg("genkey"))
+        replace_text(key_path, _wg("genkey"))
     return _wg("pubkey", text=key_path.read_text()).strip()
 
 
@@ -99,4 +99,4 @@ def configure(name: str, held: Settings, wanted: Settings, key_path: Path) -> No
 
 
 def _wg(*words: str, text: str = "") -> str:
-    return run_command("wg", *words, text=text, packages=PACKAGES)
+    return run_program("wg", *words, text=text)

@@ -5,16 +5,16 @@ import contextlib
 import itertools
 import logging
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
-from apps.wan.agent.qos.queues import ClassQueues
 from apps.wan.agent.reservations.probes import TICK_S, ReservationProbes
-from apps.wan.agent.reservations.routes import LinkHealth, ReservationRoutes
+from apps.wan.agent.reservations.routes import ReservationRoutes
 from apps.wan.agent.reservations.rules import TABLE, rules_text
-from apps.wan.formats.gateway_spec import PairSpec
-from nfvportal.agent.role import end_task
+from apps.wan.agent.shared.part import GatewayState, LinkHealth, Part
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.nftables import NftTable
 
@@ -24,16 +24,28 @@ ROWS_PER_BATCH: Final = 400
 MAX_PROBLEM_LENGTH: Final = 300
 
 
-class Reservations:
-    """A reconciliation pass calls ``steer``, then builds the queues, then calls ``confirm``."""
+class Queues(Protocol):
+    """What reservations need of the links' queues. Its methods block."""
 
-    def __init__(
-        self,
-        routes: ReservationRoutes,
-        queues: ClassQueues,
-        sample: Callable[[Mapping[str, list[Any]]], None],
-    ) -> None:
-        self._routes, self._queues, self._sample = routes, queues, sample
+    def regrant(self, numbers: Collection[int]) -> None:
+        """Apply the current grants to the queues of some site pairs."""
+
+    def problem_of(self, pair: PairSpec) -> str:
+        """Return why a link of a site pair has no queues; empty if all have them."""
+
+    def reserved_traffic(self) -> Mapping[int, Mapping[str, int]]:
+        """Return the counters of each reservation since the last call."""
+
+
+class ReservationsPart(Part):
+    """Marks and routes reserved traffic. Once the queues are built, ``ReservationReportsPart`` confirms the result."""
+
+    name = "reservations"
+
+    def __init__(self, context: RoleContext, state: GatewayState, queues: Queues) -> None:
+        super().__init__(context, state)
+        self._routes, self._queues, self._sample = ReservationRoutes(), queues, context.sample
+        state.grants, state.set_health = lambda: self._routes.grants, self._set_health
         self._table = NftTable(TABLE)
         self._pairs: Sequence[PairSpec] = ()
         self._rules = self._problem = ""
@@ -45,8 +57,21 @@ class Reservations:
         self._rerouting = ThreadPoolExecutor(1, "wan-reserved-routes")
         self._reshaping = ThreadPoolExecutor(1, "wan-reserved-queues")
 
-    def steer(self, pairs: Sequence[PairSpec]) -> None:
-        """Install the marks and routes of these site pairs, and no others. Blocks; errors as of ``run_command``."""
+    async def reconcile(self) -> None:
+        """Install the marks and routes. While no pair can run, what an earlier run installed stays."""
+        if self.state.running or not self.state.due:
+            await asyncio.to_thread(self._steer, self.state.running)
+
+    def users(self) -> list[PairSpec]:
+        """Return the pairs with reservations."""
+        return [pair for pair in self.state.running if pair.reservations]
+
+    async def withdraw(self) -> None:
+        """Remove the marks and routes."""
+        await self.close()
+        await asyncio.to_thread(self._steer, [])
+
+    def _steer(self, pairs: Sequence[PairSpec]) -> None:
         if pairs != self._pairs:
             self._pairs, self._rules = pairs, rules_text(pairs)
         if self._is_removed and not self._rules:
@@ -73,11 +98,11 @@ class Reservations:
         self._confirmed = confirmed
         self._report([each for each in confirmed if before.get(each[0].number) != each], {}, {})
         if not confirmed:
-            await self.stop()
+            await self.close()
         elif self._task is None or self._task.done():
             self._task = asyncio.create_task(self._measure(), name="wan-reservations")
 
-    async def stop(self) -> None:
+    async def close(self) -> None:
         """Stop measuring and finish any failover. The kernel keeps its state."""
         if self._task is not None:
             await end_task(self._task)
@@ -85,7 +110,7 @@ class Reservations:
             for executor in (self._rerouting, self._reshaping):
                 await asyncio.wrap_future(executor.submit(lambda: None))
 
-    def set_health(self, number: int, health: LinkHealth) -> None:
+    def _set_health(self, number: int, health: LinkHealth) -> None:
         """Move the reservations of a pair whose links have changed. For the probing thread: returns at once."""
         self._routes.health[number] = health
         self._changed.add(number)
@@ -148,6 +173,24 @@ class Reservations:
             yield each.demand.number, state
         if not self._problem:
             yield from ((number, {"revision": 0}) for number in pair.released)
+
+
+class ReservationReportsPart(Part):
+    """Reports whether the reservations and their queues are in place."""
+
+    name = "reservations"
+
+    def __init__(self, reservations: ReservationsPart) -> None:
+        super().__init__(reservations.context, reservations.state)
+        self._reservations = reservations
+
+    async def reconcile(self) -> None:
+        """Confirm the outcome of this pass."""
+        await self._reservations.confirm()
+
+    async def withdraw(self) -> None:
+        """Stop reporting, before the queues go."""
+        await self._reservations.close()
 
 
 @contextlib.contextmanager

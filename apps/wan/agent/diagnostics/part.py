@@ -7,17 +7,17 @@ each entry of the spec's ``diagnoses``; the results are reported for as long as 
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from functools import cache
-from ipaddress import ip_network
 from typing import Any
 
 from apps.wan.agent.diagnostics import firewall_checks
 from apps.wan.agent.diagnostics.firewall_checks import (
     check_forwarding,
     check_input,
+    check_proxy,
     check_translation,
     traffic_of,
 )
@@ -25,23 +25,19 @@ from apps.wan.agent.diagnostics.host_checks import check_dns, check_ping
 from apps.wan.agent.diagnostics.link_checks import (
     RECEIVING,
     ObservedLink,
+    check_addresses,
     check_endpoint_name,
     check_mtu,
     check_nat,
     check_tunnel,
     check_uplink,
 )
-from apps.wan.agent.internet.access import InternetAccess
-from apps.wan.agent.links.prober import Prober
-from apps.wan.agent.tunnels.endpoint_names import EndpointNames
-from apps.wan.agent.tunnels.interfaces import Tunnels
-from apps.wan.engine.diagnosis import MAX_RESULTS, Result, parse_host
+from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.engine.diagnosis import MAX_RESULTS, Result
 from apps.wan.engine.firewall import Table
-from apps.wan.engine.provider_health import DOWN
-from apps.wan.formats.gateway_spec import MAX_LISTED, MAX_PAIR_NUMBER, MAX_PAIRS, AskedPair, PairSpec
-from nfvportal.agent.role import end_task
-from nfvportal.lib.checks import flag_of, list_of, object_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from apps.wan.formats.gateway_spec import CheckRequest
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.linux.nft_state import generation
 
 logger = logging.getLogger(__name__)
@@ -49,64 +45,14 @@ WATCH_EVERY_S = 10.0
 NO_DNS = Result("dns", "skipped", "The lab has no name server.")
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
-    """The settings of one run.
+class DiagnosticsPart(Part):
+    """The checks of one gateway."""
 
-    Args:
-        pair: number of the site pair.
-        host: what to ping; may be empty.
-        lan_prefixes: of this gateway's site.
-        outside: link -> the address that the other end uses for this gateway.
-        is_lab: the gateway is emulated. It sees the name servers of the portal's machine, but cannot reach them.
-    """
+    name = "diagnoses"
 
-    pair: int
-    host: str
-    lan_prefixes: tuple[str, ...]
-    outside: Mapping[str, str]
-    is_lab: bool = False
-
-
-def parse_requests(value: object) -> dict[int, Request]:
-    """Return the ``diagnoses`` of a spec by ID.
-
-    Raises:
-        InvalidInputError: names the field.
-    """
-    requests = {}
-    for at, each in enumerate(list_of("diagnoses", value, 0, MAX_PAIRS)):
-        path = f"diagnoses[{at}]"
-        item = object_of(path, each)
-        listed = list_of(f"{path}.lan_prefixes", item.get("lan_prefixes", []), 0, MAX_LISTED)
-        try:
-            prefixes = tuple(str(ip_network(str(prefix))) for prefix in listed)
-        except ValueError as error:
-            raise InvalidInputError(f"{path}.lan_prefixes", "must be prefixes like 10.1.1.0/24") from error
-        requests[whole_of(f"{path}.id", item.get("id"), 1, 2**53)] = Request(
-            whole_of(f"{path}.pair", item.get("pair"), 0, MAX_PAIR_NUMBER),
-            parse_host(f"{path}.host", item.get("host", "")),
-            prefixes,
-            object_of(f"{path}.outside", item.get("outside", {})),
-            flag_of(f"{path}.is_lab", item.get("is_lab", False)),
-        )
-    return requests
-
-
-class Diagnostics:
-    """The checks of one gateway. The gateway keeps ``link_states`` current, so watching needs no lock of the prober."""
-
-    def __init__(
-        self,
-        due: Callable[[], Mapping[int, AskedPair]],
-        tunnels: Tunnels,
-        names: EndpointNames,
-        internet: InternetAccess,
-    ) -> None:
-        self.link_states: dict[str, str] = {}
-        self._due, self._tunnels = due, tunnels
-        self._names, self._internet = names, internet
-        self._requests: Mapping[int, Request] = {}
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._requests: Mapping[int, CheckRequest] = {}
         self._results: Mapping[int, list[dict[str, Any]]] = {}
         self._findings: list[dict[str, Any]] | None = None
         self._watcher: asyncio.Task[None] | None = None
@@ -114,19 +60,15 @@ class Diagnostics:
         self._nft: tuple[int, list[Table]] = (-1, [])
         self._forwarding: tuple[object, list[Result]] = (None, [])
 
-    def follow(self, value: object, prober: Prober) -> None:
-        """Start watching, and run the new entries of a spec's ``diagnoses``.
-
-        Raises:
-            InvalidInputError: names the field.
-        """
-        self._watcher = self._watcher or asyncio.create_task(self._watch(prober), name="wan-health")
-        self._requests = parse_requests(value)
+    async def reconcile(self) -> None:
+        """Start watching, and run the new entries of the spec's ``diagnoses``."""
+        self._watcher = self._watcher or asyncio.create_task(self._watch(), name="wan-health")
+        self._requests = {each.id: each for each in self.state.settings.diagnoses}
         self._results = {key: results for key, results in self._results.items() if key in self._requests}
         if self._runner is None or self._runner.done():
-            self._runner = asyncio.create_task(self._run(prober), name="wan-diagnoses")
+            self._runner = asyncio.create_task(self._run(), name="wan-diagnoses")
 
-    def snapshot(self) -> dict[str, object]:
+    def report(self) -> dict[str, object]:
         """Return this part of the gateway's state. ``findings`` is ``None`` before the first check."""
         finished = [{"id": key, "results": results} for key, results in self._results.items()]
         return {"health": {"findings": self._findings}, "diagnoses": finished}
@@ -137,10 +79,12 @@ class Diagnostics:
         await end_task(self._runner)
         self._watcher = self._runner = None
 
-    async def _watch(self, prober: Prober) -> None:
+    withdraw = close
+
+    async def _watch(self) -> None:
         while True:
             await asyncio.sleep(WATCH_EVERY_S)
-            pairs = [item.spec for item in self._due().values() if item.spec]
+            pairs = [item.spec for item in self.state.due.values() if item.spec]
             try:
                 findings = await asyncio.to_thread(_merged, self._failures(pairs))
             except Exception:
@@ -148,22 +92,22 @@ class Diagnostics:
                 continue
             if findings != self._findings:
                 self._findings = findings
-                prober.ask_state()
+                self.state.report_soon()
 
-    async def _run(self, prober: Prober) -> None:
+    async def _run(self) -> None:
         while pending := self._requests.keys() - self._results.keys():
             key = min(pending)
             request = self._requests[key]
-            asked = self._due().get(request.pair)
+            asked = self.state.due.get(request.pair)
             if asked is None or asked.spec is None:
                 reason = (asked.problem or asked.error) if asked else "it is the standby"
                 message = f"This gateway does not serve the site pair: {reason}."
                 results = [Result("tunnel", "failed", message, "Correct that, and run the checks again.")]
             else:
-                state = prober.states().get(request.pair, {})
+                state = self.state.pair_states().get(request.pair, {})
                 results = await asyncio.to_thread(self._check_all, asked.spec, state, request)
             self._results = {**self._results, key: _merged(results)}
-            prober.ask_state()
+            self.state.report_soon()
 
     def _tables(self) -> list[Table]:
         """Return the firewalls of other software. nft runs only after a change of the ruleset."""
@@ -179,42 +123,49 @@ class Diagnostics:
             return self._nft[1]
 
     def _failures(self, pairs: Collection[PairSpec]) -> Iterator[Result]:
-        """Yield what blocks forwarding, and the local cause for each link that does not work."""
+        """Yield firewall faults, address overlaps, and the local cause for each link that does not work."""
         tables = self._readable_tables()
         traffic = list(traffic_of(pairs)) if tables else []
-        if self._forwarding[0] != (tables, traffic):
+        proxied = [each for each in traffic if each.is_proxied and self.state.is_proxying]
+        if self._forwarding[0] != (tables, traffic, proxied):
             results = (result for each in traffic for result in check_forwarding(tables, each))
-            self._forwarding = (tables, traffic), [each for each in results if each.status == "failed"]
+            found = [each for each in results if each.status == "failed"]
+            found += (result for each in proxied for result in check_proxy(tables, each))
+            self._forwarding = (tables, traffic, proxied), found
         yield from self._forwarding[1]
-        facts, uplink_of = {each.link: each for each in self._tunnels.facts}, cache(check_uplink)
+        yield from (result for pair in pairs for result in check_addresses(pair, self.state.uplinks))
+        facts, uplink_of = {each.link: each for each in self.state.tunnels}, cache(check_uplink)
         for pair in pairs:
             for link in pair.links:
-                if (state := self.link_states.get(link.name, "unknown")) not in RECEIVING:
+                if (state := self.state.link_states.get(link.name, "unknown")) not in RECEIVING:
                     seen = ObservedLink(pair, link, state, facts.get(link.name))
                     name, target, router = seen.path
                     # Once per interface at a headquarters: a route lookup for each of its peers is quadratic.
                     uplink = uplink_of(name, target if pair.side == "a" else "", router)
                     causes = [uplink] if uplink.status == "failed" else _obstacles(seen, tables)
-                    causes += check_endpoint_name(seen, self._names.unresolved)
+                    causes += check_endpoint_name(seen, self.state.unresolved_names())
                     yield from (replace(each, links=(link.name,)) for each in causes)
 
-    def _check_all(self, pair: PairSpec, state: Mapping[str, Any], request: Request) -> list[Result]:
-        facts = {each.link: each for each in self._tunnels.facts}
+    def _check_all(self, pair: PairSpec, state: Mapping[str, Any], request: CheckRequest) -> list[Result]:
+        facts = {each.link: each for each in self.state.tunnels}
         states = {each["name"]: each for each in state.get("links", ())}
-        down = {each["link"] for each in self._internet.report if each["state"] == DOWN}
+        down = self.state.down_providers()
         cut_off = [link.tunnel.underlay for link in pair.links if link.tunnel and link.name in down]
         # Generators: each runs when a worker reads it.
         checks = [
             ("dns", iter([NO_DNS]) if request.is_lab else check_dns(pair, request.lan_prefixes, cut_off)),
             ("ping", check_ping(pair, request.host, request.lan_prefixes)),
             ("firewall", self._check_firewall(pair)),
+            ("address", check_addresses(pair, self.state.uplinks)),
         ]
         for link in pair.links:
             row = states.get(link.name, {})
             seen = ObservedLink(
                 pair, link, row.get("state", "unknown"), facts.get(link.name), row.get("mtu_bytes")
             )
-            checks.append(("tunnel", self._check_link(seen, request.outside.get(link.name, ""), cut_off)))
+            checks.append(
+                ("tunnel", self._check_link(seen, (request.outside or {}).get(link.name, ""), cut_off))
+            )
         with ThreadPoolExecutor(len(checks)) as pool:
             return [
                 result for results in pool.map(lambda each: _completed(*each), checks) for result in results
@@ -231,12 +182,14 @@ class Diagnostics:
             message = f"{seen.path[0]} is up, but its provider does not reach the Internet."
             fix = "Check the modem, the provider, and the health check targets on the Internet tab."
             results[0] = Result("uplink", "failed", message, fix)
-        results += check_endpoint_name(seen, self._names.unresolved)
+        results += check_endpoint_name(seen, self.state.unresolved_names())
         yield from (replace(each, links=(seen.link.name,)) for each in results)
 
     def _check_firewall(self, pair: PairSpec) -> Iterator[Result]:
         tables, traffic = self._tables(), list(traffic_of([pair]))
         yield from (result for each in traffic for result in check_translation(tables, each))
+        for each in traffic:
+            yield from check_proxy(tables, each) if each.is_proxied and self.state.is_proxying else ()
         results = [result for each in traffic for result in check_forwarding(tables, each)]
         yield from results or [Result("firewall", "ok", "No forward chain drops the site's traffic.")]
 

@@ -1,0 +1,46 @@
+"""Internet access as a part of a gateway."""
+
+from collections.abc import Mapping
+
+from apps.wan.agent.internet.access import InternetAccess
+from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.agent.shared.uplinks import Uplinks
+from apps.wan.engine.provider_health import DOWN
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.role import RoleContext
+
+
+class InternetPart(Part):
+    """Applies the Internet policies, also of pairs whose links cannot run."""
+
+    name = "internet_access"
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._access = InternetAccess(state)
+        state.down_providers = lambda: {
+            str(row["link"]) for row in self._access.report if row["state"] == DOWN
+        }
+
+    async def reconcile(self) -> None:
+        """Install the policies. Without a valid spec, what an earlier run installed stays."""
+        state = self.state
+        if (pairs := state.specs_of(state.asked)) or not state.asked:
+            await self._access.reconcile(pairs, state.uplinks, is_active=state.is_active)
+
+    def users(self) -> list[PairSpec]:
+        """Return the managed pairs."""
+        return [pair for pair in self.state.specs_of(self.state.asked) if pair.internet]
+
+    def report(self) -> Mapping[str, object]:
+        """Return the health of the providers."""
+        return {"providers": self._access.report} if self._access.report else {}
+
+    async def withdraw(self) -> None:
+        """Remove the rules and routes."""
+        await self._access.close()
+        await self._access.reconcile([], Uplinks())
+
+    async def close(self) -> None:
+        """Stop the health checks."""
+        await self._access.close()

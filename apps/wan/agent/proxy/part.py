@@ -1,0 +1,36 @@
+"""The TCP proxy as a part of a gateway."""
+
+from apps.wan.agent.proxy.interception import TcpProxy
+from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.role import RoleContext
+
+
+class ProxyPart(Part):
+    """Keeps the proxy's rules and process."""
+
+    name = "tcp_proxy"
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._proxy = TcpProxy(context.sample)
+
+    async def reconcile(self) -> None:
+        """Intercept what the pairs ask for. Open connections go on until they end."""
+        try:
+            await self._proxy.reconcile(self.users())
+        finally:
+            self.state.is_proxying = self._proxy.is_intercepting
+
+    def users(self) -> list[PairSpec]:
+        """Return the pairs with a proxy."""
+        return [pair for pair in self.state.running if pair.proxy]
+
+    async def withdraw(self) -> None:
+        """End the process, and remove its rules."""
+        await self._proxy.close()
+        await self._proxy.reconcile([])
+
+    async def close(self) -> None:
+        """End the process."""
+        await self._proxy.close()

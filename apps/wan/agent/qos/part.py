@@ -1,0 +1,110 @@
+"""QoS as parts of a gateway. They fail separately: a kernel that cannot duplicate packets still has its queues."""
+
+import asyncio
+import time
+from collections.abc import Sequence
+from dataclasses import asdict
+
+from apps.wan.agent.qos.duplication import PacketDuplication
+from apps.wan.agent.qos.queues import ClassQueues
+from apps.wan.agent.qos.steering import ClassSteering
+from apps.wan.agent.shared.learned_names import LearnedNames
+from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.role import RoleContext
+
+
+class NamesPart(Part):
+    """Learns the addresses of the DNS names in class matches."""
+
+    name = "classes"
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._names = LearnedNames()
+
+    async def reconcile(self) -> None:
+        """Offer the running pairs with the addresses that are known so far."""
+        self.state.classified = self._names.reconcile(self.state.running)
+
+    async def close(self) -> None:
+        """Stop listening."""
+        self._names.reconcile([])
+
+    withdraw = close
+
+
+class _ClassPart(Part):
+    """Costs nothing while no pair uses classes, once the state of an earlier run is gone."""
+
+    name = "classes"
+    _is_removed = False
+
+    def users(self) -> list[PairSpec]:
+        return [
+            pair
+            for pair in self.state.classified
+            if pair.classes or pair.reservations or pair.has_disjoint_paths
+        ]
+
+    async def reconcile(self) -> None:
+        is_used = bool(self.users())
+        if is_used or not self._is_removed:
+            self._is_removed = False
+            await asyncio.to_thread(self._install, self.state.classified)
+            self._is_removed = not is_used
+
+    async def withdraw(self) -> None:
+        self._is_removed = False
+        await asyncio.to_thread(self._install, [])
+
+    def _install(self, pairs: Sequence[PairSpec]) -> None:
+        raise NotImplementedError
+
+
+class SteeringPart(_ClassPart):
+    """Keeps classes off their last-resort links."""
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._steering = ClassSteering()
+
+    def _install(self, pairs: Sequence[PairSpec]) -> None:
+        self._steering.reconcile(pairs, self.state.pair_states())
+
+
+class DuplicationPart(_ClassPart):
+    """Sends voice over two links."""
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._duplication = PacketDuplication()
+
+    def users(self) -> list[PairSpec]:
+        """Return the pairs that duplicate a class."""
+        return [
+            pair for pair in self.state.classified if any(each.copies != "never" for each in pair.classes)
+        ]
+
+    def _install(self, pairs: Sequence[PairSpec]) -> None:
+        self._duplication.reconcile(pairs, self.state.pair_states())
+
+
+class QueuesPart(_ClassPart):
+    """Keeps the queues of all links, and reports what each class sends."""
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self.queues = ClassQueues(lambda: state.grants())  # another part sets it later
+
+    async def close(self) -> None:
+        """Close the socket."""
+        self.queues.close()
+
+    def _install(self, pairs: Sequence[PairSpec]) -> None:
+        try:
+            self.queues.reconcile(pairs, self.state.round_trips_ms, self.state.uplinks.links)
+        finally:
+            if rows := [asdict(rate) for rate in self.queues.rates()]:
+                columns = {name: [row[name] for row in rows] for name in rows[0]}
+                self.context.sample({"at_s": [round(time.time(), 3)] * len(rows), **columns})

@@ -1,0 +1,125 @@
+"""The interface of a gateway's parts, and the state that they share. Parts do not import each other."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, ClassVar, NamedTuple
+
+from apps.wan.agent.shared.uplinks import Uplinks
+from apps.wan.engine.reservations import Grant
+from apps.wan.formats.gateway_spec import AskedPair, GatewaySettings
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.role import RoleContext
+
+
+@dataclass(frozen=True, slots=True)
+class TunnelFacts:
+    """A tunnel as this end sees it. ``handshake_at_s`` is 0 until the first handshake.
+
+    ``endpoint`` is the configured address at a branch, and at the headquarters where the branch was last seen.
+    ``problem`` says why this end cannot build it. A VXLAN tunnel has no key, and is reported only with a problem.
+    """
+
+    link: str
+    public_key: str
+    is_up: bool
+    endpoint: str
+    handshake_at_s: float
+    problem: str = ""
+
+
+class LinkHealth(NamedTuple):
+    """The usable links of a site pair as ``allocate`` takes them, and their smallest path MTU or 0."""
+
+    tiers: tuple[frozenset[str], ...]
+    mtu_bytes: int = 0
+
+
+@dataclass(slots=True)
+class GatewayState:
+    """The spec, and what each part offers to the others. The comments name who writes a field."""
+
+    # The gateway. ``is_new``: this pass has a new spec, or the gateway has just become active or standby.
+    asked: Mapping[int, AskedPair] = field(default_factory=dict)
+    settings: GatewaySettings = field(default_factory=GatewaySettings)
+    is_new: bool = False
+    # Any part may ask for a report after this pass, or for another pass.
+    has_news: bool = False
+    pass_due: asyncio.Event = field(default_factory=asyncio.Event)
+    # Standby.
+    is_active: bool = True
+    key_path: Path = Path()
+    # Tunnels. It also puts the resolved addresses into ``asked``.
+    uplinks: Uplinks = field(default_factory=Uplinks)
+    tunnels: Sequence[TunnelFacts] = ()
+    unresolved_names: Callable[[], frozenset[str]] = frozenset
+    # Links. ``pair_states`` takes the prober's lock; ``link_states`` is up to 0.25 s old and needs none.
+    running: Sequence[PairSpec] = ()
+    pair_states: Callable[[], Mapping[int, Mapping[str, Any]]] = dict
+    link_states: dict[str, str] = field(default_factory=dict)
+    round_trips_ms: Mapping[str, float] = field(default_factory=dict)
+    report_soon: Callable[[], None] = lambda: None
+    # Pair whose other end has just fallen silent -> the fast passes that are left.
+    silent: Counter[str] = field(default_factory=Counter)
+    # Reservations.
+    grants: Callable[[], Mapping[int, Grant]] = dict
+    set_health: Callable[[int, LinkHealth], None] = lambda number, health: None
+    # Internet access: the links whose provider fails its health checks.
+    down_providers: Callable[[], set[str]] = set
+    # The TCP proxy.
+    is_proxying: bool = False
+    # QoS: the running pairs, with the addresses that their classes' DNS names have so far.
+    classified: Sequence[PairSpec] = ()
+
+    @property
+    def due(self) -> Mapping[int, AskedPair]:
+        """What this gateway has to carry now: nothing while it is the standby."""
+        return self.asked if self.is_active else {}
+
+    @property
+    def shared_addresses(self) -> Sequence[tuple[str, str]]:
+        """Interface and address of what moves to the site's other gateway."""
+        return self.settings.standby.addresses if self.settings.standby else ()
+
+    def specs_of(self, asked: Mapping[int, AskedPair]) -> list[PairSpec]:
+        """Return the specs of some pairs; of one without a valid spec, the one that it runs with."""
+        specs = {pair.number: pair for pair in self.running if pair.number in asked}
+        return list((specs | {number: item.spec for number, item in asked.items() if item.spec}).values())
+
+
+class Part:
+    """One feature of a gateway. Its methods run on the event loop, one at a time, and move blocking work to threads.
+
+    Attributes:
+        name: the field of the spec that its errors name.
+    """
+
+    name: ClassVar[str]
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        self.context, self.state = context, state
+
+    async def reconcile(self) -> None:
+        """Make the kernel match ``state``. Repeating it changes nothing.
+
+        Raises:
+            InvalidInputError: the device lacks something.
+            OSError: a command or a netlink request failed.
+        """
+        raise NotImplementedError
+
+    def users(self) -> Iterable[PairSpec]:
+        """Return the site pairs that do not get what they ask for if ``reconcile`` fails."""
+        return ()
+
+    def report(self) -> Mapping[str, object]:
+        """Return its entries of the gateway's state. Any thread may call it."""
+        return {}
+
+    async def withdraw(self) -> None:
+        """Stop, and remove what it installed in this run of the agent or an earlier one. Errors as of ``reconcile``."""
+
+    async def close(self) -> None:
+        """Stop, and leave the kernel as it is."""

@@ -1,0 +1,126 @@
+"""The kernel numbers of the built-in features. Importing this module fails if two of them collide.
+
+Operators' firewalls contain these values, so they never change. Rule and chain priorities are listed in the order in
+which a packet meets them; that order is the packet path of ``docs/architecture.md``.
+"""
+
+from typing import Final, NamedTuple
+
+from nfvportal.linux.allocation import Allocation, Space
+
+BUILT_IN: Final = Allocation()
+_block = BUILT_IN.reserve
+
+
+class Hook(NamedTuple):
+    """The place of an nftables base chain. As text, it is the chain's first line."""
+
+    name: str
+    priority: int
+    type: str = "filter"
+
+    def __str__(self) -> str:
+        return f"type {self.type} hook {self.name} priority {self.priority}"
+
+    def on(self, device: str) -> str:
+        """Return the first line of a chain in the family ``netdev``."""
+        return f'type filter hook {self.name} device "{device}" priority {self.priority}'
+
+
+def _one(owner: str, space: Space, number: int) -> int:
+    return _block(owner, space, number)[0]
+
+
+def _marked_tables(owner: str, first: int, count: int) -> range:
+    """Reserve marks, each of which selects the routing table of the same number."""
+    _block(owner, "mark", first, count)
+    return _block(owner, "table", first, count)
+
+
+def _hook(owner: str, name: Space, priority: int, type: str = "filter") -> Hook:
+    return Hook(name, _one(owner, name, priority), type)
+
+
+OWN_PROTOCOLS: Final = range(200, 220)
+SITE_PROTOCOL: Final = _one("Virtual subnets and hosts", "protocol", 200)
+# Each of these features owns only the entries in its own tables.
+STEERING_PROTOCOL: Final = _one("Tunnels, QoS steering, reservations and the TCP proxy", "protocol", 201)
+PROTECTION_PROTOCOL: Final = _one("Route protection", "protocol", 202)
+PUBLIC_ADDRESS_PROTOCOL: Final = _one("Public addresses of chains", "protocol", 203)
+LAN_PROTOCOL: Final = _one("LAN routes during an address overlap", "protocol", 204)
+INTERNET_PROTOCOL: Final = _one("Internet access", "protocol", 207)
+BGP_PROTOCOL: Final = _one("BGP", "protocol", 209)
+PORTAL_PROTOCOL: Final = _one("Routes to the portal", "protocol", 219)
+
+FORMER_SITE_TABLES: Final = _block("Virtual subnets of release 0.1", "table", 10_001, 255)
+HOST_TABLES: Final = _block("Hosts", "table", 20_000, 256)
+PROTECTION_TABLES: Final = _block("Route protection", "table", 0x43000000, 1 << 24)
+RELAY_TABLES: Final = _block("Relays", "table", 0x44000000, 1 << 24)
+RESERVATION_MARKS: Final = _marked_tables("Reservations", 0x4D000000, 1 << 21)
+ROUTED_RESERVATION_MARK: Final = _one("Reservations, after routing", "mark", 0x4D200000)
+PORTAL_TABLES: Final = _block("Routes to the portal", "table", 0x4E400000, 1 << 17)
+LAN_TABLE: Final = _one("LAN routes during an address overlap", "table", 0x4E420000)
+INTERNET_CONNECTIONS: Final = _block("Internet access", "conntrack mark", 0x4E430000, 1 << 16)
+ATTACHMENT_MARK: Final = _one("Attachment points", "mark", 0x4E430001)
+INTERNET_MARKS: Final = _marked_tables("Internet access", 0x4E430002, (1 << 16) - 2)
+PROXY_MARK: Final = _marked_tables("TCP proxy", 0x4E440001, 1)[0]
+TUNNEL_MARKS: Final = _marked_tables("Tunnels", 0x4E450000, 1 << 16)
+# Also the IDs of their nexthop objects.
+SITE_TABLES: Final = _marked_tables("Virtual subnets", 0x4E460000, 1 << 24)
+
+# Before the operator's own rules, which would send packets away that are for the proxy.
+PROXY_RULE: Final = _one("TCP proxy", "rule priority", 1)
+RELAY_RULES: Final = _block("Relays", "rule priority", 4_900, 2)
+PROTECTION_RULES: Final = _block("Route protection", "rule priority", 5_000, 2_000)
+PORTAL_RULE: Final = _one("Routes to the portal", "rule priority", 8_000)
+TUNNEL_RULE: Final = _one("Tunnels", "rule priority", 9_000)
+INTERNET_RULE: Final = _one("Internet access", "rule priority", 9_200)
+LAN_RULE: Final = _one("LAN routes during an address overlap", "rule priority", 9_300)
+RESERVATION_RULE: Final = _one("Reservations", "rule priority", 9_400)
+DETOUR_RULE: Final = _one("QoS steering and disjoint paths", "rule priority", 9_500)
+# The first ones are for IPv6, whose prefixes are longer.
+SITE_RULES: Final = _block("Virtual subnets", "rule priority", 9_904, 130)
+HOST_RULES: Final = _block("Hosts", "rule priority", 20_000, 256)
+TUNNEL_FALLBACK_RULE: Final = _one("Tunnels, after the main table", "rule priority", 32_800)
+INTERNET_FALLBACK_RULES: Final = _block("Internet access, after the main table", "rule priority", 33_000, 32)
+
+QDISC_HANDLE: Final = _one("QoS and reservations", "qdisc handle", 0x4E46)
+SUBFLOW_LOG_GROUP: Final = _one("Subflow reports", "log group", 20_038)
+PROXY_ENDPOINTS: Final = _block("TCP proxy", "MPTCP endpoint", 200, 8)
+
+CHAIN_INGRESS: Final = _hook("Attachment points: divert to the chains", "ingress", -500)
+QUEUE_INGRESS: Final = _hook("Download queues", "ingress", 400)
+FORWARDER_INGRESS: Final = _hook("Attachment points: the forwarder's own interfaces", "ingress", 500)
+
+FAILOVER_TEST: Final = _hook("Failover tests", "prerouting", -301)
+DEDUPLICATION: Final = _hook("Packet duplication: drop the second copy", "prerouting", -300)
+RESERVATION_MARKING: Final = _hook("Reservations: classify", "prerouting", -152)
+INTERNET_STEERING: Final = _hook("Internet access: select the exit", "prerouting", -151)
+PROXY_INTERCEPTION: Final = _hook("TCP proxy: intercept", "prerouting", -150)
+CLASS_STEERING: Final = _hook("QoS steering", "prerouting", -149)
+AFTER_DNAT: Final = _hook("Internet access: connections redirected into the site", "prerouting", -95)
+SUBFLOW_STEERING: Final = _hook("Disjoint paths", "prerouting", -90)
+
+BLOCK_INPUT: Final = _hook("Block rules", "input", -10)
+FIREWALL_INPUT: Final = _hook("Internet access: firewall", "input", 5)
+PROXY_INPUT: Final = _hook("TCP proxy: detect an input firewall", "input", 1_000)
+
+MSS_CLAMP: Final = _hook("Tunnels: clamp the MSS", "forward", -150)
+BLOCK_FORWARD: Final = _hook("Block rules", "forward", -10)
+ANTI_SPOOFING: Final = _hook("Attachment points: drop spoofed packets", "forward", 0)
+SITE_GUARD: Final = _hook("Tunnels: keep site traffic off the uplinks", "forward", 4)
+FIREWALL_FORWARD: Final = _hook("Internet access: firewall", "forward", 5)
+DUPLICATION: Final = _hook("Packet duplication", "forward", 100)
+SUBFLOW_LOG: Final = _hook("Subflow reports", "forward", 110)
+
+REPLY_STEERING: Final = _hook("Internet access: the gateway's own replies", "output", -151, "route")
+RESERVATION_PROBES: Final = _hook("Reservations: replies to probes", "output", -150)
+BLOCK_OUTPUT: Final = _hook("Block rules", "output", -10)
+
+CLASS_QUEUEING: Final = _hook("QoS: select the queue", "postrouting", -150)
+RESERVATION_QUEUEING: Final = _hook("Reservations: select the queue", "postrouting", -149)
+SOURCE_NAT: Final = _hook("Internet access: NAT", "postrouting", 105, "nat")
+AFTER_SNAT: Final = _hook("Internet access: drop untranslated packets", "postrouting", 110)
+
+CHAIN_EGRESS: Final = _hook("Attachment points: divert to the chains", "egress", -500)
+QUEUE_EGRESS: Final = _hook("Upload queues", "egress", 400)

@@ -1,0 +1,119 @@
+"""Keeps HTB trees on interfaces, and the IFB devices on which several interfaces share one tree."""
+
+import re
+import socket
+from collections import defaultdict
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Final
+
+from nfvportal.linux.commands import run_program
+from nfvportal.linux.netlink import ALL_BITS, Netlink, QueueCounters, QueueNode
+from nfvportal.linux.numbers import QDISC_HANDLE
+from nfvportal.linux.repairs import record_repair
+
+HANDLE: Final = f"{QDISC_HANDLE:x}:"
+MAJOR: Final = QDISC_HANDLE << 16
+IFB_PREFIX: Final = "nfvq"
+_OUR_IFB: Final = re.compile(f"{IFB_PREFIX}[0-9]+(up|down)")
+# Number of a class -> the commands that create or change it. A parent's number is lower than its children's.
+Tree = Mapping[int, str]
+
+
+class HtbTrees:
+    """Owns every root qdisc with our handle. Not thread-safe; errors as of ``run_program``."""
+
+    def __init__(self) -> None:
+        self._kernel = Netlink()
+        # Interface -> its tree, and what the kernel made of it.
+        self._installed: dict[str, tuple[Tree, set[QueueNode]]] = {}
+
+    def close(self) -> None:
+        """Close the socket; the queues stay."""
+        self._kernel.close()
+
+    def ensure(self, trees: Mapping[str, Tree]) -> list[str]:
+        """Install these trees and remove our others; return the interfaces that have another program's qdisc."""
+        qdiscs = self._qdiscs()
+        self._installed = {name: each for name, each in self._installed.items() if name in trees}
+        for name in qdiscs.keys() - trees.keys():
+            if _root(qdiscs[name]) == MAJOR:
+                run_program("tc", "qdisc", "delete", "dev", name, "root")
+        foreign = sorted(name for name in trees if _root(qdiscs.get(name, ())) not in (0, MAJOR))
+        for name, tree in trees.items():
+            if name in qdiscs and name not in foreign:
+                self._install(name, tree, qdiscs[name])
+        return foreign
+
+    def update(self, trees: Mapping[str, Tree]) -> None:
+        """Change those of some trees that are installed, and leave all others alone."""
+        qdiscs = self._qdiscs()
+        for name in trees.keys() & self._installed.keys() & qdiscs.keys():
+            if _root(qdiscs[name]) == MAJOR:
+                self._install(name, trees[name], qdiscs[name])
+
+    def counters(self, interfaces: Collection[str]) -> dict[tuple[str, int], QueueCounters]:
+        """Return the counters of all classes, by interface and class number."""
+        return {
+            (name, handle - MAJOR): counters
+            for index, name in socket.if_nameindex()
+            if name in interfaces
+            for handle, counters in self._kernel.queues(index).items()
+        }
+
+    def _qdiscs(self) -> dict[str, list[QueueNode]]:
+        found = defaultdict(list)
+        for qdisc in self._kernel.qdiscs():
+            found[qdisc.oif].append(qdisc)
+        return {name: found[index] for index, name in socket.if_nameindex()}
+
+    def _nodes(self, name: str, qdiscs: Collection[QueueNode]) -> set[QueueNode]:
+        """Return our tree on an interface, without what traffic changes: flows, and a counter in the root's options."""
+        classes = self._kernel.queue_classes(socket.if_nametoindex(name))
+        return {
+            replace(node, options=b"") if node.handle == MAJOR else node
+            for node in (*qdiscs, *classes)
+            if MAJOR in (node.handle & ~0xFFFF, node.parent & ~0xFFFF)
+        }
+
+    def _install(self, name: str, tree: Tree, qdiscs: Collection[QueueNode]) -> None:
+        """Give an interface its tree. An intact one is changed in place, so other classes lose no packets."""
+        nodes = self._nodes(name, qdiscs)
+        if nodes and self._installed.get(name) == (tree, nodes):
+            return
+        before = self._installed.pop(name, None)
+        held = before[0] if before and nodes and before[1] == nodes else {}
+        gone = sorted(held.keys() - tree.keys(), reverse=True)
+        lines = [f"class delete dev {name} classid {HANDLE}{number:x}" for number in gone]
+        if not held:
+            if _root(qdiscs):
+                run_program("tc", "qdisc", "delete", "dev", name, "root")
+            lines.append(f"qdisc add dev {name} root handle {HANDLE} htb")
+        lines += [commands for number, commands in tree.items() if held.get(number) != commands]
+        run_program("tc", "-batch", "-", text="\n".join(lines))
+        self._installed[name] = tree, self._nodes(name, self._qdiscs().get(name, []))
+        if before and before[1] != nodes:
+            record_repair(f"queues of {name}")
+
+
+def add_ifbs(names: Collection[str]) -> None:
+    """Create these IFB devices and bring them up, unless they are. Errors as of ``run_program``."""
+    with Netlink() as kernel:
+        for name in names:
+            link = kernel.link(name)
+            if link is None:
+                run_program("ip", "link", "add", name, "txqueuelen", "1000", "type", "ifb")
+            if link is None or not link.is_up:
+                run_program("ip", "link", "set", name, "up")
+
+
+def prune_ifbs(kept: Collection[str]) -> None:
+    """Delete our other IFB devices. Errors as of ``run_program``."""
+    for _, name in socket.if_nameindex():
+        if _OUR_IFB.fullmatch(name) and name not in kept:
+            run_program("ip", "link", "delete", name)
+
+
+def _root(qdiscs: Collection[QueueNode]) -> int:
+    """Return the handle of an interface's root qdisc; 0 for the kernel's default."""
+    return next((qdisc.handle for qdisc in qdiscs if qdisc.parent == ALL_BITS), 0)
