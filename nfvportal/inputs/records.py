@@ -83,14 +83,16 @@ def _written(value: Any) -> Any:
     return value.hex() if isinstance(value, bytes) else sorted(value)
 
 
-@cache
-def _fields(kind: Any) -> tuple[_Field, ...]:
+def _read_fields(kind: Any) -> tuple[_Field, ...]:
     hints, found = get_type_hints(kind, include_extras=True), []
     for field in fields(kind):
         read, *options = hints[field.name].__metadata__
         key = next((each.name for each in options if isinstance(each, Key)), field.name)
         found.append(_Field(field.name, key, read, field.default, OMIT in options))
     return tuple(found)
+
+
+_fields: Callable[[type], tuple[_Field, ...]] = cache(_read_fields)
 
 
 def record(kind: type) -> Reader:

@@ -3,10 +3,9 @@
 from datetime import timedelta
 
 import pytest
-from apps.wan.agent.bgp_spec import parse_neighbours
 from django.utils import timezone
 
-from apps.wan.formats.gateway_spec import parse_gateway_spec
+from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.models import BgpNeighbour, SitePair
 from apps.wan.services.pairs import Subnet, pair_delete, pair_save
 from apps.wan.specs import gateway_spec
@@ -107,7 +106,7 @@ def test_a_site_cannot_take_over_other_networks(admin):
     assert report("b1-gw", *reasons).rejected == reasons
     assert not marked()
     report("b2-gw")
-    assert parse_neighbours(spec("b1-gw"))[0].accepted == {LAN}
+    assert parse_settings(spec("b1-gw")).bgp.neighbours[0].accepted == {LAN}
     pair_save(pair=SitePair.objects.get(name="b2-hq"), subnets=[Subnet(1, LAN)], actor="ada")
     assert LAN not in first_pair("b1-gw").lan_prefixes
 
@@ -169,7 +168,7 @@ def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(adm
     }
     for more in ({"password": "md5 phrase"}, {"allowed_prefixes": "10.50.0.0/16, 10.60.0.0/16"}):
         assert admin.post(f"{path}change/", form | more).status_code == 302
-    (neighbour,) = parse_neighbours(spec("b1-gw"))
+    (neighbour,) = parse_settings(spec("b1-gw")).bgp.neighbours
     assert (neighbour.password, neighbour.accepted) == ("md5 phrase", {LAN})
     for address in (f"{path}?neighbour={row.pk}", "/api/v1/wan/bgp-neighbours/?gateway=b1-gw"):
         assert b"outside the allowed prefixes" in (content := admin.get(address).content)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from django.utils import timezone
 
-from apps.wan.formats.gateway_spec import parse_standby_spec
+from apps.wan.formats.gateway_spec import parse_settings
 from apps.wan.models import LinkState, SitePair, Standby
 from apps.wan.selectors import pair_data, pair_list, site_addresses
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
@@ -56,7 +56,7 @@ def test_a_takeover_leaves_the_shared_addresses_in_the_inventory(standby: Standb
 def test_both_get_the_same_pairs_and_each_other_s_key(standby: Standby) -> None:
     tell("gw-a", True)
     assert spec_of("gw-a")["pairs"] == spec_of("gw-a2")["pairs"]
-    first, second = (parse_standby_spec(spec_of(name)["twin"]) for name in KEYS)
+    first, second = (parse_settings(spec_of(name)).standby for name in KEYS)
     assert (first.is_first, first.peer_key, second.is_first, second.peer_key) == (
         True,
         "",

@@ -1,14 +1,15 @@
 """The Troubleshoot page and its REST route, and the alarms that name a cause."""
 
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
 import pytest
-from apps.wan.agent.diagnostics.runner import Request, parse_requests
 from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
+from apps.wan.formats.gateway_spec import CheckRequest, parse_settings
 from apps.wan.models import LinkState, SitePair
 from apps.wan.models.diagnoses import Diagnosis
 from apps.wan.selectors.summaries import pair_summaries
@@ -52,7 +53,10 @@ def page(client: Client) -> str:
 
 
 def requests_of(name: str) -> dict[int, Request]:
-    return parse_requests((gateway_spec(Device.objects.get(name=name)) or {}).get("diagnoses", []))
+    return {
+        each.id: replace(each, id=0)
+        for each in parse_settings(gateway_spec(Device.objects.get(name=name)) or {}).diagnoses
+    }
 
 
 def report(name: str, **data: object) -> int:
@@ -79,8 +83,8 @@ def test_a_run_reaches_both_gateways_and_ends_with_their_results(operator: Clien
     assert states(operator) == ["not_run", "not_run"]
     assert start(operator, " files.example.com ").status_code == 202
     assert list(requests_of("gw-b").values()) == [
-        Request(
-            pair.pk, "files.example.com", tuple(pair.remote_prefixes), dict.fromkeys(PORTS, "203.0.113.2")
+        CheckRequest(
+            0, pair.pk, "files.example.com", tuple(pair.remote_prefixes), dict.fromkeys(PORTS, "203.0.113.2")
         )
     ]
     (key,) = requests_of("gw-a")

@@ -5,11 +5,12 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.qos.steering import RULE_PRIORITY, TABLE, ClassSteering
+from apps.wan.agent.qos.steering import TABLE, ClassSteering
 from apps.wan.agent.shared.detours import class_detours
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.linux.numbers import DETOUR_RULE
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed
 from tests.wan.agent.test_packet_copies import datagram, numbers, wire
@@ -73,4 +74,4 @@ def test_backups_leave_by_the_other_link_and_fail_over_with_it(side: str) -> Non
     assert leaves() == {"fiber": [1], "dsl": [2]}
     ClassSteering().reconcile([], {})
     assert (ip("rule show"), ip("-4 route show table all")) == before
-    assert str(RULE_PRIORITY) not in ip("rule show"), TABLE
+    assert str(DETOUR_RULE) not in ip("rule show"), TABLE

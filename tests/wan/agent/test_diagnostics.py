@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.diagnostics import host_checks
-from apps.wan.agent.diagnostics import runner as diagnostics
+from apps.wan.agent.diagnostics import part as diagnostics
 from apps.wan.agent.diagnostics.link_checks import ObservedLink, check_mtu, check_uplink
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import endpoint_names

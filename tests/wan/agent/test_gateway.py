@@ -3,11 +3,13 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.rerouter import Rerouter
+from apps.wan.agent.qos.duplication import PacketDuplication
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
@@ -193,8 +195,13 @@ def test_who_cannot_copy_calls_gives_them_their_queue_all_the_same() -> None:
         def refuse(*_: object) -> None:
             raise OSError("the kernel lets nobody change packets")
 
-        gateway._copies.reconcile = refuse  # type: ignore[method-assign]
-        await gateway.apply({"pairs": [pair(1, classes=CLASSES)]})
+        with (
+            patch.object(PacketDuplication, "reconcile", refuse),
+            pytest.raises(InvalidInputError, match="classes: cannot be set up: the kernel lets nobody"),
+        ):
+            await gateway.apply(
+                {"pairs": [pair(1, classes=[CLASSES[0] | {"copies": "always"}, *CLASSES[1:]])]}
+            )
         assert "htb" in ip("-details link show dev wan1")
 
     at_headquarters(body)

@@ -12,7 +12,7 @@ from nfvportal.linux.kernel_watch import KernelWatch
 from nfvportal.linux.netlink import ROUTE_UNREACHABLE, Route, Rule
 from nfvportal.linux.nftables import NftTable, nft
 from nfvportal.linux.policy_routes import PolicyRoutes, RouteChanges
-from nfvportal.linux.repairs import EVENT, RepairLog, record_repair
+from nfvportal.linux.repairs import RepairLog, record_repair
 from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.web import eventually
@@ -23,6 +23,8 @@ set ports { type inet_service; elements = { 9, 10 }; }
 set seen { type inet_service; flags dynamic; size 10; }
 chain out { type filter hook output priority 0; udp dport @ports counter add @seen { udp dport }; }
 }"""
+
+EVENT = "wan.state_repaired"
 
 
 def repairs(context: Context) -> list[object]:
@@ -45,7 +47,7 @@ def test_every_change_to_a_table_is_undone() -> None:
     ):
         nft(change)
         context = Context()
-        with RepairLog(context.emit).collecting():
+        with RepairLog(EVENT, context.emit).collecting():
             table.ensure(TABLE)
         assert (nft("list ruleset"), repairs(context)) == (expected, ["nftables table ours"]), change
     NftTable("ours").ensure("")
@@ -55,7 +57,7 @@ def test_every_change_to_a_table_is_undone() -> None:
 @in_namespace
 def test_traffic_other_tables_and_configuration_changes_are_no_repairs() -> None:
     table, context = NftTable("ours"), Context()
-    with RepairLog(context.emit).collecting(), socket.socket(type=socket.SOCK_DGRAM) as sender:
+    with RepairLog(EVENT, context.emit).collecting(), socket.socket(type=socket.SOCK_DGRAM) as sender:
         assert table.ensure(TABLE)
         table.update("add element inet ours ports { 11 }")
         sender.sendto(b"", ("127.0.0.1", 9))
@@ -69,7 +71,7 @@ def test_traffic_other_tables_and_configuration_changes_are_no_repairs() -> None
 @in_namespace
 def test_a_sysctl_is_repaired_only_if_its_wanted_value_stayed() -> None:
     context, name = Context(), "net/ipv4/ip_default_ttl"
-    log = RepairLog(context.emit)
+    log = RepairLog(EVENT, context.emit)
     for value, expected in (("70", []), ("71", []), ("71", ["sysctl net.ipv4.ip_default_ttl"])):
         Path("/proc/sys", name).write_text("1")
         with log.collecting():
@@ -100,7 +102,7 @@ def test_policy_routes_read_back_as_written_and_leave_others_alone(everywhere: s
 def test_reports_are_merged_and_the_third_within_ten_minutes_is_a_repetition() -> None:
     steps = [(0, "a"), (1, "a"), (2, "b"), (11, ""), (300, "a"), (400, "b"), (1000, "a")]
     context = Context()
-    log = RepairLog(context.emit, (at_s for at_s, _ in steps).__next__)
+    log = RepairLog(EVENT, context.emit, (at_s for at_s, _ in steps).__next__)
     for _, what in steps:
         with log.collecting():
             if what:

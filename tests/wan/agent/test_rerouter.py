@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.links.site_routes import PRIORITY_BASE, routes_of
+from apps.wan.agent.links.site_routes import routes_of
 from apps.wan.agent.shared.marks import id_of
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
@@ -16,7 +16,7 @@ from tests.wan.agent.specs import GATEWAY, add_lan, add_wan_wires, changed, leav
 HOME = {1: "fiber", 2: "dsl"}
 NUMBER = 12
 ONE, TWO = id_of(NUMBER, 1), id_of(NUMBER, 2)
-PRIORITY = PRIORITY_BASE + 32 - 24
+PRIORITY = 10_008
 SIDE_B = changed(GATEWAY, ("side",), "b")
 EVERYTHING = changed(GATEWAY, ("remote_prefixes",), ["0.0.0.0/0"])
 

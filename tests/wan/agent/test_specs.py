@@ -34,7 +34,7 @@ GATEWAY_LIMITS: list[tuple[Sequence[str | int], list[object], str]] = [
         "virtual_subnets[0].prefix",
     ),
     (("remote_prefixes",), [None, {}, ["10.2.0.0/24"] * 257], "remote_prefixes"),
-    (("remote_prefixes", 0), [None, 5, "10.2.0.1/24", []], "remote_prefixes[0].prefix"),
+    (("remote_prefixes", 0), [None, 5, "10.2.0.1/24", []], "remote_prefixes[0]"),
     (("home",), [None, [], 1], "home"),
     (("map",), [None, [], "fiber"], "map"),
     (("map", "1"), [None, "sat", [], {}, 1], "map.1"),
@@ -64,13 +64,13 @@ GATEWAY_LIMITS: list[tuple[Sequence[str | int], list[object], str]] = [
     ),
     (("proxy",), [None, [], True], "proxy"),
     (("proxy", "addresses"), [None, [], "10.1.1.1"], "proxy.addresses"),
-    (("proxy", "addresses", 0), [None, "10.1.1", "::1"], "proxy.addresses[0].address"),
+    (("proxy", "addresses", 0), [None, "10.1.1", "::1"], "proxy.addresses[0]"),
     (("proxy", "hosts"), [None, []], "proxy.hosts"),
-    (("proxy", "peer_hosts", 0), [None, "10.2.0.7/24"], "proxy.peer_hosts[0].prefix"),
+    (("proxy", "peer_hosts", 0), [None, "10.2.0.7/24"], "proxy.peer_hosts[0]"),
     (("proxy", "peer"), [None, "", 5], "proxy.peer"),
     (("proxy", "bypass_ports"), [None, [1] * 257], "proxy.bypass_ports"),
     (("proxy", "bypass_ports", 0), [0, 65_536, "22", True], "proxy.bypass_ports[0]"),
-    (("proxy", "bypass_prefixes", 0), [None, "10.2.0.7/24"], "proxy.bypass_prefixes[0].prefix"),
+    (("proxy", "bypass_prefixes", 0), [None, "10.2.0.7/24"], "proxy.bypass_prefixes[0]"),
 ]
 
 WHOLE = {**GATEWAY, "proxy": PROXY, "classes": CLASSES}

@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 
-from apps.wan.agent.shared.marks import ROUTED_MARK
 from apps.wan.engine.unacknowledged import Acknowledged
 from nfvportal.linux.netlink import ARPHRD_ETHER
+from nfvportal.linux.numbers import ROUTED_RESERVATION_MARK
 from nfvportal.plane.packet_filter import Op, Step, assembled
 from nfvportal.plane.packet_ring import BLOCK_BYTES, PacketRing
 
@@ -39,7 +39,7 @@ _WORDS = struct.Struct("=4I")
 _TCP = assembled(
     (
         Step(Op.LOAD, _LOAD_MARK),
-        Step(Op.IF_EQUAL, ROUTED_MARK, "none"),
+        Step(Op.IF_EQUAL, ROUTED_RESERVATION_MARK, "none"),
         Step(Op.LOAD_BYTE, 0),
         Step(Op.SHIFT_RIGHT, 4),
         Step(Op.IF_EQUAL, 4, "4"),
