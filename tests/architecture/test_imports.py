@@ -16,6 +16,8 @@ PURE_FILES = (
     "apps/*/engine/**/*.py",
     "apps/*/formats/*.py",
     "apps/*/agent/*.py",
+    "apps/wan/agent/*/*.py",
+    "nfvportal/linux/*.py",
     "nfvportal/lib/*.py",
     "nfvportal/plane/*.py",
     "nfvportal/lab/traffic/role.py",

@@ -27,7 +27,7 @@ from tests.benchmarks.wan_bed import HOME, HOST, Arrivals, WanBed, wait_for, wan
 from tests.benchmarks.wan_branches import branches_rows
 from tests.benchmarks.wan_cellular import cellular_rows
 from tests.benchmarks.wan_classes import classes_rows
-from tests.benchmarks.wan_internet import internet_rows
+from tests.benchmarks.wan_internet import bufferbloat_rows, internet_rows
 from tests.benchmarks.wan_link_types import link_type_rows
 from tests.benchmarks.wan_probing import probing_rows
 from tests.benchmarks.wan_proxy import proxy_rows
@@ -413,6 +413,7 @@ PARTS = {
     "cellular": cellular_rows,
     "tunnels": tunnel_rows,
     "internet": internet_rows,
+    "bufferbloat": bufferbloat_rows,
     "troubles": trouble_rows,
     "takeover": takeover_rows,
 }

@@ -1,14 +1,25 @@
 """Part ``internet`` of suite ``wan``: failover of local break-out, and bonding through the headquarters."""
 
+import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
 from tests.support.waiting import wait_until
-from tests.wan.agent.internet_bed import HEADQUARTERS, SERVER, UNREACHABLE, InternetBed, internet_bed, receive
+from tests.wan.agent.internet_bed import (
+    FIBER,
+    HEADQUARTERS,
+    SERVER,
+    UNREACHABLE,
+    InternetBed,
+    internet_bed,
+    receive,
+)
 
 REPETITIONS = 5
 FAILOVER_GOAL_MS, BONDING_GOAL = 1000.0, 1.7
+SLOW_MBPS, PING_RISE_GOAL_MS = 5, 20
 LINK_MBPS, DOWNLOAD_BYTES = 20, 10_000_000
 
 
@@ -53,6 +64,59 @@ def internet_rows(options: BenchOptions) -> list[Row]:
             detail=detail,
         ),
     ]
+
+
+def bufferbloat_rows(options: BenchOptions) -> list[Row]:
+    """Return how much a break-out transfer delays a ping on a slow line with a deep queue, without and with QoS."""
+    count, rows = 25 if options.quick else 100, []
+    with internet_bed() as bed:
+        # The modem queues uploads, so they pass through a device of the provider.
+        for command in (
+            "ip link add modem up type ifb",
+            "tc qdisc add dev fiber ingress",
+            "tc filter add dev fiber ingress u32 match u32 0 0 action mirred egress redirect dev modem",
+            *(
+                f"tc qdisc add dev {name} root tbf rate {SLOW_MBPS}mbit burst 4k latency 600ms"
+                for name in ("modem", "fiber")
+            ),
+        ):
+            bed.run("net", command)
+        for qos_mbps in (SLOW_MBPS, 0):
+            bed.configure("local", qos_mbps=qos_mbps)
+            wait_until(
+                lambda on=bool(qos_mbps): ("down" in bed.run("a", "nft list ruleset netdev")) == on, "QoS"
+            )
+            wait_until(lambda: bed.source_seen() == FIBER, "the slow line is active")
+            for direction in ("upload", "download"):
+                idle_ms = median(_pings_ms(bed, 5))
+                pings_ms, rate_mbps = _loaded_pings_ms(bed, count, is_upload=direction == "upload")
+                rows.append(
+                    Row(
+                        f"ping_rise_{direction}_{'with' if qos_mbps else 'without'}_qos",
+                        median(pings_ms) - idle_ms,
+                        "ms",
+                        PING_RISE_GOAL_MS if qos_mbps else None,
+                        "lower",
+                        len(pings_ms),
+                        (min(pings_ms), max(pings_ms)),
+                        detail={"transfer_mbps": rate_mbps, "lost_pings": count - len(pings_ms)},
+                    )
+                )
+    return rows
+
+
+def _pings_ms(bed: InternetBed, count: int) -> list[float]:
+    output = bed.run("host", f"ping -n -i 0.2 -W 2 -c {count} {SERVER}")
+    return [float(each) for each in re.findall(r"time=([0-9.]+)", output)]
+
+
+def _loaded_pings_ms(bed: InternetBed, count: int, *, is_upload: bool) -> tuple[list[float], float]:
+    with bed.download(is_reversed=is_upload) as (receiver, _), ThreadPoolExecutor(1) as pool:
+        receive(receiver, 1_500_000)  # past slow start
+        pings, began_s, size_bytes = pool.submit(_pings_ms, bed, count), time.monotonic(), 0
+        while not pings.done():
+            size_bytes += len(receiver.recv(65_536))
+        return pings.result(), size_bytes * 8 / 1e6 / (time.monotonic() - began_s)
 
 
 def _failover_ms(bed: InternetBed, target: str, state: str, phase_s: float) -> int:

@@ -9,7 +9,7 @@ from nfvportal.lab.launch import LabForbidden
 from tests.internet.network import make_internet
 from tests.sites.conftest import pytest_itemcollected, pytest_runtest_makereport  # noqa: F401  # hooks
 from tests.sites.network import LANS
-from tests.sites.site_operator import TRAFFIC, SiteOperator, entered_sites
+from tests.sites.site_operator import TRAFFIC, SiteOperator, entered_sites, with_numba
 
 
 class InternetOperator(SiteOperator):
@@ -30,7 +30,7 @@ class InternetOperator(SiteOperator):
             }
             (added,) = json.loads(self.post("/api/v1/wan/branches/", [branch])[1])
             self.change_pair(site, probe_interval_ms=100, hold_max_s=1)
-            self.join(f"{site}-gw", added["line"])
+            self.join(f"{site}-gw", added["line"], *(with_numba() if site == "b1" else ()))
         for host in ("web", "hq-host", "b1-host", "b2-host"):
             for service in ("echo", "mirror"):
                 self.start(host, sys.executable, str(TRAFFIC), service)

@@ -16,6 +16,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from nfvportal.lab.launch import LabForbidden
+from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.supervise.check import RoundTrip
 from tests.sites.network import LANS, PORTAL_ADDRESS, SITES, inside, network, second_gateway_wire
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -56,6 +57,11 @@ def pair_line(site: str) -> str:
         for index, address in enumerate(LANS[site], 1)
     )
     return f"{site}-hq,{site}-gw,hq-gw,10.20.0.0/24,{site}-fiber {site}-dsl,{subnets}"
+
+
+def with_numba() -> tuple[str, str]:
+    """Return the variables that give an enrolled agent the checkout's Python, with numba and compiled kernels."""
+    return f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}", f"NFV_CACHE_DIR={cache_directory()}"
 
 
 class SiteOperator:

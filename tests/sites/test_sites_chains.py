@@ -1,19 +1,16 @@
 """Chains as the manual sets them up: on one machine with two NICs in both modes, and on a branch's WAN gateway."""
 
 import html
-import os
 import re
 import sys
 import time
-from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
 
 from apps.wan.engine.pair_verdict import WORKING
-from nfvportal.plane.jit.directory import cache_directory
 from tests.sites.network import box_wire, dropped, inside, run, shop_wire
-from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic
+from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic, with_numba
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
@@ -64,9 +61,7 @@ def enrol(operator, **fields):
     line = re.search(
         r'data-enrolment="[^"]+">([^<]+)<', submit(operator, "/chains/classifiers/add/", **fields)
     )
-    # The checkout's Python has numba and compiled kernels.
-    path = f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"
-    operator.join(fields["name"], html.unescape(line[1]), path, f"NFV_CACHE_DIR={cache_directory()}")
+    operator.join(fields["name"], html.unescape(line[1]), *with_numba())
 
 
 @pytest.fixture(scope="module")

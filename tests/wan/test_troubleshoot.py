@@ -52,7 +52,7 @@ def page(client: Client) -> str:
     return client.get("/wan/pairs/branch-hq/troubleshoot/").content.decode()
 
 
-def requests_of(name: str) -> dict[int, Request]:
+def requests_of(name: str) -> dict[int, CheckRequest]:
     return {
         each.id: replace(each, id=0)
         for each in parse_settings(gateway_spec(Device.objects.get(name=name)) or {}).diagnoses
@@ -143,6 +143,20 @@ def test_a_dropping_firewall_is_an_alarm_while_all_links_are_up() -> None:
     assert _lasting() == {"wan.forwarding_blocked": "branch-hq"}, "a restart of the agent does not end it"
     report("gw-b", health={"findings": []})
     reconcile_state(first)
+    assert _lasting() == {}
+
+
+def test_an_address_overlap_is_an_alarm_while_all_links_are_up() -> None:
+    overlap = {**DROP, "check": "address", "message": "wan2 is in the network 10.2.0.0/24."}
+    report("gw-a", health={"findings": [overlap]})
+    assert message("wan.address_overlap") == "gw-a: wan2 is in the network 10.2.0.0/24. Run `x`."
+    report("gw-a", health={"findings": []})
+    assert _lasting() == {}
+
+
+def test_the_settings_name_a_forward_chain_that_proxied_connections_skip(operator: Client) -> None:
+    report("gw-a", health={"findings": [{**DROP, "check": "proxy", "status": "warning"}]})
+    assert "gw-a: &lt;b&gt; drops." in operator.get("/wan/pairs/branch-hq/").content.decode()
     assert _lasting() == {}
 
 

@@ -26,7 +26,12 @@ from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.lab
 ROUTES = arborescence_routes(K33, effort=2_000)
-OTHERS = "rule add pref 77 lookup 7777\nroute add 192.0.2.0/24 dev lo table 7777\n"
+# An operator's entries, and a WAN gateway's.
+OTHERS = """rule add pref 77 lookup 7777
+route add 192.0.2.0/24 dev lo table 7777
+rule add pref 9500 lookup 0x4e450001 protocol 201
+route add 192.0.2.0/24 dev lo table 0x4e450001 proto 201
+"""
 
 
 class Context:
@@ -114,7 +119,7 @@ def test_routes_are_installed_kept_exchanged_and_withdrawn() -> None:
         assert one.shown() == installed
 
         with inside_network(one.kernels.spaces["s1"]):
-            batch("route flush proto 201 table all\nrule del iif link0\n")
+            batch("route flush proto 202 table all\nrule del iif link0\n")
         one.apply()
         assert one.shown() == installed
 
@@ -128,6 +133,21 @@ def test_routes_are_installed_kept_exchanged_and_withdrawn() -> None:
         one.start()  # a later life withdraws what an earlier one made
         one.end(Switch.withdraw)
         assert one.shown() == before
+
+
+@in_namespace
+def test_the_entries_of_earlier_releases_are_taken_over(monkeypatch) -> None:
+    with bed() as one:
+        with monkeypatch.context() as earlier:
+            earlier.setattr("apps.cluster.agent.switch_routes.PROTECTION_PROTOCOL", 201)
+            one.apply()
+        before = one.shown()
+        assert [line for line in before if "proto 201" in line]
+        one.end(Switch.close)
+        one.start()
+        one.apply()
+        assert one.shown() == sorted(line.replace("proto 201", "proto 202") for line in before)
+        assert one.all_arrive()
 
 
 def silence(one: Bed, link: str, is_silent: bool = True) -> None:

@@ -178,8 +178,7 @@ def test_rules_name_both_directions_of_both_families() -> None:
     assert "10.0.0.2 . 2 . 10.0.0.1 . 1" in text
     assert "fd00::2 . 4 . fd00::1 . 3" in text
     assert "0x00000007" in text
-    assert text.count("delete table") == 1
-    assert table_text(()).count("table inet") == 2
+    assert table_text(()) == ""
 
 
 @pytest.mark.parametrize(

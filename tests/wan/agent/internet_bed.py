@@ -23,7 +23,7 @@ from nfvportal.linux.syscalls import CLONE_NEWNET
 from tests.sites.network import SOCKETS, WITH_OWN_SOCKETS, run
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.specs import PROXY
+from tests.wan.agent.specs import CLASSES, PROXY
 from tests.wan.agent.test_tunnels import HEADQUARTERS, spec_of
 
 SERVER, UNREACHABLE, PRIVATE_SERVER = "192.0.2.6", "192.0.2.99", "10.99.0.1"
@@ -80,7 +80,12 @@ class InternetBed:
         return run("ip", "netns", "exec", self.namespace(node), *command.split())
 
     def open(
-        self, node: str, kind: int = socket.SOCK_DGRAM, port: int = 0, family: int = socket.AF_INET
+        self,
+        node: str,
+        kind: int = socket.SOCK_DGRAM,
+        port: int = 0,
+        family: int = socket.AF_INET,
+        address: str = "",
     ) -> socket.socket:
         """Return a bound socket of a node."""
 
@@ -93,7 +98,7 @@ class InternetBed:
             opened = thread.submit(create).result()
         opened.settimeout(PATIENCE_S)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        opened.bind(("", port))
+        opened.bind((address, port))
         return opened
 
     def start(self) -> None:
@@ -128,9 +133,15 @@ class InternetBed:
             run("ip", "netns", "delete", self.namespace(node), may_fail=True)
 
     def configure(
-        self, mode: str | None, *, has_proxy: bool = False, remote: Sequence[str] = (), **policy: Any
+        self,
+        mode: str | None,
+        *,
+        has_proxy: bool = False,
+        remote: Sequence[str] = (),
+        qos_mbps: int = 0,
+        **policy: Any,
     ) -> None:
-        """Give the agents a policy; ``None`` is unmanaged."""
+        """Give the agents a policy; ``None`` is unmanaged. ``qos_mbps`` enables QoS for links of that rate."""
         self._revision += 1
         policies = {
             "a": {"mode": mode, "targets": [UNREACHABLE, SERVER], **policy},
@@ -141,6 +152,9 @@ class InternetBed:
             spec |= {"internet": policies[side]} if mode else {}
             spec |= {"proxy": PROXIES[side]} if has_proxy else {}
             spec["remote_prefixes"] += remote if side == "a" else ()
+            if qos_mbps:
+                links = [link | {"rate_bps": qos_mbps * 10**6} for link in spec["links"]]
+                spec |= {"classes": CLASSES, "links": links}
             desired = {"wan.gateway": {"revision": self._revision, "spec": spec}}
             (self._folder / "next.json").write_text(json.dumps(desired))
             (self._folder / "next.json").replace(self._folder / side / "desired.json")
@@ -180,12 +194,25 @@ class InternetBed:
         return next(str(row["link"]) for row in self._providers() if row["is_active"])
 
     def _providers(self) -> Any:
+        return self.state().get("providers", [])
+
+    def samples(self, column: str) -> list[dict[str, Any]]:
+        """Return the branch's sample rows that have a column."""
+        batches = (
+            line["samples"] for line in journal_of(self._folder / "a") if column in line.get("samples", ())
+        )
+        return [
+            dict(zip(each, row, strict=True)) for each in batches for row in zip(*each.values(), strict=True)
+        ]
+
+    def state(self) -> Any:
+        """Return the state that the branch reported last."""
         states = [
             line["data"]
             for line in journal_of(self._folder / "a")
             if line.get("event") == "wan.gateway.state"
         ]
-        return states[-1].get("providers", []) if states else []
+        return states[-1] if states else {}
 
     def wait_proxy(self) -> None:
         """Wait until the branch's TCP proxy takes connections."""
@@ -234,13 +261,13 @@ class InternetBed:
         return [int(self.run("a", f"cat /sys/class/net/eth{at}/statistics/rx_bytes")) for at in (1, 2)]
 
     @contextlib.contextmanager
-    def download(self) -> Iterator[tuple[socket.socket, str]]:
-        """Yield the host's end of a long plain TCP download, and its source as the server sees it."""
+    def download(self, *, is_reversed: bool = False) -> Iterator[tuple[socket.socket, str]]:
+        """Yield the receiving end of a long plain TCP download or upload, and its source as the server sees it."""
 
         def send() -> None:
             with contextlib.suppress(OSError):
                 for _ in range(10_000):
-                    server.sendall(bytes(65_536))
+                    sender.sendall(bytes(65_536))
 
         with (
             self.open("net", socket.SOCK_STREAM) as listener,
@@ -249,10 +276,11 @@ class InternetBed:
             listener.listen()
             client.connect((SERVER, listener.getsockname()[1]))
             server, (source, _) = listener.accept()
+            sender, receiver = (client, server) if is_reversed else (server, client)
             threading.Thread(target=send, daemon=True).start()
             with server:
-                yield client, source
-                server.shutdown(socket.SHUT_RDWR)
+                yield receiver, source
+                sender.shutdown(socket.SHUT_RDWR)
 
 
 def receive(client: socket.socket, size_bytes: int) -> None:

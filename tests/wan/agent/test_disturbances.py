@@ -63,7 +63,7 @@ DISTURBANCES: dict[str, str | Callable[[Site, str, str], None]] = {
     "delete rules": "for n in $(ip rule | cut -d: -f1 | grep -vxE '0|3276[67]'); do ip rule delete priority $n; done",
     "kill wireguard-go": _kill,
     "remove provider": _replug,
-    "change queue": "tc class change dev {tunnel} parent 4e46:10 classid 4e46:11 htb rate 1kbit",
+    "change queue": "tc class change dev {queues} parent 4e46:10 classid 4e46:11 htb rate 1kbit",
     "sysctls": "sysctl -w net.ipv4.ip_forward=0 net.ipv4.conf.{provider}.rp_filter=1",
     "renumber": _renumber,
     "delete tunnel": "ip link delete {tunnel}",
@@ -76,7 +76,8 @@ DISTURBANCES: dict[str, str | Callable[[Site, str, str], None]] = {
     "flush routes": "for n in $(seq 200 209); do ip -4 route flush table all proto $n; done",
     "empty tables": "nft list tables | sed 's/^/flush /' | nft -f -",
     "empty map": "nft flush map ip nfvportal_wan_copies ways",
-    "delete queues": "tc qdisc delete dev {tunnel} root",
+    "delete queues": "tc qdisc delete dev {queues} root",
+    "delete queue device": "ip link delete {queues}",
     "MPTCP": "ip mptcp endpoint flush; ip mptcp limits set subflows 1; sysctl -w net.ipv4.tcp_notsent_lowat=1",
 }
 
@@ -131,7 +132,8 @@ def test_the_kernel_state_returns_after_every_disturbance(tmp_path: Path) -> Non
             provider, tunnel = f"eth{at if site.side == 'a' else 0}", f"wg4000{at}{site.side}"
             disturb, what = DISTURBANCES[name], f"{name} ({provider}, {tunnel})"
             if isinstance(disturb, str):
-                site.run(disturb.format(provider=provider, tunnel=tunnel))
+                queues = f"nfvq4000{at}up" if site.side == "a" else tunnel
+                site.run(disturb.format(provider=provider, tunnel=tunnel, queues=queues))
             else:
                 disturb(site, provider, tunnel)
             began_s = time.monotonic()

@@ -11,7 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.diagnostics.firewall_checks import check_forwarding, legacy_tables, nft_tables, traffic_of
+from apps.wan.agent.diagnostics.firewall_checks import (
+    check_forwarding,
+    check_proxy,
+    legacy_tables,
+    nft_tables,
+    traffic_of,
+)
 from apps.wan.engine.diagnosis import Result
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
@@ -166,3 +172,16 @@ def test_local_break_out_is_checked_too() -> None:
             shell(result.fix.split("`")[1])
         assert connects(*ends)
         assert results(pair) == []
+
+
+@pytest.mark.parametrize(
+    ("rule", "count"), [("tcp dport 23 drop", 1), ("udp dport 69 drop", 0), ("counter", 0)]
+)
+@in_namespace
+def test_a_rule_that_proxied_connections_would_skip_is_named(rule: str, count: int) -> None:
+    with hosts("wg40001a"):
+        shell(nft(rule, "accept"))
+        found = {
+            each.message for traffic in traffic_of([BRANCH]) for each in check_proxy(nft_tables(), traffic)
+        }
+        assert [("own" in each, "proxied connections" in each) for each in found] == [(True, True)] * count

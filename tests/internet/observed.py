@@ -1,0 +1,122 @@
+"""Sends single packets from branch 1's host, and sees what really happens to them."""
+
+import ctypes
+import itertools
+import re
+import select
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from nfvportal.linux.syscalls import CLONE_NEWNET
+from tests.internet.network import HOSTS, PUBLIC, WEB, nft
+from tests.sites.network import PREFIX
+
+KINDS = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
+FORWARDED_PORT = 8600
+# Below the kernel's own choices, and never used twice: connections are remembered.
+SOURCE_PORTS = itertools.count(10_000)
+# The last hook before the wire notes the interface of each forwarded packet.
+WITNESS = """table ip witness {
+    set left { type ifname; flags dynamic; }
+    chain last { type filter hook postrouting priority 90; }
+}"""
+LEAKS = """table ip witness {
+    chain first { type filter hook prerouting priority -300; iifname down0 jump check; }
+    chain check { ip daddr 10.20.0.0/24 counter drop; ip saddr != 192.168.%d.2 counter drop; }
+}"""
+PORT_FORWARD = "table ip inbound { chain first { type nat hook prerouting priority dstnat; %s; }; }"
+
+
+class Packet(NamedTuple):
+    source: str
+    destination: str
+    protocol: str
+    destination_port: int
+    source_port: int
+
+
+class Fate(NamedTuple):
+    """The source that the server saw, and the interface by which the gateway forwarded it; both may be empty."""
+
+    seen_as: str
+    interface: str
+
+
+def socket_of(device, protocol, address="", port=0):
+    def create():
+        with Path("/run/netns", f"{PREFIX}{device}").open() as space:
+            assert ctypes.CDLL(None).setns(space.fileno(), CLONE_NEWNET) == 0
+        return socket.socket(socket.AF_INET, KINDS[protocol])
+
+    with ThreadPoolExecutor(1) as thread:
+        opened = thread.submit(create).result()
+    opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    opened.bind((address, port))
+    return opened
+
+
+def _seen_as(client, server, address, wait_s):
+    """Return the source of the client's first packet to an address, as the server sees it."""
+    is_tcp = server.type == socket.SOCK_STREAM
+    if is_tcp:
+        server.listen()
+    client.setblocking(False)
+    client.connect_ex((address, server.getsockname()[1]))
+    if not is_tcp:
+        client.send(b"x")
+    if not select.select([server], [], [], wait_s)[0]:
+        return ""
+    if not is_tcp:
+        return server.recvfrom(1)[1][0]
+    accepted, (source, _) = server.accept()
+    accepted.close()
+    return source
+
+
+def send(packet, wait_s):
+    """Return the packet's fate."""
+    match = f"ip daddr {packet.destination} {packet.protocol} sport {packet.source_port}"
+    nft(
+        "b1-gw",
+        f"flush table ip witness; flush set ip witness left; add rule ip witness last {match} add @left {{ oifname }}",
+    )
+    with (
+        socket_of(
+            "web" if packet.destination == WEB else "hq-host", packet.protocol, port=packet.destination_port
+        ) as server,
+        socket_of("b1-host", packet.protocol, packet.source, packet.source_port) as client,
+    ):
+        seen_as = _seen_as(client, server, packet.destination, wait_s)
+    return Fate(seen_as, " ".join(re.findall(r'"(\S+)"', nft("b1-gw", "list set ip witness left"))))
+
+
+def is_reached_from_outside(provider):
+    """Whether a connection to a provider's public address reaches the host, through two port forwards."""
+    with socket_of("b1-host", "tcp", port=FORWARDED_PORT) as server, socket_of("web", "tcp") as client:
+        return _seen_as(client, server, PUBLIC[provider], 1) == WEB
+
+
+def leaked():
+    """Return how many packets reached a provider that were for the headquarters' LAN, or had a foreign source."""
+    shown = "".join(nft(provider, "list table ip witness") for provider in ("isp1", "isp2"))
+    return sum(map(int, re.findall(r"packets (\d+)", shown)))
+
+
+@contextmanager
+def witnesses():
+    nft("b1-gw", WITNESS)
+    nft("b1-gw", PORT_FORWARD % f"iifname {{ wan1, wan2 }} tcp dport {FORWARDED_PORT} dnat to {HOSTS['b1']}")
+    for number in (1, 2):
+        nft(f"isp{number}", LEAKS % number)
+        nft(
+            f"isp{number}",
+            PORT_FORWARD % f"iifname up0 tcp dport {FORWARDED_PORT} dnat to 192.168.{number}.2",
+        )
+    try:
+        yield
+    finally:
+        for name in ("b1-gw", "isp1", "isp2"):
+            nft(name, "delete table ip witness; delete table ip inbound")

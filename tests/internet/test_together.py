@@ -1,0 +1,123 @@
+"""Random combinations of features on one gateway: the guarantees of the packet path hold, and its explanation is true.
+
+A walk starts with everything on, and each step changes a few features. ``NFV_TEST_SEED`` selects another walk.
+"""
+
+import os
+import random
+from contextlib import contextmanager
+
+import pytest
+
+from tests.internet import observed
+from tests.internet.features import (
+    BEHIND_ROUTER,
+    DENIED,
+    GATEWAY,
+    MODES,
+    OPEN,
+    SLICE_HOST,
+    SOURCES,
+    SWITCHES,
+    VOICE,
+    Features,
+)
+from tests.internet.network import HEADQUARTERS, HOSTS, PUBLIC, WEB
+from tests.internet.observed import SOURCE_PORTS, Packet
+from tests.sites.network import ip
+from tests.support.examples import repetitions
+from tests.support.lan_router import needs_bird
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.lab, needs_bird]
+SEED = int(os.environ.get("NFV_TEST_SEED", "1"))
+PACKETS = 6
+DESTINATIONS = (HOSTS["hq"], SLICE_HOST, WEB)
+# A packet that should pass may take long on a busy machine. One that should not is also looked for at the gateway.
+PASS_S, DROP_S = 10, 0.3
+
+
+def walk(steps):
+    chance, mode, enabled = random.Random(SEED), "local", set(SWITCHES)
+    for step in range(steps):
+        yield pytest.param(step, mode, frozenset(enabled), id=f"{step}-{mode}-{'+'.join(sorted(enabled))}")
+        mode = chance.choice(MODES)
+        enabled ^= {name for name in SWITCHES if chance.random() < 0.3}
+
+
+@pytest.fixture(scope="module")
+def features(company):
+    ip("hq-host", f"address replace {SLICE_HOST}/24 dev eth0")
+    ip("b1-host", f"address replace {SOURCES[1]}/24 dev eth0")
+    with Features(company).available() as made, observed.witnesses():
+        yield made
+
+
+def expected_sources(mode, enabled, packet):
+    """Return what the server may see as the source; empty text if the packet must not arrive."""
+    if "chain" in enabled and packet.destination_port == DENIED:
+        return {""}
+    if packet.destination != WEB:
+        return {packet.source}
+    return {"local": {PUBLIC["isp1"], PUBLIC["isp2"]}, "headquarters": {HEADQUARTERS}, "off": {""}}[mode]
+
+
+def wait_working(mode, enabled, sources):
+    """Wait for what follows *applied*: the other gateway, BGP sessions and the probes of the providers."""
+    for source in sources:
+        for destination in DESTINATIONS:
+
+            def is_as_expected(source=source, destination=destination):
+                packet = Packet(source, destination, "tcp", OPEN, next(SOURCE_PORTS))
+                return observed.send(packet, DROP_S).seen_as in expected_sources(mode, enabled, packet)
+
+            wait_until(is_as_expected, f"{source} to {destination} is as configured")
+
+
+@contextmanager
+def blocked(features, packet):
+    subflow = dict(zip(("src", "dst", "dst_port", "src_port"), packet[:2] + packet[3:], strict=True))
+    run = features.call("interfaces/actions/mptcp.block_connection", subflows=[subflow])
+    wait_until(
+        lambda: str(packet.source_port) in observed.nft(GATEWAY, "list ruleset"), "the rule is installed"
+    )
+    yield
+    features.call(f"interfaces/runs/{run['id']}/undo")
+
+
+def check(features, enabled, packet, expected):
+    fate = observed.send(packet, DROP_S if expected == {""} else PASS_S)
+    assert fate.seen_as in expected, (packet, fate)
+    if not fate.seen_as:
+        assert not fate.interface, (packet, fate)
+    elif packet.destination != WEB:
+        assert not fate.interface.startswith("wan"), (packet, fate)
+
+
+@pytest.mark.parametrize(("step", "mode", "enabled"), walk(repetitions(4, long=100)))
+def test_the_guarantees_hold_and_the_explanation_is_true(operator, features, step, mode, enabled):
+    repairs = operator.browser.rows("/api/v1/events/?type=wan.state_repaired")
+    features.switch(mode, enabled)
+    sources = (*SOURCES, BEHIND_ROUTER) if "bgp" in enabled else SOURCES
+    wait_working(mode, enabled, sources)
+    chance = random.Random(f"{SEED}/{step}")
+
+    def any_packet(protocols=("tcp", "udp"), ports=(OPEN, DENIED, VOICE), destinations=DESTINATIONS):
+        return Packet(*map(chance.choice, (sources, destinations, protocols, ports)), next(SOURCE_PORTS))
+
+    for packet in [
+        any_packet(ports=[DENIED], destinations=[SLICE_HOST]),
+        *(any_packet() for _ in range(PACKETS)),
+    ]:
+        check(features, enabled, packet, expected_sources(mode, enabled, packet))
+    if "block" in enabled:
+        with blocked(features, packet := any_packet(["tcp"], [OPEN])):
+            check(features, enabled, packet, {""})
+    for provider in ("isp1", "isp2"):
+        wait_until(
+            lambda each=provider: observed.is_reached_from_outside(each), f"{provider} forwards its port"
+        )
+    assert observed.leaked() == 0
+    assert operator.browser.rows("/api/v1/events/?type=wan.state_repaired") == repairs, (
+        "no feature removed another's"
+    )
