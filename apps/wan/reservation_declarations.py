@@ -60,9 +60,7 @@ _LINK_CAPACITY: Final = {
     "is_drained": Field("boolean", "Whether it is drained."),
     "is_metered": Field("boolean", "Whether it has a monthly allowance."),
     "is_encrypted": Field("boolean", "Whether it is a WireGuard tunnel."),
-    "has_breakout": Field(
-        "boolean", "Whether local Internet traffic, which is not shaped, may share the line."
-    ),
+    "has_breakout": Field("boolean", "Whether local break-out uses the line too; it yields to reservations."),
     **{
         f"{kind}_{direction}_bps": Field("integer", f"{label} bandwidth {preposition} the branch.")
         for kind, label in (

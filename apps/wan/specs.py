@@ -263,8 +263,8 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
         classes=tuple(
             QueuedClass(
                 each.name,
-                class_matches(pair, each),
                 each.share,
+                class_matches(pair, each),
                 tuple(pair.avoids_of(each.name)),
                 pair.call_copies if each.name == VOICE else "never",
             )

@@ -123,8 +123,8 @@ def choice(*words: str) -> Reader:
 
 
 def or_empty(read: Reader) -> Reader:
-    """Return a reader that also accepts empty text."""
-    return lambda path, value: value if value == "" else read(path, value)
+    """Return a reader that also accepts empty text, and ``null`` for it."""
+    return lambda path, value: "" if value in ("", None) else read(path, value)
 
 
 def pattern(expression: re.Pattern[str], what: str) -> Reader:

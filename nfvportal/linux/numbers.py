@@ -1,7 +1,7 @@
 """The kernel numbers of the built-in features. Importing this module fails if two of them collide.
 
 Operators' firewalls contain these values, so they never change. Rule and chain priorities are listed in the order in
-which a packet meets them; that order is the packet path of ``docs/architecture.md``.
+which the kernel evaluates them. Together they give the packet path of ``docs/architecture.md``.
 """
 
 from typing import Final, NamedTuple

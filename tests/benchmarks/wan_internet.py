@@ -3,6 +3,7 @@
 import re
 import time
 from concurrent.futures import ThreadPoolExecutor
+from itertools import product
 from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
@@ -20,6 +21,7 @@ from tests.wan.agent.internet_bed import (
 REPETITIONS = 5
 FAILOVER_GOAL_MS, BONDING_GOAL = 1000.0, 1.7
 SLOW_MBPS, PING_RISE_GOAL_MS = 5, 20
+PEERS = {"host": f"{SERVER} via 10.1.1.1", "net": f"{FIBER} dev fiber"}
 LINK_MBPS, DOWNLOAD_BYTES = 20, 10_000_000
 
 
@@ -81,18 +83,20 @@ def bufferbloat_rows(options: BenchOptions) -> list[Row]:
             ),
         ):
             bed.run("net", command)
-        for qos_mbps in (SLOW_MBPS, 0):
+        for qos_mbps, algorithms in ((SLOW_MBPS, ("cubic", "bbr")), (0, ("cubic",))):
             bed.configure("local", qos_mbps=qos_mbps)
             wait_until(
                 lambda on=bool(qos_mbps): ("down" in bed.run("a", "nft list ruleset netdev")) == on, "QoS"
             )
             wait_until(lambda: bed.source_seen() == FIBER, "the slow line is active")
-            for direction in ("upload", "download"):
+            for direction, algorithm in product(("upload", "download"), algorithms):
+                for node in ("host", "net"):
+                    bed.run(node, f"ip route replace {PEERS[node]} congctl {algorithm}")
                 idle_ms = median(_pings_ms(bed, 5))
                 pings_ms, rate_mbps = _loaded_pings_ms(bed, count, is_upload=direction == "upload")
                 rows.append(
                     Row(
-                        f"ping_rise_{direction}_{'with' if qos_mbps else 'without'}_qos",
+                        f"ping_rise_{direction}_{algorithm}_{'with' if qos_mbps else 'without'}_qos",
                         median(pings_ms) - idle_ms,
                         "ms",
                         PING_RISE_GOAL_MS if qos_mbps else None,

@@ -90,7 +90,7 @@ def _route(address: str, table: int, metric: int, port: RoutedPort, oif: int, so
 
 
 def read_routes(kernel: Netlink) -> SwitchRoutes:
-    """Return what the kernel holds of ours. Up to release 0.7.0, it had the protocol number of other features."""
+    """Return what the kernel holds of ours. Up to release 0.8.0, it had the protocol number of other features."""
     protocols = PROTECTION_PROTOCOL, STEERING_PROTOCOL
     return SwitchRoutes(
         {route for each in protocols for route in kernel.routes(each) if route.table in PROTECTION_TABLES},

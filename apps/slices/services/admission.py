@@ -107,8 +107,6 @@ class _Admission:
         for link in path.links:
             if link.is_metered:
                 warnings.append(f"{link.name} is metered.")
-            if network.links[link.name]["has_breakout"]:
-                warnings.append(f"Local Internet traffic shares {link.name} and is not shaped.")
         chain = None
         if place := self._places[path.place]:
             warnings += place["warnings"]

@@ -162,7 +162,7 @@ def write_gateway_spec(pairs: Iterable[AskedPair], settings: GatewaySettings) ->
 
 def parse_settings(spec: Mapping[str, Any]) -> GatewaySettings:
     """Return the gateway's own settings, or raise ``InvalidInputError``."""
-    return read_record(GatewaySettings, "", spec)
+    return read_record(GatewaySettings, "", {key: each for key, each in spec.items() if each is not None})
 
 
 def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str = "") -> PairSpec:

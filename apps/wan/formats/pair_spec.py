@@ -187,8 +187,8 @@ class QueuedClass:
     """
 
     name: Annotated[str, _NAME]
-    match: Annotated[tuple[Match, ...], items(parse_match, 0, MAX_LISTED)]
     share: Annotated[float, number(0.01, 1)]
+    match: Annotated[tuple[Match, ...], items(parse_match, 0, MAX_LISTED)] = ()
     avoids: Annotated[tuple[str, ...], items(_NAME, 0, MAX_LINKS)] = ()
     copies: Annotated[str, choice(*COPIES)] = "never"
 

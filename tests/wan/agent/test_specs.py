@@ -8,7 +8,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from apps.wan.agent.host import parse_host_spec
-from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_pair_spec
+from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_pair_spec, parse_settings
 from nfvportal.lib.errors import InvalidInputError
 from tests.wan.agent.specs import CLASSES, GATEWAY, HOST, PROXY, changed
 
@@ -184,3 +184,8 @@ def test_arbitrary_json_anywhere_is_taken_or_refused_by_field(
     path = data.draw(st.sampled_from(paths_of(spec)))
     for malformed in (changed(spec, path, value), {str(path[0]): value}):
         assert is_taken_or_refused_by_field(parse, malformed)
+
+
+def test_a_class_needs_no_match_and_null_stands_for_an_absent_part() -> None:
+    spec = parse_pair_spec(GATEWAY | {"classes": [{"name": "other", "share": 1}]})
+    assert (spec.classes[0].match, parse_settings({"twin": None}).standby) == ((), None)

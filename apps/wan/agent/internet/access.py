@@ -109,7 +109,7 @@ class InternetAccess:
         if branch is None or branch.internet is None:
             self._names.reconcile([])
             return None
-        classes = tuple(QueuedClass(each.mode, each.match, 1.0) for each in branch.internet.classes)
+        classes = tuple(QueuedClass(each.mode, 1.0, each.match) for each in branch.internet.classes)
         (learned,) = self._names.reconcile([replace(branch, classes=classes)])
         return replace(
             branch.internet, classes=tuple(ClassAccess(each.name, each.match) for each in learned.classes)

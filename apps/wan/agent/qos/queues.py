@@ -218,7 +218,9 @@ class ClassQueues:
             return "fq_codel"
         if not lane.uplink:
             return f"bfifo limit {_limit_bytes(rate_bps, self._queue_ms[lane.link.name], LEAST_FRAMES)}"
-        limit = f"limit {_limit_bytes(rate_bps, SHARED_QUEUE_MS, SHARED_LEAST_FRAMES)}"
+        # A queue that is full of a transfer's frames still has room for other hosts' small packets.
+        frames = _limit_bytes(rate_bps, SHARED_QUEUE_MS, SHARED_LEAST_FRAMES) // FRAME_BYTES
+        limit = f"limit {frames * FRAME_BYTES + FRAME_BYTES // 2}"
         # At this rate tbf is a FIFO that splits offloaded frames, which are longer than the whole queue.
         return (
             f"tbf rate 100gbit burst 16k mtu 2k peakrate 200gbit {limit}"

@@ -21,7 +21,7 @@ REPLAY_CLASS: Final = CLASSES_PER_LINK - 1
 MAX_LINKS: Final = 0xFFFF // (CLASSES_PER_LINK + MAX_PER_PAIR) - 1
 # The classes of reservations follow those of all links.
 FIRST_RESERVED: Final = CLASSES_PER_LINK * (MAX_LINKS + 1)
-BEST_EFFORT: Final = (QueuedClass(OTHER, (), 1.0),)
+BEST_EFFORT: Final = (QueuedClass(OTHER, 1.0),)
 
 
 @dataclass(frozen=True, slots=True)
