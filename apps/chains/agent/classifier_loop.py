@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
-from apps.chains.agent.classifying import EGRESS, INGRESS, KNOWN_MAX, PathFlow, Rules, try_switch
+from apps.chains.agent.classifying import EGRESS, INGRESS, KNOWN_MAX, PathFlow, Rules, layers_of, try_switch
 from apps.chains.agent.fast.classifier import ClassifierPlane
 from apps.chains.agent.fast.exits import TRACED
 from apps.chains.agent.offload.flows import FlowOffload
@@ -46,12 +46,13 @@ class ClassifierLoop:
         # Of both directions of a chain: connections and their routes.
         self._known: dict[int, SharedFlowTable[int]] = {}
         self._siblings: dict[int, SiblingRoutes] = {}
-        self._rules = self._next_rules = (Rules(()), Rules(()))
+        # By side, then by layer.
+        self._rules = self._next_rules = (layers_of((), (), INGRESS), layers_of((), (), EGRESS))
         self._sides: list[PacketSocket | None] = [None, None]
         self._trace: Trace | None = None
         self._trace_left = 0
         self._overflows, self._ring_waits_until_s = 0, 0.0
-        self._plane = ClassifierPlane(device, self._flows, emit)
+        self._plane = ClassifierPlane(device, self._flows, emit, self._hand_on)
         self.offload = FlowOffload(self._plane, self._flows, waiter.time_us)
         self._resolver = Resolver(self._plane.segments, self._send)
         # Those of a new spec, until they are adopted with its rules.
@@ -87,7 +88,10 @@ class ClassifierLoop:
         is_offloading = any(path.is_offloadable for path in spec.paths)
         self.offload.attach(self._opened if is_offloading else [])
         self._plane.frame_max = max(FRAME_MAX, min(self._fabric().frame_max - HEADER_BYTES, PACKET_MAX))
-        self._next_rules = (Rules(spec.rules), Rules(spec.return_rules))
+        self._next_rules = (
+            layers_of(spec.rules, spec.stacked, INGRESS),
+            layers_of(spec.return_rules, spec.stacked, EGRESS),
+        )
         self._next_addresses = [one for one in spec.addresses if one.path in spec.active]
         returning = {path.path for path in spec.paths if path.is_return}
         self._plane.stepped = spec.stepped
@@ -101,10 +105,11 @@ class ClassifierLoop:
             self._switch(path, flow)
         self._adopt_rules()
         if spec.trace is None:
-            self._trace_left = self._plane.traced = 0
+            self._trace_left = 0
         elif self._trace is None or self._trace.nonce != spec.trace.nonce:
             self._trace_left = spec.trace.count
         self._trace = spec.trace
+        self._plane.traced = spec.trace.path if spec.trace is not None and self._trace_left else 0
         self._plane.nonce = spec.trace.nonce if spec.trace is not None else ""
         self._plane.hold()
         self._ring_waits_until_s = time.monotonic() + RING_WAIT_S
@@ -123,7 +128,7 @@ class ClassifierLoop:
         if self._is_settled and self._rules != self._next_rules:
             self.offload.revoke()  # other paths may have offloaded flows while one was waiting
             self._rules = self._next_rules
-            self._plane.follow(self._rules)
+            self._plane.follow(*zip(*self._rules, strict=True))
         if self._is_settled and self._next_addresses is not None:
             self._plane.translate({one.path for one in self._next_addresses})
             self._resolver.follow(self._next_addresses, time.monotonic())
@@ -148,19 +153,32 @@ class ClassifierLoop:
         if time.monotonic() < self._ring_waits_until_s and not self._is_settled:
             select.select([self._fabric()], [], [], 0.001)
         elif other is not None:
-            self._plane.traced = self._trace.path if self._trace is not None and self._trace_left else 0
             for frame in self._plane.take_in(side, opened, other, self._fabric(), now_us):
                 self._take_in(side, frame, now_us)
 
     def _take_in(self, side: int, frame: bytes, now_us: int) -> None:
-        path = self._rules[side].path_of(frame)
-        if not path and self._resolver.take(side, frame, time.monotonic()):
-            return
-        flow = self._flows.get(path) if path else None
-        if flow is None or not (flow.epoch or flow.wanted):
+        first, second = self._rules[side]
+        if path := self._active_path(first, frame) or self._active_path(second, frame):
+            self._enter(path, frame, now_us)
+        elif not self._resolver.take(side, frame, time.monotonic()):
             self._plane.untouched += 1
             self._pass(side, frame)
-            return
+
+    def _hand_on(self, side: int, frame: bytes, now_us: int) -> None:
+        """Send a packet that has passed the first layer onto its second path, or out."""
+        if path := self._active_path(self._rules[side][1], frame):
+            self._enter(path, frame, now_us)
+        else:
+            self._pass(side, frame)
+
+    def _active_path(self, rules: Rules, frame: bytes) -> int:
+        """Return the path of a frame in one layer; 0 if it has none, or that path is not deployed."""
+        path = rules.path_of(frame) if rules.rules else 0
+        flow = self._flows.get(path)
+        return path if flow is not None and (flow.epoch or flow.wanted) else 0
+
+    def _enter(self, path: int, frame: bytes, now_us: int) -> None:
+        flow = self._flows[path]
         flow.counters["in"] += 1
         if len(frame) > self._plane.frame_max:
             flow.counters.update(dropped=1, too_long=1)
@@ -194,6 +212,7 @@ class ClassifierLoop:
         flags = 0
         if self._trace_left and self._trace is not None and self._trace.path == path:
             self._trace_left -= 1
+            self._plane.traced = path if self._trace_left else 0
             flags = TRACED
         if not self._plane.launch(path, frame, at_us, flags, self._fabric()):
             flow.counters["no_table"] += 1
@@ -220,10 +239,13 @@ class ClassifierLoop:
             return
         self._plane.hold()
         held, lost = len(flow.held), under_way - flow.in_flight
+        is_first_layer = any(path == one for one, _ in self._rules[flow.side][0].rules)
         while flow.held:
             frame, at_us = flow.held.popleft()
             if flow.epoch:
                 self._launch(path, flow, frame, at_us)
+            elif is_first_layer:
+                self._hand_on(flow.side, frame, now_us)
             else:
                 self._pass(flow.side, frame)
         self._adopt_rules()

@@ -6,7 +6,7 @@ flight any more; packets that arrive meanwhile wait. So each network function se
 """
 
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, field
 from operator import and_
 from typing import TYPE_CHECKING, Final
@@ -164,6 +164,20 @@ class Rules:
             if is_hidden and match.has_ends(packet.ip_version, key):
                 return path
         return 0
+
+
+def layers_of(
+    rules: Sequence[tuple[int, FlowMatch]], stacked: Container[int], side: int
+) -> tuple[Rules, Rules]:
+    """Return the first and the second layer of a side's rules. The second is empty unless both have rules.
+
+    A packet takes at most one path of each layer, and is matched against the second as it left the first. The
+    ``stacked`` paths come second for packets from the LAN, and first for return traffic.
+    """
+    site = tuple(rule for rule in rules if rule[0] not in stacked)
+    managed = tuple(rule for rule in rules if rule[0] in stacked)
+    first, second = (site, managed) if side == INGRESS else (managed, site)
+    return (Rules(first), Rules(second)) if first else (Rules(second), Rules(()))
 
 
 def try_switch(flow: PathFlow, now_us: int, timeout_us: int) -> bool:

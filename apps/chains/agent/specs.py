@@ -144,6 +144,7 @@ class PlaneSpec:
 
     Args:
         rules: which path frames at the ingress take, the first that matches; ``return_rules``: those at the egress.
+        stacked: the paths whose rules have ``is_stacked``; see ``classifying.layers_of``.
         state_nonce: each new one asks every network function once for the digest of its state; empty for none.
         stepped: times of a proof; ``None``: the clock's.
     """
@@ -160,6 +161,7 @@ class PlaneSpec:
     trace: Trace | None = None
     state_nonce: str = ""
     stepped: Stepped | None = None
+    stacked: frozenset[int] = frozenset()
 
 
 def parse_server_spec(spec: Mapping[str, Any]) -> PlaneSpec:
@@ -212,6 +214,7 @@ def parse_classifier_spec(spec: Mapping[str, Any]) -> PlaneSpec:
         addresses=addresses_from_json(spec.get("addresses")),
         trace=_trace(spec.get("trace")),
         stepped=_stepped(spec.get("stepped")),
+        stacked=_stacked("rules", spec) | _stacked("return_rules", spec),
     )
 
 
@@ -307,6 +310,15 @@ def _rules(name: str, spec: Mapping[str, Any]) -> tuple[tuple[int, FlowMatch], .
         match = Settings(row.get("match", {}), f"{name}[{index}].match", MATCH_FIELDS)
         rules.append((whole_of(f"{name}[{index}].path", row.get("path"), 1, PATH_MAX), read_match(match)))
     return tuple(rules)
+
+
+def _stacked(name: str, spec: Mapping[str, Any]) -> frozenset[int]:
+    """Return the stacked paths of rules that ``_rules`` has accepted."""
+    return frozenset(
+        row["path"]
+        for index, row in enumerate(spec.get(name) or ())
+        if flag_of(f"{name}[{index}].is_stacked", row.get("is_stacked", False))
+    )
 
 
 def _trace(value: object) -> Trace | None:

@@ -6,7 +6,7 @@ back to ``classifier_loop`` one by one, in order.
 
 import struct
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from apps.chains.agent.classifying import EGRESS, INGRESS, PathFlow, RouteFlow, Rules
@@ -27,6 +27,7 @@ from apps.chains.agent.fast.mailbox import Mailbox
 from apps.chains.agent.fast.next_hops import Segment
 from apps.chains.agent.fast.routes import RECORD_BYTES, ROUTES, Route
 from apps.chains.agent.fast.sides import FABRIC_AT, SIDE_BYTES, carry, classify, launch, release
+from apps.chains.agent.fast.stacking import take_punted
 from apps.chains.agent.fast.stand_ins import (
     CANDIDATES,
     FAILED,
@@ -55,6 +56,7 @@ from nfvportal.plane.frame_ring import (
 )
 from nfvportal.plane.headers import BACK
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
+from nfvportal.plane.rule_table import RuleTable
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.waiting import Waiter
 
@@ -69,6 +71,7 @@ class ClassifierPlane:
 
     Args:
         flows: path -> what the classifier knows of it.
+        hand_on: takes side, packet and time of what left the first layer and needs the slow path for the second.
 
     Attributes:
         traced: path of which packets are to be traced, 0 for none; ``nonce``: who asked for that.
@@ -79,7 +82,14 @@ class ClassifierPlane:
         probes: the token of each probe that returned, and its headers then; none if it was dropped.
     """
 
-    def __init__(self, device: Device, flows: dict[int, PathFlow], emit: Emit) -> None:
+    def __init__(
+        self,
+        device: Device,
+        flows: dict[int, PathFlow],
+        emit: Emit,
+        hand_on: Callable[[int, bytes, int], None] = lambda side, frame, now_us: None,
+    ) -> None:
+        self._hand_on = hand_on
         self.traced, self.nonce = 0, ""
         self.untouched, self.frame_max = 0, FRAME_MAX
         self.stepped: Stepped | None = None
@@ -106,12 +116,20 @@ class ClassifierPlane:
         (failed,) = struct.unpack("=q", self._work.read(FAILED, 8))
         return int(failed) + sum(burst.refused for burst in self._bursts)
 
-    def follow(self, sides: Sequence[Rules]) -> None:
-        """Let these rules say which path frames take, by the side that they come in at."""
-        self._rules = [
-            rule_table(((match, self._forks[path].address) for path, match in side.rules), 0)
-            for side in sides
-        ]
+    def follow(self, first: Sequence[Rules], second: Sequence[Rules] = (Rules(()), Rules(()))) -> None:
+        """Use these rules for the first and the second layer, each by the side that frames come in at."""
+        self._rules = [self._rule_table(rules) for rules in first]
+        self._second_rules = [self._rule_table(rules) if rules.rules else None for rules in second]
+        self._first_paths = {path for rules in first for path, _ in rules.rules}
+        self._link_layers()
+
+    def _rule_table(self, rules: Rules) -> RuleTable:
+        return rule_table(((match, self._forks[path].address) for path, match in rules.rules), 0)
+
+    def _link_layers(self) -> None:
+        for (path, _), record in self._paths.items():
+            second = self._second_rules[record.flow.side]
+            record.continue_with(second.address if second and path in self._first_paths else 0)
 
     def translate(self, paths: Collection[int]) -> None:
         """Readdress frames on these paths; for a return path, learn the hosts from its forward direction."""
@@ -150,6 +168,7 @@ class ClassifierPlane:
                 if operator.kind is OperatorKind.EGRESS:
                     records[path, operator.id, flow.epoch] = self._paths[path, operator.route].address
         self._table.hold(records)
+        self._link_layers()
         self.translate(self._translating)
         self.use_readers(self._readers)
         for path, flow in self._flows.items():
@@ -220,9 +239,12 @@ class ClassifierPlane:
     def _bind(self, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
         """Give the fast path its sockets."""
         words: list[int] = []
-        for side, rules, burst in zip(sides, self._rules, self._bursts, strict=True):
-            words += side.fileno(), side.ring, rules.address, side.out, burst.address, 0
-        self._sides.write(0, struct.pack("=14q", *words, fabric.fileno(), fabric.ring))
+        for side, first, second, burst in zip(
+            sides, self._rules, self._second_rules, self._bursts, strict=True
+        ):
+            words += side.fileno(), side.ring, first.address, second.address if second else 0
+            words += side.out, burst.address, 0
+        self._sides.write(0, struct.pack("=16q", *words, fabric.fileno(), fabric.ring))
         self._work.write(SEGMENT_MAX, struct.pack("=q", self.frame_max))
         self.desk.put(DESCRIPTOR, fabric.out)
 
@@ -237,7 +259,11 @@ class ClassifierPlane:
         self._bind(fabric, sides)
         self._give()
         carry(waiter.address, self.desk.address, self._work.address, self._sides.address)
-        self._settle(fabric, waiter.time_us())
+        now_us = waiter.time_us()
+        self._settle(fabric, now_us)
+        side, packets = take_punted(self._work)
+        for packet in packets:
+            self._hand_on(side, packet, now_us)
 
     def _settle(self, fabric: PacketSocket, now_us: int) -> None:
         """Learn what loops did, and tell what traced packets met."""
@@ -259,12 +285,10 @@ class ClassifierPlane:
         self, side: int, opened: PacketSocket, ring: int, count: int, now_us: int
     ) -> Iterator[bytes]:
         number = left_off(ring)
-        rules, other = self._rules[side].address, self._sides.address + (1 - side) * SIDE_BYTES
+        own, other = (self._sides.address + each * SIDE_BYTES for each in (side, 1 - side))
         self._give()
         while number < count:
-            number = classify(
-                self.desk.address, self._work.address, ring, number, count, rules, other, now_us
-            )
+            number = classify(self.desk.address, self._work.address, ring, number, count, own, other, now_us)
             if number < count:
                 frame = frame_copy(ring, number)
                 self._take(now_us)
@@ -290,9 +314,17 @@ class ClassifierPlane:
         desk, work, sides = self.desk.address, self._work.address, self._sides.address
         self._bind(fabric, (ingress, egress))
         self._give()
-        while (number := release(desk, work, fabric.ring, number, count, sides, now_us)) < count:
-            yield frame_copy(fabric.ring, number)
-            number += 1
+        while number < count:
+            number = release(desk, work, fabric.ring, number, count, sides, now_us)
+            side, packets = take_punted(self._work)
+            if packets:
+                self._take(now_us)
+                for packet in packets:
+                    self._hand_on(side, packet, now_us)
+                self._give()
+            elif number < count:
+                yield frame_copy(fabric.ring, number)
+                number += 1
         self._settle(fabric, now_us)
         give_back(fabric.ring)
 

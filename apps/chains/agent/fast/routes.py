@@ -44,7 +44,9 @@ if TYPE_CHECKING:
 # A record: what holds now; what was counted since the last look; how long packets took; which function dropped them.
 NEXT_ID, LAST_ID, IS_OPEN, START_US, STEP_US = range(0, 40, 8)
 IN, CAME_OUT, DROPPED, LATE, LOST, COUNTED_END = range(40, 88, 8)
-EXIT, EPOCH, IS_RETURN, LONG_FRAMES, PIECE_MAX, IS_OFFLOADING, TIMED = range(COUNTED_END, COUNTED_END + 56, 8)
+EXIT, EPOCH, IS_RETURN, LONG_FRAMES, PIECE_MAX, IS_OFFLOADING = range(COUNTED_END, COUNTED_END + 48, 8)
+NEXT_RULES: Final = IS_OFFLOADING + 8  # the rule table for packets that come out; 0 if they leave
+TIMED: Final = NEXT_RULES + 8
 DROPPED_BY = TIMED + 8
 BINS_AT = DROPPED_BY + 8 * 256
 LATENCIES_US = BINS_AT + 8 * BINS
@@ -175,6 +177,10 @@ class Route:
     def use(self, sources: int, next_hops: int) -> None:
         """Learn sources into one segment and look next hops up in another, by their addresses; 0 for neither."""
         self._memory.write(NOTES + SOURCES, struct.pack("=2q", sources, next_hops))
+
+    def continue_with(self, rules: int) -> None:
+        """Match the packets that come out against the rule table at this address; with 0, let them leave."""
+        self._memory.write(NEXT_RULES, struct.pack("=q", rules))
 
     def allow_stand_ins(self, piece_max: int, is_offloading: bool) -> None:
         """Use the shortcuts of the path's spec, with stand-ins up to this length; with 0, use none."""

@@ -17,6 +17,7 @@ from apps.chains.agent.fast.routes import (
     IS_OPEN,
     IS_RETURN,
     LATE,
+    NEXT_RULES,
     came_back,
     count_dropped,
     has_next_hop,
@@ -24,12 +25,14 @@ from apps.chains.agent.fast.routes import (
     route_of,
     send_packet,
 )
+from apps.chains.agent.fast.stacking import hand_on
 from apps.chains.agent.fast.stand_ins import (
     FAILED,
     HEAD,
     LONG,
     LONG_SEEN,
     PROBES,
+    PUNTED_BYTES,
     SEGMENT_MAX,
     UNTOUCHED,
     launch_long,
@@ -47,8 +50,9 @@ from nfvportal.plane.long_frames import mss_of, peek_long, read_long, send_long
 from nfvportal.plane.memory import add64, load8, load64, store64
 from nfvportal.plane.waiting import ready_at, time_us, wait
 
-# The ring's socket, which also sends long frames; the socket for other frames, their burst, and how many are in it.
-_SOCKET, _RING, _RULES, _OUT, _BURST, _QUEUED, SIDE_BYTES = range(0, 56, 8)
+# The ring's socket, which also sends long frames; the rule tables of both layers, the second 0 if it is empty; the
+# socket for other frames, their burst, and how many are in it.
+_SOCKET, _RING, _RULES, _SECOND_RULES, _OUT, _BURST, _QUEUED, SIDE_BYTES = range(0, 64, 8)
 FABRIC_AT: Final = 2 * SIDE_BYTES
 
 
@@ -73,7 +77,7 @@ def _send_whole(work: int, side: int, frame: int, size: int, seen: int) -> None:
 
 @compiled
 def classify(
-    desk: int, work: int, ring: int, first: int, count: int, rules: int, other: int, now_us: int
+    desk: int, work: int, ring: int, first: int, count: int, side: int, other: int, now_us: int
 ) -> int:
     """Send frames onto their paths, or to the side ``other``; return the number of one for Python, or ``count``."""
     number = first
@@ -88,7 +92,9 @@ def classify(
             packets = segments_of(frame, size - header_bytes(frame, seen))
         elif not read_plain(frame, size, seen):
             break
-        record = route_of(rules, frame, seen)
+        record = route_of(load64(side + _RULES), frame, seen)
+        if not record and load64(side + _SECOND_RULES):
+            record = route_of(load64(side + _SECOND_RULES), frame, seen)
         if not record:
             add64(work + UNTOUCHED, packets)
             if not is_long:
@@ -125,9 +131,12 @@ def launch(desk: int, record: int, frame: int, size: int, flags: int, now_us: in
 
 @compiled
 def release(desk: int, work: int, ring: int, first: int, count: int, sides: int, now_us: int) -> int:
-    """Send on what came out of its path; return the number of a frame that belongs to none, or ``count``."""
+    """Send on what came out of its path; return the number of a frame that belongs to none, or ``count``.
+
+    After punting a frame, it returns the number of the next one.
+    """
     number = first
-    while number < count:
+    while number < count and not load64(work + PUNTED_BYTES):
         shim, size = frame_at(ring, number), frame_size(ring, number)
         record = record_of(load64(desk + TABLE), shim, size, load64(desk + OWN_MAC))
         if not record:
@@ -137,17 +146,24 @@ def release(desk: int, work: int, ring: int, first: int, count: int, sides: int,
             continue
         side = sides if load64(record + IS_RETURN) else sides + SIDE_BYTES
         entry, flags = parked_for(record, id_of(shim)), load8(shim + FLAGS_AT)
+        is_first_layer = load64(record + NEXT_RULES) != 0
         if entry:
             if take_back(desk, work, record, entry, shim, size):
-                _send_whole(work, side, entry + FRAME, load64(entry + SIZE), desk + SEEN)
+                frame, size = entry + FRAME, load64(entry + SIZE)
+                if not (is_first_layer and hand_on(desk, work, record, frame, size, 1, now_us)):
+                    _send_whole(work, side, frame, size, desk + SEEN)
         elif flags & NIL:
             count_dropped(record, load8(shim + HEADER_BYTES), 1)
         elif flags & STAND_IN:  # sent before the classifier restarted
             add64(record + LATE, 1)
         else:
             add64(record + CAME_OUT, 1)
-            if has_next_hop(record, id_of(shim), shim + HEADER_BYTES, size - HEADER_BYTES):
-                _queue(side, shim + HEADER_BYTES, size - HEADER_BYTES)
+            frame, size = shim + HEADER_BYTES, size - HEADER_BYTES
+            if not has_next_hop(record, id_of(shim), frame, size):
+                continue
+            if not (is_first_layer and hand_on(desk, work, record, frame, size, 0, now_us)):
+                _queue(side, frame, size)
+    flush(desk)
     _send_queued(sides + SIDE_BYTES)
     _send_queued(sides)
     return number
@@ -171,11 +187,13 @@ def carry(waiter: int, desk: int, work: int, sides: int) -> None:
                 done = release(desk, work, ring, first, count, sides, now_us)
             else:
                 other = sides + SIDE_BYTES if side == sides else sides
-                done = classify(desk, work, ring, first, count, load64(side + _RULES), other, now_us)
+                done = classify(desk, work, ring, first, count, side, other, now_us)
             if done < count:
                 leave_off(ring, done)
                 return
             give_back(ring)
+            if load64(work + PUNTED_BYTES):
+                return
         if load64(desk + TOLD) | load64(load64(work + PROBES) + COUNT):
             return
         ready = wait(waiter)

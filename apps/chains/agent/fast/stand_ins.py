@@ -36,6 +36,7 @@ from apps.chains.agent.fast.routes import (
     LONG_FRAMES,
     LOST,
     NEXT_ID,
+    NEXT_RULES,
     PARKED,
     PIECE_MAX,
     count_dropped,
@@ -50,6 +51,7 @@ from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.long_frames import (
     HEADERS_MAX,
     LONG_MAX,
+    OFFLOAD_BYTES,
     copy_flow,
     cut_long,
     has_bare_ip,
@@ -58,18 +60,20 @@ from nfvportal.plane.long_frames import (
     write_checksum,
 )
 from nfvportal.plane.memory import add64, load8, load64, store8, store64, store_net32
+from nfvportal.plane.rule_table import rule_value
 from nfvportal.plane.system_calls import memcpy
 
 # Packets without a path; long frames that were not read or sent; the longest segment that a path takes; two mailboxes.
 UNTOUCHED, FAILED, SEGMENT_MAX, CANDIDATES, PROBES, _PIECES_USED = range(0, 48, 8)
+PUNTED_BYTES, PUNTED_FLAGS = 48, 56  # see ``stacking``
 # Before each frame, for the NSH header and a bundle's.
 _HEADROOM: Final = 64
 LONG_SEEN: Final = 64
 HEAD: Final = LONG_SEEN + SEEN_BYTES + _HEADROOM
 _FLOW_COUNTS, _FLOW_BUCKETS = HEAD + HEADERS_MAX, 16_384
 LONG: Final = _FLOW_COUNTS + 8 * _FLOW_BUCKETS + _HEADROOM
-_PIECES, _PIECES_BYTES = LONG + LONG_MAX, 1 << 17
-WORKSPACE_BYTES: Final = _PIECES + _PIECES_BYTES
+PIECES, _PIECES_BYTES = LONG + LONG_MAX, 1 << 17
+WORKSPACE_BYTES: Final = PIECES + _PIECES_BYTES
 # A flow is worth offloading when it has this many packets within a second.
 BUSY_PACKETS: Final = 64
 
@@ -96,14 +100,14 @@ def segments_of(frame: int, payload_bytes: int) -> int:
 
 
 @inlined
-def _piece(desk: int, work: int, size: int) -> int:
+def piece_for(desk: int, work: int, size: int) -> int:
     """Return memory for a frame that stays valid until it is sent."""
     used = load64(work + _PIECES_USED)
     if used + _HEADROOM + size > _PIECES_BYTES:
         flush(desk)
         used = 0
     store64(work + _PIECES_USED, used + _HEADROOM + size)
-    return work + _PIECES + used + _HEADROOM
+    return work + PIECES + used + _HEADROOM
 
 
 @inlined
@@ -113,9 +117,21 @@ def _weigh(piece: int, packets: int, ip_bytes: int) -> None:
     store_net32(piece + BYTES_AT + 4, ip_bytes)
 
 
+@inlined
+def _fetch(ring: int, source: int, head: int, size: int, to: int) -> int:
+    if ring:
+        return read_long(ring, source, head, size, to)
+    memcpy(to - OFFLOAD_BYTES, source - OFFLOAD_BYTES, OFFLOAD_BYTES + size)
+    return 1
+
+
 @compiled
-def launch_long(desk: int, work: int, record: int, ring: int, number: int, size: int, now_us: int) -> None:
-    """Read the long frame whose headers are at ``HEAD``, and send what its route needs of it."""
+def launch_long(desk: int, work: int, record: int, ring: int, source: int, size: int, now_us: int) -> None:
+    """Read the long frame whose headers are at ``HEAD``, and send what its route needs of it.
+
+    Args:
+        source: the frame's number in ``ring``, or its address if ``ring`` is 0.
+    """
     head, seen, mode = work + HEAD, work + LONG_SEEN, load64(record + LONG_FRAMES)
     headers, step = header_bytes(head, seen), mss_of(head)
     payload, entry = size - headers, 0
@@ -125,7 +141,7 @@ def launch_long(desk: int, work: int, record: int, ring: int, number: int, size:
         discard_until(record, load64(record + LAST_ID))
         entry = room_for(record + PARKED, size)
     frame = entry + FRAME if entry else work + LONG
-    if not read_long(ring, number, head, size, frame) or (mode != AS_SEGMENTS and not entry):
+    if not _fetch(ring, source, head, size, frame) or (mode != AS_SEGMENTS and not entry):
         add64(record + LOST, segments)
         return
     if entry:
@@ -134,7 +150,7 @@ def launch_long(desk: int, work: int, record: int, ring: int, number: int, size:
     for at in range(0, payload, step):
         length, flags = min(step, payload - at), 0
         piece_bytes = headers if mode == AS_HEADERS else headers + length
-        piece = _piece(desk, work, piece_bytes)
+        piece = piece_for(desk, work, piece_bytes)
         if mode == AS_HEADERS:
             memcpy(piece, frame, headers)
             flags = HEADER_ONLY
@@ -215,6 +231,9 @@ def take_back(desk: int, work: int, record: int, entry: int, shim: int, shim_byt
     else:
         count_dropped(record, load64(entry + DROPPER), load64(entry + SEGMENTS))
     if load64(entry + TOKEN):
+        rules = load64(record + NEXT_RULES)
+        if rules and (not read_plain(frame, size, desk + SEEN) or rule_value(0, rules, desk + SEEN)):
+            goes_on = 0  # the kernel would apply only this path's result and skip the second path
         post(load64(work + PROBES), load64(entry + TOKEN), frame, size if goes_on else 0)
         return 0
     return goes_on

@@ -115,6 +115,10 @@ class Box:
         if self.agent is not None:
             self.agent.send_signal(signal.SIGHUP)
 
+    def stored_spec(self) -> Any:
+        """Return the classifier's spec in the agent's state directory."""
+        return json.loads((self._directory / "desired.json").read_text())[ROLE]["spec"]
+
     def deploy(self, chain: Chain, *, waits_for_samples: bool = True, **options: Any) -> None:
         """Replace the chain and wait until it is active; ``options`` as of ``specs_of``."""
         epoch = next(self._numbers)

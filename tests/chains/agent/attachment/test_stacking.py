@@ -1,0 +1,240 @@
+"""A stacked chain runs in addition to the site's chain: real frames, compared with both chains in sequence."""
+
+import itertools
+import json
+import random
+import threading
+from dataclasses import replace
+from ipaddress import ip_address
+from pathlib import Path
+
+import pytest
+
+from apps.chains.engine.nfs.registry import make_nf
+from apps.chains.engine.packets.frame_builder import build_frame
+from apps.chains.engine.packets.packet import parse
+from apps.chains.engine.plane.addresses import addresses_to_json
+from apps.chains.engine.plane.bulk import bulk_to_json
+from apps.chains.engine.plane.operators import operator_table_from_json
+from apps.chains.engine.plane.return_path import functions_back, return_number
+from nfvportal.lab.bring_up import require_tools
+from tests.chains.agent.attachment.box import DENIED_PORT, NO_CHAIN, ROLE, SERVER, running_box
+from tests.chains.agent.attachment.test_bulk import (
+    FIREWALL,
+    FLOWS,
+    IPS,
+    MARKER,
+    MARKING,
+    MONITOR,
+    exchange,
+    needs_bpf,
+)
+from tests.chains.agent.attachment.test_inline import NAT, PUBLIC
+from tests.chains.agent.attachment.wire import Wire
+from tests.chains.agent.test_plane_in_lab import chain_of, in_sequence
+from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.support.rack import SERVERS, Rack, Run, loops_ensure
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.lab
+SITE, SLICE = 7, 8
+TCP_4, TCP_6, UDP_4 = FLOWS[0], FLOWS[2], FLOWS[4]
+GUARD = ("guard", "firewall", {"default": "allow", "rules": [{"action": "deny", "dst_port": 24}]})
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _prerequisites():
+    if reason := require_tools():
+        pytest.skip(reason)
+    loops_ensure()
+
+
+class Stack:
+    """A site chain for all traffic, and a stacked chain for the traffic to and from ``SERVER``."""
+
+    def __init__(self, box, site, stacked, *, offloads_flows=False, mode="transparent"):
+        self.box, self.offloads_flows, self.mode = box, offloads_flows, mode
+        self.chains = {SITE: chain_of(*site, name="site"), SLICE: chain_of(*stacked, name="slice")}
+        self.epochs, self.trace = {SITE: 1, SLICE: 1}, None
+        self._rack = Rack(None, Path())
+        box.want(self._server_spec(), "chains.server")
+        box.want(self._classifier_spec())
+        box.start()
+        wait_until(lambda: box.samples("chains.server") and len(self.counts("in")) == 4, "both chains run")
+
+    def _runs(self):
+        return [
+            Run(chain, in_sequence(chain, SERVERS[0]), path=path, epoch=epoch, has_replies=True)
+            for path, chain in self.chains.items()
+            for epoch in (1, 2)
+        ]
+
+    def _server_spec(self):
+        return self._rack.server_spec(SERVERS[0], self._runs()) | {"fabric": "fabric1"}
+
+    def _classifier_spec(self):
+        paths, addresses = [], []
+        for run in self._runs():
+            nfs = [{"type": nf.type, "params": nf.params} for nf in run.chain.nfs]
+            paths += [
+                path | bulk_to_json(operator_table_from_json(path), nfs, offloads_flows=self.offloads_flows)
+                for path in run.path_specs()
+            ]
+            if run.epoch == 1:
+                addresses += [
+                    one for path in run.path_specs() for one in addresses_to_json(path["path"], nfs)
+                ]
+
+        def rules(number, end):
+            stacked = {"path": number(SLICE), "match": {end: f"{SERVER}/32"}, "is_stacked": True}
+            return [stacked, {"path": number(SITE), "match": {}}]
+
+        return NO_CHAIN | {
+            "mode": self.mode,
+            "paths": paths,
+            "addresses": addresses,
+            "rules": rules(int, "dst"),
+            "return_rules": rules(return_number, "src"),
+            "active": self._active(),
+            "trace": self.trace,
+        }
+
+    def _active(self):
+        return {str(one): epoch for path, epoch in self.epochs.items() for one in (path, return_number(path))}
+
+    def apply(self):
+        """Send the classifier its spec, and wait until the epochs are active."""
+        known, spec = len(self.box.states()), json.loads(json.dumps(self._classifier_spec()))
+
+        def is_applied():
+            if self.box.stored_spec() != spec:  # the agent also writes that file, after the previous change
+                self.box.want(spec)
+            active = {str(one["path"]): one["epoch"] for one in self.box.events("chains.epoch_active")}
+            return len(self.box.states()) > known and active == spec["active"]
+
+        wait_until(is_applied, "it is applied")
+
+    def counts(self, column):
+        """Return a column of the classifier's samples, by path."""
+        samples = self.box.samples(ROLE)
+        return dict(zip(samples.get("path", ()), samples.get(column, ()), strict=True))
+
+
+class StackedWire(Wire):
+    """Expects the site's chain and then the stacked chain, and the reverse for replies."""
+
+    def __init__(self, stack):
+        super().__init__(stack.box, stack.chains[SITE])
+        nfs = [make_nf(nf.type, nf.params) for nf in stack.chains[SLICE].nfs]
+        self._stacked = nfs, [nfs[index] for index in functions_back(stack.chains[SLICE])]
+
+    def _expect(self, frame, side):
+        packet, site = parse(frame), self._directions[side]
+        is_sliced = packet.ip_version == 4 and frame[30 - 4 * side :][:4] == ip_address(SERVER).packed
+        stacked = self._stacked[side] if is_sliced else []
+        if all(nf.process(packet, 0) for nf in (stacked + site if side else site + stacked)):
+            self.expected[side].append(bytes(packet.data))
+
+
+def send_fragments(wire, flow, ip_id, side=0):
+    """Send a UDP datagram in two fragments, and a whole one that must not overtake them."""
+    wire.send(replace(flow, payload=bytes(24), fragment=0x2000, ip_id=ip_id), side=side)
+    wire.send(replace(flow, payload=bytes(16), fragment=4, ip_id=ip_id), side=side)
+    wire.send(flow, side=side)
+
+
+@pytest.mark.parametrize(
+    ("site", "stacked"),
+    [
+        pytest.param((FIREWALL, NAT), (GUARD, MARKING), id="headers, then headers"),
+        pytest.param((FIREWALL,), (GUARD, IPS, MARKING), id="headers, then segments"),
+        pytest.param((FIREWALL, IPS), (GUARD, MARKING), id="segments, then headers"),
+    ],
+)
+@in_namespace
+def test_frames_equal_both_chains_in_sequence(tmp_path, site, stacked):
+    with running_box(tmp_path, is_router=False) as box:
+        wire, rng = StackedWire(Stack(box, site, stacked)), random.Random(1)
+        for port, size in itertools.product((23, 24), (10, 14_000)):
+            wire.send(replace(TCP_4, dst_port=port, payload=bytes(size)), mss=1400)
+        assert wire.expected == ([], [])
+        wire.send(replace(TCP_4, src_port=9, payload=bytes(3000) + MARKER), mss=1400)
+        for number in range(150):
+            exchange(wire, rng, rng.choice((TCP_4, TCP_6, UDP_4)))
+            if number % 10 == 0:
+                send_fragments(wire, replace(UDP_4, dst_port=23), 3 * number)
+                send_fragments(wire, UDP_4, 3 * number + 1)
+                send_fragments(wire, wire.reply_to(UDP_4), 3 * number + 2, side=1)
+                wire.send_frame(build_frame(replace(TCP_4, options=b"\1\1\1\0")))
+                wire.check()
+        inbound = replace(UDP_4, src=UDP_4.dst, dst=UDP_4.src)
+        for port in (23, 24, 25):
+            wire.send(replace(inbound, src_port=port, dst_port=port), side=1)
+        exchange(wire, rng, TCP_4)
+
+
+@in_namespace
+def test_the_slice_sees_only_what_the_sites_firewall_passes(tmp_path):
+    firewall = (
+        "firewall",
+        "firewall",
+        {"default": "allow", "rules": [{"action": "deny", "dst_port": DENIED_PORT}]},
+    )
+    with running_box(tmp_path, is_router=True) as box:
+        stack = Stack(box, (firewall, NAT), (GUARD, MONITOR), mode="routed")
+        box.wait_passes()
+        assert box.arrivals(SERVER, DENIED_PORT) == []
+        assert box.transfer(SERVER, 5_000_000) == PUBLIC
+        wait_until(lambda: stack.counts("out")[SLICE] > 3000, "the slice has counted the transfer")
+        assert (stack.counts("dropped")[SITE], stack.counts("dropped")[SLICE]) == (1, 0)
+
+
+@in_namespace
+def test_a_traced_chain_gets_long_frames_from_the_slow_path(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        stack = Stack(box, (FIREWALL, NAT), (GUARD, MARKING))
+        wire, stack.trace = StackedWire(stack), {"path": SLICE, "count": 3, "nonce": "once"}
+        stack.apply()
+        for _ in range(3):
+            exchange(wire, random.Random(1), TCP_4, sizes=(9001,))
+        wait_until(lambda: len(box.events("chains.trace")) == 3, "three packets are traced")
+
+
+@in_namespace
+def test_epoch_changes_of_either_chain_lose_and_reorder_nothing(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        stack = Stack(box, (FIREWALL,), (GUARD, MARKING))
+        wire, reply = StackedWire(stack), replace(TCP_4, src=TCP_4.dst, dst=TCP_4.src)
+
+        def change_epochs():
+            for path in (SITE, SLICE) * 4:
+                stack.epochs[path] = 3 - stack.epochs[path]
+                stack.apply()
+
+        changing, numbers = threading.Thread(target=change_epochs), itertools.count()
+        changing.start()
+        while changing.is_alive():
+            for number in itertools.islice(numbers, 20):
+                payload = number.to_bytes(4) * (1, 1000)[number % 2]
+                wire.send(replace(TCP_4, payload=payload), mss=1400)
+                wire.send(replace(reply, payload=payload), mss=1400, side=1)
+            wire.check()
+        switches = box.events("chains.epoch_active")
+        assert [one["lost"] for one in switches] == [0] * (4 + 16)
+
+
+@needs_bpf
+@in_namespace
+def test_only_flows_of_a_single_chain_are_offloaded(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        stack = Stack(box, (FIREWALL, NAT), (GUARD, MONITOR), offloads_flows=True)
+        wire, rng = StackedWire(stack), random.Random(1)
+
+        def is_offloaded():
+            for flow in (TCP_4, TCP_6) * 20:
+                exchange(wire, rng, flow, sizes=(0, 100, 3000))
+            return min(stack.counts("offloaded")[path] for path in (SITE, return_number(SITE))) > 1000
+
+        wait_until(is_offloaded, "the flow outside the slice is in the kernel", every_s=0.03)
+        flows = stack.counts("offloaded_flows")
+        assert flows == {SITE: 1, return_number(SITE): 1, SLICE: 0, return_number(SLICE): 0}
