@@ -16,6 +16,7 @@ from apps.chains.models import Chain, ChainRevision, NfType, Plan
 from nfvportal.accounts.sealing import with_open_secrets, without_secrets
 from nfvportal.inventory.models import Device, Link
 
+FABRIC: Final = "fabric"
 # What a server offers when its agent does not say.
 CORES_DEFAULT = 2.0
 LINK_BPS_DEFAULT = 10e9
@@ -84,10 +85,14 @@ def planned_table(plan: Plan) -> OperatorTable:
 
 
 def server_of(device: Device, links: Iterable[Link]) -> Server:
-    """Return a device as the planner takes it; ``links`` are those of the device."""
+    """Return a device as the planner takes it. Of its ``links``, only that of the fabric interface carries chains."""
     told = device.capabilities.get("cores")
     is_number = isinstance(told, int | float) and not isinstance(told, bool) and 0 < told <= 4096
-    rates = [link.capacity_bps for link in links]
+    rates = [
+        link.capacity_bps
+        for link in links
+        if any(end.device_id == device.pk and end.name == FABRIC for end in (link.a, link.b))
+    ]
     return Server(
         device.name, float(told) if is_number else CORES_DEFAULT, float(min(rates, default=LINK_BPS_DEFAULT))
     )

@@ -27,6 +27,7 @@ from apps.chains.engine.plane.steering import groups_of, switch_groups
 from apps.chains.engine.planning.routes import split_by
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.streams.profile import reassembly_to_json
+from apps.chains.mapping import FABRIC as FABRIC
 from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
 from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
 from apps.chains.store_specs import store_views
@@ -39,7 +40,6 @@ from nfvportal.testbed.demo import is_demo, is_traffic_heavy
 CLASSIFIER_ROLE: Final = "chains.classifier"
 SERVER_ROLE: Final = "chains.server"
 SWITCH_ROLE: Final = "chains.switch"
-FABRIC: Final = "fabric"
 # The first agent with routed mode, fail-open and link-state propagation.
 ATTACHMENTS_SINCE: Final = (0, 5)
 REASSEMBLY_SINCE: Final = (0, 7)

@@ -1,12 +1,15 @@
 """Plans: stored with what they were made from, compared, found by job, refused with a witness."""
 
 import json
+import math
 import uuid
+from dataclasses import replace
 from typing import Any
 
 import pytest
 from django.test import Client
 
+from apps.chains.engine.planning import routes
 from apps.chains.models import Chain, Plan
 from apps.chains.services import plan_job
 from apps.chains.services.plans import plan_make, servers_at_hand, usage_of_others
@@ -14,7 +17,7 @@ from nfvportal.inventory.models import Device, Interface, Link
 from nfvportal.jobs import services as jobs
 from nfvportal.jobs.models import Job, JobState
 from nfvportal.jobs.runner import run_job
-from tests.support.chains import chain_body, deployed, nf_type, plan_of, runnable
+from tests.support.chains import box_make, chain_body, deployed, nf_type, plan_of, runnable
 from tests.support.people import token_client
 
 pytestmark = pytest.mark.django_db
@@ -129,6 +132,42 @@ def test_servers_come_from_the_inventory(fabric: Devices) -> None:
     assert [(row.name, row.cores, row.link_bps) for row in servers_at_hand()] == [
         ("dc-server-1", 4.0, 1e9), ("dc-server-2", 2.0, 2e9),
     ]  # fmt: skip
+
+
+def slow_link(device: Device, interface: str, kind: str) -> None:
+    peer = Device.objects.create(name=f"peer-{interface}", site=device.site, kind="switch")
+    a, b = (
+        Interface.objects.create(device=one, name=name)
+        for one, name in ((device, interface), (peer, "fabric"))
+    )
+    Link.objects.create(name=interface, kind=kind, a=a, b=b, capacity_bps=10**7)
+
+
+def test_only_the_fabric_limits_a_servers_rate(catalogue: None) -> None:
+    box = box_make("gateway")
+    for kind in ("wan", "lan", "control"):
+        slow_link(box, f"{kind}1", kind)
+    chain = runnable(types=("firewall",), rate_pps=2000)
+    assert plan_make(chain=chain).is_feasible
+    slow_link(box, "fabric", "lan")
+    plan = plan_make(chain=chain)
+    assert (plan.is_feasible, plan.content["reason"]) == (False, "link")
+    assert "has 10.0 Mbit/s" in plan.content["witness"]
+    assert plan.content["best"]["candidates"][0]["link_bps"] == 10**7
+
+
+def test_a_plan_without_enough_cores_is_stored(fabric: Devices) -> None:
+    Device.objects.update(capabilities={"cores": 0.1})
+    plan = plan_make(chain=runnable(rate_pps=10_000))
+    assert (plan.is_feasible, plan.content["reason"]) == (False, "capacity")
+
+
+def test_an_unbounded_latency_is_no_plan(fabric: Devices, monkeypatch: pytest.MonkeyPatch) -> None:
+    predict = routes.predict
+    monkeypatch.setattr(routes, "predict", lambda *given: replace(predict(*given), p99_us=math.inf))
+    plan = plan_make(chain=runnable(types=("monitor",), instances=2))
+    assert not plan.is_feasible
+    assert "would be overloaded" in plan.content["witness"]
 
 
 def test_other_chains_use_up_cores(fabric: Devices) -> None:

@@ -135,11 +135,13 @@ def _unpinned(
     chain: Chain, servers: Sequence[Server], constants: CostConstants, usage: Mapping[str, float]
 ) -> Plan | None:
     free = replace(chain, nfs=tuple(replace(nf, pinned_server="") for nf in chain.nfs))
-    return _best_of(hybridize(free, servers, constants, usage=usage)) if servers else None
+    return _best_of(hybridize(free, servers, constants, usage=usage), servers) if servers else None
 
 
-def _best_of(answer: Plan | Infeasible) -> Plan | None:
-    return answer if isinstance(answer, Plan) else answer.best
+def _best_of(answer: Plan | Infeasible, servers: Sequence[Server]) -> Plan | None:
+    """Return the best plan with the real servers: it may have been made for unlimited ones, which JSON cannot hold."""
+    best = answer if isinstance(answer, Plan) else answer.best
+    return replace(best, servers=tuple(servers)) if best else None
 
 
 def _no_room(
@@ -157,7 +159,7 @@ def _no_room(
             f"{chain.name} needs {needed / 1e6:,.1f} Mbit/s at every server on its path; the fastest"
             f" link, {widest.name}'s, has {widest.link_bps / 1e6:,.1f} Mbit/s."
         )
-        return Infeasible("link", witness, _best_of(fast))
+        return Infeasible("link", witness, _best_of(fast, servers))
     needs = sorted(((cores_of(chain, nf), nf.name) for nf in chain.nfs), reverse=True)
     total = sum(cores for cores, _ in needs)
     left = {server.name: max(0.0, server.cores - usage.get(server.name, 0.0)) for server in servers}
@@ -172,7 +174,7 @@ def _no_room(
     roomy = [replace(server, cores=math.inf) for server in servers]
     best = None
     if any(math.isfinite(server.cores) for server in servers):
-        best = _best_of(hybridize(replace(chain, slo_p99_us=None), roomy, constants))
+        best = _best_of(hybridize(replace(chain, slo_p99_us=None), roomy, constants), servers)
     return Infeasible("capacity", witness, best)
 
 

@@ -73,6 +73,23 @@ def plan_routes(
 
     Complexity: that of ``hybridize`` per route, twice where servers have to be shared.
     """
+    answer = _plan_routes(chain, servers, constants, usage, known)
+    if isinstance(answer, Plan) and not math.isfinite(answer.prediction.mean_us + answer.prediction.p99_us):
+        witness = (
+            f"{chain.name} would be overloaded at {chain.rate_pps:,.0f} packets/s, so its latency has no bound."
+            " Add instances or lower the rate."
+        )
+        return Infeasible("capacity", witness)
+    return answer
+
+
+def _plan_routes(
+    chain: Chain,
+    servers: Sequence[Server],
+    constants: CostConstants,
+    usage: Mapping[str, float],
+    known: Known,
+) -> Plan | Infeasible:
     if chain.instances == 1:
         return hybridize(chain, servers, constants, usage=usage)
     by = split_by(chain)
