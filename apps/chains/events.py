@@ -37,7 +37,7 @@ PLAN_KINDS = get_args(PlanKindName)
 PLACEMENT_KINDS = ["placement", "infeasible"]
 SloStateName = Literal["none", "unknown", "met", "missed"]
 SLO_STATES = get_args(SloStateName)
-ALARM_KINDS = ["slo", "undeclared_write", "drift", "function_silent", "overshadowed"]
+ALARM_KINDS = ["slo", "undeclared_write", "drift", "function_silent", "overshadowed", "site_chain_bypassed"]
 
 
 class NfTypeData(TypedDict):

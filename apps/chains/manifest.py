@@ -309,6 +309,16 @@ MANIFEST = AppManifest(
             description="A chain with higher precedence matches all traffic of this live chain. "
             "Change the match or the priority of one of them.",
         ),
+        "chains.site_chain_bypassed": AlarmKind(
+            "Site's chain bypassed",
+            "warning",
+            5,
+            0,
+            "/chains/{chain}/",
+            flaps=0,
+            description="The traffic of a slice or another managed chain bypasses the site's chain, because the agent "
+            "of the attachment point is older than 0.9. Update the agent.",
+        ),
     },
     reactions={
         "chains.undeclared_write": ["chains.record_undeclared_write"],

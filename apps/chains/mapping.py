@@ -63,9 +63,19 @@ def planned_chain(plan: Plan) -> EngineChain:
 
 
 def rule_of(chain: Chain, plan: Plan) -> Rule:
-    """Return which packets a plan takes: as it was made, not as the chain is drawn meanwhile."""
-    content = plan.content
-    return Rule(chain.name, content.get("match", {}), content.get("priority", 0), chain.path or PATH_MAX + 1)
+    """Return which packets a plan takes: as it was made, not as the chain is drawn meanwhile.
+
+    It reads ``chain.managed``; select that with the chain.
+    """
+    content, managed = plan.content, getattr(chain, "managed", None)
+    return Rule(
+        chain.name,
+        content.get("match", {}),
+        content.get("priority", 0),
+        chain.path or PATH_MAX + 1,
+        is_managed=managed is not None,
+        is_stacked=managed is not None and not managed.skips_site_chain,
+    )
 
 
 def planned_root(plan: Plan) -> Node:

@@ -308,6 +308,7 @@ class ManagedChain(models.Model):
     """Marks a chain that only its owner, an app or a script, may change; see ``services/managed.py``.
 
     ``plan`` is what should be live, and null once the chain is released. ``error`` is why applying it failed.
+    ``skips_site_chain``: it replaces the site's chain for its traffic, instead of running after it.
     """
 
     chain = models.OneToOneField(Chain, on_delete=models.CASCADE, related_name="managed")
@@ -317,6 +318,7 @@ class ManagedChain(models.Model):
     )
     job_id = models.UUIDField(null=True, blank=True)
     error = models.TextField(blank=True, default="")
+    skips_site_chain = models.BooleanField(default=False)
 
     def __str__(self) -> str:
         return f"{self.chain} of {self.owner}"

@@ -43,6 +43,7 @@ SWITCH_ROLE: Final = "chains.switch"
 # The first agent with routed mode, fail-open and link-state propagation.
 ATTACHMENTS_SINCE: Final = (0, 5)
 REASSEMBLY_SINCE: Final = (0, 7)
+STACKING_SINCE: Final = (0, 9)
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -119,6 +120,7 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     """Return the spec of ``chains.classifier``; packets of no chain pass it as they are.
 
     Of rules that match the same packet the first one decides, also for replies: ``engine/analysis/overlap.py``.
+    Stacked rules are a layer of their own, except on older agents, which ignore ``is_stacked``.
     """
     rows = _installed(Deployment.objects.filter(is_installed=True, device_ids__classifier=device.pk))
     fabric = _fabric(rows)
@@ -131,11 +133,11 @@ def classifier_spec(device: Device) -> dict[str, Any]:
         **_fabric_spec(device, CLASSIFIER_ROLE),
         **_attachment_spec(point),
         "rules": [
-            {"path": row.path, "match": rule_of(row.chain, row.deployment.plan).match}
+            _rule_spec(row, rule_of(row.chain, row.deployment.plan).match)
             for row in active
             if not row.replies
         ],
-        "return_rules": [{"path": row.path, "match": match} for row in active for match in row.replies],
+        "return_rules": [_rule_spec(row, match) for row in active for match in row.replies],
         "paths": [
             _path_spec(row, fabric, device)
             | bulk_to_json(row.table, row.nfs, offloads_flows=point.offloads_flows)
@@ -149,6 +151,16 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     if traced:
         spec["trace"] = {"path": traced[0].chain.path, "count": 1, "nonce": traced[0].chain.trace_nonce}
     return spec
+
+
+def _rule_spec(row: Installed, match: Mapping[str, Any]) -> dict[str, Any]:
+    stacked = {"is_stacked": True} if rule_of(row.chain, row.deployment.plan).is_stacked else {}
+    return {"path": row.path, "match": match, **stacked}
+
+
+def can_stack(classifier: Device) -> bool:
+    """Whether a classifier's agent can pass a packet through both the site's chain and a managed chain."""
+    return not _is_agent_older(classifier, STACKING_SINCE)
 
 
 def _attachment_spec(point: AttachmentPoint) -> dict[str, Any]:
@@ -310,7 +322,7 @@ def _installed_on_server(device: Device) -> list[Installed]:
 
 def _installed(rows: Any) -> list[Installed]:
     types = dict(NfType.objects.values_list("slug", "implementation"))
-    ordered = rows.select_related("chain", "plan").order_by("chain__path", "epoch")
+    ordered = rows.select_related("chain__managed", "plan").order_by("chain__path", "epoch")
     return [one for row in ordered for one in _directions(row, types)]
 
 

@@ -69,6 +69,7 @@ def reconcile() -> None:
     deployment_requests.requests_advance()
     managed.managed_reconcile()
     losses.attachments_check()
+    alarms.stacking_check()
 
 
 @shared_task(name="chains.follow_fabric")

@@ -9,6 +9,7 @@ from django.shortcuts import get_object_or_404, redirect, render
 from apps.chains.forms import AttachmentForm, RolloutForm, ServerForm
 from apps.chains.selectors import chain_get, chain_list, chain_rows, plan_data, plan_list, steering_list
 from apps.chains.selectors.devices import ROLE_TITLES, chain_devices, devices_with_role
+from apps.chains.selectors.stacking import stacking_of
 from apps.chains.services import split_demo
 from apps.chains.services.attachments import roles_remove
 from apps.chains.services.baselines import baseline_pair
@@ -174,6 +175,7 @@ def chain(request: HttpRequest, name: str) -> HttpResponse:
         "steering": steering_list(),
         "baseline": baseline_pair(row),
         "managed": getattr(row, "managed", None),
+        "stacking": stacking_of(row) if hasattr(row, "managed") else None,
         "copy_of": row.definition.get("copy_of", ""),
         **_attachment_points(),
     }

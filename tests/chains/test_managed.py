@@ -131,7 +131,7 @@ def test_chains_of_users_and_of_owners_stay_apart(box):
     with pytest.raises(StateConflictError, match="not managed by test"):
         ensure()
     assert (release(), status()["state"]) == ("absent", "live")
-    assert places(port=2)[0]["warnings"] == ["This traffic will bypass chain c1."]
+    assert places(port=2, skips_site_chain=True)[0]["warnings"] == ["This traffic will bypass chain c1."]
     ensure(port=2)
     assert places(port=2, chain="rival")[0]["resource"] == "match"
     with pytest.raises(InvalidInputError, match="managed by test"):
@@ -158,7 +158,7 @@ def test_status_measures_latency_and_loss(box, django_assert_num_queries):
     for age_s, count, dropped, lost in ((2, 100, 0, 7), (1, 300, 50, 17)):
         counters = {"out": [count - dropped - lost], "dropped": [dropped], "timed_out": [lost]}
         classifier_samples_ingest(columns=classifier_columns(live, now_s - age_s, count, **counters))
-    with django_assert_num_queries(5):
+    with django_assert_num_queries(6):
         first, second = query("chains.status", owner="test", window_s=300)["chains"]
     assert (first["loss_ratio"], first["latency_p99_ms"], first["site"]) == (0.05, 0.9, "branch")
     assert (second["state"], second["loss_ratio"]) == ("deploying", None)

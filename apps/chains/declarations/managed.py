@@ -21,6 +21,11 @@ _DEMAND = {
     "match": Field("object", "The traffic from client to server: src, dst, proto and dst_port.", default={}),
     "rate_bps": Field("number", "The rate to reserve CPU for.", minimum=1e3, maximum=4e11),
     "packet_bytes": Field("number", "Mean packet size.", default=724, minimum=64, maximum=9216),
+    "skips_site_chain": Field(
+        "boolean",
+        "Whether the traffic bypasses the site's chain, instead of passing it first.",
+        default=False,
+    ),
 }
 _LOCATION = {
     "attachment": Field("string", "Name of the attachment point."),
@@ -37,7 +42,7 @@ _PLACE = {
     "needed_cores": Field("number", "What the NFs need at this rate."),
     "free_cores": Field("number", "What other chains leave, including those that are not live yet."),
     "max_rate_bps": Field("number", "The highest rate that fits, up to the requested one."),
-    "warnings": Field("string", "Name the chains that would lose traffic to this one.", is_list=True),
+    "warnings": Field("string", "Name the site chains that the traffic would bypass.", is_list=True),
 }
 _STATUS = {
     "chain": CHAIN,
@@ -45,6 +50,12 @@ _STATUS = {
     "error": Field("string", "Why the deployment failed."),
     **_LOCATION,
     "fault": Field("string", "Why a deployed chain does not work; empty if it does."),
+    "runs_after": Field(
+        "string", "The site chains that a managed chain's traffic passes first.", is_list=True
+    ),
+    "bypasses": Field(
+        "string", "The site chains that it bypasses: on request, or on an agent older than 0.9.", is_list=True
+    ),
     "rate_pps": Field("number", "Measured packets per second.", is_optional=True),
     **{
         f"latency_{name}_ms": Field("number", f"Median of each second's {name} latency.", is_optional=True)

@@ -22,7 +22,7 @@ from nfvportal.inventory.models import Site
 from nfvportal.lib.checks import number_of
 from nfvportal.lib.errors import InvalidInputError
 
-# Above the default of 0, so that the chain gets its traffic; an operator can still outrank it.
+# For a chain that skips the site's chain: above the default of 0, but an operator can still outrank it.
 PRIORITY: Final = 50
 
 
@@ -32,6 +32,7 @@ def places(
     source_site: str,
     destination_site: str,
     reserved_cores: Mapping[str, Any],
+    skips_site_chain: bool,
     **demand: Any,
 ) -> dict[str, Any]:
     """The query ``chains.places``."""
@@ -43,7 +44,9 @@ def places(
         name: number_of(f"reserved_cores.{name}", cores, 0, 1e6) for name, cores in reserved_cores.items()
     }
     rows = [
-        Place(definition, classifier, reserved.get(classifier.name, 0.0)).report()
+        Place(
+            definition, classifier, reserved.get(classifier.name, 0.0), skips_site_chain=skips_site_chain
+        ).report()
         for classifier in classifiers_between(source_site, destination_site, definition["match"].get("dst"))
     ]
     nfs = engine_chain(definition, types_of(definition)).nfs
@@ -62,10 +65,17 @@ def status(caller: Caller, *, chains: list[str] | None, owner: str | None, windo
     return {"chains": chain_statuses(chains, owner, timedelta(seconds=window_s))}
 
 
-def ensure(caller: Caller, *, owner: str, attachment: str, **demand: Any) -> ActionResult:
+def ensure(
+    caller: Caller, *, owner: str, attachment: str, skips_site_chain: bool, **demand: Any
+) -> ActionResult:
     """The action ``chains.ensure``."""
     definition = _definition(**demand, attachment=device_name("attachment", attachment))
-    managed_ensure(definition=definition, owner=type_slug("owner", owner), actor=caller.user)
+    managed_ensure(
+        definition=definition,
+        owner=type_slug("owner", owner),
+        actor=caller.user,
+        skips_site_chain=skips_site_chain,
+    )
     return _result(definition["name"], owner)
 
 

@@ -195,7 +195,7 @@ def overlaps_of(plan: Plan) -> list[str]:
     if not plan.is_feasible:
         return []
     own = rule_of(plan.chain, plan)
-    live = deployments_beside(plan).filter(is_active=True).select_related("chain", "plan")
+    live = deployments_beside(plan).filter(is_active=True).select_related("chain__managed", "plan")
     found = [own.words_beside(rule_of(row.chain, row.plan)) for row in live.order_by("chain__name")]
     return [words for words in found if words] + ports_shared_of(plan)
 

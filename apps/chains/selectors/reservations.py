@@ -28,7 +28,7 @@ def plans_on(servers: Collection[str] = ()) -> QuerySet[Plan]:
 def plans_at(classifier: Device) -> QuerySet[Plan]:
     """Return the plans that take traffic at an attachment point, or are about to."""
     plans = _plans(Q(device_ids__classifier=classifier.pk), Q(plan__content__attachment=classifier.name))
-    return plans.select_related("chain")
+    return plans.select_related("chain__managed")
 
 
 def _plans(installed: Q, reserved: Q) -> QuerySet[Plan]:

@@ -13,6 +13,7 @@ from django.utils import timezone
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
 from apps.chains.selectors.reservations import unsettled_chains
+from apps.chains.selectors.stacking import Stacking, live_rules, stackings
 from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.models import Device, DeviceStatus
 
@@ -20,7 +21,7 @@ _FAULTS = ("chains.packets_lost", "chains.not_attached")
 
 
 def chain_statuses(names: Sequence[str] | None, owner: str | None, window: timedelta) -> list[dict[str, Any]]:
-    """Return the entries of the query ``chains.status``. Five queries."""
+    """Return the entries of the query ``chains.status``. Six queries."""
     rows = Chain.objects.select_related("managed").defer("definition")
     rows = rows if names is None else rows.filter(name__in=names)
     rows = rows.filter(managed__owner=owner) if owner else rows
@@ -35,6 +36,10 @@ def chain_statuses(names: Sequence[str] | None, owner: str | None, window: timed
         {pk for row in deployments.values() for pk in row.device_ids.values()}
     )
     faults = dict(Alarm.objects.filter(kind__in=_FAULTS, lasts=True).values_list("subject", "words"))
+    classifier_ids = {
+        row.device_ids[CLASSIFIER] for name, row in deployments.items() if hasattr(chains[name], "managed")
+    }
+    stacked = stackings(live_rules(devices[pk] for pk in classifier_ids if pk in devices))
     samples = defaultdict(list)
     recent = LatencySample.objects.filter(chain__in=name_of, at__gte=timezone.now() - window)
     for sample in recent.defer("bins").order_by("at"):
@@ -51,6 +56,7 @@ def chain_statuses(names: Sequence[str] | None, owner: str | None, window: timed
             if one.status == DeviceStatus.OFFLINE
         ]
         classifier = used.pop(CLASSIFIER, None)
+        stacking = stacked.get(chain, Stacking()) if chain else Stacking()
         return {
             "chain": name,
             "state": state,
@@ -59,6 +65,8 @@ def chain_statuses(names: Sequence[str] | None, owner: str | None, window: timed
             "site": classifier.site.name if classifier else "",
             "servers": sorted(server.name for server in used.values()),
             "fault": faults.get(name, min(offline, default="")) if ids else "",
+            "runs_after": list(stacking.runs_after),
+            "bypasses": list(stacking.bypasses),
             **_measurements(samples[name]),
         }
 

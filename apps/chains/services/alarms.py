@@ -1,19 +1,21 @@
 """Alarms of chains: a target that is missed for long, and a network function that writes what it does not declare."""
 
 import math
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.fields import WRITABLE
 from apps.chains.engine.plane.compile import CLASSIFIER
-from apps.chains.mapping import definition_of, planned_chain, rule_of
+from apps.chains.mapping import definition_of, planned_chain
 from apps.chains.models import Chain, Deployment, DeploymentStatus, HopLatest, LatencySample
+from apps.chains.selectors.stacking import Stacking, live_rules, stackings
 from apps.chains.specs import writes_checked
+from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import alarm_list
 from nfvportal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
 from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device
 
 SLO_MISSED: Final = "chains.slo_missed"
 FUNCTION_SILENT: Final = "chains.function_silent"
@@ -21,6 +23,7 @@ FUNCTION_SILENT: Final = "chains.function_silent"
 SILENT_AFTER_S: Final = 3.0
 UNDECLARED_WRITE: Final = "chains.undeclared_write"
 OVERSHADOWED: Final = "chains.overshadowed"
+SITE_CHAIN_BYPASSED: Final = "chains.site_chain_bypassed"
 SAMPLES_LOOKED_AT: Final = 16
 
 
@@ -114,27 +117,46 @@ def undeclared_write_record(*, event: Event) -> None:
 
 
 def overlaps_check(classifier_ids: Sequence[int]) -> None:
-    """Say of the live chains at some classifiers whether another one takes all of their packets."""
-    live = Deployment.objects.filter(is_active=True).select_related("chain", "plan")
-    by_classifier: dict[int, dict[Chain, Rule]] = defaultdict(dict)
-    for row in live.filter(device_ids__classifier__in=classifier_ids):
-        by_classifier[row.device_ids[CLASSIFIER]][row.chain] = rule_of(row.chain, row.plan)
-    for rules in by_classifier.values():
-        _overlaps_report(rules)
+    """Report the live chains at some classifiers that get no traffic, or that bypass a site's chain unasked."""
+    live = live_rules(Device.objects.filter(pk__in=classifier_ids))
+    stacked = stackings(live)
+    lasting = Alarm.objects.filter(kind__in=(OVERSHADOWED, SITE_CHAIN_BYPASSED), lasts=True)
+    reported = set(lasting.values_list("kind", "key"))
+    for rules in live.values():
+        for chain, rule in rules.items():
+            key, data = key_of(chain), {"chain": chain.name}
+            messages = {
+                OVERSHADOWED: _shadow_message(rule, rules.values()),
+                SITE_CHAIN_BYPASSED: _bypass_message(stacked.get(chain, Stacking())),
+            }
+            for kind, message in messages.items():
+                if message:
+                    alarm_report(kind=kind, key=key, subject=chain.name, words=message, data=data)
+                elif (kind, key) in reported:
+                    alarm_clear(kind=kind, key=key)
 
 
-def _overlaps_report(rules: Mapping[Chain, Rule]) -> None:
-    for chain, rule in rules.items():
-        first = next((one for one in rules.values() if one.rank < rule.rank and one.covers(rule)), None)
-        if first is None:
-            alarm_clear(kind=OVERSHADOWED, key=key_of(chain))
-            continue
-        words = (
-            f"{first.words_beside(rule)}. Change the match or priority of one chain, then plan and apply it."
-        )
-        alarm_report(
-            kind=OVERSHADOWED, key=key_of(chain), subject=chain.name, words=words, data={"chain": chain.name}
-        )
+def stacking_check() -> None:
+    """Repeat ``overlaps_check`` where managed chains run: an agent's update changes the result without a deployment."""
+    managed = Deployment.objects.filter(is_active=True, chain__managed__isnull=False)
+    if ids := {each[CLASSIFIER] for each in managed.values_list("device_ids", flat=True)}:
+        overlaps_check(list(ids))
+
+
+def _shadow_message(rule: Rule, rules: Iterable[Rule]) -> str:
+    for one in rules:
+        if one.is_stacked == rule.is_stacked and one.rank < rule.rank and one.covers(rule):
+            return f"{one.words_beside(rule)}. Change the match or priority of one chain, then plan and apply it."
+    return ""
+
+
+def _bypass_message(stacking: Stacking) -> str:
+    if stacking.outdated_device is None:
+        return ""
+    chains = ", ".join(stacking.bypasses)
+    return (
+        f"Its traffic bypasses chain {chains} until the agent of {stacking.outdated_device.name} is updated."
+    )
 
 
 def _chain_of(data: Mapping[str, Any]) -> Chain | None:

@@ -21,7 +21,7 @@ from apps.chains.selectors.reservations import unsettled_chains
 from apps.chains.services.apply_job import apply_run, remove_run
 from apps.chains.services.calibration import active_deployment
 from apps.chains.services.chains import Actor, chain_create, chain_delete, chain_update
-from apps.chains.services.deployments import ChainBusyError, change_check, plan_check
+from apps.chains.services.deployments import ChainBusyError, change_check, devices_follow, plan_check
 from apps.chains.services.places import Place
 from apps.chains.services.plans import plan_save
 from nfvportal.events.services import event_publish
@@ -36,7 +36,9 @@ JOB: Final = "chains.converge"
 _LOCK: Final = 0x6368  # "ch", apart from other advisory locks
 
 
-def managed_ensure(*, definition: Definition, owner: str, actor: Actor) -> None:
+def managed_ensure(
+    *, definition: Definition, owner: str, actor: Actor, skips_site_chain: bool = False
+) -> None:
     """Create or change a chain and reserve a plan for it. It is deployed after the commit.
 
     Raises:
@@ -47,11 +49,13 @@ def managed_ensure(*, definition: Definition, owner: str, actor: Actor) -> None:
     with _locked(chain__name=name, owner=owner) as row:
         if row is None and Chain.objects.filter(name=name).exists():
             raise StateConflictError(f"chain {name} already exists and is not managed by {owner}")
+        if row and row.skips_site_chain != skips_site_chain:
+            _skipping_set(row, definition, skips_site_chain)
         if row and row.plan_id and not row.error and _is_same(row.chain, definition):
             return
         if row and row.error and _revert(row, definition, actor):
             return
-        place = Place(definition, classifier_for(definition))
+        place = Place(definition, classifier_for(definition), skips_site_chain=skips_site_chain)
         answer = place.plan(place.rate_bps)
         if isinstance(answer, Infeasible):
             raise StateConflictError(f"{name} does not fit at {definition['attachment']}: {answer.witness}")
@@ -62,8 +66,19 @@ def managed_ensure(*, definition: Definition, owner: str, actor: Actor) -> None:
             chain = chain_update(name=name, definition=definition, actor=actor, note=note, owner=owner)
         plan = plan_save(chain=chain, answer=answer, reason=note, actor=actor)
         plan_check(plan)
-        goal = {"owner": owner, "plan": plan, "error": ""}
+        goal = {"owner": owner, "plan": plan, "error": "", "skips_site_chain": skips_site_chain}
         _advance(ManagedChain.objects.update_or_create(chain=chain, defaults=goal)[0])
+
+
+def _skipping_set(row: ManagedChain, definition: Definition, skips_site_chain: bool) -> None:
+    """Change whether a chain skips the site's chain. That needs no plan, only a new spec for the classifier."""
+    if skips_site_chain:
+        place = Place(definition, classifier_for(definition), skips_site_chain=True)
+        if conflict := place.match_conflict():
+            raise StateConflictError(f"{row.chain.name} cannot skip the site's chain: {conflict.witness}")
+    row.skips_site_chain = skips_site_chain
+    row.save(update_fields=["skips_site_chain"])
+    devices_follow(row.chain)
 
 
 def _is_same(stored: Chain | ChainRevision, definition: Definition) -> bool:

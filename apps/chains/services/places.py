@@ -21,6 +21,7 @@ from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_serv
 from apps.chains.selectors.reservations import plans_at, plans_on
 from apps.chains.services.calibration import constants_now, known_now
 from apps.chains.services.plans import chain_to_plan, cores_used, servers_at_hand
+from apps.chains.specs import can_stack
 from nfvportal.inventory.models import Device, DeviceStatus
 
 # A chain gets as many instances as keep its busiest NF below this load.
@@ -37,9 +38,19 @@ class Place:
 
     Args:
         reserved_cores: promised elsewhere; taken from the servers in proportion to their free cores.
+        skips_site_chain: the chain replaces the site's chains for its traffic, instead of running after them.
     """
 
-    def __init__(self, definition: Definition, classifier: Device, reserved_cores: float = 0.0) -> None:
+    def __init__(
+        self,
+        definition: Definition,
+        classifier: Device,
+        reserved_cores: float = 0.0,
+        *,
+        skips_site_chain: bool = False,
+    ) -> None:
+        self._skips_site_chain = skips_site_chain
+        self._is_stacked = not skips_site_chain and can_stack(classifier)
         name = definition["name"]
         self._classifier = classifier
         self._chain = with_excluded_servers(chain_to_plan(definition), servers_lacking())
@@ -76,12 +87,24 @@ class Place:
             return Infeasible("device", f"No chain server of {device.name} is available.")
         if chain_count >= CHAINS_MAX:
             return Infeasible("device", f"{device.name} already has {chain_count} chains.")
+        return self.match_conflict()
+
+    def match_conflict(self) -> Infeasible | None:
+        """Return the conflict with a chain that would take some of the traffic instead of this one."""
+        name = self._classifier.name
         for rule in self._overlapping:
-            if rule.priority >= self._rule.priority:
-                return Infeasible(
-                    "match", f"Chain {rule.chain} already takes some of this traffic at {device.name}."
-                )
+            if rule.is_managed or (not self._is_stacked and rule.priority >= self._rule.priority):
+                reason = f"Chain {rule.chain} already takes some of this traffic at {name}."
+                if not rule.is_managed and not self._skips_site_chain:
+                    reason += f" Update the agent of {name} to run both chains."
+                return Infeasible("match", reason)
         return None
+
+    def _warnings(self) -> list[str]:
+        if self._is_stacked:
+            return []
+        until = "" if self._skips_site_chain else f" until the agent of {self._classifier.name} is updated"
+        return sorted({f"This traffic will bypass chain {rule.chain}{until}." for rule in self._overlapping})
 
     def plan(self, rate_bps: float) -> Plan | Infeasible:
         """Return the best plan at a rate, or why there is none."""
@@ -97,10 +120,7 @@ class Place:
             return Infeasible(
                 "device", f"Each chain server would exceed its limit of {NFS_MAX} NF instances."
             )
-        answer = plan_routes(chain, servers, self._constants, usage=self._usage, known=known_now(chain))
-        if isinstance(answer, Plan) and not math.isfinite(answer.prediction.p99_us):
-            return Infeasible("capacity", "The chain would be overloaded at this rate.")
-        return answer
+        return plan_routes(chain, servers, self._constants, usage=self._usage, known=known_now(chain))
 
     def _max_rate_bps(self) -> int:
         """Return the highest rate that fits, given that the requested one does not."""
@@ -143,7 +163,5 @@ class Place:
             "latency_p99_ms": float(answer.prediction.p99_us) / 1000,
             "max_rate_bps": self.rate_bps,
             "servers": sorted({leaf.server for root in roots for leaf in leaves(root)}),
-            "warnings": sorted(
-                {f"This traffic will bypass chain {rule.chain}." for rule in self._overlapping}
-            ),
+            "warnings": self._warnings(),
         }

@@ -11,12 +11,18 @@ from apps.chains.engine.nfs.nat import Nat
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Which packets a chain takes. ``match`` as in its definition; what it leaves out matches everything."""
+    """Which packets a chain takes. ``match`` as in its definition; what it leaves out matches everything.
+
+    Args:
+        is_stacked: it runs in addition to the chain of an unstacked rule, so it competes only with stacked rules.
+    """
 
     chain: str
     match: Mapping[str, Any]
     priority: int
     path: int
+    is_managed: bool = False
+    is_stacked: bool = False
 
     @property
     def rank(self) -> tuple[int, int, int]:
@@ -47,8 +53,8 @@ class Rule:
         )
 
     def words_beside(self, other: "Rule") -> str:
-        """Return who gets the packets that both match; empty where there are none."""
-        if not self.meets(other):
+        """Return who gets the packets that both match; empty where there are none, or both chains get them."""
+        if self.is_stacked != other.is_stacked or not self.meets(other):
             return ""
         first, second = sorted((self, other), key=lambda rule: rule.rank)
         if first.covers(second):
