@@ -29,7 +29,7 @@ SECTIONS: Final = {
         *("guaranteed_bps", "reverse_guaranteed_bps", "max_bps", "priority"),
         *("latency_ms", "latency_percentile", "loss_ratio", "requires_encryption"),
     ),
-    "Network functions": ("functions", "packet_bytes"),
+    "Network functions": ("functions", "packet_bytes", "skips_site_chain"),
     "Time window": WINDOW,
 }
 
@@ -71,6 +71,11 @@ class SliceForm(forms.Form):
     )
     packet_bytes = forms.IntegerField(
         label="Mean packet size (bytes)", initial=FIELDS["packet_bytes"].default
+    )
+    skips_site_chain = forms.BooleanField(
+        label="Skip the site's chain",
+        required=False,
+        help_text="The traffic then bypasses the site's firewall and IPS.",
     )
     days = _text("Such as mon-fri or sat, sun. Empty: every day.")
     start_time = _text("Such as 08:00.")

@@ -13,7 +13,7 @@ from apps.slices.forms import SliceForm
 from apps.slices.selectors import SliceStatus, slice_list, slice_months, slice_status, slice_statuses
 from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_delete, slice_save
-from apps.slices.services.network import RejectedError, legs_of
+from apps.slices.services.network import RejectedError, chain_statuses, legs_of
 from nfvportal.accounts.access import Role, role_required
 from nfvportal.alarms.selectors import open_alarms
 from nfvportal.interfaces.contract import StateConflictError
@@ -29,6 +29,7 @@ COLUMNS: Final = (
     Column("State"),
     Column("Sites"),
     Column("Links in use"),
+    Column("Site's chain"),
     Column("Priority", "priority", lambda each: each.slice.priority, is_number=True),
     Column("Rate / guaranteed", "rate", lambda each: each.slice.guaranteed_bps, is_number=True),
     Column("Latency / objective", is_number=True),
@@ -46,9 +47,11 @@ def index(request: HttpRequest) -> HttpResponse:
         )
 
     listing = listing_of(request, slice_statuses(slice_list()), COLUMNS, find_in=[text_of])
+    chains = chain_statuses(each.slice for each in listing.page)
     rows = [
         (
             each,
+            chains.get(each.slice.name),
             f"{rate_text(each.reading.rate_bps)} / {rate_text(each.slice.guaranteed_bps)}",
             f"{latency_text(each.reading.latency_ms)} / {latency_text(each.slice.latency_ms)}",
         )
@@ -65,8 +68,11 @@ def detail(request: HttpRequest, name: str) -> HttpResponse:
     tiles = objective_tiles(
         row.request, status.reading, row.assurance.history if hasattr(row, "assurance") else []
     )
+    chain = chain_statuses([row]).get(row.name)
     context = {
         "slice": row,
+        "chain": chain,
+        "plan": _without_bypass_warnings(row.plan) if row.plan and chain else row.plan,
         "status": status,
         "alarm_key": f"slice:{row.pk}",
         "tiles": [
@@ -81,6 +87,11 @@ def detail(request: HttpRequest, name: str) -> HttpResponse:
         "months": [_month_cells(month) for month in slice_months(row)],
     }
     return render(request, "slices/slice.html", context)
+
+
+def _without_bypass_warnings(plan: Json) -> Json:
+    """The page shows which chains a built slice bypasses now; what admission predicted may be outdated."""
+    return plan | {"warnings": [text for text in plan["warnings"] if "will bypass chain" not in text]}
 
 
 def _path_map(status: SliceStatus) -> Topology:

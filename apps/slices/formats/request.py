@@ -52,6 +52,11 @@ FIELDS: Final = {
         max_items=8,
         fields=_FUNCTION,
     ),
+    "skips_site_chain": Field(
+        "boolean",
+        "Whether the functions replace the site's chain, instead of running after it.",
+        default=False,
+    ),
     "guaranteed_bps": Field("integer", "Guaranteed rate."),
     "reverse_guaranteed_bps": Field(
         "integer", "Guaranteed rate to the source, if it differs.", is_optional=True
@@ -113,6 +118,8 @@ def request_parse(value: object, stored: Mapping[str, Any]) -> Json:
         raise InvalidInputError("max_bps", f"is {request['max_bps']}, which is below the guaranteed rate")
     if request["functions"]:
         _check_chain_match(request["matches"])
+    elif request["skips_site_chain"]:
+        raise InvalidInputError("skips_site_chain", "applies only to a slice with functions")
     return request
 
 

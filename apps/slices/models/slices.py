@@ -35,6 +35,7 @@ class Slice(models.Model):
     destination = models.ForeignKey(Site, on_delete=models.PROTECT, related_name="+")
     matches = models.JSONField(default=list)
     functions = models.JSONField(default=list)
+    skips_site_chain = models.BooleanField(default=False)
     guaranteed_bps = models.BigIntegerField()
     reverse_guaranteed_bps = models.BigIntegerField(null=True)
     max_bps = models.BigIntegerField(null=True)

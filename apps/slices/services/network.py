@@ -1,7 +1,7 @@
 """What the network offers to one request: read from the other apps' queries and the other slices' bookings."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Any, Final
@@ -13,7 +13,7 @@ from apps.slices.engine.windows import Window, peak_loads
 from apps.slices.formats.request import PREFIXES, Json
 from apps.slices.formats.window import window_of
 from apps.slices.models import Slice
-from nfvportal.interfaces.contract import Caller, StateConflictError
+from nfvportal.interfaces.contract import Caller, NotProvidedError, StateConflictError
 from nfvportal.interfaces.services import query_run
 from nfvportal.lib.errors import InvalidInputError
 
@@ -172,12 +172,27 @@ def chain_demand(request: Json) -> Json:
     names = {"source_prefix": "src", "destination_prefix": "dst", "protocol": "proto"}
     ports = {"dst_port": [match["destination_ports"]]} if "destination_ports" in match else {}
     return {
-        "chain": f"slice-{request['name']}",
+        "chain": _chain_name(request["name"]),
         "functions": request["functions"],
         "match": {new: match[old] for old, new in names.items() if old in match} | ports,
         "rate_bps": request["max_bps"] or request["guaranteed_bps"],
         "packet_bytes": request["packet_bytes"],
+        "skips_site_chain": request["skips_site_chain"],
     }
+
+
+def chain_statuses(rows: Iterable[Slice]) -> dict[str, Json]:
+    """Return the entry of ``chains.status`` by slice, for built slices with functions; none if that app is disabled."""
+    names = {_chain_name(row.name): row.name for row in rows if row.functions and row.is_built}
+    try:
+        found = query("chains.status", chains=list(names), window_s=2)["chains"] if names else []
+    except NotProvidedError:
+        return {}
+    return {names[each["chain"]]: each for each in found}
+
+
+def _chain_name(slice_name: str) -> str:
+    return f"slice-{slice_name}"
 
 
 def chain_places(request: Json, now_s: float) -> list[Json]:
