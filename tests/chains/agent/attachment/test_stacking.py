@@ -1,9 +1,11 @@
 """A stacked chain runs in addition to the site's chain: real frames, compared with both chains in sequence."""
 
+import contextlib
 import itertools
 import json
+import os
 import random
-import threading
+import signal
 from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
@@ -64,7 +66,14 @@ class Stack:
 
     def _runs(self):
         return [
-            Run(chain, in_sequence(chain, SERVERS[0]), path=path, epoch=epoch, has_replies=True)
+            Run(
+                chain,
+                in_sequence(chain, SERVERS[0]),
+                path=path,
+                epoch=epoch,
+                has_replies=True,
+                timeout_us=60_000_000,
+            )
             for path, chain in self.chains.items()
             for epoch in (1, 2)
         ]
@@ -103,16 +112,24 @@ class Stack:
         return {str(one): epoch for path, epoch in self.epochs.items() for one in (path, return_number(path))}
 
     def apply(self):
-        """Send the classifier its spec, and wait until the epochs are active."""
+        """Send the classifier its spec, and wait until it has accepted it."""
         known, spec = len(self.box.states()), json.loads(json.dumps(self._classifier_spec()))
 
         def is_applied():
             if self.box.stored_spec() != spec:  # the agent also writes that file, after the previous change
                 self.box.want(spec)
-            active = {str(one["path"]): one["epoch"] for one in self.box.events("chains.epoch_active")}
-            return len(self.box.states()) > known and active == spec["active"]
+            return len(self.box.states()) > known
 
         wait_until(is_applied, "it is applied")
+
+    def nf_pid(self, path):
+        """Return the process that runs a chain's NFs."""
+        chain = self.chains[path]
+        return self.box.events("chains.server.state")[-1]["nfs"][f"{chain.name}/{chain.nfs[0].name}"]["pid"]
+
+    def wait_for(self, column, path):
+        """Wait until a path has packets in a column of the samples."""
+        wait_until(lambda: self.counts(column)[path], f"{path} has packets {column}")
 
     def counts(self, column):
         """Return a column of the classifier's samples, by path."""
@@ -134,6 +151,13 @@ class StackedWire(Wire):
         stacked = self._stacked[side] if is_sliced else []
         if all(nf.process(packet, 0) for nf in (stacked + site if side else site + stacked)):
             self.expected[side].append(bytes(packet.data))
+
+
+def suspend(pid):
+    """Stop a process, and wait until all of its threads have stopped."""
+    os.kill(pid, signal.SIGSTOP)
+    threads = list(Path(f"/proc/{pid}/task").glob("*/status"))
+    wait_until(lambda: all("T (stopped)" in one.read_text() for one in threads), "it has stopped")
 
 
 def send_fragments(wire, flow, ip_id, side=0):
@@ -206,21 +230,36 @@ def test_epoch_changes_of_either_chain_lose_and_reorder_nothing(tmp_path):
         stack = Stack(box, (FIREWALL,), (GUARD, MARKING))
         wire, reply = StackedWire(stack), replace(TCP_4, src=TCP_4.dst, dst=TCP_4.src)
 
-        def change_epochs():
-            for path in (SITE, SLICE) * 4:
-                stack.epochs[path] = 3 - stack.epochs[path]
-                stack.apply()
+        numbers = itertools.count()
 
-        changing, numbers = threading.Thread(target=change_epochs), itertools.count()
-        changing.start()
-        while changing.is_alive():
-            for number in itertools.islice(numbers, 20):
+        def send(side):
+            for number in itertools.islice(numbers, 10):
                 payload = number.to_bytes(4) * (1, 1000)[number % 2]
-                wire.send(replace(TCP_4, payload=payload), mss=1400)
-                wire.send(replace(reply, payload=payload), mss=1400, side=1)
+                wire.send(replace(reply if side else TCP_4, payload=payload), mss=1400, side=side)
+
+        def stall(side, direction):
+            """Send until packets queue at the stopped NFs: the forwarder runs them itself for a lone packet."""
+
+            def is_stalled():
+                send(side)
+                wire.receive()
+                return stack.counts("in_flight")[direction]
+
+            wait_until(is_stalled, "packets are in flight", every_s=0.1)
+
+        for path, side in itertools.product((SITE, SLICE), (0, 1)):
+            direction, pid = return_number(path) if side else path, stack.nf_pid(path)
+            suspend(pid)  # so that the old epoch cannot drain
+            stall(side, direction)
+            stack.epochs[path] = 3 - stack.epochs[path]
+            stack.apply()
+            send(side)
+            stack.wait_for("held", direction)
+            with contextlib.suppress(ProcessLookupError):  # the forwarder may have replaced it
+                os.kill(pid, signal.SIGCONT)
+            send(side)
             wire.check()
-        switches = box.events("chains.epoch_active")
-        assert [one["lost"] for one in switches] == [0] * (4 + 16)
+            wait_until(lambda: not any(stack.counts("in_flight").values()), "the samples are current")
 
 
 @needs_bpf
