@@ -16,6 +16,7 @@ from apps.chains.models import Chain, ChainRevision, NfType, Plan
 from nfvportal.accounts.sealing import with_open_secrets, without_secrets
 from nfvportal.inventory.models import Device, Link
 
+FABRIC: Final = "fabric"
 # What a server offers when its agent does not say.
 CORES_DEFAULT = 2.0
 LINK_BPS_DEFAULT = 10e9
@@ -62,9 +63,19 @@ def planned_chain(plan: Plan) -> EngineChain:
 
 
 def rule_of(chain: Chain, plan: Plan) -> Rule:
-    """Return which packets a plan takes: as it was made, not as the chain is drawn meanwhile."""
-    content = plan.content
-    return Rule(chain.name, content.get("match", {}), content.get("priority", 0), chain.path or PATH_MAX + 1)
+    """Return which packets a plan takes: as it was made, not as the chain is drawn meanwhile.
+
+    It reads ``chain.managed``; select that with the chain.
+    """
+    content, managed = plan.content, getattr(chain, "managed", None)
+    return Rule(
+        chain.name,
+        content.get("match", {}),
+        content.get("priority", 0),
+        chain.path or PATH_MAX + 1,
+        is_managed=managed is not None,
+        is_stacked=managed is not None and not managed.skips_site_chain,
+    )
 
 
 def planned_root(plan: Plan) -> Node:
@@ -84,10 +95,14 @@ def planned_table(plan: Plan) -> OperatorTable:
 
 
 def server_of(device: Device, links: Iterable[Link]) -> Server:
-    """Return a device as the planner takes it; ``links`` are those of the device."""
+    """Return a device as the planner takes it. Of its ``links``, only that of the fabric interface carries chains."""
     told = device.capabilities.get("cores")
     is_number = isinstance(told, int | float) and not isinstance(told, bool) and 0 < told <= 4096
-    rates = [link.capacity_bps for link in links]
+    rates = [
+        link.capacity_bps
+        for link in links
+        if any(end.device_id == device.pk and end.name == FABRIC for end in (link.a, link.b))
+    ]
     return Server(
         device.name, float(told) if is_number else CORES_DEFAULT, float(min(rates, default=LINK_BPS_DEFAULT))
     )
