@@ -31,6 +31,7 @@ GET_TABLE, GET_CHAIN, GET_RULE, GET_SET, GET_ELEMENT, GET_GENERATION = (
 GENERATION_ID, TABLE_FLAGS, CHAIN_NAME, CHAIN_HOOK, CHAIN_POLICY = 1, 2, 3, 4, 5
 RULE_CHAIN, RULE_EXPRESSIONS, EXPRESSION_NAME, SET_FLAGS = 2, 4, 1, 3
 SET_ANONYMOUS, SET_TIMEOUT, SET_DYNAMIC = 0x1, 0x10, 0x20
+TABLE_DORMANT: Final = 0x1
 STATEFUL: Final = (b"counter\0", b"quota\0", b"last\0")
 FAMILY_NAMES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 
@@ -53,6 +54,19 @@ def fingerprints(table: str, volatile: Collection[str] = ()) -> dict[str, int]:
         return {
             FAMILY_NAMES[family]: hash((found[TABLE_FLAGS], *_contents(opened, family, table, volatile)))
             for family, found in _dump(opened, GET_TABLE, socket.AF_UNSPEC, table)
+        }
+
+
+def table_dormancy() -> dict[tuple[str, str], bool]:
+    """Return family and name of every table -> whether it is dormant."""
+    if not generation():
+        return {}
+    with netfilter_socket() as opened:
+        return {
+            (FAMILY_NAMES[family], found[TABLE_NAME].rstrip(b"\0").decode(errors="replace")): bool(
+                int.from_bytes(found[TABLE_FLAGS]) & TABLE_DORMANT
+            )
+            for family, found in _ask(opened, pack_message(GET_TABLE, NLM_DUMP, bytes(4)))
         }
 
 
