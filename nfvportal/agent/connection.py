@@ -37,6 +37,7 @@ class Connection:
         on_welcome: called once the portal accepted us, before the outbox is drained.
         on_update: called with the digest of an archive that should replace this agent.
         on_retry: called when a user retries changes that were rolled back.
+        on_ask: called with every ``ask`` frame, and the function that sends its answer.
     """
 
     def __init__(
@@ -47,6 +48,7 @@ class Connection:
         on_welcome: Callable[[], None],
         on_update: Callable[[str], None],
         on_retry: Callable[[], None],
+        on_ask: Callable[[Frame, Callable[[Frame], None]], None],
     ) -> None:
         self._socket = socket
         self._outbox = outbox
@@ -54,6 +56,7 @@ class Connection:
         self._on_welcome = on_welcome
         self._on_update = on_update
         self._on_retry = on_retry
+        self._on_ask = on_ask
         self._replies: asyncio.Queue[Frame] = asyncio.Queue()
         self._parts = PartsJoiner()
         self._heard_at = time.monotonic()
@@ -111,6 +114,8 @@ class Connection:
                 self._on_update(frame["sha256"])
             elif kind == "retry":
                 self._on_retry()
+            elif kind == "ask":
+                self._on_ask(frame, self.reply)
             elif kind == "refused":
                 raise RefusedError(frame["code"], frame["reason"])
         raise ConnectionError("the portal closed the connection")

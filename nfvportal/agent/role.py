@@ -6,6 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
+from nfvportal.linux.trace_records import Trace
+
 
 class RoleContext(Protocol):
     """What the agent gives a role. ``emit`` and ``sample`` may be called from any thread and never block."""
@@ -47,6 +49,14 @@ class LastingRole(Role, Protocol):
 
     async def withdraw(self) -> None:
         """Undo on the device what this role made, in this life or an earlier one. ``close`` follows."""
+
+
+@runtime_checkable
+class ExplainingRole(Role, Protocol):
+    """A role that takes part in "Explain a packet"."""
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return JSON facts about a packet's path, for the app's functions in the portal. It must not block."""
 
 
 async def end_task(task: "asyncio.Task[None] | None") -> None:

@@ -14,9 +14,10 @@ from typing import TextIO
 from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.desired import Desired
 from nfvportal.agent.outbox import Outbox
-from nfvportal.agent.role import LastingRole, Role, RoleContext
+from nfvportal.agent.role import ExplainingRole, LastingRole, Role, RoleContext
 from nfvportal.agent.roles import load_role
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 RETRY_CAP_S = 30.0
@@ -101,6 +102,14 @@ class RoleHost:
             except Exception:
                 logger.exception("role %s could not report its state", name)
         return states
+
+    def facts_of(self, trace: Trace) -> dict[str, Mapping[str, object]]:
+        """Return what each running role says about a packet's path. Errors pass: a partial answer could mislead."""
+        return {
+            name: role.explain(trace)
+            for name, role in self._roles.items()
+            if isinstance(role, ExplainingRole)
+        }
 
     async def close(self) -> None:
         """Stop all roles; what they made on the device stays."""

@@ -25,6 +25,7 @@ from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.portal import Opened, Portal
 from nfvportal.agent.portal_routes import NetworkPath
+from nfvportal.agent.questions import Questions
 from nfvportal.agent.role_host import Applied, HostedContext, RoleHost
 from nfvportal.agent.roles import MAKING, ROLLING_BACK
 from nfvportal.lib import wire
@@ -64,6 +65,7 @@ class Agent:
         self._journal: TextIO | None = None
         self._path: NetworkPath | None = None
         self._host = RoleHost(self._context_for, self._on_applied, rng)
+        self._questions = Questions(self._host.facts_of)
         guarded = ROLLING_BACK if options.portal and not options.portal.is_local else ()
         self._guard = ChangeGuard(options.state_dir / "rollback.json", guarded, self._host.want, self._report)
         self._stop = asyncio.Event()
@@ -294,6 +296,7 @@ class Agent:
                     self._on_welcome,
                     self._on_update,
                     self._guard.retry,
+                    self._questions.ask,
                 )
                 watchers = [
                     partial(path_watch.detect_stall, portal, opened),
@@ -354,6 +357,7 @@ def _capabilities(outbox: Outbox) -> dict[str, Any]:
         "nexthop_objects": Path("/proc/sys/net/ipv4/nexthop_compat_mode").exists(),
         "realtime": can_schedule_realtime(),
         "archive": updates.running_sha256(),
+        wire.EXPLAIN_PACKET: True,
         "cores": len(os.sched_getaffinity(0)),
         "dropped_event_count": drops.event_count,
         "dropped_sample_count": drops.sample_count,

@@ -19,7 +19,7 @@ from channels.generic.websocket import AsyncWebsocketConsumer
 from prometheus_client import Counter
 
 from nfvportal.inventory import sessions
-from nfvportal.inventory.agent_messages import agent_group
+from nfvportal.inventory.agent_messages import agent_group, answer_deliver
 from nfvportal.inventory.desired_states import desired_frames, desired_state_applied
 from nfvportal.inventory.reported_interfaces import interfaces_report
 from nfvportal.inventory.samples import DROPPED, samples_forward
@@ -32,6 +32,7 @@ from nfvportal.southbound.session import (
     Action,
     ClockSeen,
     Close,
+    DeliverAnswer,
     ForwardSamples,
     GoOnline,
     Ignore,
@@ -261,6 +262,10 @@ class AgentConsumer(AsyncWebsocketConsumer):
         del message
         await self._send_frame({"type": "retry"})
 
+    async def agent_ask(self, message: dict[str, Any]) -> None:
+        """Channel layer: a process waits for the device's answer to a question."""
+        await self._carry_out(self._session.ask(message["id"], message["question"], message["data"]))
+
     @property
     def _name(self) -> str:
         """The device's name, or where the stranger calls from."""
@@ -339,6 +344,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
                     await self._store_applied(frame)
                 case StoreInterfaces(columns):
                     await self._store_interfaces(columns)
+                case DeliverAnswer(frame):
+                    await asyncio.to_thread(answer_deliver, frame)
                 case ClockSeen(at_s):
                     await self._clock_seen(at_s)
                 case Seen():

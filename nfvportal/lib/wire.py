@@ -25,6 +25,8 @@ INTERFACES: Final = "inventory.interfaces"  # the role of ``samples`` that list 
 ROLLED_BACK: Final = (
     "A change cut the device off from the portal and was rolled back."  # starts ``applied.error``
 )
+# The question of an ``ask`` frame. An agent that answers it has a capability of the same name.
+EXPLAIN_PACKET: Final = "explain_packet"
 
 Frame = dict[str, Any]
 Check = Callable[[str, object], object]
@@ -111,13 +113,16 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     "update": {"sha256": _text(64)},
     # Apply the changes again that were rolled back.
     "retry": {},
+    # A question that only reads. Its answer repeats the ID, and has either data or an error.
+    "ask": {"id": _text(64), "question": _text(64), "data": object_of},
+    "answer": {"id": _text(64), "data": _object_or_null, "error": _text_or_null},
     "samples": {"role": _text(64), "columns": _columns},
     "ping": {"at_s": _number},
     "pong": {"at_s": _number},
 }
-FROM_AGENT: Final = frozenset({"hello", "applied", "event", "samples", "ping", "pong"})
+FROM_AGENT: Final = frozenset({"hello", "applied", "event", "samples", "answer", "ping", "pong"})
 FROM_PORTAL: Final = frozenset(
-    {"welcome", "refused", "desired", "desired_part", "ack", "update", "retry", "ping", "pong"}
+    {"welcome", "refused", "desired", "desired_part", "ack", "update", "retry", "ask", "ping", "pong"}
 )
 # ``held``: roles whose desired state the agent kept from before; ``at_s``: its clock. Since protocol 2.
 OPTIONAL: Final[Mapping[str, frozenset[str]]] = {"hello": frozenset({"held", "at_s"})}

@@ -11,6 +11,8 @@ open       event of a foreign role             open        Ignore, Send ack: it 
 open       samples of an own role              open        ForwardSamples
 open       samples of the device's interfaces  open        StoreInterfaces
 open       applied                             open        StoreApplied
+open       answer to a question that is open   open        DeliverAnswer
+open       any other answer                    open        Ignore
 open       all withdrawn, of a deleted device  closed      Refuse
 open       ping                                open        ClockSeen, Send pong
 open       broken or oversized frame           closed      Refuse
@@ -20,6 +22,7 @@ closed     anything                            closed      nothing
 =========  ==================================  ==========  ==================================================
 """
 
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -33,6 +36,7 @@ from nfvportal.lib.wire import Frame
 HEARTBEAT_S: Final = 5.0
 HELLO_WITHIN_S: Final = 5.0
 SILENT_BEATS: Final = 3
+MAX_OPEN_QUESTIONS: Final = 64
 SILENT_CLOSE: Final = 4408
 DELETED: Final = "the device was deleted from the portal"
 WITHDRAWAL: Final = 0  # the revision by which a deleted device is told; all others are larger
@@ -164,6 +168,13 @@ class StoreInterfaces:
 
 
 @dataclass(frozen=True, slots=True)
+class DeliverAnswer:
+    """Hand an ``answer`` frame to the process that asked."""
+
+    frame: Frame
+
+
+@dataclass(frozen=True, slots=True)
 class Ignore:
     """Count and log something that is valid but not this device's to say."""
 
@@ -185,6 +196,7 @@ Action = (
     | StoreApplied
     | ForwardSamples
     | StoreInterfaces
+    | DeliverAnswer
     | Ignore
     | Seen
     | ClockSeen
@@ -206,6 +218,7 @@ class Session:
         self._seen_at_s = now_s
         self._protocol = wire.PROTOCOL
         self._undoing: set[str] = set()
+        self._questions: deque[str] = deque(maxlen=MAX_OPEN_QUESTIONS)
 
     @property
     def state(self) -> SessionState:
@@ -276,6 +289,13 @@ class Session:
                 actions.extend(Send(frame) for frame in frames)
         return tuple(actions)
 
+    def ask(self, question_id: str, question: str, data: dict[str, Any]) -> tuple[Action, ...]:
+        """Send a question. Only one answer with its ID is accepted."""
+        if self._state != SessionState.OPEN:
+            return ()
+        self._questions.append(question_id)
+        return (Send({"type": "ask", "id": question_id, "question": question, "data": data}),)
+
     def device_is(self, *, name: str, roles: frozenset[str]) -> None:
         """Take the name and roles that the inventory gives the device now: people change them while it is connected."""
         if self._identity is not None:
@@ -340,6 +360,8 @@ class Session:
             return ()
         if kind == "hello":
             return self._refuse("malformed", "hello may be sent only once")
+        if kind == "answer":
+            return self._answer(frame)
         role = frame["role"]
         if kind == "applied" and self._undoing:
             return self._undone(frame)
@@ -355,6 +377,12 @@ class Session:
         if kind == "event":
             return (StoreEvent(frame),)
         return (ForwardSamples(role, frame["columns"]),)
+
+    def _answer(self, frame: Frame) -> tuple[Action, ...]:
+        if frame["id"] not in self._questions:
+            return (Ignore("an answer to no open question"),)
+        self._questions.remove(frame["id"])
+        return (DeliverAnswer(frame),)
 
     def _undone(self, applied: Frame) -> tuple[Action, ...]:
         """Take the answer of a deleted device; it may still be about what it was told before."""

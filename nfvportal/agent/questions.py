@@ -1,0 +1,57 @@
+"""Answers the portal's ``ask`` frames. Questions only read the device's state."""
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable, Mapping
+from dataclasses import asdict
+from typing import Any, Final
+
+from nfvportal.inputs.records import record
+from nfvportal.lib import wire
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.wire import Frame
+from nfvportal.linux.trace_records import Packet, Trace
+from nfvportal.linux.tracer import trace_packet
+
+logger = logging.getLogger(__name__)
+MAX_WAITING: Final = 16
+
+
+class Questions:
+    """Answers one question at a time, so that users cannot keep a device busy.
+
+    Args:
+        facts_of: returns what each running role says about a trace.
+    """
+
+    def __init__(self, facts_of: Callable[[Trace], Mapping[str, object]]) -> None:
+        self._facts_of = facts_of
+        self._turn = asyncio.Lock()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def ask(self, frame: Frame, reply: Callable[[Frame], None]) -> None:
+        """Answer in the background. Must run on the event loop."""
+        if len(self._tasks) >= MAX_WAITING:
+            reply(_answer(frame, error="it is busy with other questions"))
+            return
+        task = asyncio.create_task(self._reply(frame, reply))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _reply(self, frame: Frame, reply: Callable[[Frame], None]) -> None:
+        try:
+            if frame["question"] != wire.EXPLAIN_PACKET:
+                raise InvalidInputError("question", f"must be {wire.EXPLAIN_PACKET}")
+            async with self._turn:
+                trace = await asyncio.to_thread(trace_packet, record(Packet)("packet", frame["data"]))
+            data = {"trace": asdict(trace), "facts": self._facts_of(trace)}
+            answer = json.loads(wire.encode(_answer(frame, data)))
+        except Exception as error:
+            logger.warning("could not answer %s", frame["question"], exc_info=True)
+            answer = _answer(frame, error=str(error)[:500] or type(error).__name__)
+        reply(answer)
+
+
+def _answer(frame: Frame, data: Mapping[str, Any] | None = None, error: str | None = None) -> Frame:
+    return {"type": "answer", "id": frame["id"], "data": data, "error": error}
