@@ -1,5 +1,6 @@
 """The core's own declarations, in the same form as an app's."""
 
+from nfvportal.linux.trace_records import PROTOCOLS
 from nfvportal.plugins import (
     AlarmKind,
     AppManifest,
@@ -9,10 +10,12 @@ from nfvportal.plugins import (
     Field,
     JobKind,
     Periodic,
+    Query,
     Retention,
     Topic,
     UserRole,
 )
+from nfvportal.plugins.explain import STAGES, STEP_VERDICTS
 
 ALARM_DATA = {
     "kind": Field("string", "The kind of alarm.", suggestions="nfvportal.alarms.kinds:kind_names"),
@@ -20,6 +23,50 @@ ALARM_DATA = {
     "words": Field("string", "The alarm's message."),
 }
 REASON_DATA = {"reason": Field("string", "The cause.")}
+STEP_FIELDS = {
+    "stage": Field("string", "The stage of the packet path.", choices=STAGES),
+    "verdict": Field("string", "What the step does with the packet.", choices=STEP_VERDICTS),
+    "kind": Field("string", "What decides, such as rule, chain, class, slice, link or nat."),
+    "subject": Field("string", "Its name; for nat, the new address."),
+    "message": Field("string", "What happens, in a sentence."),
+    "url": Field("string", "The path of the subject's page, or empty."),
+}
+PATH_FIELDS = {
+    "device": Field("string", "The device's name."),
+    "verdict": Field(
+        "string", "The result.", choices=("forwarded", "proxied", "local", "dropped", "depends", "unknown")
+    ),
+    "interface": Field("string", "The outgoing interface, or empty."),
+    "error": Field("string", "Why the verdict is unknown; else empty."),
+    "steps": Field("object", "The steps, in the packet's order.", fields=STEP_FIELDS, is_list=True),
+}
+
+EXPLAIN_PACKET = Query(
+    "nfvportal.explain.queries:explain_packet",
+    "Explain a packet",
+    "Returns what each device of a site does with the first packet of a connection. No packet is sent.",
+    input={
+        "site": Field("string", "The site's name."),
+        "source": Field("address", "Source address."),
+        "destination": Field("address", "Destination address."),
+        "protocol": Field("string", "A TCP SYN, a UDP datagram or an ICMP echo request.", choices=PROTOCOLS),
+        "destination_port": Field(
+            "integer", "Required for TCP and UDP.", is_optional=True, minimum=1, maximum=65535
+        ),
+        "source_port": Field("integer", "49152 if missing.", is_optional=True, minimum=1, maximum=65535),
+        "dscp": Field("integer", "0 if missing.", is_optional=True, minimum=0, maximum=63),
+        "device": Field("string", "Ask only this device.", is_optional=True),
+        "interface": Field(
+            "string", "Where the packet arrives; derived from the routes if missing.", is_optional=True
+        ),
+    },
+    output={
+        "devices": Field(
+            "object", "The site's devices that handle packets.", fields=PATH_FIELDS, is_list=True
+        )
+    },
+    by_site=True,
+)
 
 MANIFEST = AppManifest(
     name="nfvportal",
@@ -178,6 +225,7 @@ MANIFEST = AppManifest(
             "See the worker log.",
         ),
     },
+    queries={"inventory.explain_packet": EXPLAIN_PACKET},
     metrics=["nfvportal.notices.selectors:alarm_metrics"],
     seeds=["nfvportal.automation.services:rules_seed"],
     subscriptions={"automation.process_event": "nfvportal.automation.selectors:is_awaited"},

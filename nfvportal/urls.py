@@ -31,6 +31,7 @@ handler500 = "nfvportal.health.views.failed"
 urlpatterns = [
     path("", include("nfvportal.health.urls")),
     path("", include("nfvportal.overview.urls")),
+    path("", include("nfvportal.explain.urls")),
     path("", include("nfvportal.accounts.urls")),
     path("alarms/", include("nfvportal.alarms.urls")),
     path("alarms/silences/", include("nfvportal.notices.urls")),

@@ -45,6 +45,8 @@ MANIFEST = AppManifest(
         NavItem("Add a chain server", "/chains/servers/add/"),
     ],
     tile="apps.chains.overview:tile",
+    explain_roles=["chains.classifier"],
+    explain_inspection="apps.chains.explain:inspection",
     site_sections=("apps.chains.overview:site_chains",),
     search={
         "Chains": "apps.chains.overview:search_chains",

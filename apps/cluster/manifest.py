@@ -28,6 +28,8 @@ MANIFEST = AppManifest(
     navigation=[NavItem("Cluster", "/cluster/", key="r")],
     first_steps=[NavItem("Add a cluster", "/cluster/add/")],
     tile="apps.cluster.overview:tile",
+    explain_roles=["cluster.switch"],
+    explain_steps="apps.cluster.explain:steps",
     site_sections=["apps.cluster.overview:site_clusters"],
     search={"Clusters": "apps.cluster.overview:search_clusters"},
     topics={"clusters": Topic("apps.cluster.selectors:clusters_snapshot")},

@@ -37,6 +37,8 @@ MANIFEST = AppManifest(
     },
     uploads={"/api/v1/mptcp/captures/": "MAX_CAPTURE_BYTES"},
     tile="apps.mptcp.overview:tile",
+    explain_roles=["mptcp.enforcer"],
+    explain_steps="apps.mptcp.explain:steps",
     site_sections=("apps.mptcp.overview:site_connections",),
     search={
         "MPTCP connections": "apps.mptcp.overview:search_connections",

@@ -13,6 +13,7 @@ MANIFEST = AppManifest(
     pages="apps.slices.urls",
     navigation=[NavItem("Slices", "/slices/", key="n")],
     tile="apps.slices.overview:tile",
+    explain_steps="apps.slices.explain:steps",
     site_sections=["apps.slices.overview:site_slices"],
     search={"Slices": "apps.slices.overview:search_slices"},
     metrics=["apps.slices.selectors:slice_metrics"],

@@ -43,6 +43,8 @@ MANIFEST = AppManifest(
     },
     tile="apps.wan.overview:tile",
     map_links="apps.wan.overview:map_links",
+    explain_roles=["wan.gateway"],
+    explain_steps="apps.wan.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
     search={
         "Site pairs": "apps.wan.overview:search_pairs",

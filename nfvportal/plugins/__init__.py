@@ -4,6 +4,7 @@ Nothing in this package imports Django, so agents read the same manifests as the
 """
 
 from nfvportal.linux.allocation import KernelNumbers
+from nfvportal.plugins.explain import Explanation, Inspection, Step
 from nfvportal.plugins.kernel_numbers import numbers_of
 from nfvportal.plugins.manifest import (
     Action,
@@ -38,7 +39,9 @@ __all__ = [
     "CsvTable",
     "Demo",
     "EventType",
+    "Explanation",
     "Field",
+    "Inspection",
     "JobKind",
     "KernelNumbers",
     "MapLink",
@@ -51,6 +54,7 @@ __all__ = [
     "Setting",
     "SiteSection",
     "State",
+    "Step",
     "Tile",
     "Topic",
     "UserRole",

@@ -319,6 +319,11 @@ class AppManifest:
     kernels: Sequence[str] = ()
     kernel_numbers: Mapping[str, KernelNumbers] = field(default_factory=dict)
 
+    # Explain a packet; the functions use the types of ``explain.py``
+    explain_roles: Sequence[str] = ()
+    explain_steps: str = ""
+    explain_inspection: str = ""
+
     # Monitoring
     events: Mapping[str, EventType] = field(default_factory=dict)
     alarms: Mapping[str, AlarmKind] = field(default_factory=dict)

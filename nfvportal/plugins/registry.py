@@ -46,6 +46,11 @@ class Registry:
         self.search = self._merged("search category", lambda app: app.search)
         self.roles = self._merged("role", lambda app: app.roles)
         self.kernels = self._joined(lambda app: app.kernels)
+        self.explain_roles = self._joined(lambda app: app.explain_roles)
+        self.explain_inspections = [app.explain_inspection for app in apps if app.explain_inspection]
+        # An app without a role on the path builds on the steps of the others, so it comes last.
+        in_order = sorted(apps, key=lambda app: not app.explain_roles)
+        self.explain_steps = [app.explain_steps for app in in_order if app.explain_steps]
         self.events = self._merged("event", lambda app: app.events)
         self.queries = self._merged("query", lambda app: app.queries)
         self.actions = self._merged("action", lambda app: app.actions)
@@ -118,6 +123,7 @@ def _validate(app: AppManifest) -> None:
         "demo_seeds",
         "checks",
         "site_sections",
+        "explain_roles",
     ):
         if isinstance(getattr(app, field), str):
             raise AppError(f"In the manifest of app {app.name!r}, {field} must be a list, not a string.")

@@ -18,6 +18,7 @@ from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Link, Netlink
 from nfvportal.linux.syscalls import set_interface_up
+from nfvportal.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 LINKS_EVERY_S: Final = 0.2
@@ -81,6 +82,20 @@ class Classifier(PlaneRole):
                     with contextlib.suppress(InvalidInputError, OSError):
                         await self._adopt(*previous)
                 raise
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the attachment point, and the rules and epochs that the forwarder follows."""
+        spec, point, status = self._spec or {}, self._attachment, self._status() or {}
+        return {
+            "is_routed": point is not None and point.is_routed,
+            "lan": point.lan if point else spec.get("ingress", ""),
+            "wan": point.wan if point else spec.get("egress", ""),
+            "is_bypassing": status.get("is_bypassing", False),
+            "is_running": self._is_up.is_set() and self._bound != [],
+            "rules": spec.get("rules") or [],
+            "return_rules": spec.get("return_rules") or [],
+            "active": self._report.get("active", {}),
+        }
 
     async def withdraw(self) -> None:
         """Restore the machine, also from what an earlier run of the agent installed."""

@@ -30,6 +30,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.kernel_watch import KernelWatch
 from nfvportal.linux.realtime import use_realtime
 from nfvportal.linux.repairs import RepairLog
+from nfvportal.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S, SILENT_EVERY_S = 5.0, 1.0
@@ -109,6 +110,10 @@ class Gateway:
         reports = {key: value for part in self._parts for key, value in part.report().items()}
         # A portal that sends one pair reads one.
         return {**(pairs[0] if UNNUMBERED in asked else {}), "pairs": pairs, **reports}
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return what the parts say about a packet's path."""
+        return {key: value for part in self._parts for key, value in part.explain(trace).items()}
 
     async def withdraw(self) -> None:
         """Stop, and remove everything that the parts ever installed.

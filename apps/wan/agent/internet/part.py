@@ -3,11 +3,16 @@
 from collections.abc import Mapping
 
 from apps.wan.agent.internet.access import InternetAccess
+from apps.wan.agent.internet.rules import HEADQUARTERS_MARK
+from apps.wan.agent.shared.marks import LEAST_PORT
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.shared.uplinks import Uplinks
+from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL
 from apps.wan.engine.provider_health import DOWN
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.linux.numbers import INTERNET_CONNECTIONS
+from nfvportal.linux.trace_records import Trace
 
 
 class InternetPart(Part):
@@ -35,6 +40,13 @@ class InternetPart(Part):
     def report(self) -> Mapping[str, object]:
         """Return the health of the providers."""
         return {"providers": self._access.report} if self._access.report else {}
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the Internet access mode that applies to a packet."""
+        if trace.ct_mark == HEADQUARTERS_MARK:
+            return {"internet_mode": HEADQUARTERS}
+        is_local = trace.mark == trace.ct_mark and trace.mark in INTERNET_CONNECTIONS[LEAST_PORT:]
+        return {"internet_mode": LOCAL} if is_local else {}
 
     async def withdraw(self) -> None:
         """Remove the rules and routes."""

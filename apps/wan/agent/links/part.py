@@ -14,12 +14,14 @@ from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.links.site_pair import SitePair, Surface
 from apps.wan.agent.links.stall_profiles import StallProfiles
+from apps.wan.agent.shared.exits import exit_of
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.formats.gateway_spec import AskedPair
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.sysctls import forward_ipv4, forward_ipv6, loosen_filters
+from nfvportal.linux.trace_records import Trace
 
 SILENT_PASSES: Final = 5
 
@@ -67,6 +69,15 @@ class LinksPart(Part):
         state.running = [pair.spec for pair in prober.pairs.values()]
         if self._profiles.is_due and state.is_active:
             await asyncio.to_thread(self._profiles.save, prober.habits)
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the link by which a packet leaves."""
+        if (found := exit_of(self.state, trace)) is None:
+            return {}
+        pair, link = found
+        return {
+            "link": {"name": link.name, "pair": pair.name, "is_break_out": link.interface != trace.interface}
+        }
 
     async def withdraw(self) -> None:
         """Stop probing, and remove every route, rule and nexthop of the pairs."""

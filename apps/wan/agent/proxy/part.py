@@ -1,9 +1,12 @@
 """The TCP proxy as a part of a gateway."""
 
-from apps.wan.agent.proxy.interception import TcpProxy
+from collections.abc import Mapping
+
+from apps.wan.agent.proxy.interception import TcpProxy, listens_at
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.linux.trace_records import Trace
 
 
 class ProxyPart(Part):
@@ -25,6 +28,15 @@ class ProxyPart(Part):
     def users(self) -> list[PairSpec]:
         """Return the pairs with a proxy."""
         return [pair for pair in self.state.running if pair.proxy]
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the site pair whose proxy takes a packet."""
+        event = trace.last("tproxy")
+        for pair in self.users():
+            if event and event.value == listens_at(pair.number):
+                links = [link.name for link in pair.links]
+                return {"proxy": {"pair": pair.name, "links": links, "has_classes": bool(pair.classes)}}
+        return {}
 
     async def withdraw(self) -> None:
         """End the process, and remove its rules."""

@@ -2,16 +2,20 @@
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 
 from apps.wan.agent.qos.duplication import PacketDuplication
 from apps.wan.agent.qos.queues import ClassQueues
 from apps.wan.agent.qos.steering import ClassSteering
+from apps.wan.agent.shared.exits import exit_of
 from apps.wan.agent.shared.learned_names import LearnedNames
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.agent.shared.queue_layout import class_id, lanes_of
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.linux.queues import MAJOR
+from nfvportal.linux.trace_records import Trace
 
 
 class NamesPart(Part):
@@ -96,6 +100,20 @@ class QueuesPart(_ClassPart):
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
         self.queues = ClassQueues(lambda: state.grants())  # another part sets it later
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the queue that a packet's priority selects; a reservation's has no class."""
+        found, number = exit_of(self.state, trace), trace.priority - MAJOR
+        if found is None or trace.verdict != "forwarded":
+            return {}
+        for lane in lanes_of(self.state.classified):
+            if (lane.pair.number, lane.link.name) == (found[0].number, found[1].name):
+                names = {lane.class_number(at): each.name for at, each in enumerate(lane.classes)}
+                names |= {lane.reserved(each.slot): "" for each in lane.pair.reservations}
+                if number in names:
+                    place = {"pair": lane.pair.name, "link": lane.link.name, "id": class_id(number)}
+                    return {"queue": {"class": names[number], **place}}
+        return {}
 
     async def close(self) -> None:
         """Close the socket."""

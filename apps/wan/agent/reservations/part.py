@@ -12,11 +12,13 @@ from typing import Any, Final, Protocol
 from apps.wan.agent.reservations.probes import TICK_S, ReservationProbes
 from apps.wan.agent.reservations.routes import ReservationRoutes
 from apps.wan.agent.reservations.rules import TABLE, rules_text
+from apps.wan.agent.shared.marks import mark_of
 from apps.wan.agent.shared.part import GatewayState, LinkHealth, Part
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.nftables import NftTable
+from nfvportal.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 REPORT_EVERY_S: Final = 2.0
@@ -65,6 +67,15 @@ class ReservationsPart(Part):
     def users(self) -> list[PairSpec]:
         """Return the pairs with reservations."""
         return [pair for pair in self.state.running if pair.reservations]
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the reservation whose mark routes a packet. Pairs may share marks, so the chain tells the pair."""
+        chains = {event.chain for event in trace.events if (event.kind, event.table) == ("mark", TABLE)}
+        for pair in (pair for pair in self._pairs if f"match_{pair.number}" in chains):
+            for each in pair.reservations:
+                if mark_of(pair, each.slot) == trace.mark:
+                    return {"reservation": each.number}
+        return {}
 
     async def withdraw(self) -> None:
         """Remove the marks and routes."""

@@ -12,6 +12,7 @@ from apps.wan.engine.reservations import Grant
 from apps.wan.formats.gateway_spec import AskedPair, GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.linux.trace_records import Trace
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +117,10 @@ class Part:
 
     def report(self) -> Mapping[str, object]:
         """Return its entries of the gateway's state. Any thread may call it."""
+        return {}
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return its facts about a packet's path, for ``apps/wan/explain.py``. It must not block."""
         return {}
 
     async def withdraw(self) -> None:

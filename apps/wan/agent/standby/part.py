@@ -7,6 +7,7 @@ from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.standby.vrrp import Vrrp
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.linux.trace_records import Trace
 
 
 class StandbyPart(Part):
@@ -36,6 +37,10 @@ class StandbyPart(Part):
         """Return whether this gateway is active, and its key for the other one."""
         own = {"is_active": self._vrrp.is_active, "public_key": self._vrrp.public_key}
         return {"twin": own} if self.state.settings.standby else {}
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return whether the site's other gateway carries the traffic."""
+        return {"is_standby": not self.state.is_active}
 
     async def withdraw(self) -> None:
         """Leave the election."""

@@ -1,0 +1,162 @@
+"""The inspection stage of "Explain a packet": the chains that a classifier selects, and their network functions.
+
+The classifier reports its rules and active epochs. New instances of those deployments' NFs then process a synthetic
+packet here, so no state on a server changes.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from ipaddress import ip_address
+from typing import Any, Final
+
+from django.urls import reverse
+
+from apps.chains.engine.chain import NfInstance
+from apps.chains.engine.fields import FIVE_TUPLE, Field
+from apps.chains.engine.nfs.firewall import Firewall
+from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, read_match
+from apps.chains.engine.nfs.registry import make_nf
+from apps.chains.engine.nfs.settings import Settings
+from apps.chains.engine.packets import packet as frames
+from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
+from apps.chains.engine.plane.return_path import direction_of, functions_back
+from apps.chains.mapping import planned_chain
+from apps.chains.models import Deployment, NfType
+from apps.chains.specs import CLASSIFIER_ROLE
+from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.trace_records import Packet
+from nfvportal.plugins import Explanation, Inspection, Step
+
+# The implementations whose decision about a first packet follows from its headers.
+HEADER_ONLY: Final = ("firewall", "nat", "load_balancer", "monitor", "header_enrichment", "waiter")
+MAX_RULES: Final = 4096
+_SYN: Final = 0x02
+Facts = Mapping[str, Any]
+
+
+def inspection(known: Explanation, packet: Packet, *, is_leaving: bool) -> Inspection | None:
+    """Return what a classifier does with a packet before the kernel or, with ``is_leaving``, after it."""
+    if (facts := known.facts.get(CLASSIFIER_ROLE)) is None:
+        return None
+    lan, wan, trace = text_of("lan", facts.get("lan"), 15), text_of("wan", facts.get("wan"), 15), known.trace
+    if facts.get("is_routed"):
+        is_diverted = (
+            trace.interface == lan and not trace.is_from_device
+            if is_leaving
+            else packet.interface == lan and not trace.is_to_device and trace.verdict != "unknown"
+        )
+        return _classify(known, facts, packet, is_to_lan=is_leaving) if is_diverted else None
+    # A transparent classifier joins two interfaces of its own. The device's other roles route between the others.
+    arrival = known.asked.interface or (lan if known.roles == {CLASSIFIER_ROLE} else "")
+    if is_leaving or not arrival or arrival not in (lan, wan):
+        return None
+    found = _classify(known, facts, replace(packet, interface=arrival), is_to_lan=arrival == wan)
+    return replace(found, exit=lan if arrival == wan else wan)
+
+
+def _classify(known: Explanation, facts: Facts, packet: Packet, *, is_to_lan: bool) -> Inspection:
+    def only(message: str, verdict: str = "pass") -> Inspection:
+        return Inspection([Step("inspection", "classifier", known.device.name, message, verdict)], packet)
+
+    if facts.get("is_bypassing"):
+        return only("The classifier is down and fails open: traffic bypasses the chains.")
+    if not facts.get("is_running"):
+        return only("The classifier is down and fails closed.", "drop")
+    key = "return_rules" if is_to_lan else "rules"
+    rules = [object_of(key, row) for row in list_of(key, facts.get(key), 0, MAX_RULES)]
+    found = Inspection((), packet)
+    for is_stacked in (True, False) if is_to_lan else (False, True):
+        path = _path_of([row for row in rules if bool(row.get("is_stacked")) == is_stacked], found.packet)
+        if epoch := object_of("active", facts.get("active")).get(str(path)):
+            for each in _run_chain(known, path, whole_of("active", epoch, 1, 2**31 - 1), found.packet):
+                found = Inspection(
+                    [*found.steps, *each.steps], each.packet, found.is_certain and each.is_certain
+                )
+                if each.steps[-1].verdict == "drop":
+                    return found
+    return found if found.steps else only("No chain matches this packet.")
+
+
+def _path_of(rules: list[Facts], packet: Packet) -> int:
+    """Return the path of the first rule that matches; 0 for none."""
+    frame = _frame_of(packet)
+    for row in () if frame.is_for_neighbours else rules:
+        match = read_match(Settings(row.get("match", {}), "match", MATCH_FIELDS))
+        if match.has(frame.ip_version, frame.flow_key(), frame.has_ports):
+            return whole_of("path", row.get("path"), 1, 2**31 - 1)
+    return 0
+
+
+def _run_chain(known: Explanation, path: int, epoch: int, packet: Packet) -> Iterator[Inspection]:
+    """Yield the chain's step, and then that of each NF. Parallel NFs act as they would in sequence."""
+    number, is_return = direction_of(path)
+    rows = Deployment.objects.filter(chain__path=number, epoch=epoch, device_ids__classifier=known.device.pk)
+    if (row := rows.select_related("chain", "plan").order_by("pk").last()) is None:
+        raise InvalidInputError(
+            "active", f"names epoch {epoch} of path {number}, which is not deployed there"
+        )
+    name, chain, url = row.chain.name, planned_chain(row.plan), reverse("chain", args=[row.chain.name])
+    message = f"Takes the return path of chain {name}." if is_return else f"Enters chain {name}."
+    yield Inspection([Step("inspection", "chain", name, message, url=url)], packet)
+    implementations = dict(NfType.objects.values_list("slug", "implementation"))
+    for nf in [chain.nfs[at] for at in functions_back(chain)] if is_return else chain.nfs:
+        implementation = implementations.get(nf.type, "")
+        found = (
+            _run_nf(nf, implementation, packet) if implementation in HEADER_ONLY else _estimate(nf, packet)
+        )
+        yield replace(found, steps=[replace(step, url=url) for step in found.steps])
+        packet = found.packet
+
+
+def _run_nf(nf: NfInstance, implementation: str, packet: Packet) -> Inspection:
+    function, frame = make_nf(implementation, nf.params), _frame_of(packet)
+    passes, rule = function.process(frame, 0), ""
+    if isinstance(function, Firewall):
+        rule = next((f", by {each.name}" for each in function.rules if function.counters[each.name]), "")
+    message = f"{nf.name} ({nf.type}) {'passes' if passes else 'drops'} it{rule}."
+    steps = [Step("inspection", "function", nf.name, message, "pass" if passes else "drop")]
+    after = _packet_of(frame, packet) if passes else packet
+    for end in ("source", "destination"):
+        if (address := getattr(after, end)) != getattr(packet, end):
+            steps.append(Step("translation", "nat", address, f"The {end} becomes {address}, by {nf.name}."))
+    return Inspection(steps, after)
+
+
+def _estimate(nf: NfInstance, packet: Packet) -> Inspection:
+    """Judge an NF that needs real traffic by what its profile permits."""
+    profile, verdict = nf.profile, "depends"
+    rewrites = (
+        profile.adds_header or profile.removes_header or bool(profile.writes & {*FIVE_TUPLE, Field.IP_TOS})
+    )
+    if Field.PAYLOAD in profile.dropped_by:
+        effect = "may drop it: depends on content"
+    elif profile.drops:
+        effect = "may drop it: depends on " + (
+            "the traffic's rate" if Field.RATE in profile.dropped_by else "its state"
+        )
+    elif rewrites:
+        effect = "may rewrite its headers; the later steps assume that it does not"
+    else:
+        effect, verdict = "passes it: it never drops", "pass"
+    step = Step("inspection", "function", nf.name, f"{nf.name} ({nf.type}) {effect}.", verdict)
+    return Inspection([step], packet, is_certain=not rewrites)
+
+
+def _frame_of(packet: Packet) -> frames.Packet:
+    source, destination = (ip_address(end).packed for end in (packet.source, packet.destination))
+    parts = FrameParts(
+        source, destination, packet.protocol_number, b"", packet.source_port or 1, packet.destination_port,
+        tos=packet.dscp << 2, tcp_flags=_SYN,
+    )  # fmt: skip
+    return frames.parse(build_frame(parts))
+
+
+def _packet_of(frame: frames.Packet, before: Packet) -> Packet:
+    """Return a packet with the headers that a frame has now."""
+    key, tos = frame.flow_key(), frame.get(Field.IP_TOS)
+    size = (len(key) - 5) // 2
+    ports = (0, 0) if before.protocol == "icmp" else (int.from_bytes(key[-5:-3]), int.from_bytes(key[-3:-1]))
+    source, destination = str(ip_address(key[:size])), str(ip_address(key[size : 2 * size]))
+    dscp = tos >> 2 if isinstance(tos, int) else before.dscp
+    return Packet(source, destination, before.protocol, *ports, dscp, before.interface)

@@ -1,0 +1,160 @@
+"""The query ``inventory.explain_packet``: asks a site's devices, and lets each app add its steps."""
+
+import logging
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, replace
+from pkgutil import resolve_name
+from typing import Any, Final
+
+from nfvportal.accounts.access import within_sites
+from nfvportal.explain.kernel_steps import arrival_step, kernel_steps
+from nfvportal.inputs.records import record
+from nfvportal.interfaces.contract import Caller
+from nfvportal.inventory.agent_messages import NoAnswerError, Question
+from nfvportal.inventory.models import Device, Site
+from nfvportal.lib import wire
+from nfvportal.lib.checks import object_of
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.trace_records import Packet, Trace
+from nfvportal.plugins import Explanation, Inspection, Step
+from nfvportal.plugins.registry import registry
+
+logger = logging.getLogger(__name__)
+# The first dynamic port: rules are unlikely to name it.
+DEFAULT_SOURCE_PORT: Final = 49_152
+MAX_INTERFACE_BYTES: Final = 15
+
+
+def explain_packet(
+    caller: Caller, *, site: str, device: str | None = None, **fields: Any
+) -> dict[str, list[dict[str, Any]]]:
+    """Return what each device of a site does with a packet. It waits for the devices.
+
+    Raises:
+        InvalidInputError: the site or device is unknown to the caller, or the packet's fields contradict each other.
+    """
+    row = within_sites(Site.objects.filter(name=site), caller.user, "pk").first()
+    if row is None:
+        raise InvalidInputError("site", f"there is no site {site}")
+    packet, devices = _packet_of(**fields), devices_of(row)
+    if device and not (devices := [each for each in devices if each.name == device]):
+        raise InvalidInputError("device", f"site {site} has no device {device} that handles packets")
+    questions = [_ask(each, packet) for each in devices]  # all at once, so that their timeouts overlap
+    return {"devices": [_entry(each, packet) for each in questions]}
+
+
+def devices_of(site: Site) -> list[Device]:
+    """Return a site's devices that have a role which takes part."""
+    return [device for device in site.devices.order_by("name") if _roles_of(device)]
+
+
+def _roles_of(device: Device) -> frozenset[str]:
+    return frozenset(registry().explain_roles).intersection(device.roles)
+
+
+def _packet_of(
+    *,
+    source: str,
+    destination: str,
+    protocol: str,
+    source_port: int | None = None,
+    destination_port: int | None = None,
+    dscp: int | None = None,
+    interface: str | None = None,
+) -> Packet:
+    if protocol != "icmp" and destination_port is None:
+        raise InvalidInputError("destination_port", "is required for TCP and UDP")
+    if interface and (len(interface.encode()) > MAX_INTERFACE_BYTES or "/" in interface):
+        raise InvalidInputError("interface", f"must be a name of at most {MAX_INTERFACE_BYTES} bytes")
+    ports = (0, 0) if protocol == "icmp" else (source_port or DEFAULT_SOURCE_PORT, destination_port or 0)
+    packet = Packet(source, destination, protocol, *ports, dscp or 0, interface or "")
+    packet.check()
+    return packet
+
+
+def _ask(device: Device, packet: Packet) -> Question:
+    return Question(device, wire.EXPLAIN_PACKET, asdict(packet))
+
+
+def _answer(question: Question, asked: Packet) -> Explanation:
+    data, roles = question.answer(), _roles_of(question.device)
+    facts = {
+        role: object_of(f"facts.{role}", each)
+        for role, each in object_of("facts", data.get("facts")).items()
+        if role in question.device.roles
+    }
+    return Explanation(question.device, asked, roles, record(Trace)("trace", data.get("trace")), facts)
+
+
+def _entry(question: Question, packet: Packet) -> dict[str, Any]:
+    name, verdict, interface, error = question.device.name, "unknown", "", ""
+    steps: Sequence[Step] = ()
+    try:
+        verdict, interface, steps = _path(_answer(question, packet))
+    except NoAnswerError as failure:
+        error = str(failure)
+    except InvalidInputError as failure:
+        error = f"The answer of {name} is not valid: {failure}."
+    except Exception:
+        # An explanation that lacks an app's stage could be wrong, so there is none.
+        logger.exception("could not explain a packet on %s", name)
+        error = f"The answer of {name} could not be evaluated. See the portal's log."
+    fields = ("stage", "verdict", "kind", "subject", "message", "url")
+    rows = [{field: getattr(step, field) for field in fields} for step in steps]
+    return {"device": name, "verdict": verdict, "interface": interface, "error": error, "steps": rows}
+
+
+def _path(known: Explanation) -> tuple[str, str, list[Step]]:
+    """Return verdict, outgoing interface and steps: inspection before the kernel, the kernel, inspection after it."""
+    is_given, is_certain = bool(known.asked.interface), True
+    steps = [arrival_step(known.trace.packet, is_given=is_given)]
+    for function in registry().explain_inspections:
+        found: Inspection | None = resolve_name(function)(known, known.trace.packet, is_leaving=False)
+        if found is None:
+            continue
+        steps, is_certain = [*steps, *found.steps], is_certain and found.is_certain
+        if found.exit:
+            steps[0] = arrival_step(found.packet, is_given=is_given)
+        if found.exit or _has(steps, "drop"):
+            return _result("forwarded", found.exit, steps, is_certain=is_certain)
+        if found.packet != known.trace.packet:
+            known = _answer(_ask(known.device, found.packet), known.asked)
+    trace = known.trace
+    if trace.verdict == "unknown":
+        raise NoAnswerError(f"{known.device.name} cannot trace this packet: {trace.error}.")
+    steps += _app_steps(known)
+    is_certain &= trace.last("depends") is None
+    if trace.verdict == "forwarded":
+        for found in _inspections_after(known):
+            steps, is_certain = [*steps, *found.steps], is_certain and found.is_certain
+    return _result(trace.verdict, trace.interface, steps, is_certain=is_certain)
+
+
+def _app_steps(known: Explanation) -> list[Step]:
+    steps = list(kernel_steps(known.trace))
+    for function in registry().explain_steps:
+        steps = sorted(resolve_name(function)(replace(known, steps=steps)), key=lambda step: step.position)
+    return steps
+
+
+def _inspections_after(known: Explanation) -> Iterator[Inspection]:
+    packet = known.trace.leaving
+    for function in reversed(registry().explain_inspections):
+        if found := resolve_name(function)(known, packet, is_leaving=True):
+            yield found
+            if _has(found.steps, "drop"):
+                return
+            packet = found.packet
+
+
+def _result(
+    verdict: str, interface: str, steps: list[Step], *, is_certain: bool
+) -> tuple[str, str, list[Step]]:
+    """A drop is certain after a step that may only drop too, but not after one that may change the path."""
+    if verdict == "dropped" or _has(steps, "drop"):
+        return "dropped" if is_certain else "depends", "", steps
+    return "depends" if _has(steps, "depends") else verdict, interface, steps
+
+
+def _has(steps: Sequence[Step], verdict: str) -> bool:
+    return any(step.verdict == verdict for step in steps)

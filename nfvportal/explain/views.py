@@ -1,0 +1,83 @@
+"""The page "Explain a packet" of a site."""
+
+from collections.abc import Sequence
+from typing import Any, Final, cast
+
+from django import forms
+from django.contrib.auth.models import User
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404, render
+
+from nfvportal.accounts.access import Role, role_required, within_sites
+from nfvportal.explain.queries import DEFAULT_SOURCE_PORT, devices_of
+from nfvportal.interfaces.contract import Caller
+from nfvportal.interfaces.services import query_run
+from nfvportal.inventory.models import Device, Site
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.trace_records import PROTOCOLS
+
+# Verdict -> the state that colours it.
+STATES: Final = {"dropped": "down", "drop": "down", "depends": "degraded", "unknown": "unknown"}
+SUMMARIES: Final = {
+    "proxied": "A proxy on the device takes over the connection.",
+    "local": "Delivered to the device itself.",
+}
+
+
+def _number(label: str, minimum: int, maximum: int, placeholder: object) -> forms.IntegerField:
+    widget = forms.NumberInput({"placeholder": placeholder})
+    return forms.IntegerField(
+        label=label, min_value=minimum, max_value=maximum, required=False, widget=widget
+    )
+
+
+class PacketForm(forms.Form):
+    """The input of the query ``inventory.explain_packet``."""
+
+    source = forms.GenericIPAddressField(label="Source address")
+    destination = forms.GenericIPAddressField(label="Destination address")
+    protocol = forms.ChoiceField(choices=[(name, name.upper()) for name in PROTOCOLS])
+    destination_port = _number("Destination port", 1, 65_535, "")
+    source_port = _number("Source port", 1, 65_535, DEFAULT_SOURCE_PORT)
+    dscp = _number("DSCP", 0, 63, 0)
+    device = forms.ChoiceField(required=False)
+    interface = forms.CharField(
+        label="Arrival interface", required=False, widget=forms.TextInput({"placeholder": "automatic"})
+    )
+
+    def __init__(self, data: Any, devices: Sequence[Device]) -> None:
+        super().__init__(data)
+        choices = [("", "All"), *((each.name, each.name) for each in devices)]
+        cast(forms.ChoiceField, self.fields["device"]).choices = choices
+
+
+@role_required(Role.VIEWER, by_site=True)
+def explain(request: HttpRequest, pk: int) -> HttpResponse:
+    """Show the form and, for the packet in the query string, each device's verdict and steps."""
+    site = get_object_or_404(within_sites(Site.objects.all(), request.user, "pk"), pk=pk)
+    devices = {device.name: device for device in devices_of(site)}
+    form, results = PacketForm(request.GET or None, list(devices.values())), []
+    if devices and form.is_valid():
+        caller = Caller(cast(User, request.user), request=request)
+        try:
+            found = query_run("inventory.explain_packet", {"site": site.name, **form.cleaned_data}, caller)
+            results = [_shown(entry, devices.get(entry["device"])) for entry in found["devices"]]
+        except InvalidInputError as error:
+            field = error.field if error.field in form.fields else None
+            form.add_error(field, f"{form[field].label} {error.limit}." if field else str(error))
+    context = {"site": site, "form": form, "has_devices": bool(devices), "results": results}
+    return render(request, "explain/packet.html", context)
+
+
+def _shown(entry: dict[str, Any], device: Device | None) -> dict[str, Any]:
+    """Return a device's entry with its colours and a one-line summary."""
+    verdict = entry["verdict"]
+    deciding = {"dropped": "drop", "depends": "depends"}.get(verdict)
+    cause = next((step["message"] for step in entry["steps"] if step["verdict"] == deciding), "")
+    return {
+        **entry,
+        "url": device.get_absolute_url() if device else "",
+        "state": STATES.get(verdict, "up"),
+        "summary": entry["error"] or cause or SUMMARIES.get(verdict, f"Leaves by {entry['interface']}."),
+        "steps": [{**step, "state": STATES.get(step["verdict"], "up")} for step in entry["steps"]],
+    }
