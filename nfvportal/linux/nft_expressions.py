@@ -79,8 +79,6 @@ class Expressions:
         op, left, right = match["op"], match["left"], match["right"]
         if isinstance(right, bool):
             exists = "tcp option" not in left and bool(self.value(left))
-            if "tcp option" in left:
-                self._require(self._state.packet.protocol == "tcp")
             return (exists == right) == (op != "!=")
         value = self.value(left)
         if op in _ORDER:

@@ -285,6 +285,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/events/": READ,
     "/sites/": READ,
     "/sites/{pk}/": READ,
+    "/sites/{pk}/explain/": READ,
     "/search/": READ,
     "/manual/": READ,
     "/manual/{path}": READ,
@@ -403,7 +404,14 @@ BY_SITE = {
     ),
     *(f"GET {path}" for path in ("/tokens/", "/password/", "/alarms/", "/devices/", "/devices/{device_id}/")),
     "GET /health/kernel-builds/",
-    *("GET /sites/", "GET /sites/{pk}/", "GET /search/", "GET /manual/", "GET /manual/{path}"),
+    *(
+        "GET /sites/",
+        "GET /sites/{pk}/",
+        "GET /sites/{pk}/explain/",
+        "GET /search/",
+        "GET /manual/",
+        "GET /manual/{path}",
+    ),
     *("POST /tokens/", "POST /password/", "POST /tokens/{token_id}/revoke/"),
     *(f"GET /wan/{path}" for path in ("", "report/", "pairs/", "pairs/{name}/", "hosts/{name}/")),
 }

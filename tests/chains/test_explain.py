@@ -1,0 +1,100 @@
+"""The inspection stage of "Explain a packet"."""
+
+from dataclasses import replace
+
+import pytest
+
+from apps.chains.formats.definition import definition_parse
+from apps.chains.services.chains import chain_create
+from apps.chains.specs import classifier_spec
+from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
+from tests.support.chains import PARAMS, chain_body, deployed
+from tests.support.explained import answer_of, answering, explained, subjects
+
+WEB = Packet("10.1.1.10", "198.51.100.80", "tcp", 40_000, 80)
+INBOUND = Packet(WEB.destination, WEB.source, "tcp", 40_000, 23, interface="wan0")
+FIREWALL = {"default": "allow", "rules": [{"action": "deny", "dst_port": [23]}]}
+
+
+@pytest.fixture
+def classifier(fabric):
+    return fabric["dc-classifier"]
+
+
+def deploy(name, types, **fields):
+    body = chain_body(name, types, **fields)
+    for nf in body["nfs"]:
+        nf["params"] = (PARAMS | {"firewall": FIREWALL}).get(nf["type"], {})
+    return deployed(chain_create(definition=definition_parse(body), actor=None))
+
+
+def explain(device, packet, **changes):
+    """Return the entry of a router between lan0 and wan0, and the packets that it was asked about."""
+    spec, asked = classifier_spec(device), []
+    facts = {"is_routed": True, "lan": "lan0", "wan": "wan0", "is_running": True}
+    facts |= {key: spec[key] for key in ("rules", "return_rules", "active")} | changes
+
+    def answer(packet):
+        asked.append(packet := replace(packet, interface=packet.interface or "lan0"))
+        out, is_local = "lan0" if packet.interface == "wan0" else "wan0", packet.destination == "10.1.1.1"
+        trace = Trace(packet, packet, "forwarded", (TraceEvent("route", "routing"),), out, packet.destination)
+        trace = replace(trace, verdict="local", interface="", is_to_device=True) if is_local else trace
+        return answer_of(trace, {"chains.classifier": facts})
+
+    with answering(answer):
+        return explained(device, packet), asked
+
+
+def test_header_only_functions_give_a_certain_verdict(classifier):
+    deploy("edge", ("firewall", "ids", "nat"))
+    entry, asked = explain(classifier, WEB)
+    assert (entry["verdict"], entry["interface"]) == ("forwarded", "wan0")
+    assert subjects(entry, "chain", "nat", "route") == [
+        ("chain", "edge"),
+        ("nat", "203.0.113.5"),
+        ("route", "wan0"),
+    ]
+    assert [packet.source for packet in asked] == [WEB.source, "203.0.113.5"]
+    assert explain(classifier, replace(WEB, protocol="icmp"))[1][-1].source == "203.0.113.5"
+    for packet in (replace(WEB, destination_port=23), INBOUND):
+        entry, _ = explain(classifier, packet)
+        assert (entry["verdict"], entry["interface"]) == ("dropped", "")
+        assert "rule 1: action deny" in entry["steps"][-1]["message"]
+    assert [kind for kind, _ in subjects(entry, "chain", "route")] == ["route", "chain"]
+    assert (
+        explain(classifier, replace(WEB, destination="10.1.1.1", destination_port=23))[0]["verdict"]
+        == "local"
+    )
+
+
+def test_an_ips_depends_on_content_unless_a_later_function_drops_anyway(classifier):
+    deploy("edge", ("ips", "firewall"))
+    entry, _ = explain(classifier, WEB)
+    assert (entry["verdict"], entry["interface"]) == ("depends", "wan0")
+    assert "depends on content" in entry["steps"][2]["message"]
+    assert explain(classifier, replace(WEB, destination_port=23))[0]["verdict"] == "dropped"
+
+
+def test_the_classifier_s_real_state_counts(classifier):
+    deploy("edge", ("firewall",))
+    telnet = replace(WEB, destination_port=23)
+    assert explain(classifier, telnet, active={})[0]["verdict"] == "forwarded"
+    assert explain(classifier, telnet, is_running=False, is_bypassing=True)[0]["verdict"] == "forwarded"
+    assert explain(classifier, WEB, is_running=False)[0]["verdict"] == "dropped"
+    entry, _ = explain(classifier, WEB, is_routed=False)
+    assert (entry["interface"], subjects(entry, "chain", "route")) == ("wan0", [("chain", "edge")])
+
+
+def test_a_stacked_chain_runs_after_the_site_s_chain_and_before_it_on_the_way_back(classifier):
+    site, stacked = deploy("edge", ("firewall",)), deploy("slice", ("firewall",), match={"proto": "tcp"})
+    spec = classifier_spec(classifier)
+    rules = {
+        key: [row | {"is_stacked": row["path"] & 0xFFFF == stacked.chain.path} for row in spec[key]]
+        for key in ("rules", "return_rules")
+    }
+    names = [("chain", site.chain.name), ("chain", stacked.chain.name)]
+    assert subjects(explain(classifier, WEB, **rules)[0], "chain") == names
+    assert (
+        subjects(explain(classifier, replace(INBOUND, destination_port=80), **rules)[0], "chain")
+        == names[::-1]
+    )
