@@ -30,9 +30,9 @@ def _step_of(event: TraceEvent, trace: Trace) -> Step | None:
         case "drop" if event.hook == "routing":
             return Step("steering", "route", "", f"Dropped{comment}.", "drop")
         case "drop":
-            return Step("policy", "rule", subject, f"Dropped by {place}{comment}.", "drop")
+            return Step("policy", "rule", subject, f"Dropped{comment} ({place}).", "drop")
         case "accept" if not event.table.startswith(OWN_TABLES) or event.reason:
-            return Step("policy", "rule", subject, f"Accepted by {place}{comment}.")
+            return Step("policy", "rule", subject, f"Accepted{comment} ({place}).")
         case "depends":
             where = f" in {place}" if event.table else ""
             message = f"Depends on {event.value}{where}, which cannot be evaluated here."

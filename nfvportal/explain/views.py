@@ -34,8 +34,8 @@ def _number(label: str, minimum: int, maximum: int, placeholder: object) -> form
 class PacketForm(forms.Form):
     """The input of the query ``inventory.explain_packet``."""
 
-    source = forms.GenericIPAddressField(label="Source address")
-    destination = forms.GenericIPAddressField(label="Destination address")
+    source = forms.GenericIPAddressField()
+    destination = forms.GenericIPAddressField()
     protocol = forms.ChoiceField(choices=[(name, name.upper()) for name in PROTOCOLS])
     destination_port = _number("Destination port", 1, 65_535, "")
     source_port = _number("Source port", 1, 65_535, DEFAULT_SOURCE_PORT)

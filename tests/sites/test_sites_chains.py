@@ -1,6 +1,7 @@
 """Chains as the manual sets them up: on one machine with two NICs in both modes, and on a branch's WAN gateway."""
 
 import html
+import json
 import re
 import sys
 import time
@@ -27,6 +28,14 @@ def on(device, *commands):
 
 def seen_as(client, port=OPEN, server=WEB):
     return traffic(client, "who", server, port).communicate()[0]
+
+
+def explain(operator, site, source, destination, port):
+    """Return the verdict of the site's one device, and the subject of each kind of step."""
+    packet = {"source": source, "destination": destination, "protocol": "tcp", "destination_port": int(port)}
+    _, body = operator.post("/api/v1/interfaces/queries/inventory.explain_packet/", {"site": site, **packet})
+    (entry,) = json.loads(body)["devices"]
+    return entry["error"] or entry["verdict"], {step["kind"]: step["subject"] for step in entry["steps"]}
 
 
 def submit(operator, path, **fields):
@@ -94,6 +103,9 @@ def test_one_machine_filters_translates_and_inspects(operator: SiteOperator, box
     for client in ("box-client", "box-client2"):
         assert wait_until(lambda client=client: seen_as(client), f"{client} gets an answer") == public
     assert seen_as("box-client", CLOSED) == ""
+    verdict, subjects = explain(operator, "shop", "10.1.0.10", WEB, OPEN)
+    assert (verdict, subjects.get("chain"), subjects.get("nat")) == ("forwarded", mode, public)
+    assert explain(operator, "shop", "10.1.0.10", WEB, CLOSED)[0] == "dropped"
     wait_until(
         lambda: [
             row for row in operator.browser.rows("/api/v1/events/?type=chains.nf_alert") if mode in str(row)
@@ -112,6 +124,14 @@ def test_a_chain_on_a_gateway_filters_through_a_failover(operator: SiteOperator)
     deploy(operator, "branch", "b2-gw", {"firewall": {"default": "allow", "rules": [DENY]}})
     # Starting NFs can stall the userspace tunnels, which then count as pausing for a minute.
     wait_until(lambda: set(operator.states().values()) <= set(WORKING), "all links work", every_s=0.2)
+
+    verdict, subjects = explain(operator, "b2", "10.12.1.10", HEADQUARTERS, OPEN)
+    assert (verdict, subjects.get("chain"), "link" in subjects) == ("forwarded", "branch", True)
+    assert explain(operator, "b2", "10.12.1.10", HEADQUARTERS, CLOSED)[0] == "dropped"
+    verdict, subjects = explain(operator, "hq", HEADQUARTERS, "10.12.1.10", OPEN)
+    assert (verdict, subjects.get("interface"), subjects.get("link", "")[:3]) == ("forwarded", "lan0", "b2-")
+    verdict, subjects = explain(operator, "hq", "10.12.1.10", HEADQUARTERS, OPEN)
+    assert (verdict, subjects.get("route")) == ("forwarded", "lan0")
 
     filling = traffic("b2-host", "fill", HEADQUARTERS, "6")
     time.sleep(2)  # traffic before, during and after

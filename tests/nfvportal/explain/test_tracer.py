@@ -16,18 +16,21 @@ from tests.support.explained import predicted, really
 
 WEB = Packet("10.1.0.10", "10.2.0.10", "tcp", 40_000, 80)
 MATCHES = (
-    "ip saddr 10.1.0.0/28", "ip daddr != { 10.2.0.0/24, 10.3.0.5-10.3.0.20 }", "ip6 daddr fd00:2::/64", "tcp dport 80",
-    "udp dport != 53", "meta l4proto { tcp, udp } th dport 50-100", "ip dscp { ef, 8-10 }", "ip6 dscp ef", "meta mark 1",
-    "meta mark & 2 == 2", "ct mark != 0", "ct state new", "ct state { established, related }", "ct status dnat",
-    "ct status & dnat == 0", "tcp flags & (syn | ack) == syn", "tcp flags & (fin | rst) != 0", "tcp option mptcp missing",
+    "ip saddr 10.1.0.0/28", "ip daddr != { 10.2.0.0/24, 10.3.0.5-10.3.0.20 }", "ip6 daddr fd00:2::/64",
+    "tcp dport 80", "udp dport != 53", "meta l4proto { tcp, udp } th dport 50-100", "ip dscp { ef, 8-10 }",
+    "ip6 dscp ef", "meta mark 1", "meta mark & 2 == 2", "ct mark != 0", "ct state new",
+    "ct state { established, related }", "ct status dnat", "ct status & dnat == 0",
+    "tcp flags & (syn | ack) == syn", "tcp flags & (fin | rst) != 0", "tcp option mptcp missing",
     "tcp option mptcp exists", "icmp type echo-request", "icmpv6 type echo-request", 'iifname "lan*"', "iif wan1",
-    "ip daddr . tcp dport @servers", "ip daddr . tcp dport != @servers", "fib daddr type local", "meta nfproto ipv6",
-    "ct direction original", "ct original ip daddr 10.3.0.10", "meta time > 1000000", "meta priority 1:2", "counter",
+    "ip daddr . tcp dport @servers", "ip daddr . tcp dport != @servers", "fib daddr type local",
+    "meta nfproto ipv6", "ct direction original", "ct original ip daddr 10.3.0.10", "meta time > 1000000",
+    "meta priority 1:2", "counter",
 )  # fmt: skip
 ACTIONS = (
-    "accept", "drop", "return", "meta mark set 1", "meta mark set 2", "meta mark set meta mark | 2", "ct mark set 1",
-    "meta mark set ct mark", "meta mark set ip daddr map { 10.2.0.0/24 : 1, 10.3.0.10 : 2 }", "jump inner", "goto inner",
-    "tcp dport vmap { 80 : jump inner, 443 : drop }", "limit rate 1/second log", "ip dscp set ef",
+    "accept", "drop", "return", "meta mark set 1", "meta mark set 2", "meta mark set meta mark | 2",
+    "ct mark set 1", "meta mark set ct mark", "meta mark set ip daddr map { 10.2.0.0/24 : 1, 10.3.0.10 : 2 }",
+    "jump inner", "goto inner", "tcp dport vmap { 80 : jump inner, 443 : drop }", "limit rate 1/second log",
+    "ip dscp set ef",
 )  # fmt: skip
 ROUTED = ('oifname "wan2"', 'oifname . rt ip nexthop { "wan1" . 192.0.2.2 }', "meta priority set 1:2")
 UNROUTED = ('fib daddr . mark oifname "wan2"', "fib saddr . iif oif missing", "fib daddr oif exists")
