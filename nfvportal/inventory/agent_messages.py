@@ -81,7 +81,9 @@ def answer_deliver(frame: Frame) -> None:
     key = _answer_key(frame["id"])
     try:
         with valkey().pipeline() as pipeline:
-            pipeline.rpush(key, json.dumps(frame)).expire(key, 6 * ANSWER_WITHIN_S).execute()
+            pipeline.rpush(key, json.dumps(frame))
+            pipeline.expire(key, 6 * ANSWER_WITHIN_S)
+            pipeline.execute()
     except redis.RedisError as error:
         logger.warning("could not deliver an agent's answer: %s", error)
 

@@ -76,7 +76,7 @@ class Expressions:
 
     def matches(self, match: Mapping[str, Any]) -> bool:
         """Return the result of a comparison."""
-        op, left, right = match["op"], match["left"], match["right"]
+        op, left, right = str(match["op"]), match["left"], match["right"]
         if isinstance(right, bool):
             exists = "tcp option" not in left and bool(self.value(left))
             return (exists == right) == (op != "!=")

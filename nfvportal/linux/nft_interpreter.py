@@ -287,7 +287,7 @@ def _effective(statements: list[Any]) -> Iterator[tuple[str, Any]]:
     """
     for statement in statements:
         # For what it cannot write as JSON, nft lists text.
-        kind, body = next(iter(statement.items())) if isinstance(statement, dict) else (str(statement), None)
+        kind, body = next(iter(statement.items())) if isinstance(statement, dict) else (str(statement), {})
         if kind == "xt" and isinstance(body, dict):
             name = body.get("name", "")
             if body.get("type") == "match":
