@@ -18,9 +18,9 @@ KINDS = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 FORWARDED_PORT = 8600
 # Below the kernel's own choices, and never used twice: connections are remembered.
 SOURCE_PORTS = itertools.count(10_000)
-# The last hook before the wire notes the interface of each forwarded packet.
+# The last hook before the wire notes the interface and the queue of each forwarded packet.
 WITNESS = """table ip witness {
-    set left { type ifname; flags dynamic; }
+    set left { typeof oifname . meta priority; flags dynamic; }
     chain last { type filter hook postrouting priority 90; }
 }"""
 LEAKS = """table ip witness {
@@ -39,10 +39,11 @@ class Packet(NamedTuple):
 
 
 class Fate(NamedTuple):
-    """The source that the server saw, and the interface by which the gateway forwarded it; both may be empty."""
+    """The source that the server saw; the interface and tc class by which the gateway forwarded the packet."""
 
     seen_as: str
-    interface: str
+    interface: str = ""
+    queue: str = ""
 
 
 def socket_of(device, protocol, address="", port=0):
@@ -79,10 +80,8 @@ def _seen_as(client, server, address, wait_s):
 def send(packet, wait_s):
     """Return the packet's fate."""
     match = f"ip daddr {packet.destination} {packet.protocol} sport {packet.source_port}"
-    nft(
-        "b1-gw",
-        f"flush table ip witness; flush set ip witness left; add rule ip witness last {match} add @left {{ oifname }}",
-    )
+    rule = f"add rule ip witness last {match} add @left {{ oifname . meta priority }}"
+    nft("b1-gw", f"flush table ip witness; flush set ip witness left; {rule}")
     with (
         socket_of(
             "web" if packet.destination == WEB else "hq-host", packet.protocol, port=packet.destination_port
@@ -90,7 +89,8 @@ def send(packet, wait_s):
         socket_of("b1-host", packet.protocol, packet.source, packet.source_port) as client,
     ):
         seen_as = _seen_as(client, server, packet.destination, wait_s)
-    return Fate(seen_as, " ".join(re.findall(r'"(\S+)"', nft("b1-gw", "list set ip witness left"))))
+    left = re.search(r'"(\S+)" \. (\w+:\w+)?', nft("b1-gw", "list set ip witness left"))
+    return Fate(seen_as, *left.groups("")) if left else Fate(seen_as)
 
 
 def is_reached_from_outside(provider):

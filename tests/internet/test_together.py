@@ -5,6 +5,7 @@ A walk starts with everything on, and each step changes a few features. ``NFV_TE
 
 import os
 import random
+import re
 from contextlib import contextmanager
 
 import pytest
@@ -32,6 +33,8 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.lab, needs_bird]
 SEED = int(os.environ.get("NFV_TEST_SEED", "1"))
 PACKETS = 6
+# What a server sees -> what the gateway translated to, before the provider did.
+TRANSLATED = {PUBLIC["isp1"]: ["192.168.1.2"], PUBLIC["isp2"]: ["192.168.2.2"]}
 DESTINATIONS = (HOSTS["hq"], SLICE_HOST, WEB)
 # A packet that should pass may take long on a busy machine. One that should not is also looked for at the gateway.
 PASS_S, DROP_S = 10, 0.3
@@ -85,13 +88,48 @@ def blocked(features, packet):
     features.call(f"interfaces/runs/{run['id']}/undo")
 
 
+def explained(features, packet):
+    (answer,) = features.call("interfaces/queries/inventory.explain_packet", site="b1", **packet._asdict())[
+        "devices"
+    ]
+    return answer
+
+
 def check(features, enabled, packet, expected):
-    fate = observed.send(packet, DROP_S if expected == {""} else PASS_S)
-    assert fate.seen_as in expected, (packet, fate)
-    if not fate.seen_as:
-        assert not fate.interface, (packet, fate)
-    elif packet.destination != WEB:
-        assert not fate.interface.startswith("wan"), (packet, fate)
+    """Compare a packet's fate with the settings and with its explanation."""
+
+    def steady_trial():
+        """A busy machine can make a link fail over. Such a trial does not count, unless its packet is blocked."""
+        nonlocal packet
+        before, fate = (
+            explained(features, packet),
+            observed.send(packet, DROP_S if expected == {""} else PASS_S),
+        )
+        if expected == {""}:
+            return before, fate
+        packet, sent = packet._replace(source_port=next(SOURCE_PORTS)), packet
+        return (before, fate) if explained(features, sent) == before else None
+
+    answer, fate = wait_until(steady_trial, "the explanation is the same before and after a packet")
+    print(packet, fate, answer["verdict"], *(step["message"] for step in answer["steps"]), sep="\n  ")
+    assert fate.seen_as in expected
+    assert not fate.interface or fate.seen_as, "a denied packet does not leave the gateway"
+    assert packet.destination == WEB or not fate.interface.startswith("wan")
+
+    def subjects(kind):
+        return [step["subject"] for step in answer["steps"] if step["kind"] == kind]
+
+    assert answer["verdict"] == ("forwarded" if fate.interface else "proxied" if fate.seen_as else "dropped")
+    assert (answer["interface"] or "") == fate.interface
+    assert ("site" in subjects("chain")) == ("chain" in enabled)
+    assert subjects("nat") == TRANSLATED.get(fate.seen_as, [])
+    assert re.findall(r"tc class (\w+:\w+)", str(answer)) == ([fate.queue] if fate.queue else [])
+    if fate.seen_as:
+        is_reserved = "slice" in enabled and packet.destination == SLICE_HOST
+        assert subjects("slice") == ["video"] * is_reserved
+        assert len(subjects("chain")) == ("chain" in enabled) + is_reserved
+        if "qos" in enabled and not is_reserved:
+            assert subjects("class") == ["voice" if packet[2:4] == ("udp", VOICE) else "other"]
 
 
 @pytest.mark.parametrize(("step", "mode", "enabled"), walk(repetitions(4, long=100)))
