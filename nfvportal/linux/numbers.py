@@ -102,6 +102,7 @@ AFTER_DNAT: Final = _hook("Internet access: connections redirected into the site
 SUBFLOW_STEERING: Final = _hook("Disjoint paths", "prerouting", -90)
 
 BLOCK_INPUT: Final = _hook("Block rules", "input", -10)
+PROXY_BEFORE_INPUT: Final = _hook("TCP proxy: before an input firewall", "input", -9)
 FIREWALL_INPUT: Final = _hook("Internet access: firewall", "input", 5)
 PROXY_INPUT: Final = _hook("TCP proxy: detect an input firewall", "input", 1_000)
 

@@ -121,18 +121,20 @@ def check(features, enabled, packet, expected):
 
     assert answer["verdict"] == ("forwarded" if fate.interface else "proxied" if fate.seen_as else "dropped")
     assert (answer["interface"] or "") == fate.interface
+    is_reserved = "slice" in enabled and packet.destination == SLICE_HOST
+    if fate.seen_as == packet.source and packet.protocol == "tcp" and packet.source in SOURCES:
+        assert (answer["verdict"] == "proxied") == ("proxy" in enabled and not is_reserved)
     assert ("site" in subjects("chain")) == ("chain" in enabled)
     assert subjects("nat") == TRANSLATED.get(fate.seen_as, [])
     assert re.findall(r"tc class (\w+:\w+)", str(answer)) == ([fate.queue] if fate.queue else [])
     if fate.seen_as:
-        is_reserved = "slice" in enabled and packet.destination == SLICE_HOST
         assert subjects("slice") == ["video"] * is_reserved
         assert len(subjects("chain")) == ("chain" in enabled) + is_reserved
         if "qos" in enabled and not is_reserved:
             assert subjects("class") == ["voice" if packet[2:4] == ("udp", VOICE) else "other"]
 
 
-@pytest.mark.parametrize(("step", "mode", "enabled"), walk(repetitions(4, long=100)))
+@pytest.mark.parametrize(("step", "mode", "enabled"), list(walk(repetitions(4, long=100))))
 def test_the_guarantees_hold_and_the_explanation_is_true(operator, features, step, mode, enabled):
     repairs = operator.browser.rows("/api/v1/events/?type=wan.state_repaired")
     features.switch(mode, enabled)
@@ -151,6 +153,9 @@ def test_the_guarantees_hold_and_the_explanation_is_true(operator, features, ste
     if "block" in enabled:
         with blocked(features, packet := any_packet(["tcp"], [OPEN])):
             check(features, enabled, packet, {""})
+        # A dropped SYN must not make the proxy give up its port.
+        packet = packet._replace(source_port=next(SOURCE_PORTS))
+        check(features, enabled, packet, expected_sources(mode, enabled, packet))
     for provider in ("isp1", "isp2"):
         wait_until(
             lambda each=provider: observed.is_reached_from_outside(each), f"{provider} forwards its port"

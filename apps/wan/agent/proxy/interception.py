@@ -32,6 +32,7 @@ from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, switches_set
 from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, NetlinkError, Route, Rule
 from nfvportal.linux.nftables import NftTable, has_table, nft
 from nfvportal.linux.numbers import (
+    PROXY_BEFORE_INPUT,
     PROXY_ENDPOINTS,
     PROXY_INPUT,
     PROXY_INTERCEPTION,
@@ -234,13 +235,17 @@ def _filter(pairs: Collection[PairSpec]) -> str:
         "type iface_index . inet_service; size 65535; flags dynamic, timeout; timeout 1d",
         "}\nchain hosts {",
         f"{IS_RESERVED} return",
-        *_takings(pairs, f"add {port}"),
+        *_takings(pairs),
         "}\nchain take {",
         str(PROXY_INTERCEPTION),
         # First: a host may use a port again of which the kernel still remembers the last connection.
         f"{begins} tcp option mptcp missing iif . tcp dport != @{SHUT_OUT} jump hosts",
         # What routers say of a connection is for who holds it.
         f"meta l4proto {{ tcp, icmp }} socket transparent 1 meta mark set {PROXY_MARK} accept",
+        # After the block rules: what they drop says nothing about the port.
+        "}\nchain enter {",
+        str(PROXY_BEFORE_INPUT),
+        f"meta mark {PROXY_MARK} {begins} add {port}",
         "}\nchain arrive {",
         str(PROXY_INPUT),
         f"meta mark {PROXY_MARK} {begins} delete {port}",
@@ -285,7 +290,7 @@ def _firewall_words(shut_out: Sequence[tuple[str, int]]) -> str:
     )
 
 
-def _takings(pairs: Collection[PairSpec], note: str) -> Iterator[str]:
+def _takings(pairs: Collection[PairSpec]) -> Iterator[str]:
     for pair in pairs:
         if pair.proxy is None:
             continue
@@ -298,7 +303,7 @@ def _takings(pairs: Collection[PairSpec], note: str) -> Iterator[str]:
                 f"ip daddr != {{ {bypass} }}" if bypass else "",
                 f"tcp dport != {{ {ports} }}" if ports else "",
                 f"fib daddr . mark oifname {{ {links} }}",
-                f"tproxy to {listens_at(pair.number)}:{pair.probe_port} meta mark set {PROXY_MARK} {note} accept",
+                f"tproxy to {listens_at(pair.number)}:{pair.probe_port} meta mark set {PROXY_MARK} accept",
             )
         )
 
