@@ -19,6 +19,7 @@ from nfvportal.linux.uplinks import Uplink, find_uplink
 
 logger = logging.getLogger(__name__)
 KEEP_S: Final = 600.0  # after the last use, so that an unstable provider does not keep changing the rules
+IDLE_KEEP_S: Final = 10.0  # on a device without roles; long enough for an attempt to connect
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,12 +49,12 @@ class PortalRoutes:
             stack.pop_all()
         return made
 
-    def reconcile(self, in_use: NetworkPath | None) -> None:
+    def reconcile(self, in_use: NetworkPath | None, *, is_idle: bool = False) -> None:
         """Make the kernel hold exactly the routes of recent paths. This costs nothing while there are none."""
-        now_s = time.monotonic()
+        now_s, keep_s = time.monotonic(), IDLE_KEEP_S if is_idle else KEEP_S
         if in_use and in_use.uplink:
             self._used_s[in_use] = now_s
-        self._used_s = {path: at_s for path, at_s in self._used_s.items() if now_s - at_s < KEEP_S}
+        self._used_s = {path: at_s for path, at_s in self._used_s.items() if now_s - at_s < keep_s}
         if self._used_s or not self._is_clean:
             self._is_clean = not self._used_s
             try:

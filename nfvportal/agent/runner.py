@@ -171,7 +171,7 @@ class Agent:
     async def _guard_access(self, portal: Portal) -> None:
         """Keep the routes to the portal in place, and confirm or roll back changes."""
         while True:
-            portal.routes.reconcile(self._path)
+            portal.routes.reconcile(self._path, is_idle=not self._desired)
             if self._connection is not None and self._welcomed_s < math.inf:
                 self._guard.connected()
                 await self._guard.confirm(partial(self._can_connect, portal))

@@ -1,10 +1,12 @@
 """An interface's router is found wherever the system keeps it."""
 
 import socket
+import time
 from pathlib import Path
 
 import pytest
 
+from nfvportal.agent import portal_routes
 from nfvportal.linux import dhcp_leases
 from nfvportal.linux.uplinks import all_uplinks, find_uplink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
@@ -78,3 +80,16 @@ def test_leases(name, monkeypatch, tmp_path):
         file.write_bytes(LEASES[name][:size])
         uplink = found("wan2")
     assert uplink == ("192.168.2.2", "192.168.2.1", "DHCP lease")
+
+
+@in_namespace
+def test_a_device_without_roles_soon_removes_unused_routes_to_the_portal(monkeypatch):
+    wire_up()
+    routes, path = portal_routes.PortalRoutes(), portal_routes.NetworkPath("192.0.2.2", find_uplink("wan1"))
+    routes.reconcile(path)
+    later_s = time.monotonic() + 11
+    monkeypatch.setattr(portal_routes.time, "monotonic", lambda: later_s)
+    routes.reconcile(None)
+    assert "from 192.168.1.2" in ip("rule")
+    routes.reconcile(None, is_idle=True)
+    assert "192.168.1.2" not in ip("rule")
