@@ -6,7 +6,7 @@ packet here, so no state on a server changes.
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_interface
 from typing import Any, Final
 
 from django.urls import reverse
@@ -21,8 +21,9 @@ from apps.chains.engine.packets import packet as frames
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.plane.return_path import direction_of, functions_back
 from apps.chains.mapping import planned_chain
-from apps.chains.models import Deployment, NfType
+from apps.chains.models import AttachmentPoint, Deployment, ManagedChain, NfType
 from apps.chains.specs import CLASSIFIER_ROLE
+from nfvportal.inventory.models import Interface
 from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Packet
@@ -48,11 +49,25 @@ def inspection(known: Explanation, packet: Packet, *, is_leaving: bool) -> Inspe
         )
         return _classify(known, facts, packet, is_to_lan=is_leaving) if is_diverted else None
     # A transparent classifier joins two interfaces of its own. The device's other roles route between the others.
-    arrival = known.asked.interface or (lan if known.roles == {CLASSIFIER_ROLE} else "")
+    inferred = wan if _is_inbound(known) else lan
+    arrival = known.asked.interface or (inferred if known.roles == {CLASSIFIER_ROLE} else "")
     if is_leaving or not arrival or arrival not in (lan, wan):
         return None
     found = _classify(known, facts, replace(packet, interface=arrival), is_to_lan=arrival == wan)
     return replace(found, exit=lan if arrival == wan else wan)
+
+
+def _is_inbound(known: Explanation) -> bool:
+    """Whether only the packet's destination is in a network of the site, and clients are on the LAN side."""
+    if AttachmentPoint.objects.filter(device=known.device).exclude(server_prefixes=[]).exists():
+        return False
+    rows = Interface.objects.filter(device__site=known.device.site_id).values_list("addresses", flat=True)
+    networks = [ip_interface(each).network for addresses in rows for each in addresses]
+    source, destination = (
+        any(ip_address(end) in network for network in networks)
+        for end in (known.asked.source, known.asked.destination)
+    )
+    return destination and not source
 
 
 def _classify(known: Explanation, facts: Facts, packet: Packet, *, is_to_lan: bool) -> Inspection:
@@ -96,25 +111,30 @@ def _run_chain(known: Explanation, path: int, epoch: int, packet: Packet) -> Ite
         raise InvalidInputError(
             "active", f"names epoch {epoch} of path {number}, which is not deployed there"
         )
-    name, chain, url = row.chain.name, planned_chain(row.plan), reverse("chain", args=[row.chain.name])
+    name, chain = row.chain.name, planned_chain(row.plan)
+    url = "" if known.is_restricted else reverse("chain", args=[name])
     message = f"Takes the return path of chain {name}." if is_return else f"Enters chain {name}."
+    if ManagedChain.objects.filter(chain=row.chain, skips_site_chain=True).exists():
+        message += " It is set to skip the site's chain."
     yield Inspection([Step("inspection", "chain", name, message, url=url)], packet)
     implementations = dict(NfType.objects.values_list("slug", "implementation"))
     for nf in [chain.nfs[at] for at in functions_back(chain)] if is_return else chain.nfs:
         implementation = implementations.get(nf.type, "")
         found = (
-            _run_nf(nf, implementation, packet) if implementation in HEADER_ONLY else _estimate(nf, packet)
+            _run_nf(nf, implementation, packet, shows_rule=not known.is_restricted)
+            if implementation in HEADER_ONLY
+            else _estimate(nf, packet)
         )
         yield replace(found, steps=[replace(step, url=url) for step in found.steps])
         packet = found.packet
 
 
-def _run_nf(nf: NfInstance, implementation: str, packet: Packet) -> Inspection:
+def _run_nf(nf: NfInstance, implementation: str, packet: Packet, *, shows_rule: bool) -> Inspection:
     function, frame = make_nf(implementation, nf.params), _frame_of(packet)
     passes, rule = function.process(frame, 0), ""
-    if isinstance(function, Firewall):
-        rule = next((f", by {each.name}" for each in function.rules if function.counters[each.name]), "")
-    message = f"{nf.name} ({nf.type}) {'passes' if passes else 'drops'} it{rule}."
+    if shows_rule and isinstance(function, Firewall):
+        rule = next((f" ({each.name})" for each in function.rules if function.counters[each.name]), "")
+    message = f"{_title(nf)} {'passes' if passes else 'drops'} it{rule}."
     steps = [Step("inspection", "function", nf.name, message, "pass" if passes else "drop")]
     after = _packet_of(frame, packet) if passes else packet
     for end in ("source", "destination"):
@@ -139,8 +159,12 @@ def _estimate(nf: NfInstance, packet: Packet) -> Inspection:
         effect = "may rewrite its headers; the later steps assume that it does not"
     else:
         effect, verdict = "passes it: it never drops", "pass"
-    step = Step("inspection", "function", nf.name, f"{nf.name} ({nf.type}) {effect}.", verdict)
+    step = Step("inspection", "function", nf.name, f"{_title(nf)} {effect}.", verdict)
     return Inspection([step], packet, is_certain=not rewrites)
+
+
+def _title(nf: NfInstance) -> str:
+    return f"The function {nf.name}" + ("" if nf.name == nf.type else f" ({nf.type})")
 
 
 def _frame_of(packet: Packet) -> frames.Packet:

@@ -15,5 +15,9 @@ def steps(known: Explanation) -> Iterator[Step]:
             for row in Slice.objects.filter(name=step.subject.split(":")[1]):
                 message = f"Belongs to the slice {row.name}."
                 yield replace(
-                    step, kind="slice", subject=row.name, message=message, url=row.get_absolute_url()
+                    step,
+                    kind="slice",
+                    subject=row.name,
+                    message=message,
+                    url="" if known.is_restricted else row.get_absolute_url(),
                 )

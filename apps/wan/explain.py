@@ -9,6 +9,7 @@ from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL
 from apps.wan.engine.traffic_classes import OTHER
 from apps.wan.models import Reservation, SitePair
 from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
+from nfvportal.linux.nft_interpreter import OWN_TABLES
 from nfvportal.plugins import Explanation, Step
 
 ROLE: Final = "wan.gateway"
@@ -28,6 +29,8 @@ def steps(known: Explanation) -> list[Step]:
     if "proxy" in facts:
         found = [step for step in found if step.kind != "proxy"]
         return [*found, *_proxy_steps(known, object_of("proxy", facts["proxy"]))]
+    if pair := _name(facts, "proxy_peer"):
+        found.append(_peer_proxy_step(known, pair))
     return [*found, *_classification(known, facts), *_steering(known, facts)]
 
 
@@ -73,6 +76,20 @@ def _steering(known: Explanation, facts: Facts) -> Iterator[Step]:
         yield Step("steering", "copy", copy.value, message, position=known.position_of("copy"))
 
 
+def _peer_proxy_step(known: Explanation, pair: str) -> Step:
+    """The trace is that of a forwarded packet, so an operator's forward rule that drops it may not apply."""
+    is_skipped = any(
+        (each.kind, each.hook) == ("drop", "forward") and not each.table.startswith(OWN_TABLES)
+        for each in known.trace.events
+    )
+    message = (
+        "If the other site's TCP proxy takes this connection, it passes your output chains here instead of your "
+        "forward chains. The following steps show the path without the proxy."
+    )
+    verdict = "depends" if is_skipped else "pass"
+    return Step("steering", "proxy", pair, message, verdict, _pair_url(known, pair), position=-1)
+
+
 def _proxy_steps(known: Explanation, proxy: Facts) -> Iterator[Step]:
     pair, at, end = _name(proxy, "pair"), known.position_of("tproxy"), len(known.trace.events)
     url, is_taken = _pair_url(known, pair), known.trace.verdict == "proxied"
@@ -84,7 +101,7 @@ def _proxy_steps(known: Explanation, proxy: Facts) -> Iterator[Step]:
     )
     yield Step("steering", "proxy", pair, message, url=url, position=at)
     for link in list_of("proxy.links", proxy.get("links"), 0, 256) if is_taken else ():
-        message = f"The proxy spreads the connection over all working links, including {link}."
+        message = f"Uses link {link} while it works."
         yield Step("steering", "link", text_of("proxy.links", link, 64), message, url=url, position=end)
 
 

@@ -15,7 +15,7 @@ from apps.wan.host_specs import host_files
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors import pairs_of, site_addresses
 from apps.wan.selectors.diagnoses import findings_of, gateway_runs
-from apps.wan.selectors.faults import pair_findings
+from apps.wan.selectors.faults import proxy_warnings
 from apps.wan.selectors.pair_lines import STATES, lines_verdict, pair_lines
 from apps.wan.services.branch_import import branch_import_start
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
@@ -168,6 +168,6 @@ def _pair_page(request: HttpRequest, pair: SitePair) -> HttpResponse:
         "has_lab": not links.isdisjoint(lab_links()),
         "interval_ms": interval_ms,
         "detection_ms": interval_ms * pair.probe_multiplier,
-        "proxy_warnings": [message for _, message in pair_findings(pair, findings_of([pair]), "proxy")],
+        "proxy_warnings": proxy_warnings(pair, findings_of([pair])),
     }
     return render(request, "wan/pair.html", shown)

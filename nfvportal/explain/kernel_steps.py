@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from nfvportal.linux.netlink import TABLE_MAIN
 from nfvportal.linux.nft_interpreter import OWN_TABLES
+from nfvportal.linux.numbers import BUILT_IN
 from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
 from nfvportal.plugins import Step
 
@@ -23,8 +24,8 @@ def kernel_steps(trace: Trace) -> Iterator[Step]:
 
 
 def _step_of(event: TraceEvent, trace: Trace) -> Step | None:
-    rule = f"rule {event.handle}" if event.handle else "the policy"
-    place = f"{rule} of chain {event.chain} in nftables table {event.table}"
+    rule = f"handle {event.handle}" if event.handle else "policy"
+    place = f"nftables table {event.table}, chain {event.chain}, {rule}"
     subject, comment = f"{event.table} {event.chain}".strip(), f": {event.reason}" if event.reason else ""
     match event.kind:
         case "drop" if event.hook == "routing":
@@ -34,23 +35,28 @@ def _step_of(event: TraceEvent, trace: Trace) -> Step | None:
         case "accept" if not event.table.startswith(OWN_TABLES) or event.reason:
             return Step("policy", "rule", subject, f"Accepted{comment} ({place}).")
         case "depends":
-            where = f" in {place}" if event.table else ""
-            message = f"Depends on {event.value}{where}, which cannot be evaluated here."
+            where = f" ({place})" if event.table else ""
+            message = f"Cannot evaluate {event.value}{where}."
             return Step("policy", "rule", subject or "iptables-legacy", message, "depends")
         case "dnat":
             port = f", port {trace.leaving.destination_port}" if trace.packet.protocol != "icmp" else ""
-            message = f"The destination becomes {event.value}{port}, by {place}."
+            message = f"The destination becomes {event.value}{port} ({place})."
             return Step("translation", "nat", event.value, message)
         case "snat":
-            return Step("translation", "nat", event.value, f"The source becomes {event.value}, by {place}.")
+            return Step("translation", "nat", event.value, f"The source becomes {event.value} ({place}).")
         case "tproxy":
-            return Step("steering", "proxy", event.value, f"Handed to a local proxy by {place}.")
+            return Step("steering", "proxy", event.value, f"Handed to a local proxy ({place}).")
         case "route" if trace.interface:
             via = f" via {trace.next_hop}" if trace.next_hop != trace.leaving.destination else ""
-            table = "the main table" if trace.route_table == TABLE_MAIN else f"table {trace.route_table}"
+            table = "the main table" if trace.route_table == TABLE_MAIN else _table_name(trace.route_table)
             return Step(
                 "steering", "route", trace.interface, f"Routed to {trace.interface}{via}, by {table}."
             )
         case "route" if not trace.last("tproxy"):
             return Step("steering", "route", "local", "Addressed to the device itself.")
     return None
+
+
+def _table_name(number: int) -> str:
+    owners = (block.owner for block in BUILT_IN.blocks if block.space == "table" and number in block.numbers)
+    return f"table {number}" + "".join(f" ({owner})" for owner in owners)

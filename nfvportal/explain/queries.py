@@ -6,7 +6,7 @@ from dataclasses import asdict, replace
 from pkgutil import resolve_name
 from typing import Any, Final
 
-from nfvportal.accounts.access import within_sites
+from nfvportal.accounts.access import sites_of, within_sites
 from nfvportal.explain.kernel_steps import arrival_step, kernel_steps
 from nfvportal.inputs.records import record
 from nfvportal.interfaces.contract import Caller
@@ -40,7 +40,8 @@ def explain_packet(
     if device and not (devices := [each for each in devices if each.name == device]):
         raise InvalidInputError("device", f"site {site} has no device {device} that handles packets")
     questions = [_ask(each, packet) for each in devices]  # all at once, so that their timeouts overlap
-    return {"devices": [_entry(each, packet) for each in questions]}
+    is_restricted = sites_of(caller.user) is not None
+    return {"devices": [_entry(each, packet, is_restricted=is_restricted) for each in questions]}
 
 
 def devices_of(site: Site) -> list[Device]:
@@ -86,11 +87,11 @@ def _answer(question: Question, asked: Packet) -> Explanation:
     return Explanation(question.device, asked, roles, record(Trace)("trace", data.get("trace")), facts)
 
 
-def _entry(question: Question, packet: Packet) -> dict[str, Any]:
+def _entry(question: Question, packet: Packet, *, is_restricted: bool) -> dict[str, Any]:
     name, verdict, interface, error = question.device.name, "unknown", "", ""
     steps: Sequence[Step] = ()
     try:
-        verdict, interface, steps = _path(_answer(question, packet))
+        verdict, interface, steps = _path(replace(_answer(question, packet), is_restricted=is_restricted))
     except NoAnswerError as failure:
         error = str(failure)
     except InvalidInputError as failure:
@@ -118,12 +119,13 @@ def _path(known: Explanation) -> tuple[str, str, list[Step]]:
         if found.exit or _has(steps, "drop"):
             return _result("forwarded", found.exit, steps, is_certain=is_certain)
         if found.packet != known.trace.packet:
-            known = _answer(_ask(known.device, found.packet), known.asked)
+            again = _answer(_ask(known.device, found.packet), known.asked)
+            known = replace(known, trace=again.trace, facts=again.facts)
     trace = known.trace
     if trace.verdict == "unknown":
         raise NoAnswerError(f"{known.device.name} cannot trace this packet: {trace.error}.")
-    steps += _app_steps(known)
-    is_certain &= trace.last("depends") is None
+    inside = _app_steps(known)
+    steps, is_certain = [*steps, *inside], is_certain and not _has(inside, "depends")
     if trace.verdict == "forwarded":
         for found in _inspections_after(known):
             steps, is_certain = [*steps, *found.steps], is_certain and found.is_certain

@@ -66,6 +66,7 @@ def explain(request: HttpRequest, pk: int) -> HttpResponse:
             field = error.field if error.field in form.fields else None
             form.add_error(field, f"{form[field].label} {error.limit}." if field else str(error))
     context = {"site": site, "form": form, "has_devices": bool(devices), "results": results}
+    context["dropped_by"] = [each["device"] for each in results if each["verdict"] == "dropped"]
     return render(request, "explain/packet.html", context)
 
 

@@ -30,7 +30,7 @@ from nfvportal.linux.uplinks import find_uplink
 MAX_PATHS: Final = 64
 _PROC_NET: Final = Path("/proc/thread-self/net")
 _ROUTE_ERRORS: Final = {
-    errno.ENETUNREACH: "there is no route to the destination",
+    errno.ENETUNREACH: "there is no route from this source to the destination",
     errno.EHOSTUNREACH: "the destination is unreachable",
     errno.EACCES: "a route prohibits the destination",
     errno.EXDEV: "the reverse-path filter rejects the source on this interface",
@@ -156,6 +156,8 @@ def _routing_problem(route: Found, state: PacketState) -> str:
         path.exists() and int(path.read_text()) for path in (Path("/proc/sys/net", each) for each in switches)
     ):
         return f"IP forwarding is disabled on {name}"
+    if ip_address(state.packet.destination).is_multicast:
+        return "multicast is not routed"
     if route.error or route.kind != ROUTE_UNICAST:
         return _ROUTE_ERRORS.get(route.error or errno.EHOSTUNREACH) or os.strerror(route.error)
     if state.is_intercepted:
@@ -180,7 +182,7 @@ class _Host:
         """
         if packet.interface:
             if self.routes.link(packet.interface) is None:
-                raise InvalidInputError("interface", f"this device has no interface {packet.interface}")
+                raise InvalidInputError("", f"it has no interface {packet.interface}")
             return packet.interface
         if self.type_of(packet.source) in NOT_FORWARDED:
             raise InvalidInputError(
@@ -191,7 +193,9 @@ class _Host:
                 if own.ip == ip_address(packet.destination) and find_uplink(name, packet.source):
                     return name
         if not (found := self._reverse(packet)).interface or found.kind != ROUTE_UNICAST:
-            raise InvalidInputError("interface", f"is required, because no route leads to {packet.source}")
+            raise InvalidInputError(
+                "", f"no route leads back to {packet.source}; enter the arrival interface"
+            )
         return found.interface
 
     def type_of(self, address: str) -> int:

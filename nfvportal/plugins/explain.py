@@ -45,6 +45,7 @@ class Explanation:
         roles: the device's roles that take part.
         facts: role -> what its ``explain`` method returned. It comes from the device, so check it.
         steps: those of the core and of the apps before this one.
+        is_restricted: whether the user is restricted to some sites.
     """
 
     device: Any
@@ -53,6 +54,7 @@ class Explanation:
     trace: Trace
     facts: Mapping[str, Mapping[str, Any]]
     steps: Sequence[Step] = ()
+    is_restricted: bool = False
 
     def position_of(self, *kinds: str) -> int:
         """Return the index of the trace's last event of these kinds; without one, that of its last event."""

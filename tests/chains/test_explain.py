@@ -7,6 +7,7 @@ import pytest
 from apps.chains.formats.definition import definition_parse
 from apps.chains.services.chains import chain_create
 from apps.chains.specs import classifier_spec
+from nfvportal.inventory.models import Interface
 from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
 from tests.support.chains import PARAMS, chain_body, deployed
 from tests.support.explained import answer_of, answering, explained, subjects
@@ -98,3 +99,21 @@ def test_a_stacked_chain_runs_after_the_site_s_chain_and_before_it_on_the_way_ba
         subjects(explain(classifier, replace(INBOUND, destination_port=80), **rules)[0], "chain")
         == names[::-1]
     )
+
+
+def test_a_transparent_classifier_infers_the_direction_from_the_site_s_networks(classifier):
+    deploy("edge", ("firewall",))
+    Interface.objects.create(device=classifier, name="lan9", addresses=["10.1.1.1/24"])
+    inbound = replace(INBOUND, destination_port=80, interface="")
+    assert [explain(classifier, each, is_routed=False)[0]["interface"] for each in (WEB, inbound)] == [
+        "wan0",
+        "lan0",
+    ]
+
+
+def test_a_site_restricted_user_sees_neither_rules_nor_links(classifier, monkeypatch):
+    deploy("edge", ("firewall",))
+    monkeypatch.setattr("nfvportal.explain.queries.sites_of", lambda user: frozenset({classifier.site_id}))
+    entry, _ = explain(classifier, replace(WEB, destination_port=23))
+    assert entry["steps"][-1]["message"].endswith(" drops it.")
+    assert {step["url"] for step in entry["steps"]} == {""}

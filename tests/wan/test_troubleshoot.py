@@ -19,7 +19,7 @@ from nfvportal.accounts.models import SiteLimit
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarms_sweep
 from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Link
+from nfvportal.inventory.models import DesiredState, Device, Link
 from tests.support.people import session_client
 from tests.wan.test_alarms import _agent_connects, _lasting, _say
 from tests.wan.test_tunnels import tell
@@ -158,6 +158,14 @@ def test_the_settings_name_a_forward_chain_that_proxied_connections_skip(operato
     report("gw-a", health={"findings": [{**DROP, "check": "proxy", "status": "warning"}]})
     assert "gw-a: &lt;b&gt; drops." in operator.get("/wan/pairs/branch-hq/").content.decode()
     assert _lasting() == {}
+    error = {
+        "applied_ok": False,
+        "applied_error": "other: classes: x; branch-hq: tcp_proxy: is inactive: why",
+    }
+    DesiredState.objects.update_or_create(
+        device=Device.objects.get(name="gw-b"), role="wan.gateway", defaults=error
+    )
+    assert "gw-b: The TCP proxy is inactive: why." in operator.get("/wan/pairs/branch-hq/").content.decode()
 
 
 def test_a_private_headquarters_address_is_named_with_the_tunnel_ports() -> None:

@@ -1,5 +1,6 @@
 """Causes and fixes for the alarms of a site pair, from what its gateways report unasked. No queries."""
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -8,7 +9,7 @@ from apps.wan.mapping import at_work
 from apps.wan.models import SitePair, TunnelEnd, WanLink
 from apps.wan.selectors.diagnoses import Findings
 from nfvportal.alarms.services import MAX_MESSAGE_LENGTH
-from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
 
 
 def forwarding_faults(pair: SitePair, findings: Findings) -> Iterator[tuple[Device, str]]:
@@ -24,6 +25,20 @@ def pair_findings(pair: SitePair, findings: Findings, check: str) -> Iterator[tu
         if found := _findings(gateway, pair.links.all(), findings, check):
             causes = " ".join(dict.fromkeys(each["message"] for each in found))
             yield gateway, f"{gateway.name}: {causes} {found[0]['fix']}"
+
+
+def proxy_warnings(pair: SitePair, findings: Findings) -> list[str]:
+    """Return why a gateway does not run the pair's TCP proxy, and which of its firewall chains the proxy skips."""
+    states = DesiredState.objects.filter(device__in=_gateways(pair), role="wan.gateway", applied_ok=False)
+    cause = re.compile(rf"(?:^|; ){re.escape(pair.name)}: tcp_proxy: ([^;]+)")
+    return [
+        *(
+            f"{name}: The TCP proxy {found[1]}."
+            for name, error in states.values_list("device__name", "applied_error")
+            if (found := cause.search(error))
+        ),
+        *(message for _, message in pair_findings(pair, findings, "proxy")),
+    ]
 
 
 def _forwarding_message(gateway: Device, found: Sequence[Mapping[str, Any]]) -> str:

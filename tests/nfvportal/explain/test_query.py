@@ -104,4 +104,4 @@ def test_the_page_shows_errors_and_keeps_a_device_s_text_as_text(gateway):
     drop = TraceEvent("drop", "forward", "own", "c", 4, "<b>no</b>")
     with answering(lambda _: answer_of(replace(ROUTED, verdict="dropped", events=(drop,)), {})):
         text = client.get(url, FIELDS).text
-    assert "Dropped: &lt;b&gt;no&lt;/b&gt; (rule 4 of chain c in nftables table own)." in text
+    assert "Dropped: &lt;b&gt;no&lt;/b&gt; (nftables table own, chain c, handle 4)." in text

@@ -176,7 +176,7 @@ def test_the_arrival_interface_is_derived_or_given():
     assert "no interface eth9" in trace_packet(replace(WEB, interface="eth9")).error
     assert "another host" in trace_packet(replace(WEB, source="10.1.0.1")).error
     ip("route delete default")
-    assert "no route leads to" in trace_packet(replace(WEB, source="198.51.100.9")).error
+    assert "no route leads back to" in trace_packet(replace(WEB, source="198.51.100.9")).error
 
 
 @in_namespace

@@ -55,6 +55,7 @@ CASES = {
     "off": Packet(HOST, WEB, "udp", 40_000, 69),
     "unsolicited": Packet(WEB, "192.168.3.2", "tcp", 40_000, 22),
     "inbound": Packet(SERVER, HOST, "udp", 40_000, 53),
+    "from the other proxy": Packet(SERVER, HOST, "tcp", 40_000, 8080),
 }
 
 
@@ -72,6 +73,9 @@ def record_answers(folder):
     ):
         ip(f"neighbour replace {neighbour} lladdr 02:00:00:00:00:01 dev {name}")
     nft("-f", "-", text=table_text([EnforcedVerdict(7, ((HOST, 40_000, SERVER, 22),), (5,), 2**32)]) + "\n")
+    nft(
+        "table ip own { chain own { type filter hook forward priority 0; tcp dport 8080 drop; mark 0x4e440001; }; }"
+    )
     context, answers = Context(), {}
     context.state_dir = folder
 
@@ -125,10 +129,18 @@ def test_each_feature_names_its_part(tmp_path):
         "off": ("dropped", ""),
         "unsolicited": ("dropped", ""),
         "inbound": ("forwarded", "lan0"),
+        "from the other proxy": ("depends", ""),
     }
     assert answers["reserved"]["facts"]["wan.gateway"]["reservation"] == 1
     assert entries["blocked"]["steps"][-1]["subject"] == "block rule 7"
     assert "Internet access is off" in entries["off"]["steps"][-1]["message"]
     assert "unsolicited" in entries["unsolicited"]["steps"][-1]["message"]
     stages = [step["stage"] for step in entries["break-out"]["steps"]]
-    assert list(dict.fromkeys(stages)) == ["arrival", "classification", "steering", "translation", "queueing"]
+    assert list(dict.fromkeys(stages)) == [
+        "arrival",
+        "classification",
+        "steering",
+        "policy",
+        "translation",
+        "queueing",
+    ]

@@ -168,7 +168,10 @@ def check_proxy(tables: Sequence[Table], traffic: Traffic) -> Iterator[Result]:
             packets = {**traffic.packets("new", is_outbound=is_outbound), "protocol": ["tcp"]}
             if "drop" in verdicts_of(table, chain, packets):
                 message = f"{_title(table, chain)} does not see proxied connections."
-                fix = f"Repeat its restrictions in an input chain, for packets with the mark {PROXY_MARK:#x}."
+                fix = (
+                    f"Repeat its restrictions in an input chain (mark {PROXY_MARK:#x}) for connections from this "
+                    "site, and in an output chain for those from the other site."
+                )
                 yield Result("proxy", "warning", message, fix, (traffic.link,))
 
 

@@ -274,7 +274,8 @@ def _way_around() -> str:
     if any(map(FORWARD_FILTER.search, others)) and not any(f"{PROXY_MARK:#x}" in table for table in others):
         return (
             "is inactive: this device's firewall filters forwarded traffic, and proxied connections use its input "
-            f"chains instead. Add input rules for packets with mark {PROXY_MARK:#x}"
+            "and output chains instead. Repeat the restrictions there, then accept input packets with mark "
+            f"{PROXY_MARK:#x}"
         )
     return ""
 
