@@ -11,7 +11,7 @@ from unittest import mock
 
 import pytest
 
-import nfvportal
+import nfvportal.conf
 from nfvportal.conf.configuration import ENVIRONMENT_ONLY
 from nfvportal.plugins import Setting
 from nfvportal.plugins.registry import registry
@@ -34,7 +34,7 @@ def start(tmp_path):
             exec((ROOT / "nfvportal/conf/configuration.py").read_text(), vars(module))
             with (
                 mock.patch.dict(sys.modules, {module.__name__: module}),
-                mock.patch.object(nfvportal, "configuration", module),
+                mock.patch.object(nfvportal.conf, "configuration", module),
             ):
                 module.setting("NFV_APPS")  # the registry, which reads it, is cached in this process
                 return SimpleNamespace(**runpy.run_path(str(ROOT / "nfvportal/settings.py")))

@@ -105,6 +105,7 @@ SLICE = {
     "functions": [{"type": "firewall", "params": {"default": "allow"}}],
     "reverse_guaranteed_bps": "100 kbit/s",
     "requires_encryption": True,
+    "skips_site_chain": True,
     "window": {"starts_at": "2030-01-01", "days": ["sat"], "start_time": "22:00", "time_zone": "Asia/Tokyo"},
 }
 

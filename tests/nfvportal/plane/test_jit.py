@@ -59,7 +59,7 @@ def install(folder):
     shutil.copytree(
         ROOT / "nfvportal/plane", folder / "nfvportal/plane", ignore=shutil.ignore_patterns("__pycache__")
     )
-    shutil.copy(ROOT / "nfvportal/conf/layout.py", folder / "nfvportal")
+    shutil.copytree(ROOT / "nfvportal/conf", folder / "nfvportal/conf")
     (folder / "apps/demo").mkdir(parents=True)
     for package in ("nfvportal", "apps", "apps/demo"):
         (folder / package / "__init__.py").touch()
