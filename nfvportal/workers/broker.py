@@ -26,6 +26,7 @@ class VisibilityRenewal(bootsteps.StartStopStep):  # type: ignore[misc]  # Celer
         """Renew for as long as this connection to the broker lasts."""
         self.stop(consumer)
         channel = consumer.task_consumer.channel
+        skip_restore_after_loss(channel)
         self._timer_entry = consumer.timer.call_repeatedly(RENEW_EVERY_S, _renew, (channel,))
 
     def stop(self, consumer: Any) -> None:
@@ -37,6 +38,20 @@ class VisibilityRenewal(bootsteps.StartStopStep):  # type: ignore[misc]  # Celer
     def shutdown(self, consumer: Any) -> None:
         """Stop renewing."""
         self.stop(consumer)
+
+
+def skip_restore_after_loss(channel: Any) -> None:
+    """Let a channel close although its connection is gone; the visibility timeout then redelivers its messages.
+
+    Celery discards a lost connection and then closes its channel. Kombu would try to restore unacknowledged messages
+    over it, and raise an ``AttributeError``, after which the worker hangs.
+    """
+    restore = channel.qos.restore_unacked
+
+    def restore_if_connected(*arguments: Any, **options: Any) -> Any:
+        return restore(*arguments, **options) if getattr(channel.connection, "client", None) else None
+
+    channel.qos.restore_unacked = restore_if_connected
 
 
 def _renew(channel: Any) -> None:

@@ -19,7 +19,7 @@ from nfvportal.jobs.models import Job, JobState
 from nfvportal.jobs.services import job_start
 from nfvportal.plugins.registry import registry
 from nfvportal.supervise.processes import worker_specs
-from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S
+from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S, skip_restore_after_loss
 from nfvportal.workers.queues import QUEUES
 from tests.support.people import token_client
 from tests.support.services import CHECKOUT, WORKER_NAME
@@ -178,3 +178,16 @@ def test_long_jobs_hold_up_nothing_else() -> None:
     assert sorted(chain.from_iterable(queues.values())) == sorted(QUEUES)
     assert queues["worker-jobs"] == ["jobs"]
     assert {row.task for row in registry().schedule if row.queue == "jobs"} == {"health.heartbeat_jobs"}
+
+
+def test_a_lost_connection_closes_although_it_holds_a_message() -> None:
+    connection, queue = app.connection_for_read(), "lost-connection"
+    channel = connection.default_channel
+    skip_restore_after_loss(channel)
+    with connection.SimpleQueue(queue, channel=channel) as messages:
+        messages.put("held")
+        held = messages.get_nowait()
+        channel.client.zrem(channel.unacked_index_key, held.delivery_tag)  # no worker must receive it later
+    connection._do_close_transport()  # what ``collect`` does if closing the connection fails
+    channel.close()
+    assert channel.closed
