@@ -144,7 +144,7 @@ def traffic_spec(device: Device) -> dict[str, Any] | None:
     """Return the spec of ``lab.traffic``: hosts of side ``a`` send what they can, the first of side ``b`` receives.
 
     Raises:
-        InvalidInputError: there is nobody to receive, or somebody has no address.
+        InvalidInputError: there is no receiving host, or a host has no address.
     """
     at_site = Q(gateway_a__site=device.site_id) | Q(gateway_b__site=device.site_id)
     pair = SitePair.objects.filter(at_site).select_related("gateway_b").first()

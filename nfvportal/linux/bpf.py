@@ -13,7 +13,7 @@ from typing import Final
 
 _CALL_NUMBERS: Final = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le": 361, "s390x": 351}
 _MAP_CREATE, _LOOKUP, _UPDATE, _DELETE, _NEXT_KEY, _PROGRAM_LOAD = range(6)
-_PROGRAM_BY_ID, _MAP_BY_ID, _INFO, _LINK_CREATE = 13, 14, 15, 28
+_INFO, _LINK_CREATE = 15, 28
 _TYPE_HASH, _NO_PREALLOCATION = 1, 1
 _TYPE_ARRAY, _TYPE_PER_CPU_ARRAY, _SHARED = 2, 6, 1 << 10
 TYPE_SOCKET_FILTER: Final = 1
@@ -177,27 +177,3 @@ def is_attached(link: int) -> bool:
     info = ctypes.create_string_buffer(64)
     _call(_INFO, struct.pack("=IIQ", link, len(info), _address(info)))
     return bool(struct.unpack_from("=I", info, 16)[0])
-
-
-def program_of(identity: int) -> int:
-    """Return a descriptor of a loaded program by its number.
-
-    Raises:
-        OSError: there is none, or it is not ours to see.
-    """
-    return _call(_PROGRAM_BY_ID, struct.pack("=III", identity, 0, 0))
-
-
-def first_map_of(program: int, key_bytes: int, value_bytes: int) -> BpfMap:
-    """Return the first map that a program uses.
-
-    Raises:
-        OSError: there is none, or it is not ours to see.
-    """
-    numbers = ctypes.create_string_buffer(4)
-    # struct bpf_prog_info: 4 numbers and 2 addresses, load time, user, then count and address of the maps' numbers.
-    info = ctypes.create_string_buffer(64)
-    struct.pack_into("=IQ", info, 52, 1, _address(numbers))
-    _call(_INFO, struct.pack("=IIQ", program, len(info), _address(info)))
-    identity = struct.unpack("=I", numbers.raw)[0]
-    return BpfMap(_call(_MAP_BY_ID, struct.pack("=III", identity, 0, 0)), key_bytes, value_bytes)
