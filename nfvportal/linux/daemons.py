@@ -3,9 +3,9 @@
 import contextlib
 import logging
 import os
+import select
 import signal
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +29,19 @@ def start_outside(name: str, *command: str) -> None:
         else:
             return
     run_program(*command)
+
+
+def process_end(pid: int, number: int, within_s: float) -> bool:
+    """Send a signal, and return whether the process ended in time.
+
+    Its ports and locks are free by then. They are not yet when its command line vanishes from ``/proc``.
+    """
+    with contextlib.suppress(ProcessLookupError), os.fdopen(os.pidfd_open(pid), "rb") as process:
+        signal.pidfd_send_signal(process.fileno(), number)
+        ended = select.poll()
+        ended.register(process, select.POLLIN)
+        return bool(ended.poll(within_s * 1000))
+    return True
 
 
 class Daemon:
@@ -61,8 +74,8 @@ class Daemon:
         pid = self._running()
         if settings != self.settings:
             if pid and not (settings and self._can_reload):
-                os.kill(pid, signal.SIGTERM)
-                self._wait(lambda: not self._running(), "end")
+                if not process_end(pid, signal.SIGTERM, COMMAND_TIMEOUT_S):
+                    raise OSError(f"{self._package} did not end; see the system log")
                 pid = 0
             self._settings.write_text(settings)
             if pid:
@@ -71,7 +84,7 @@ class Daemon:
             for path in self._pid.parent.glob(f"{self._package}*.pid"):
                 path.unlink()  # since the machine restarted, others may have these numbers
             start_outside(self._package, *self._command)
-            self._wait(self._running, "start")
+            self._wait_for_start()
         if settings:
             record_check(f"process {self._package}", settings, is_intact=bool(pid))
 
@@ -83,9 +96,9 @@ class Daemon:
                 return pid
         return 0
 
-    def _wait(self, is_done: Callable[[], object], what: str) -> None:
+    def _wait_for_start(self) -> None:
         until_s = time.monotonic() + COMMAND_TIMEOUT_S
-        while not is_done():
+        while not self._running():
             if time.monotonic() > until_s:
-                raise OSError(f"{self._package} did not {what}; see the system log")
+                raise OSError(f"{self._package} did not start; see the system log")
             time.sleep(0.02)

@@ -6,13 +6,13 @@ import os
 import shutil
 import signal
 import subprocess
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from nfvportal.linux.commands import CommandError, find_program, run_command
+from nfvportal.linux.daemons import process_end
 
 logger = logging.getLogger(__name__)
 SYSTEMD: Final = Path("/run/systemd/system")
@@ -57,11 +57,9 @@ class ServerProcess:
         """End it, gracefully at first so that a leader can hand over."""
         for number in (signal.SIGTERM, signal.SIGKILL):
             if pid := self.pid():
-                with suppress(ProcessLookupError):
-                    os.kill(pid, number)
-            until_s = time.monotonic() + STOP_WITHIN_S
-            while self.pid() and time.monotonic() < until_s:
-                time.sleep(0.05)
+                process_end(pid, number, STOP_WITHIN_S)
+        if self._child is not None:
+            self._child.poll()
         self._child = None  # this exit is no failure
 
     def rotate_log(self) -> None:
