@@ -7,12 +7,15 @@ alive; elsewhere it runs in the foreground.
 import argparse
 import json
 import os
+import ssl
 import subprocess
 import sys
 import urllib.error
 import urllib.request
 from pathlib import Path
 from typing import Any
+
+from nfvportal.sdk.tls import client_context
 
 ANSWER_WITHIN_S = 30
 UNIT = Path("/etc/systemd/system/nfvportal-agent.service")
@@ -55,18 +58,23 @@ def enrol(portal: str, code: str) -> dict[str, str]:
     """Return this device's name and token.
 
     Raises:
-        SystemExit: the portal refused, or did not answer; says which.
+        SystemExit: the portal refused, did not answer, or has an untrusted certificate; says which.
     """
     body = json.dumps({"code": code, "interfaces": interfaces()}).encode()
     request = urllib.request.Request(  # noqa: S310  # the address that the line was fetched from
         f"{portal}/api/v1/inventory/join/", body, {"Content-Type": "application/json"}
     )
     try:
-        with urllib.request.urlopen(request, timeout=ANSWER_WITHIN_S) as answer:  # noqa: S310  # as above
+        with urllib.request.urlopen(request, timeout=ANSWER_WITHIN_S, context=client_context()) as answer:  # noqa: S310
             return dict(json.load(answer))
     except urllib.error.HTTPError as error:
         raise SystemExit(error.read().decode(errors="replace")) from error
     except OSError as error:
+        if isinstance(cause := getattr(error, "reason", None), ssl.SSLCertVerificationError):
+            raise SystemExit(
+                f"The certificate of {portal} was rejected: {cause.verify_message.rstrip('.')}. Check the host "
+                "name and this machine's clock, and add a private CA to the system's trust store."
+            ) from error
         raise SystemExit(f"{portal} is unreachable: {error}") from error
 
 

@@ -7,7 +7,6 @@ import logging
 import math
 import random
 import socket
-import ssl
 import time
 from collections.abc import AsyncGenerator
 from ipaddress import ip_address, ip_interface
@@ -23,6 +22,7 @@ from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import family_of
 from nfvportal.linux.uplinks import all_uplinks, ports
+from nfvportal.sdk.tls import client_context
 
 logger = logging.getLogger(__name__)
 PATH: Final = "/ws/agent/"
@@ -135,7 +135,7 @@ class Portal:
         with connected, contextlib.closing(http.client.HTTPConnection(self._host, self._port)) as client:
             client.sock = connected
             if self._is_secure:
-                client.sock = ssl.create_default_context().wrap_socket(connected, server_hostname=self._host)
+                client.sock = client_context().wrap_socket(connected, server_hostname=self._host)
             try:
                 client.request("GET", self._url.path.rstrip("/") + file, headers={"Host": self._url.netloc})
                 with client.getresponse() as response:
@@ -179,7 +179,9 @@ class Portal:
 
     async def _handshake(self, token: str, connected: socket.socket, path: NetworkPath) -> Opened:
         """Open the websocket. The certificate is always checked against the portal's name."""
-        opened = await connect(self.address.rstrip("/") + PATH, sock=connected, **_options(token))
+        # A new context each time, so that a CA added to the system's store needs no restart.
+        tls = client_context() if self._is_secure else None
+        opened = await connect(self.address.rstrip("/") + PATH, sock=connected, ssl=tls, **_options(token))
         self._last_server = path.server
         return Opened(opened, path)
 

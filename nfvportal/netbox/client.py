@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.sdk.tls import client_context
 
 PAGE_SIZE: Final = 1000  # NetBox lowers it to its MAX_PAGE_SIZE
 CONNECT_TIMEOUT_S: Final = 10.0
@@ -88,8 +89,8 @@ def tls_context(ca_certificate: str) -> ssl.SSLContext:
     """
     try:
         if "PRIVATE KEY" not in ca_certificate:  # the field is exported in clear
-            return ssl.create_default_context(cadata=ca_certificate or None)
-    except (ssl.SSLError, TypeError, ValueError):
+            return client_context(ca_certificate)
+    except ValueError:
         pass
     raise InvalidInputError("ca_certificate", "must be certificates in PEM format, without a private key")
 

@@ -25,6 +25,7 @@ from django.conf import settings
 from django.utils import timezone
 
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.sdk.tls import client_context
 
 TAKEN_WITHIN_S: Final = 10.0
 RETRY_FIRST_S: Final = 1.0
@@ -161,4 +162,4 @@ def _resolver() -> ThreadPoolExecutor:
 
 @cache
 def _tls() -> ssl.SSLContext:
-    return ssl.create_default_context()
+    return client_context()

@@ -37,14 +37,15 @@ class Client:
     def __init__(
         self, url: str, token: str, *, timeout_s: float = 30, ca_file: str | os.PathLike[str] | None = None
     ) -> None:
-        import ssl  # imported late, like http.client: every NF process imports this package
+        # Imported late, like http.client: every NF process imports this package.
+        from nfvportal.sdk.tls import client_context
 
         self._url, self._token, self._timeout_s = urlsplit(url.strip().rstrip("/")), token.strip(), timeout_s
         if self._url.scheme not in ("http", "https") or not self._url.hostname or self._url.username:
             raise ValueError("url must be like https://HOST or http://HOST:PORT")
         if not (self._token and self._token.isascii() and self._token.isprintable()):
             raise ValueError("token must be an API token of the portal")
-        self._tls = ssl.create_default_context(cafile=ca_file) if self._url.scheme == "https" else None
+        self._tls = client_context(ca_file=ca_file) if self._url.scheme == "https" else None
 
     def interfaces(self) -> dict[str, Any]:
         """Return ``events``, ``queries`` and ``actions``, each by name and with JSON Schemas."""

@@ -25,6 +25,7 @@ from nfvportal.conf.configuration import setting
 from nfvportal.lab.topology import DEMO
 from nfvportal.plane.jit.progress import progress_of
 from nfvportal.plugins.registry import registry
+from nfvportal.sdk.tls import client_context
 
 # A first start on a small machine compiles loops while the first password is checked.
 REQUEST_TIMEOUT_S = 120.0
@@ -53,7 +54,10 @@ class Browser:
         self.cookies = http.cookiejar.CookieJar()
         # A proxy of the environment is not for this machine's own address.
         self._opener = urllib.request.build_opener(
-            urllib.request.ProxyHandler({}), _NoRedirect(), urllib.request.HTTPCookieProcessor(self.cookies)
+            urllib.request.ProxyHandler({}),
+            urllib.request.HTTPSHandler(context=client_context()),
+            _NoRedirect(),
+            urllib.request.HTTPCookieProcessor(self.cookies),
         )
 
     def cookie(self, prefix: str) -> str:
@@ -110,6 +114,7 @@ class Browser:
             proxy=None,
             max_size=None,
             max_queue=None,
+            ssl=client_context() if self.base.startswith("https:") else None,
         )
 
 

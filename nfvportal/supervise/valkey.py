@@ -111,13 +111,15 @@ def wait_for_url(url: str, within_s: float) -> None:
     Raises:
         SuperviseError: it did not within ``within_s`` seconds; at once for a wrong certificate or password.
     """
-    import ssl  # these two are not loaded by commands that only need the settings
+    import ssl  # these are not loaded by commands that only need the settings
 
     import redis
 
+    from nfvportal.sdk.tls import client_context
+
     if ca_file := dict(parse_qsl(urlsplit(url).query)).get("ssl_ca_certs"):
         try:
-            ssl.create_default_context(cafile=ca_file)
+            client_context(ca_file=ca_file)
         except OSError as error:
             raise SuperviseError(f"Cannot read {ca_file}, the ssl_ca_certs of VALKEY_URL: {error}") from error
     deadline_s = time.monotonic() + within_s
