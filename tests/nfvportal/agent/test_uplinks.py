@@ -1,7 +1,9 @@
 """An interface's router is found wherever the system keeps it."""
 
+import json
 import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,7 @@ from nfvportal.agent import portal_routes
 from nfvportal.linux import dhcp_leases
 from nfvportal.linux.uplinks import all_uplinks, find_uplink
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.waiting import PATIENCE_S
 
 
 def wire_up():
@@ -80,6 +83,39 @@ def test_leases(name, monkeypatch, tmp_path):
         file.write_bytes(LEASES[name][:size])
         uplink = found("wan2")
     assert uplink == ("192.168.2.2", "192.168.2.1", "DHCP lease")
+
+
+# Shortened from a reply of systemd-networkd 262.
+DESCRIPTION = (
+    b'{"parameters":{"Interface":{"Index":3,"Name":"wan2","DHCPv4Client":{"Lease":{"Message":{"op":2,'
+    b'"options":[{"tag":1,"data":"ffffff00"},{"tag":3,"data":"c0a80201c0a80203"}]}}}}}}\0'
+)
+
+
+@pytest.mark.parametrize(
+    ("reply", "routers"),
+    [
+        (DESCRIPTION, ["192.168.2.1"]),
+        (DESCRIPTION[:50], []),
+        (b'{"parameters":{"Interface":{"Index":3}}}\0', []),
+        (b'{"error":"org.varlink.service.MethodNotFound","parameters":{}}\0', []),
+    ],
+)
+def test_networkd_without_lease_files(reply, routers, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)  # a socket's path must be short
+    monkeypatch.setattr(dhcp_leases, "ROOT", Path())
+    monkeypatch.setattr(dhcp_leases, "NETWORKD_TIMEOUT_S", PATIENCE_S)
+    Path("run/systemd/netif/links").mkdir(parents=True)
+    Path("run/systemd/netif/links/3").write_text("ADMIN_STATE=configured\n")
+    with socket.socket(socket.AF_UNIX) as networkd, ThreadPoolExecutor() as pool:
+        networkd.settimeout(PATIENCE_S)
+        networkd.bind("run/systemd/netif/io.systemd.Network")
+        networkd.listen()
+        leased = pool.submit(list, dhcp_leases.leased_routers("wan2", 3))
+        with networkd.accept()[0] as client:
+            assert json.loads(client.recv(1000)[:-1])["parameters"] == {"InterfaceIndex": 3}
+            client.sendall(reply)
+        assert [str(router) for router in leased.result()] == routers
 
 
 @in_namespace
