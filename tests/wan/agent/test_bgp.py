@@ -13,6 +13,7 @@ import pytest
 
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.routing.bgp import NOT_CONNECTED, Bgp
+from apps.wan.agent.routing.bird import MAX_RECEIVED, Bird
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
 from nfvportal.linux import daemons
@@ -94,6 +95,20 @@ def test_only_accepted_prefixes_are_routed_and_faults_are_repaired():
         wait_until(
             lambda: "limit" in site.ensure()[0]["message"], "the limit resets the session", every_s=0.1
         )
+        assert not routes()
+
+
+@needs_bird
+@pytest.mark.slow
+@in_namespace
+def test_a_leak_of_rejected_prefixes_resets_the_session():
+    leaked = [f"100.{64 + number // 256}.{number % 256}.0/24" for number in range(MAX_RECEIVED)]
+    with peering(NEIGHBOUR, "10.50.0.0/24", *leaked[1:]) as (site, router):
+        bird = Bird(site.folder)
+        site.wait(is_established=True, prefixes=["10.50.0.0/24"])
+        wait_until(lambda: bird.sessions()["lan_10_1_1_2"].filtered_count == MAX_RECEIVED - 1, "all arrive")
+        router.announce("10.50.0.0/24", *leaked)
+        site.wait(is_established=False, message="Automatic shutdown: Route limit exceeded", prefixes=[])
         assert not routes()
 
 

@@ -21,6 +21,8 @@ from nfvportal.linux.daemons import Daemon
 COMMAND: Final = "chrt --other 0 {program} -c {{}}.conf -P {{}}.pid -s {{}}.ctl"
 TIMEOUT_S: Final = 2.0
 MAX_FILTERED_LISTED: Final = 100
+# BIRD keeps rejected routes so that they can be listed, and only the receive limit counts those.
+MAX_RECEIVED: Final = 10_000
 # For sessions on an interface without an IPv4 address.
 FALLBACK_ROUTER_ID: Final = "169.254.255.254"
 SESSION: Final = """\
@@ -39,6 +41,7 @@ protocol bgp {name} {{
     import where net.len >= {min_length} && {allowed};
     import keep filtered;
     import limit {neighbour.max_prefixes} action restart;
+    receive limit {max_received} action restart;
     export where source = RTS_STATIC{without_default};
     next hop self;
   }};
@@ -104,6 +107,7 @@ def _lines(peerings: Collection[Peering], announced: Collection[str]) -> Iterato
             version=version,
             password=f'password "{neighbour.password}";' if neighbour.password else "",
             min_length=MIN_LENGTH,
+            max_received=MAX_RECEIVED,
             allowed=f"net ~ [ {allowed} ]" if allowed else "false",
             without_default="" if neighbour.announces_default else " && net.len > 0",
         )
