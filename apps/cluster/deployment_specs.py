@@ -1,5 +1,6 @@
 """What is derived from a deployment: its members' specs, its clients' connection files, and its status."""
 
+import re
 from dataclasses import asdict, dataclass
 from datetime import timedelta
 from typing import Any, Final
@@ -9,12 +10,14 @@ from django.urls import reverse
 from django.utils import timezone
 
 from apps.cluster.agent.server.spec import ServerSpec
-from apps.cluster.models import ClusterKind, Deployment, DeploymentClient, DeploymentMember
+from apps.cluster.models import ClusterKind, Deployment, DeploymentClient, DeploymentMember, MemberReport
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import DesiredState, Device
 
 SERVER_ROLE: Final = "cluster.server"
 FRESH_FOR: Final = timedelta(seconds=15)
+# Per release line, the first etcd without CVE-2026-33343, CVE-2026-44283 and CVE-2026-73499. 3.4 has none.
+ETCD_FIXED: Final = ((3, 5, 33), (3, 6, 14), (3, 7, 1))
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +59,29 @@ def _member_status(member: DeploymentMember) -> MemberStatus:
     if DesiredState.objects.filter(device=member.device, role=SERVER_ROLE, applied_ok=False).exists():
         return MemberStatus(member, "unknown", "the agent rejected the role: update it on the device's page")
     return MemberStatus(member, "unknown", "the agent is not reporting")
+
+
+def permission_warning(deployment: Deployment) -> str:
+    """Return a warning if a member's etcd lets clients bypass their key prefix or read-only access, or may do so."""
+    if deployment.backend != ClusterKind.ETCD:
+        return ""
+    reports = MemberReport.objects.filter(cluster=deployment.cluster_id)
+    versions, affected = dict(reports.values_list("device", "told__version")), []
+    for member in deployment.members.all():
+        found = re.match(r"\d{1,4}\.\d{1,4}\.\d{1,4}", str(versions.get(member.device_id)))
+        if not (found and _is_fixed(tuple(map(int, found[0].split("."))))):
+            affected.append(f"{member.device.name} ({found[0] if found else 'version unknown'})")
+    if not affected:
+        return ""
+    fixed = ", ".join(".".join(map(str, release)) for release in ETCD_FIXED)
+    return (
+        f"A hostile client can bypass its key prefix and read-only access in older versions of etcd. "
+        f"This is fixed in {fixed} and later. Check {', '.join(affected)}."
+    )
+
+
+def _is_fixed(version: tuple[int, ...]) -> bool:
+    return version >= next((fixed for fixed in ETCD_FIXED if fixed[:2] == version[:2]), ETCD_FIXED[-1])
 
 
 def server_spec(device: Device) -> Spec | None:

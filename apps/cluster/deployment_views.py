@@ -10,7 +10,7 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import reverse
 from django.views.decorators.http import require_POST
 
-from apps.cluster.deployment_specs import deployment_list, deployment_status
+from apps.cluster.deployment_specs import deployment_list, deployment_status, permission_warning
 from apps.cluster.engine.repair_results import RELAY_PORT
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
 from apps.cluster.services import deployments
@@ -208,6 +208,7 @@ def _page(request: HttpRequest, row: Deployment, rejected: dict[str, forms.BaseF
         "deployment": row,
         "is_etcd": row.backend == ClusterKind.ETCD,
         "status": deployment_status(row),
+        "permission_warning": permission_warning(row),
         "clients": row.clients.defer("secrets"),
         "forms": _forms(row) | rejected,
     }

@@ -6,6 +6,7 @@ from typing import Any, ClassVar, Final
 from django import forms
 from django.urls import reverse
 
+from apps.cluster.agent.etcd import ROOT_NEEDED
 from apps.cluster.agent.relay import PORT as RELAY_PORT
 from apps.cluster.mapping import SWITCH_ROLE, missing_links
 from apps.cluster.models import Cluster, ClusterKind
@@ -55,7 +56,7 @@ class ClusterForm(forms.ModelForm[Cluster]):
         help_texts: ClassVar = {
             "kind": "etcd 3.6, ONOS and Atomix are tested only against responses rebuilt from their source code. "
             "To monitor the quorum of ONOS, add its Atomix nodes as a second cluster.",
-            "user": "With authentication enabled, etcd 3.6 reports its status only to users with the role root.",
+            "user": f"With authentication enabled, etcd 3.5.28 and later need a user; {ROOT_NEEDED}.",
         }
         field_classes: ClassVar = {"endpoints": WordsField}
         widgets: ClassVar = {"ca_certificate": _pem_box(), "client_certificate": _pem_box()}

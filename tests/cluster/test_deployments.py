@@ -4,9 +4,11 @@ import json
 import time
 
 import pytest
+from django.urls import reverse
+from django.utils import timezone
 
 from apps.cluster.deployment_specs import connection_of
-from apps.cluster.models import Cluster, Deployment, DeploymentMember
+from apps.cluster.models import Cluster, Deployment, DeploymentMember, MemberReport
 from apps.cluster.services.deployments import server_reports_store
 from nfvportal.audit.models import AuditEntry
 from nfvportal.config.services import config_export
@@ -85,6 +87,23 @@ def test_a_replacement_must_keep_a_quorum(shared, admin):
     assert replace("m3").status_code == 200
     assert desired_spec("m3", "cluster.server") is None
     assert Cluster.objects.get().endpoints == [f"https://127.9.9.{host}:2379" for host in (1, 2, 4)]
+
+
+@pytest.mark.parametrize(
+    ("affected", "fixed"),
+    [("3.4.44", "3.8.0"), ("3.5.32", "3.5.33"), ("3.6.13", "3.6.14"), ("3.7.0", "3.7.1")],
+)
+def test_the_page_names_members_whose_etcd_lets_clients_bypass_permissions(shared, admin, affected, fixed):
+    def page(*told):
+        MemberReport.objects.all().delete()
+        for name, one in zip(NAMES, told, strict=True):
+            times = {"at": timezone.now(), "changed_at": timezone.now()}
+            MemberReport.objects.create(cluster=shared.cluster, device_id=device_id(name), told=one, **times)
+        return admin.get(reverse("cluster_deployment", args=[shared.pk])).text
+
+    text = page({"version": affected}, {"version": fixed}, "timed out")
+    assert f"Check m1 ({affected}), m3 (version unknown)." in text
+    assert "bypass" not in page(*[{"version": fixed}] * 3)
 
 
 def test_a_cluster_is_not_deleted_by_accident(shared, admin):

@@ -47,6 +47,7 @@ NO_GATEWAY: Final = (
     "etcd responds, but not with its HTTP gateway: use the client port, usually 2379; "
     "if this is the client port, set enable-grpc-gateway to true and restart it"
 )
+ROOT_NEEDED: Final = "etcd 3.5.28 to 3.5.31 and 3.6.0 to 3.6.11 require one with the role root"
 GRPC_ONLY: Final = "this port serves only gRPC: use the port of --listen-client-http-urls"
 _tokens: dict[tuple[str, Access], str] = {}
 
@@ -211,7 +212,7 @@ def _ask(web: Web, method: str, path: str, body: object) -> Any:
             f"its HTTP gateway cannot connect to etcd ({why}): "
             "reissue its certificate so that it is also valid for clients (extendedKeyUsage clientAuth)"
         )
-    denied = f"the request was denied ({why}): configure a user; etcd 3.6 requires one with the role root"
+    denied = f"the request was denied ({why}): configure a user; {ROOT_NEEDED}"
     if any(sign in why for sign in LOGIN_ERRORS):
         raise LoginRequiredError(denied)
     raise RefusedError(denied if "permission denied" in why else f"the request failed ({why})")
