@@ -50,6 +50,7 @@ MANIFEST = AppManifest(
             summary="apps.cluster.deployment_specs:server_summary",
             samples_task="cluster.ingest_server_samples",
             programs={"etcd": "etcd-server"},
+            keeps_data=True,
             description="Runs and supervises the members of clusters that the portal deploys.",
             requires="`etcd-server` 3.4 or newer for the backend etcd, and a fixed IPv4 address.",
         ),

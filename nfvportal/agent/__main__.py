@@ -11,7 +11,8 @@ from random import Random
 from nfvportal.agent.portal import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
-from nfvportal.agent.updates import start_again
+from nfvportal.agent.service import service_prepare
+from nfvportal.agent.updates import running_archive, start_again
 from nfvportal.lib.errors import InvalidInputError
 
 
@@ -58,5 +59,7 @@ if __name__ == "__main__":
         level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s", stream=sys.stderr
     )
     logging.getLogger("websockets").setLevel(logging.WARNING)
-    if next_archive := asyncio.run(_main(_options(sys.argv[1:]))):
+    given = _options(sys.argv[1:])
+    service_prepare(running_archive())
+    if next_archive := asyncio.run(_main(given)):
         start_again(next_archive)

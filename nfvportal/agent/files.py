@@ -33,11 +33,16 @@ def replace_json(path: Path, content: object) -> None:
 
 def replace_text(path: Path, text: str) -> None:
     """Like ``replace_json``, for text."""
+    replace_bytes(path, text.encode())
+
+
+def replace_bytes(path: Path, content: bytes) -> None:
+    """Like ``replace_json``, for bytes."""
     temporary = path.with_suffix(".new")
     temporary.unlink(missing_ok=True)
     temporary.touch(mode=0o600)
-    with temporary.open("w") as file:
-        file.write(text)
+    with temporary.open("wb") as file:
+        file.write(content)
         file.flush()
         os.fsync(file.fileno())
     temporary.replace(path)

@@ -15,27 +15,13 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
+from nfvportal.agent.files import replace_text
+from nfvportal.agent.service import Service
+from nfvportal.agent.uninstall import settings_record
+from nfvportal.linux.daemons import SYSTEMD
 from nfvportal.sdk.tls import client_context
 
 ANSWER_WITHIN_S = 30
-UNIT = Path("/etc/systemd/system/nfvportal-agent.service")
-UNIT_TEXT = """[Unit]
-Description=nfvportal agent
-# Not network-online.target: one unplugged port delays it by two minutes, and the agent retries anyway.
-After=network.target
-StartLimitIntervalSec=0
-
-[Service]
-Environment=PYTHONPATH={archive}
-# Roll back an update that fails to start; see updates.py.
-ExecStartPre=-/usr/bin/find {folder} -name agent.previous -mmin +2 -exec mv {{}} {archive} \\;
-ExecStart={command}
-Restart=always
-RestartSec=2
-
-[Install]
-WantedBy=multi-user.target
-"""
 
 
 def interfaces() -> list[dict[str, Any]]:
@@ -89,21 +75,21 @@ def main() -> None:
     )
     given = parser.parse_args()
     answer = enrol(given.portal, given.code)
-    token = given.folder / "token"
-    token.unlink(missing_ok=True)
-    token.touch(mode=0o600)
-    token.write_text(answer["token"] + "\n")
-    archive = given.folder / "agent.zip"
+    service, token = Service(given.folder), given.folder / "token"
+    settings_record(service)
+    replace_text(token, answer["token"] + "\n")
     command = [
         sys.executable, "-m", "nfvportal.agent", "--device", answer["device"], "--token-file", str(token),
-        "--portal", given.portal.replace("http", "ws", 1), "--state-dir", str(given.folder / "state"),
+        "--portal", given.portal.replace("http", "ws", 1), "--state-dir", str(service.state_dir),
     ]  # fmt: skip
-    if given.foreground or not Path("/run/systemd/system").exists():
+    if given.foreground or not SYSTEMD.exists():
         print(f"{answer['device']} is enrolled. The agent runs in this shell, without systemd.", flush=True)
-        os.execve(sys.executable, command, {**os.environ, "PYTHONPATH": str(archive)})  # noqa: S606  # no shell
-    UNIT.write_text(UNIT_TEXT.format(archive=archive, folder=given.folder, command=" ".join(command)))
-    for action in (["daemon-reload"], ["enable", "nfvportal-agent"], ["restart", "nfvportal-agent"]):
-        subprocess.run(["systemctl", *action], check=True)
+        os.execve(sys.executable, command, {**os.environ, "PYTHONPATH": str(service.archive)})  # noqa: S606  # no shell
+    try:
+        service.install(command)
+    except OSError as error:
+        raise SystemExit(f"The service could not be installed: {error}") from error
+    os.sync()  # installers often unplug the machine next
     print(f"{answer['device']} is enrolled. Agent log: journalctl -u nfvportal-agent")
 
 

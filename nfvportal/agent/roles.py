@@ -13,6 +13,7 @@ ROLES: dict[str, str] = {name: role.implementation for name, role in _DECLARED.i
 # Role -> the module that compiles its kernels. A new version runs it before it takes over, so packets do not wait.
 MAKING: dict[str, str] = {name: role.kernels for name, role in _DECLARED.items() if role.kernels}
 ROLLING_BACK: set[str] = {name for name, role in _DECLARED.items() if role.rolls_back}
+KEEPING_DATA: set[str] = {name for name, role in _DECLARED.items() if role.keeps_data}
 
 
 def load_role(name: str, context: RoleContext) -> Role:

@@ -1,7 +1,7 @@
 """New versions of the agent itself: the portal sends an archive, which has two minutes to reach the portal again.
 
 The archive that ran before stays beside it for so long. It comes back when the new one does not connect, or cannot even
-start: then the unit of ``join.py`` puts it back.
+start: then the unit of ``service.py`` puts it back.
 """
 
 import asyncio
@@ -17,6 +17,7 @@ from typing import Final
 import nfvportal
 from nfvportal.agent.portal import Portal
 from nfvportal.agent.portal_routes import NetworkPath
+from nfvportal.agent.service import Service
 from nfvportal.lib.errors import InvalidInputError
 
 PROVE_WITHIN_S: Final = 120.0
@@ -54,7 +55,7 @@ async def fetch(portal: Portal, path: NetworkPath | None, sha256: str) -> Path:
     if hashlib.sha256(content).hexdigest() != sha256:
         raise InvalidInputError("update", "does not match the checksum that the portal sent")
     new = _fetched(archive)
-    await asyncio.to_thread(new.write_bytes, content)
+    await asyncio.to_thread(_write, new, content)
     return new
 
 
@@ -101,9 +102,19 @@ def start_again(next_archive: Path) -> None:
         # A second name, not a copy: that could end half-way on a full disk, and come back in place of a good archive.
         _previous(archive).unlink(missing_ok=True)
         os.link(archive, _previous(archive))
-        os.utime(_previous(archive))  # the unit of ``join.py`` counts its two minutes from now
+        os.utime(_previous(archive))  # the unit of ``service.py`` counts its two minutes from now
     next_archive.replace(archive)
+    if (service := Service(archive.parent)).is_installed:
+        with suppress(OSError):  # the unit does it again at the next start
+            service.release_guard_if_unknown()
     os.execv(sys.executable, [sys.executable, "-m", "nfvportal.agent", *sys.argv[1:]])  # noqa: S606  # no shell
+
+
+def _write(path: Path, content: bytes) -> None:
+    with path.open("wb") as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())  # or a power cut could leave an empty archive
 
 
 def _fetched(archive: Path) -> Path:

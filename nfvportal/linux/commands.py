@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.realtime import is_realtime
 
 COMMAND_TIMEOUT_S: Final = 10.0
 # Searched after PATH, which lacks the first two for ordinary users on Debian. The last is the virtual environment.
@@ -17,6 +18,7 @@ SYSTEM_DIRECTORIES: Final = ("/usr/sbin", "/sbin", str(Path(sys.executable).pare
 # Program -> its Debian package, where the names differ.
 PACKAGES: Final = {
     **dict.fromkeys(("ip", "tc", "bridge"), "iproute2"),
+    "chrt": "util-linux",
     "nft": "nftables",
     "wg": "wireguard-tools",
     "dnsmasq": "dnsmasq-base",
@@ -56,7 +58,7 @@ def find_program(name: str) -> str:
 def run_command(
     argv: Sequence[str], text: str = "", *, timeout_s: float = COMMAND_TIMEOUT_S, pass_fds: Sequence[int] = ()
 ) -> str:
-    """Run a program in the calling thread's network namespace and return its standard output.
+    """Run a program in the calling thread's network namespace, at ordinary priority; return its standard output.
 
     Args:
         text: its standard input.
@@ -65,9 +67,14 @@ def run_command(
     Raises:
         CommandError: it is missing, timed out, or exited with an error.
     """
+    program, words = find_program(argv[0]), argv
+    if is_realtime():
+        # Not SCHED_RESET_ON_FORK: until its exec, a child must be quick, for we hold the interpreter lock meanwhile.
+        words = ["chrt", "--other", "0", program, *argv[1:]]
+        program = find_program("chrt")
     try:
         done = subprocess.run(
-            argv, executable=find_program(argv[0]), input=text, capture_output=True, text=True, errors="replace",
+            words, executable=program, input=text, capture_output=True, text=True, errors="replace",
             timeout=timeout_s, pass_fds=pass_fds, check=False,
         )  # fmt: skip
     except subprocess.TimeoutExpired as error:
@@ -91,7 +98,7 @@ def require_program(name: str) -> None:
         raise InvalidInputError("", limit) from error
 
 
-def run_program(*argv: str, text: str = "") -> str:
+def run_program(*argv: str, text: str = "", timeout_s: float = COMMAND_TIMEOUT_S) -> str:
     """Run a program that a spec needs, and return its output.
 
     Raises:
@@ -99,7 +106,7 @@ def run_program(*argv: str, text: str = "") -> str:
         CommandError: it failed.
     """
     try:
-        return run_command(argv, text)
+        return run_command(argv, text, timeout_s=timeout_s)
     except ProgramMissingError:
         require_program(argv[0])
         raise

@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import COMMAND_TIMEOUT_S, run_program
+from nfvportal.linux.commands import COMMAND_TIMEOUT_S, find_program, require_program, run_program
+from nfvportal.linux.realtime import SUPPORT_PRIORITY, is_realtime
 from nfvportal.linux.repairs import record_check
 
 logger = logging.getLogger(__name__)
@@ -18,8 +19,15 @@ logger = logging.getLogger(__name__)
 SYSTEMD: Final = Path("/run/systemd/system")
 
 
-def start_outside(name: str, *command: str) -> None:
-    """Start what shall outlive the agent: systemd ends all that is in a service's group, but not what has its own."""
+def start_outside(name: str, *command: str, is_urgent: bool = False) -> None:
+    """Start what shall outlive the agent: systemd ends all that is in a service's group, but not what has its own.
+
+    Args:
+        is_urgent: it probes or forwards, so it gets real-time priority if the agent has that.
+    """
+    require_program(command[0])
+    if is_urgent and is_realtime():
+        command = ("chrt", "--rr", str(SUPPORT_PRIORITY), find_program(command[0]), *command[1:])
     if SYSTEMD.exists():
         scope = ("systemd-run", "--quiet", "--scope", "--collect", f"--unit=nfvportal-{name}")
         try:
@@ -51,10 +59,19 @@ class Daemon:
         package: that has it; also the name of its files in ``state_dir``.
         command: starts it; ``{}`` stands for the path of those files without ``.conf`` and ``.pid``.
         can_reload: whether it reads its settings again on SIGHUP.
+        is_urgent: as of ``start_outside``.
     """
 
-    def __init__(self, package: str, state_dir: Path, command: str, *, can_reload: bool = False) -> None:
-        self._package, self._can_reload = package, can_reload
+    def __init__(
+        self,
+        package: str,
+        state_dir: Path,
+        command: str,
+        *,
+        can_reload: bool = False,
+        is_urgent: bool = False,
+    ) -> None:
+        self._package, self._can_reload, self._is_urgent = package, can_reload, is_urgent
         stem = state_dir.absolute() / package
         self._settings, self._pid = stem.with_suffix(".conf"), stem.with_suffix(".pid")
         self._command = [word.format(stem) for word in command.split()]
@@ -83,7 +100,7 @@ class Daemon:
         if settings and not pid:
             for path in self._pid.parent.glob(f"{self._package}*.pid"):
                 path.unlink()  # since the machine restarted, others may have these numbers
-            start_outside(self._package, *self._command)
+            start_outside(self._package, *self._command, is_urgent=self._is_urgent)
             self._wait_for_start()
         if settings:
             record_check(f"process {self._package}", settings, is_intact=bool(pid))

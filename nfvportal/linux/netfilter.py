@@ -7,7 +7,7 @@ import contextlib
 import os
 import socket
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from nfvportal.linux.netlink import (
@@ -106,10 +106,15 @@ def commit(opened: socket.socket, messages: Sequence[bytes]) -> None:
     Raises:
         OSError: the kernel rejected one of them, and applied none.
     """
+    _request(opened, pack_batch(messages))
+
+
+def pack_batch(messages: Iterable[bytes]) -> bytes:
+    """Return nftables messages as one transaction."""
     begin, end = (
         pack_message(kind, 0, _HEADER.pack(0, SUBSYSTEM_NFTABLES)) for kind in (BATCH_BEGIN, BATCH_END)
     )
-    _request(opened, b"".join([begin, *messages, end]))
+    return b"".join([begin, *messages, end])
 
 
 def delete_connections(mark: int) -> None:

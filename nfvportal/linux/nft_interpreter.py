@@ -21,6 +21,7 @@ from nfvportal.linux.nft_expressions import (
     PacketState,
     UnknownError,
 )
+from nfvportal.linux.nftables import GUARD_CHAINS, GUARD_TABLES
 from nfvportal.linux.trace_records import TraceEvent
 
 OWN_TABLES: Final = "nfvportal_"
@@ -132,7 +133,9 @@ class Interpreter:
         return (self._state.packet.interface if chain["hook"] == "ingress" else self._state.oif) in devices
 
     def _note(self, kind: str, value: str = "") -> None:
-        self.events.append(replace(self._place, kind=kind, value=value[:200]))
+        is_guard = self._place.table.startswith(GUARD_TABLES) or self._place.chain.startswith(GUARD_CHAINS)
+        if kind in ("drop", "depends") or not is_guard:  # else it repeats what the feature's own table does
+            self.events.append(replace(self._place, kind=kind, value=value[:200]))
 
     def _run(self, table: Table, name: str) -> str:
         """Return ``accept`` or ``drop``; empty at the end of the chain. The kernel permits no loops."""

@@ -53,7 +53,16 @@ def fingerprints(table: str, volatile: Collection[str] = ()) -> dict[str, int]:
     with netfilter_socket() as opened:
         return {
             FAMILY_NAMES[family]: hash((found[TABLE_FLAGS], *_contents(opened, family, table, volatile)))
-            for family, found in _dump(opened, GET_TABLE, socket.AF_UNSPEC, table)
+            for family, found in dump_objects(opened, GET_TABLE, socket.AF_UNSPEC, table)
+        }
+
+
+def contents(table: str) -> dict[int, list[object]]:
+    """Return family -> chains, rules and sets of the tables of this name, in a form that leaves out name and flags."""
+    with netfilter_socket() as opened:
+        return {
+            family: list(_contents(opened, family, table, ()))
+            for family, _ in dump_objects(opened, GET_TABLE, socket.AF_UNSPEC, table)
         }
 
 
@@ -74,20 +83,20 @@ def element_count(table: str, name: str) -> int:
     """Return how many elements the IPv4 and IPv6 sets of this name hold together."""
     with netfilter_socket() as opened:
         return sum(
-            len(_elements(opened, family, table, name)) for family in (socket.AF_INET, socket.AF_INET6)
+            len(dump_elements(opened, family, table, name)) for family in (socket.AF_INET, socket.AF_INET6)
         )
 
 
 def _contents(opened: socket.socket, family: int, table: str, volatile: Collection[str]) -> Iterator[object]:
-    for _, chain in _dump(opened, GET_CHAIN, family, table):
+    for _, chain in dump_objects(opened, GET_CHAIN, family, table):
         yield chain[CHAIN_NAME], chain.get(CHAIN_HOOK), chain.get(CHAIN_POLICY)
-    for _, rule in _dump(opened, GET_RULE, family, table):
+    for _, rule in dump_objects(opened, GET_RULE, family, table):
         yield rule[RULE_CHAIN], _without_state(rule.get(RULE_EXPRESSIONS, b""))
-    for _, found in _dump(opened, GET_SET, family, table):
+    for _, found in dump_objects(opened, GET_SET, family, table):
         name, flags = found[SET_NAME].rstrip(b"\0").decode(), int.from_bytes(found.get(SET_FLAGS, b""))
         yield name
         if name not in volatile and not flags & (SET_ANONYMOUS | SET_TIMEOUT | SET_DYNAMIC):
-            yield _elements(opened, family, table, name)
+            yield dump_elements(opened, family, table, name)
 
 
 def _without_state(expressions: bytes) -> bytes:
@@ -97,12 +106,13 @@ def _without_state(expressions: bytes) -> bytes:
     return b"".join(item for item in items if dict(iter_attributes(item))[EXPRESSION_NAME] not in STATEFUL)
 
 
-def _elements(opened: socket.socket, family: int, table: str, name: str) -> frozenset[bytes]:
-    parts = _dump(opened, GET_ELEMENT, family, table, pack_attribute(SET_NAME, name.encode() + b"\0"))
+def dump_elements(opened: socket.socket, family: int, table: str, name: str) -> frozenset[bytes]:
+    """Return the attributes of each element of a set."""
+    parts = dump_objects(opened, GET_ELEMENT, family, table, pack_attribute(SET_NAME, name.encode() + b"\0"))
     return frozenset(item for _, part in parts for _, item in iter_attributes(part.get(ELEMENTS, b"")))
 
 
-def _dump(
+def dump_objects(
     opened: socket.socket, kind: int, family: int, table: str, more: bytes = b""
 ) -> list[tuple[int, dict[int, bytes]]]:
     """Return family and attributes of a table's objects. The kernel filters only some kinds by table."""

@@ -5,13 +5,17 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from nfvportal.linux.commands import run_program
-from nfvportal.linux.nft_state import fingerprints, generation
+from nfvportal.linux.nft_state import fingerprints, generation, table_dormancy
 from nfvportal.linux.numbers import Hook
 from nfvportal.linux.repairs import record_repair
 
 # Version of IP -> what nft calls it.
 FAMILIES: Final = {4: "ip", 6: "ip6"}
+# How the names of the guard's tables begin, and those of its chains in other tables.
+GUARD_TABLES, GUARD_CHAINS = "nfvportal_guard_", "guard_"
 INSTALL_ATTEMPTS: Final = 3
+# The first rules after a boot wait for a dozen kernel modules, on a machine that is starting everything else.
+NFT_TIMEOUT_S: Final = 60.0
 
 
 class NftTable:
@@ -78,12 +82,12 @@ class NftTable:
 
 def nft(*words: str, text: str = "") -> str:
     """Return what nft prints; errors as of ``run_program``."""
-    return run_program("nft", *words, text=text)
+    return run_program("nft", *words, text=text, timeout_s=NFT_TIMEOUT_S)
 
 
 def has_table(name: str) -> bool:
     """Whether nft holds a table; without nft there is none."""
-    return bool(generation() and fingerprints(name))
+    return any(table == name for _, table in table_dormancy())
 
 
 def chain(name: str, hook: Hook | str, *rules: str) -> str:

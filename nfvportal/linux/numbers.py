@@ -67,6 +67,12 @@ PROXY_MARK: Final = _marked_tables("TCP proxy", 0x4E440001, 1)[0]
 TUNNEL_MARKS: Final = _marked_tables("Tunnels", 0x4E450000, 1 << 16)
 # Also the IDs of their nexthop objects.
 SITE_TABLES: Final = _marked_tables("Virtual subnets", 0x4E460000, 1 << 24)
+WITNESS_BIT: Final = _one("Guard: this bit, at the end of postrouting", "mark", 0x80000000)
+# Names of the interfaces that the agent creates, as shell patterns. Tunnels have their port and side in the name.
+INTERFACES: Final = (
+    "nfv*",
+    *(f"{kind}{digit}????{side}" for kind in ("wg", "vx") for digit in "45" for side in "ab"),
+)
 
 # Before the operator's own rules, which would send packets away that are for the proxy.
 PROXY_RULE: Final = _one("TCP proxy", "rule priority", 1)
@@ -122,6 +128,9 @@ CLASS_QUEUEING: Final = _hook("QoS: select the queue", "postrouting", -150)
 RESERVATION_QUEUEING: Final = _hook("Reservations: select the queue", "postrouting", -149)
 SOURCE_NAT: Final = _hook("Internet access: NAT", "postrouting", 105, "nat")
 AFTER_SNAT: Final = _hook("Internet access: drop untranslated packets", "postrouting", 110)
+GUARD_WITNESS: Final = _hook("Guard: mark packets while the attachment point exists", "postrouting", 1_000)
+GUARD_CHECK: Final = _hook("Guard: drop unmarked packets of a fail-closed chain", "postrouting", 1_001)
+GUARD_WITNESS_END: Final = _hook("Guard: clear that mark", "postrouting", 1_002)
 
 CHAIN_EGRESS: Final = _hook("Attachment points: divert to the chains", "egress", -500)
 QUEUE_EGRESS: Final = _hook("Upload queues", "egress", 400)

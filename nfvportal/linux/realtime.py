@@ -6,6 +6,8 @@ from pathlib import Path
 from typing import Final
 
 REALTIME_PRIORITY: Final = 20
+# Of what probing waits for, or a link would seem to fail: the agent's other threads, and daemons that carry probes.
+SUPPORT_PRIORITY: Final = 10
 PRECEDENCE: Final = -10
 
 
@@ -16,6 +18,11 @@ def use_realtime(priority: int = REALTIME_PRIORITY) -> bool:
     except PermissionError:
         return False
     return True
+
+
+def is_realtime() -> bool:
+    """Whether the calling thread passes a real-time priority on to the threads and processes that it starts."""
+    return os.sched_getscheduler(0) == os.SCHED_RR
 
 
 def use_precedence(niceness: int = PRECEDENCE) -> None:

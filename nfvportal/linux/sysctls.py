@@ -3,14 +3,28 @@
 import contextlib
 import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
+from typing import Final
 
 from nfvportal.linux.repairs import record_check
 
 logger = logging.getLogger(__name__)
 # Settings by interface; not there on a device without IPv6.
 IPV4, IPV6 = Path("/proc/sys/net/ipv4/conf"), Path("/proc/sys/net/ipv6/conf")
+# By IP version. Writing one resets other settings.
+FORWARDING: Final = {4: "net/ipv4/ip_forward", 6: "net/ipv6/conf/all/forwarding"}
+# What the agent changes, directly or through those two, and no role restores.
+MANAGED: Final = (
+    *FORWARDING.values(),
+    "net/ipv4/nexthop_compat_mode",
+    "net/ipv4/conf/all/accept_redirects",
+    "net/ipv4/conf/all/promote_secondaries",
+    "net/ipv4/conf/*/forwarding",
+    "net/ipv4/conf/*/rp_filter",
+    "net/ipv6/conf/*/forwarding",
+    "net/ipv6/conf/*/accept_ra",
+)
 
 
 def read_sysctl(name: str) -> str:
@@ -37,6 +51,19 @@ def ensure_sysctl(name: str, value: str) -> None:
     if not is_intact:
         Path("/proc/sys", name).write_text(value)
     record_check(f"sysctl {name.replace('/', '.')}", value, is_intact=is_intact)
+
+
+def managed_sysctls() -> dict[str, str]:
+    """Return the values of ``MANAGED``, in an order in which they can be restored."""
+    root = Path("/proc/sys")
+    names = (str(path.relative_to(root)) for pattern in MANAGED for path in sorted(root.glob(pattern)))
+    return {name: read_sysctl(name) for name in names}
+
+
+def restore_sysctls(values: Mapping[str, str]) -> None:
+    """Write those of these settings that still exist; errors as of ``ensure_sysctl``."""
+    for name, value in values.items():
+        ensure_sysctl(name, value)
 
 
 def forward_ipv4(interfaces: Iterable[str]) -> None:

@@ -50,6 +50,7 @@ class AgentRole:
         shared_addresses: ``(device) -> set of addresses with prefix length`` that move between devices, as with VRRP.
             The inventory ignores their coming and going.
         rolls_back: whether the agent returns to the previous spec when a new one cuts it off from the portal.
+        keeps_data: whether its state directory holds users' data, which uninstalling the agent deletes only on request.
     """
 
     implementation: str
@@ -67,6 +68,7 @@ class AgentRole:
     programs: Mapping[str, str] = field(default_factory=dict)
     shared_addresses: str = ""
     rolls_back: bool = False
+    keeps_data: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,7 +33,7 @@ sys.exit(found < wanted)" 2>/dev/null </dev/null && return
         python=$folder/venv/bin/python
     fi
     echo "Installing $1 from PyPI"
-    "$python" -m pip install -q --disable-pip-version-check --retries 1 --only-binary :all: "$1>=$2" </dev/null ||
+    "$python" -m pip install -q --no-cache-dir --disable-pip-version-check --retries 1 --only-binary :all: "$1>=$2" </dev/null ||
         echo "Could not install $1. To try again: $folder/venv/bin/pip install '$1>=$2'" >&2
 }
 # need MODULE PACKAGE: the distribution's packages serve only the distribution's Python.

@@ -55,6 +55,8 @@ def page() -> Iterator[str]:
     )
     yield from ("## Agent", AGENT)
     yield from _arguments("python3 -m nfvportal.agent", _parser_of("nfvportal.agent"), {"help"})
+    yield "Enrolment also installs this command, for root:"
+    yield from _arguments("nfvportal-agent", _parser_of("nfvportal.agent.command"), {"help"})
 
 
 def _parser_of(module: str) -> argparse.ArgumentParser:

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import logging
+import os
 import sys
 import time
 from collections import ChainMap
@@ -13,6 +14,7 @@ from typing import Any
 
 from apps.wan.agent.diagnostics.part import DiagnosticsPart
 from apps.wan.agent.failover_tests.part import FailoverTestsPart
+from apps.wan.agent.forwarding.part import ForwardingPart
 from apps.wan.agent.internet.part import InternetPart
 from apps.wan.agent.lan.part import DhcpPart, LanRoutesPart
 from apps.wan.agent.links.part import LinksPart, SiteRoutesPart
@@ -28,13 +30,12 @@ from apps.wan.formats.gateway_spec import UNNUMBERED, GatewaySettings, parse_gat
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.kernel_watch import KernelWatch
-from nfvportal.linux.realtime import use_realtime
+from nfvportal.linux.realtime import PRECEDENCE, SUPPORT_PRIORITY, use_realtime
 from nfvportal.linux.repairs import RepairLog
 from nfvportal.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S, SILENT_EVERY_S = 5.0, 1.0
-THREAD_PRIORITY = 10
 SWITCH_INTERVAL_S = 0.0005
 MAX_PROBLEMS_NAMED = 5
 MAX_ERROR_LENGTH = 400
@@ -60,6 +61,7 @@ class Gateway:
             reservations,  # before the site routes, which may lead over unencrypted links
             self._routes,
             InternetPart(context, state),
+            ForwardingPart(context, state),  # after all that protects the site, and withdrawn before it
             FailoverTestsPart(context, state),
             ProxyPart(context, state),
             BgpPart(context, state),
@@ -211,6 +213,12 @@ def _prepare_process() -> None:
     """Make the process punctual."""
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     gc.freeze()
-    if use_realtime(THREAD_PRIORITY):
-        # Existing worker threads keep their normal priority, and would pass it on to wireguard-go.
-        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor())
+    if use_realtime(SUPPORT_PRIORITY):
+        # Probing waits for any thread that holds the interpreter lock, so new ones replace those of ordinary priority.
+        # The commands that they run inherit only the niceness.
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(initializer=_prefer_commands))
+
+
+def _prefer_commands() -> None:
+    with contextlib.suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, PRECEDENCE)  # on Linux, of this thread alone

@@ -1,9 +1,13 @@
 """The one command runner: output, and an error that names the cause."""
 
+import re
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
-from nfvportal.linux import commands
+from nfvportal.linux import commands, daemons
 from nfvportal.linux.commands import CommandError, CommandTimeoutError, ProgramMissingError, run_command
+from nfvportal.linux.realtime import use_realtime
 
 
 def test_arguments_and_input_reach_the_program_unchanged():
@@ -33,3 +37,19 @@ def test_system_directories_are_searched_after_the_path(monkeypatch, tmp_path):
         run_command([program.name])
     monkeypatch.setattr(commands, "SYSTEM_DIRECTORIES", (str(tmp_path),))
     assert run_command([program.name]) == "found\n"
+
+
+def test_only_urgent_daemons_get_the_real_time_priority_of_their_caller(tmp_path, monkeypatch):
+    monkeypatch.setattr(daemons, "SYSTEMD", tmp_path / "absent")
+
+    def policies():
+        if not use_realtime():
+            pytest.skip("real-time scheduling is not permitted")
+        for is_urgent in (False, True):
+            daemons.start_outside("test", "sh", "-c", f"chrt -p $$ >>{tmp_path}/out", is_urgent=is_urgent)
+        return run_command(["sh", "-c", "chrt -p $$"]) + (tmp_path / "out").read_text()
+
+    with ThreadPoolExecutor(1) as thread:
+        assert re.findall(r"SCHED_\w+", thread.submit(policies).result()) == ["SCHED_OTHER"] * 2 + [
+            "SCHED_RR"
+        ]

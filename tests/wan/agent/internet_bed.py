@@ -75,9 +75,24 @@ class InternetBed:
         """Return the name of a node's namespace."""
         return f"{self._folder.name}-{node}"
 
-    def run(self, node: str, command: str) -> str:
+    def state_dir(self, side: str) -> Path:
+        """Return an agent's state directory."""
+        return self._folder / side
+
+    def run(self, node: str, command: str, *words: str) -> str:
         """Return the output of a command in a node."""
-        return run("ip", "netns", "exec", self.namespace(node), *command.split())
+        return run("ip", "netns", "exec", self.namespace(node), *command.split(), *words)
+
+    def new_socket(self, node: str, *arguments: int) -> socket.socket:
+        """Return a socket of a node."""
+
+        def create() -> socket.socket:
+            with Path("/run/netns", self.namespace(node)).open() as space:
+                assert ctypes.CDLL(None).setns(space.fileno(), CLONE_NEWNET) == 0
+            return socket.socket(*arguments)
+
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(create).result()
 
     def open(
         self,
@@ -88,14 +103,7 @@ class InternetBed:
         address: str = "",
     ) -> socket.socket:
         """Return a bound socket of a node."""
-
-        def create() -> socket.socket:
-            with Path("/run/netns", self.namespace(node)).open() as space:
-                assert ctypes.CDLL(None).setns(space.fileno(), CLONE_NEWNET) == 0
-            return socket.socket(family, kind)
-
-        with ThreadPoolExecutor(1) as thread:
-            opened = thread.submit(create).result()
+        opened = self.new_socket(node, family, kind)
         opened.settimeout(PATIENCE_S)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         opened.bind((address, port))
@@ -161,9 +169,22 @@ class InternetBed:
             if side in self._agents:
                 self._agents[side].send_signal(signal.SIGHUP)
             else:
-                self._start_agent(side)
+                self.agent_start(side)
 
-    def _start_agent(self, side: str) -> None:
+    def withdraw(self, side: str) -> None:
+        """Take an agent's role away, and wait until it is undone."""
+        desired = self._folder / side / "desired.json"
+        desired.write_text(json.dumps({"wan.gateway": {"revision": self._revision + 1, "spec": None}}))
+        self._agents[side].send_signal(signal.SIGHUP)
+        wait_until(lambda: desired.read_text() == "{}", "the role has ended")
+
+    def agent_kill(self, side: str) -> None:
+        """End an agent as a crash would."""
+        self._agents[side].kill()
+        self._agents[side].wait()
+
+    def agent_start(self, side: str) -> None:
+        """Start an agent on its desired state."""
         Path(SOCKETS).mkdir(exist_ok=True)
         inside = [
             "ip",

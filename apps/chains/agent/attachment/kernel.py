@@ -15,6 +15,7 @@ from apps.chains.agent.attachment.programs import reported, run
 from apps.chains.agent.attachment.public_addresses import public_addresses_ensure
 from apps.chains.agent.attachment.spec import Attachment
 from nfvportal.agent.files import read_json, replace_json
+from nfvportal.agent.guard import Guard
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Link, Netlink
 from nfvportal.linux.nftables import NftTable
@@ -40,6 +41,7 @@ class AttachmentKernel:
         self.is_bypass_armed = False
         self._path = record_path
         self._table = NftTable(rules.TABLE)
+        self._guard = Guard(record_path.parent, "chain")
         # What the tables were last made from.
         self._source: object = None
 
@@ -63,6 +65,7 @@ class AttachmentKernel:
                 self.is_bypass_armed = False
                 raise
         self.is_bypass_armed = attachment.fails_open
+        self._guard_ensure(attachment)
         for name in attachment.promiscuous:
             if not links[name].is_promiscuous:
                 run("ip", "link", "set", "dev", name, "promisc", "on")
@@ -72,6 +75,7 @@ class AttachmentKernel:
 
     def prune(self, attachment: Attachment | None) -> None:
         """Remove what earlier attachment points needed and this one does not; with ``None``, everything."""
+        self._guard_ensure(attachment)
         if attachment is None:
             self.idle_set(is_wanted=False)
         if not self.is_in_use:
@@ -108,6 +112,10 @@ class AttachmentKernel:
     def lease_write(self, attachment: Attachment) -> None:
         """Keep the bypass off until ``lease_until_s``."""
         run("nft", "-f", "-", text=self._lease(attachment))
+
+    def _guard_ensure(self, attachment: Attachment | None) -> None:
+        is_guarded = attachment is not None and attachment.is_guarded
+        self._guard.ensure(rules.guard_of(attachment, self._guard.table) if attachment and is_guarded else "")
 
     def _lease(self, attachment: Attachment) -> str:
         return rules.lease_of(attachment, self.lease_until_s - time.monotonic())

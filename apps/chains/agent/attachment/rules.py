@@ -9,6 +9,7 @@ from typing import Final
 
 from apps.chains.agent.attachment.spec import Attachment
 from apps.chains.agent.attachment.veths import EGRESS, INGRESS, LAN_END, STACK_END
+from nfvportal.agent.guard import unwitnessed_drop, witness_chains
 from nfvportal.linux.nftables import chain
 from nfvportal.linux.numbers import (
     ANTI_SPOOFING,
@@ -34,11 +35,26 @@ def tables_of(attachment: Attachment, macs: Mapping[str, str]) -> dict[str, str]
     lease = ["set lease { type ifname; flags timeout; }"] if attachment.fails_open else []
     if attachment.is_routed:
         bodies = {"netdev": [*lease, *_routed(attachment)], "inet": [_against_spoofing(attachment.lan)]}
+        bodies["inet"] += [witness_chains()] if attachment.is_guarded else []
     else:
         bodies = {"netdev": [*lease, *_bypass(attachment, macs)]} if attachment.fails_open else {}
     return {
         family: "\n".join((f"table {family} {TABLE} {{", *body, "}\n")) for family, body in bodies.items()
     }
+
+
+def guard_of(attachment: Attachment, table: str) -> str:
+    """Return the guard table that stops what ``_routed`` would divert, while those rules are missing."""
+    lan = attachment.lan
+    # The TCP proxy answers hosts under their servers' addresses, so not only forwarded packets count.
+    to_lan = f'oifname "{lan}" fib saddr type != {_NOT_FORWARDED}'
+    drops = unwitnessed_drop(
+        "the fail-closed chain is not attached",
+        f'iifname "{lan}" oifname != "{lan}"',  # the machine's own neighbour discovery has both
+        f"{to_lan} meta nfproto ipv4",
+        f"{to_lan} ip6 saddr != {{ ::, fe80::/10 }}",
+    )
+    return f"table inet {table} {{\n{drops}\n}}\n"
 
 
 def lease_of(attachment: Attachment, duration_s: float) -> str:

@@ -51,6 +51,11 @@ class Attachment:
         return self.is_routed or self.fails_open
 
     @property
+    def is_guarded(self) -> bool:
+        """Whether the machine would forward unfiltered without the rules, and must not."""
+        return self.is_routed and not self.fails_open
+
+    @property
     def promiscuous(self) -> tuple[str, ...]:
         """The interfaces on which the kernel's rules need frames for other MAC addresses.
 

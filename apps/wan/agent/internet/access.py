@@ -2,9 +2,11 @@
 
 import asyncio
 import logging
+import re
 import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from apps.wan.agent.internet.health_probes import EchoSocket
 from apps.wan.agent.internet.rules import (
@@ -12,7 +14,9 @@ from apps.wan.agent.internet.rules import (
     TABLE,
     UNTRANSLATED_MARK,
     Networks,
+    branch_guard,
     branch_rules,
+    headquarters_guard,
     headquarters_rules,
 )
 from apps.wan.agent.shared.learned_names import LearnedNames
@@ -23,6 +27,7 @@ from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.provider_health import TICK_S, Provider, evaluate
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass, Tunnel
+from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netfilter import delete_connections
@@ -40,15 +45,19 @@ from nfvportal.linux.sysctls import loosen_filters
 from nfvportal.linux.uplinks import KnownUplinks
 
 logger = logging.getLogger(__name__)
+# How nft reports an expression whose module is missing.
+KERNEL_LACKS = re.compile(
+    "Could not process rule: (No such file|Operation not supported)|Protocol not supported"
+)
 
 
 class InternetAccess:
     """Keeps Internet access equal to the site pairs' policies. For the event loop's thread."""
 
-    def __init__(self, state: GatewayState) -> None:
+    def __init__(self, state: GatewayState, state_dir: Path) -> None:
         self.report: list[dict[str, object]] = []
         self._state = state
-        self._table = NftTable(TABLE)
+        self._table, self._guard = NftTable(TABLE), Guard(state_dir, "internet")
         self._routes = PolicyRoutes("Internet", INTERNET_PROTOCOL, INTERNET_MARKS)
         self._uplinks = KnownUplinks()
         self._names = LearnedNames()
@@ -95,6 +104,11 @@ class InternetAccess:
         self._hub_rules = headquarters_rules(backhauled, networks) if backhauled and networks else ""
         self._evaluate(time.monotonic())
         await self._install()
+        closed = branch_guard(self._guard.table, *self._branch) if self._branch else ""
+        closed += (
+            headquarters_guard(self._guard.table, backhauled, networks) if backhauled and networks else ""
+        )
+        await asyncio.to_thread(self._guard.ensure, closed)
         if managed:
             await asyncio.to_thread(delete_connections, UNTRANSLATED_MARK)
         self._is_removed = not managed
@@ -207,9 +221,9 @@ class InternetAccess:
             try:
                 await asyncio.to_thread(self._table.ensure, text)
             except OSError as error:
-                limit = (
-                    f"needs a kernel with nft_masq, nft_ct, nft_fib and nft_reject on this device ({error})"
-                )
+                limit = f"cannot be set up: {error}"
+                if KERNEL_LACKS.search(limit):
+                    limit = f"needs a kernel with nft_masq, nft_ct, nft_fib and nft_reject on this device ({error})"
                 raise InvalidInputError("internet_access", limit[:400]) from error
 
 

@@ -22,7 +22,7 @@ class InternetPart(Part):
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
-        self._access = InternetAccess(state)
+        self._access = InternetAccess(state, context.state_dir)
         state.down_providers = lambda: {
             str(row["link"]) for row in self._access.report if row["state"] == DOWN
         }
@@ -31,7 +31,8 @@ class InternetPart(Part):
         """Install the policies. Without a valid spec, what an earlier run installed stays."""
         state = self.state
         if (pairs := state.specs_of(state.asked)) or not state.asked:
-            await self._access.reconcile(pairs, state.uplinks, is_active=state.is_active)
+            with self.protecting():
+                await self._access.reconcile(pairs, state.uplinks, is_active=state.is_active)
 
     def users(self) -> list[PairSpec]:
         """Return the managed pairs."""

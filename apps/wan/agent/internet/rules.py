@@ -34,6 +34,7 @@ UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
 FROM_TUNNEL_MARK: Final = INTERNET_CONNECTIONS[3]
 _DROP_UNTRANSLATED: Final = f"ct status & snat == 0 ct mark set {UNTRANSLATED_MARK:#x} drop"
 _DROP_UNSOLICITED: Final = 'drop comment "unsolicited traffic from a provider"'
+_FROM_BRANCH: Final = "ip saddr @branches ip daddr != @internal"
 _CLAMP_MSS: Final = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
 _LINK_PROTOCOLS: Final = {
     4: ("udp sport 67 udp dport 68", "meta l4proto { 2, 112 }"),  # DHCP; IGMP and VRRP
@@ -79,32 +80,42 @@ def branch_rules(policy: InternetPolicy, networks: Networks, marks: Collection[i
 
 def headquarters_rules(pairs: Iterable[PairSpec], networks: Networks) -> str:
     """Return the table that translates the addresses of these pairs' branches, also for the TCP proxy."""
-    prefixes = [prefix for pair in pairs for prefix in pair.branch_prefixes]
-    outbound = "ip saddr @branches ip daddr != @internal"
+    nat = chain("hub_nat", SOURCE_NAT, f"{_FROM_BRANCH} ip daddr != @private masquerade")
+    return _table(4, networks, [*_hub_firewall(pairs), nat])
+
+
+def branch_guard(table: str, policy: InternetPolicy, networks: Networks) -> str:
+    """Return the guard tables of a branch: its firewall, and a drop of what needs NAT and did not get it."""
+    untranslated = chain(
+        "untranslated",
+        AFTER_SNAT,
+        "oifname != @uplinks accept",
+        "fib saddr type local accept",
+        "ct direction reply ct status & dnat == 0 accept",  # to a trusted source, or of the TCP proxy
+        'ip saddr @internal ip saddr @private drop comment "a LAN address must not leave by a provider"',
+    )
+    ipv4 = _table(4, networks, [*_firewall(policy, networks, 4, clamp=""), untranslated], table)
+    return ipv4 + _table(6, networks, _firewall(policy, networks, 6, clamp=""), table)
+
+
+def headquarters_guard(table: str, pairs: Iterable[PairSpec], networks: Networks) -> str:
+    """Return the guard table for ``headquarters_rules``."""
+    return _table(4, networks, _hub_firewall(pairs), table)
+
+
+def _hub_firewall(pairs: Iterable[PairSpec]) -> Iterator[str]:
     inbound = "iifname @uplinks ip daddr @branches ip saddr != @internal ip saddr != @private"
-    parts = [
-        prefix_set("branches", 4, prefixes),
-        chain(
-            "hub_nat",
-            SOURCE_NAT,
-            f"{outbound} ip daddr != @private masquerade",
-        ),
-        chain(
-            "hub_forward",
-            FIREWALL_FORWARD,
-            f"{inbound} ct state {{ new, invalid }} ct status & dnat == 0 {_DROP_UNSOLICITED}",
-        ),
-        # After NAT: what still has a branch's address was not translated.
-        chain(
-            "hub_leak_guard",
-            AFTER_SNAT,
-            f"oifname @uplinks {outbound} goto hub_untranslated",
-        ),
-        chain(
-            "hub_untranslated", "", "ip daddr @private ip daddr @nearby accept", _DROP_UNTRANSLATED, "drop"
-        ),
-    ]
-    return _table(4, networks, parts)
+    yield prefix_set("branches", 4, [prefix for pair in pairs for prefix in pair.branch_prefixes])
+    yield chain(
+        "hub_forward",
+        FIREWALL_FORWARD,
+        f"{inbound} ct state {{ new, invalid }} ct status & dnat == 0 {_DROP_UNSOLICITED}",
+    )
+    # After NAT: what still has a branch's address was not translated.
+    yield chain("hub_leak_guard", AFTER_SNAT, f"oifname @uplinks {_FROM_BRANCH} goto hub_untranslated")
+    yield chain(
+        "hub_untranslated", "", "ip daddr @private ip daddr @nearby accept", _DROP_UNTRANSLATED, "drop"
+    )
 
 
 def _steering(policy: InternetPolicy, networks: Networks, marks: Collection[int]) -> Iterator[str]:
@@ -174,7 +185,9 @@ def _branch_nat() -> Iterator[str]:
     )
 
 
-def _firewall(policy: InternetPolicy, networks: Networks, version: int) -> Iterator[str]:
+def _firewall(
+    policy: InternetPolicy, networks: Networks, version: int, clamp: str = _CLAMP_MSS
+) -> Iterator[str]:
     exceptions = list(matches_of(policy.inbound, version))
     trusted = [match for match in exceptions if " saddr " in match]
     ports = [match for match in exceptions if " dport " in match]
@@ -198,7 +211,7 @@ def _firewall(policy: InternetPolicy, networks: Networks, version: int) -> Itera
     yield chain(
         "from_provider",
         "",
-        _CLAMP_MSS,
+        clamp,
         "ct state { established, related } accept",
         *(f"{match} accept" for match in (*trusted, "ct status dnat")),
         _DROP_UNSOLICITED,
@@ -214,7 +227,7 @@ def _firewall(policy: InternetPolicy, networks: Networks, version: int) -> Itera
         "to_provider",
         "",
         "ct state { invalid, untracked } drop",  # NAT skips these
-        _CLAMP_MSS,
+        clamp,
         "ct direction reply accept",
         *(
             f"{match} {_reject(6, 'this class may not use IPv6 break-out')}"
@@ -226,14 +239,14 @@ def _firewall(policy: InternetPolicy, networks: Networks, version: int) -> Itera
     )
 
 
-def _table(version: int, networks: Networks, parts: Iterable[str]) -> str:
+def _table(version: int, networks: Networks, parts: Iterable[str], table: str = TABLE) -> str:
     sets = (
         named_set("uplinks", "ifname", [f'"{name}"' for name in networks.uplinks]),
         prefix_set("private", version, PRIVATE),
         prefix_set("nearby", version, networks.nearby),
         prefix_set("internal", version, networks.internal),
     )
-    return "\n".join([f"table {FAMILIES[version]} {TABLE} {{", *sets, *parts, "}\n"])
+    return "\n".join([f"table {FAMILIES[version]} {table} {{", *sets, *parts, "}\n"])
 
 
 def _reject(version: int, reason: str) -> str:

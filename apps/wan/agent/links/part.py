@@ -20,7 +20,7 @@ from apps.wan.formats.gateway_spec import AskedPair
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.sysctls import forward_ipv4, forward_ipv6, loosen_filters
+from nfvportal.linux.sysctls import loosen_filters
 from nfvportal.linux.trace_records import Trace
 
 SILENT_PASSES: Final = 5
@@ -219,11 +219,6 @@ class SiteRoutesPart(Part):
         state, (prober, replayer) = self.state, self._links.threads
         prober.open_missing()
         replayer.reconcile(state.running)
-        links = [link for pair in state.running for link in pair.links]
-        interfaces = {link.interface for link in links}
-        forward_ipv4(interfaces)
         kept = state.due.keys() - {pair.number for pair in state.running}
         self.refused = self._links.rerouter.reconcile(kept, state.uplinks.links.values()).refused
-        if any(link.peer6 for link in links):
-            forward_ipv6()
-        loosen_filters(interfaces)
+        loosen_filters({link.interface for pair in state.running for link in pair.links})

@@ -17,8 +17,7 @@ from apps.wan.formats.gateway_spec import Neighbour
 from nfvportal.linux.commands import find_program
 from nfvportal.linux.daemons import Daemon
 
-# Without chrt it would inherit the agent's real-time priority.
-COMMAND: Final = "chrt --other 0 {program} -c {{}}.conf -P {{}}.pid -s {{}}.ctl"
+COMMAND: Final = "{program} -c {{}}.conf -P {{}}.pid -s {{}}.ctl"
 TIMEOUT_S: Final = 2.0
 MAX_FILTERED_LISTED: Final = 100
 # BIRD keeps rejected routes so that they can be listed, and only the receive limit counts those.

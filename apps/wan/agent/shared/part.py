@@ -1,8 +1,9 @@
 """The interface of a gateway's parts, and the state that they share. Parts do not import each other."""
 
 import asyncio
+import contextlib
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
@@ -49,6 +50,8 @@ class GatewayState:
     # Any part may ask for a report after this pass, or for another pass.
     has_news: bool = False
     pass_due: asyncio.Event = field(default_factory=asyncio.Event)
+    # Each part with rules that protect the site: its name, for as long as they could not be installed.
+    unprotected: set[str] = field(default_factory=set)
     # Standby.
     is_active: bool = True
     key_path: Path = Path()
@@ -110,6 +113,13 @@ class Part:
             OSError: a command or a netlink request failed.
         """
         raise NotImplementedError
+
+    @contextlib.contextmanager
+    def protecting(self) -> Iterator[None]:
+        """Enclose the installation of rules without which forwarding must not be turned on."""
+        self.state.unprotected.add(self.name)
+        yield
+        self.state.unprotected.discard(self.name)
 
     def users(self) -> Iterable[PairSpec]:
         """Return the site pairs that do not get what they ask for if ``reconcile`` fails."""

@@ -68,7 +68,7 @@ class Vrrp:
         self.is_active, self.public_key = True, ""
         self.key_path = self._alone_path = state_dir / "wireguard.key"
         self._folder = state_dir
-        self._daemon = Daemon("keepalived", state_dir, COMMAND, can_reload=True)
+        self._daemon = Daemon("keepalived", state_dir, COMMAND, can_reload=True, is_urgent=True)
 
     def reconcile(self, spec: StandbySpec | None, pairs: Collection[PairSpec] = ()) -> None:
         """Take part, if this device could carry these site pairs; or leave.

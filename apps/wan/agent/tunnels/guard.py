@@ -19,7 +19,7 @@ TABLE: Final = "nfvportal_wan_guard"
 _DROP: Final = 'drop comment "traffic between sites must not leave an uplink unencrypted"'
 
 
-def guard_text(pairs: Collection[PairSpec], uplinks: Collection[str]) -> str:
+def guard_text(pairs: Collection[PairSpec], uplinks: Collection[str], table: str = TABLE) -> str:
     """Return the tables; empty without uplinks."""
     branches = [prefix for pair in pairs for prefix in pair.branch_prefixes]
     remote = [prefix for pair in pairs for prefix in site_prefixes(pair)]
@@ -27,7 +27,7 @@ def guard_text(pairs: Collection[PairSpec], uplinks: Collection[str]) -> str:
     for version, family in FAMILIES.items():
         if uplinks and of_version(version, branches):
             lines += [
-                f"table {family} {TABLE} {{",
+                f"table {family} {table} {{",
                 prefix_set("branches", version, branches),
                 prefix_set("remote", version, remote),
                 chain("forward", SITE_GUARD, f"oifname {quoted(uplinks)} goto to_uplink"),

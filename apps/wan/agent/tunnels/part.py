@@ -11,6 +11,7 @@ from apps.wan.agent.tunnels.endpoint_names import EndpointNames
 from apps.wan.agent.tunnels.guard import TABLE, guard_text
 from apps.wan.agent.tunnels.interfaces import Tunnels
 from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import RoleContext
 from nfvportal.linux.nftables import NftTable
 
@@ -22,7 +23,8 @@ class TunnelsPart(Part):
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
-        self._tunnels, self._guard = Tunnels(), NftTable(TABLE)
+        self._tunnels, self._table = Tunnels(), NftTable(TABLE)
+        self._guard = Guard(context.state_dir, "sites")
         self._names = EndpointNames(context.state_dir, state.pass_due.set)
         state.unresolved_names = lambda: self._names.unresolved
 
@@ -55,6 +57,7 @@ class TunnelsPart(Part):
         """Delete the tunnels."""
         await self.close()
         await asyncio.to_thread(self._tunnels.reconcile, [], self.state.key_path)
+        await asyncio.to_thread(self._table.ensure, "")
         await asyncio.to_thread(self._guard.ensure, "")
         self.state.tunnels = ()
 
@@ -68,4 +71,8 @@ class TunnelsPart(Part):
         try:
             self._tunnels.reconcile([link for pair in pairs for link in pair.links], self.state.key_path)
         finally:
-            self._guard.ensure(guard_text(known, self.state.uplinks.networks))
+            with self.protecting():
+                uplinks = self.state.uplinks.networks
+                self._table.ensure(guard_text(known, uplinks))
+                if known or not self.state.asked:  # without a valid spec, the last one stays
+                    self._guard.ensure(guard_text(known, uplinks, self._guard.table))

@@ -51,7 +51,7 @@ def create(name: str) -> None:
     except OSError:
         threads = max(LEAST_THREADS, len(os.sched_getaffinity(0)))
         try:
-            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name)
+            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, is_urgent=True)
         except OSError as error:
             logger.warning("cannot create %s: %s", name, error)
             words = "tunnels need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"

@@ -27,6 +27,7 @@ from tests.chains.agent.attachment.box import (
 from tests.chains.agent.test_plane_in_lab import ONE, chain_of
 from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.support.rack import loops_ensure
+from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.lab
@@ -117,6 +118,29 @@ def test_a_router_forwards_only_through_its_chain(tmp_path: Path) -> None:
         box.wait_withdrawn()
         assert machine() == before
         box.wait_passes(SERVER, DENIED_PORT)
+
+
+@in_namespace
+def test_a_fail_closed_router_stays_closed_without_its_rules(tmp_path: Path) -> None:
+    with running_systemd(tmp_path), running_box(tmp_path / "state", is_router=True) as box:
+        routed = {**NO_CHAIN, "mode": "routed"}
+        box.want(routed)
+        box.start()
+        ways = ((SERVER, False), (SERVER_6, False), (CLIENT, True), (CLIENT_6, True))
+        for target, is_inbound in ways:
+            wait_until(lambda: box.arrivals(target, is_inbound=is_inbound), target)  # noqa: B023
+        box.stop()
+        nft("flush ruleset")
+        ip("neighbour flush all")
+        assert [box.arrivals(target, is_inbound=is_inbound) for target, is_inbound in ways] == [[]] * 4
+        assert [box.transfer(own) for own in (ROUTER, ROUTER_6)] == [CLIENT, CLIENT_6]
+
+        box.want({**routed, "on_failure": "open"})
+        box.start()
+        box.stop()
+        nft("flush ruleset")
+        assert nft("list ruleset") == ""
+        box.wait_passes()
 
 
 @in_namespace

@@ -1,0 +1,1 @@
+"""The kernel's forwarding switches."""
