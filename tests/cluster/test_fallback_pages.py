@@ -11,6 +11,7 @@ from apps.cluster.agent.switch_spec import parse_switch_spec
 from apps.cluster.mapping import control_wiring, protected_routes
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import control_line
+from apps.cluster.services import switch_reports
 from apps.cluster.services.protections import protection_apply
 from apps.cluster.tasks import ingest_switch_samples
 from nfvportal.alarms.models import Alarm
@@ -24,6 +25,12 @@ from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.people import session_client
 
 pytestmark = pytest.mark.django_db
+
+
+@pytest.fixture(autouse=True)
+def _reports_stay_fresh(monkeypatch):
+    """Real switches repeat their reports; these tests send each once, and may run slowly."""
+    monkeypatch.setattr(switch_reports, "FRESH_S", None)
 
 
 def report(cluster: Cluster, *switches: str, missing: str = "", **fields: object) -> None:
