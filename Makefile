@@ -31,9 +31,10 @@ quick: ## ruff, import-linter and the fast tests: no lab, no browser
 test-long: ## test and test-scenarios, with full repetition counts and a random Hypothesis search
 	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-scenarios
 
-test-vm: ## the tests that need a virtual machine
+test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power and debian12' selects some)
 	$(SETUP) test
-	@exec $(PYTHON) -m pytest -m vm
+	$(SETUP) vm
+	@exec $(PYTHON) -m pytest -m vm -v -k '$(ONLY)' tests/vm
 
 lint: ## ruff, mypy and import-linter only
 	$(SETUP) test

@@ -1,8 +1,8 @@
-"""Set-up of a checkout: ``setup.py run|test|loops|lock|clean``. Standard library only; run through ``setup.sh``.
+"""Set-up of a checkout: ``setup.py run|test|vm|loops|lock|clean``. Standard library only; run through ``setup.sh``.
 
 ``run`` makes the virtual environment from ``requirements/base.txt`` and fetches the front-end files by
-``package-lock.json``; ``test`` does the same from ``requirements/dev.txt`` and wants Chromium too. Each step leaves
-a stamp (hash of its lock), so that a second run only compares hashes.
+``package-lock.json``; ``test`` does the same from ``requirements/dev.txt`` and wants Chromium too; ``vm`` adds QEMU
+and the image builder. Each step leaves a stamp (hash of its lock), so that a second run only compares hashes.
 """
 
 import contextlib
@@ -56,6 +56,14 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
         "wireguard-go",
         "tunnels between gateways are not tested where the kernel has no WireGuard",
     ),
+}
+# The same for ``vm``.
+VM_TOOLS = {
+    "qemu-system-x86_64": ("qemu-system-x86", "no virtual machine starts"),
+    "qemu-img": ("qemu-utils", "no virtual machine starts"),
+    "mmdebstrap": ("mmdebstrap", "no image is built"),
+    "mke2fs": ("e2fsprogs", "no image is built"),
+    "apt-ftparchive": ("apt-utils", "no image is built"),
 }
 # Program -> Debian package. They are unpacked into the virtual environment: Debian 12 has Suricata only in its
 # backports, and installing it would change the system's package sources and start a service.
@@ -523,6 +531,7 @@ def main(arguments: list[str]) -> int:
     targets = {
         "run": lambda: prepare("run"),
         "test": lambda: prepare("test"),
+        "vm": lambda: tools_ensure(VM_TOOLS),
         "loops": engines_ensure,
         "lock": lock_make,
         "clean": clean,

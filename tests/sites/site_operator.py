@@ -1,6 +1,5 @@
 """Who enters the sites, starts their agents, and looks at the WAN."""
 
-import html
 import json
 import os
 import re
@@ -13,12 +12,12 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode
 
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.supervise.check import RoundTrip
 from tests.sites.network import LANS, PORTAL_ADDRESS, SITES, inside, network, second_gateway_wire
+from tests.support.portal_client import PortalClient
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
 
@@ -64,7 +63,7 @@ def with_numba() -> tuple[str, str]:
     return f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}", f"NFV_CACHE_DIR={cache_directory()}"
 
 
-class SiteOperator:
+class SiteOperator(PortalClient):
     """Acts on one portal; ends what it started."""
 
     LINK_COUNT = 4
@@ -75,7 +74,7 @@ class SiteOperator:
         self.portal = portal
         trip = RoundTrip(portal.url, portal.password)
         trip.login()
-        self.browser = trip.browser
+        super().__init__(trip.browser)
 
     def __enter__(self) -> "SiteOperator":
         try:
@@ -115,16 +114,6 @@ class SiteOperator:
         there = {"headquarters": "hq-gw", "remote_networks": "10.20.0.0/24"}
         return {"name": site, "networks": networks, **there, **rates}
 
-    def add_site(self, path: str = "/wan/sites/add/", **fields: str) -> str:
-        """Fill in the form that adds a site; return the line that its page shows."""
-        status, _, page = self.browser.request(
-            "POST", path, urlencode(fields).encode(), "application/x-www-form-urlencoded"
-        )
-        line = re.search(r'id="join-line">([^<]+)<', page.decode())
-        assert status == 200, page.decode()
-        assert line, page.decode()
-        return html.unescape(line[1])
-
     def join(self, device: str, line: str, *variables: str) -> None:
         """Paste a line on a device, and wait until the portal knows its interfaces."""
         command = line.replace(
@@ -153,44 +142,6 @@ class SiteOperator:
             return found.get("active") if "standby" in found else None
 
         return str(wait_until(at_work, f"a gateway of {site} stands by", every_s=0.2))
-
-    def change(self, table: str, key: dict[str, str], **fields: object) -> None:
-        """Change the row that has some values."""
-        (row,) = [row for row in self.browser.rows(f"/api/v1/{table}/") if key.items() <= row.items()]
-        path, body = f"/api/v1/{table}/{row['id']}/", json.dumps(fields).encode()
-        status, _, answer = self.browser.request("PATCH", path, body, "application/json", etag="*")
-        assert status == 200, answer
-
-    def enter(self, table: str, text: str) -> None:
-        """Import CSV into a table and wait until it is there."""
-        self.run_job(f"{table}/import", {"csv": text})
-
-    def run_job(self, path: str, body: dict[str, Any] | None = None) -> Any:
-        """Start a job, wait until it has succeeded, and return its result."""
-        headers, _ = self.post(f"/api/v1/{path}/", body or {})
-        ended = ("succeeded", "failed", "cancelled")
-        # Hundreds of rows take minutes on a busy machine, and each question takes from its time.
-        wait_until(
-            lambda: self._job(headers["location"])["state"] in ended,
-            f"the job of {path} has ended",
-            every_s=0.2,
-            within_s=300,
-        )
-        job = self._job(headers["location"])
-        assert job["state"] == "succeeded", job["error"]
-        return job["result"]
-
-    def _job(self, path: str) -> dict[str, Any]:
-        job: dict[str, Any] = self.browser.get_json(path)
-        return job
-
-    def post(self, path: str, body: dict[str, Any]) -> tuple[Any, Any]:
-        """Send a JSON body; return headers and body of an answer that says yes."""
-        status, headers, answer = self.browser.request(
-            "POST", path, json.dumps(body).encode(), "application/json"
-        )
-        assert status < 300, (path, status, answer)
-        return headers, answer
 
     def _agent_start(self, device: dict[str, Any]) -> None:
         name = device["name"]
@@ -224,10 +175,6 @@ class SiteOperator:
             path.name: path.read_text().splitlines()[-lines:] for path in sorted(self._folder.glob("*.out"))
         }
         return "\n".join(f"--- {name}\n" + "\n".join(end) for name, end in ends.items())
-
-    def states(self) -> dict[str, str]:
-        """Return link -> state."""
-        return {row["name"]: row["state"] for row in self.browser.rows("/api/v1/wan/links/")}
 
     def wait_up(self) -> None:
         """Wait until every link of every branch is up."""

@@ -163,7 +163,11 @@ def _slower_branch(folder: Path, rate_ratio: float) -> str:
 
 @contextlib.contextmanager
 def whole_portal(
-    *arguments: str, rate_ratio: float = 1.0, profile: str = "", has_disk: bool = False
+    *arguments: str,
+    rate_ratio: float = 1.0,
+    profile: str = "",
+    has_disk: bool = False,
+    allowed_hosts: str = "",
 ) -> Iterator[WholePortal]:
     """Start a portal with ``manage.py up --port 0`` and further arguments; end it and remove its files after.
 
@@ -171,6 +175,7 @@ def whole_portal(
         rate_ratio: of the branch's links: who only looks at traffic leaves the processor to others.
         profile: ``production``, or the default.
         has_disk: whether the state directory is a disk of its own, for ``full_disk``. Only root can make one.
+        allowed_hosts: the setting of that name, or its default.
 
     Raises:
         RuntimeError: it did not come up; the message holds its logs.
@@ -183,6 +188,8 @@ def whole_portal(
         tables_copy(postgres_plan(paths, {}))
     environment = {name: value for name, value in os.environ.items() if name not in OWN_NAMES}
     environment |= {"NFV_STATE_DIR": str(paths.state), "NFV_RUN_DIR": str(paths.run), "NFV_PROFILE": profile}
+    if allowed_hosts:
+        environment["ALLOWED_HOSTS"] = allowed_hosts
     output_path = base / "up.out"
     if "--topology" not in arguments:
         # Half the agents of the demo, and all that most tests look at.

@@ -1,0 +1,226 @@
+"""Root images of stock Debian, and the packages that a virtual machine may install without a network.
+
+Everything is built once into ``$XDG_CACHE_HOME/nfvportal-vm``, under a name that holds the hash of its recipe.
+Nothing of the product is in it.
+"""
+
+import fcntl
+import hashlib
+import os
+import shutil
+import subprocess
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from nfvportal.supervise.setup import CHECKOUT, VENV, pip_script
+
+CACHE: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "nfvportal-vm"
+KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
+DISK_SIZE: Final = "12G"  # sparse
+
+# Added to Debian's base system, which is all packages of the priority "important".
+INSTALLED: Final = (
+    "linux-image-amd64", "apparmor", "dbus", "systemd-resolved", "openssh-server", "qemu-guest-agent", "sudo",
+    "curl", "ca-certificates", "python3", "zstd",
+)  # fmt: skip
+# What apt can install in a machine.
+OFFERED: Final = (
+    "wireguard-tools", "wireguard-go", "bird2", "keepalived", "openssl", "dnsmasq-base", "iputils-ping", "nftables",
+    "python3-venv", "python3-numpy", "etcd-server", "network-manager", "git", "postgresql", "redis-server", "nginx",
+    "tcpdump", "ethtool", "iperf3",
+)  # fmt: skip
+CARDS: Final = ("lan0", "wan1", "wan2")
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    name: str
+    codename: str
+    python_version: str
+
+
+RELEASES: Final = (Release("debian12", "bookworm", "3.11.2"), Release("debian13", "trixie", "3.13.5"))
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """The cached files of one release."""
+
+    release: Release
+    system: Path  # holds disk.img, vmlinuz, initrd.img, and the disk's content as root/
+    packages: Path
+    wheels: Path
+
+
+def mac_address(card: str) -> str:
+    """Return the address by which the image recognises one of ``CARDS``."""
+    return f"52:54:00:00:00:{CARDS.index(card):02x}"
+
+
+FILES: Final = {
+    "etc/hostname": "debian\n",
+    "etc/hosts": "127.0.0.1 localhost debian\n",
+    "etc/fstab": "/dev/vda / ext4 errors=remount-ro 0 1\n"
+    + "".join(
+        f"{share} /srv/{share} 9p ro,trans=virtio,cache=loose,msize=512000,x-systemd.automount 0 0\n"
+        for share in ("packages", "wheels", "checkout", "site-packages")
+    ),
+    "etc/apt/sources.list": "deb [trusted=yes] file:/srv/packages ./\n",
+    "etc/pip.conf": "[global]\nno-index = true\nfind-links = /srv/wheels\n",
+    "etc/systemd/network/lan0.network": "[Match]\nName=lan0\n[Network]\nAddress=10.11.1.1/24\nAddress=10.11.2.1/24\n",
+    **{
+        f"etc/systemd/network/wan{n}.network": f"[Match]\nName=wan{n}\n[Network]\nDHCP=ipv4\n"
+        f"[DHCPv4]\nRouteMetric={n}00\n"
+        for n in (1, 2)
+    },
+    **{
+        f"etc/systemd/network/10-{card}.link": f"[Match]\nMACAddress={mac_address(card)}\n[Link]\nName={card}\n"
+        for card in CARDS
+    },
+}
+# An initial RAM disk with only the drivers of the root disk saves much of an emulated boot.
+INITRD_FILES: Final = {
+    "etc/initramfs-tools/conf.d/small": "MODULES=list\nRESUME=none\n",
+    "usr/share/initramfs-tools/modules.d/virtio": "virtio_pci\nvirtio_blk\next4\ncrc32c_generic\n",
+}
+# Runs in the new system. Maintenance timers and first-boot work would only take time from the scenarios.
+FINISH: Final = """
+mkdir -p /srv/packages /srv/wheels /srv/checkout /srv/site-packages
+rm -f /etc/apt/apt.conf.d/99mmdebstrap /etc/apt/sources.list.d/*
+ln -sf /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
+systemctl enable systemd-networkd
+systemctl mask apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer e2scrub_all.timer e2scrub_reap.service \
+    fstrim.timer logrotate.timer
+systemd-machine-id-setup
+touch /etc/.updated /var/.updated
+"""
+
+
+def image_of(release: Release) -> Image:
+    """Return the files of a release; build those that are not cached."""
+    system = cached(
+        f"{release.name}-system",
+        (release.codename, INSTALLED, FILES, INITRD_FILES, FINISH, DISK_SIZE),
+        lambda folder: _build_system(release, folder),
+    )
+    packages = cached(
+        f"{release.name}-packages",
+        (system.name, OFFERED),
+        lambda folder: _download_packages(release, system, folder),
+    )
+    wheels = cached(
+        f"{release.name}-wheels",
+        (release.python_version, (CHECKOUT / "requirements/base.txt").read_text()),
+        lambda folder: _download_wheels(release, folder),
+    )
+    return Image(release, system, packages, wheels)
+
+
+def cached(name: str, recipe: object, build: Callable[[Path], None]) -> Path:
+    """Return the folder that ``build`` has filled for this recipe. Concurrent runs wait for one build."""
+    folder = CACHE / f"{name}-{hashlib.sha256(repr(recipe).encode()).hexdigest()[:12]}"
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with folder.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            unfinished = folder.with_suffix(".unfinished")
+            # An interrupted build may have left /dev or /proc mounted in it.
+            run("rm", "-rf", "--one-file-system", unfinished)
+            unfinished.mkdir(mode=0o755)
+            build(unfinished)
+            unfinished.rename(folder)
+    return folder
+
+
+def run(*command: str | Path, cwd: Path | None = None) -> str:
+    """Run a command on this machine and return its output."""
+    done = subprocess.run(
+        command, cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, f"{' '.join(map(str, command))}:\n{done.stdout[-2000:]}{done.stderr[-4000:]}"
+    return done.stdout
+
+
+def _sources(release: Release) -> list[str]:
+    """Return the release's package sources, on the Debian mirrors that this machine uses."""
+    lines = []
+    for label, suite in (("Debian", release.codename), ("Debian-Security", f"{release.codename}-security")):
+        mirrors = run("apt-get", "indextargets", "--format", "$(REPO_URI)", f"Label: {label}").split()
+        lines += [f"deb [signed-by={KEYRING}] {mirror} {suite} main" for mirror in mirrors[:1]]
+    assert lines, "apt knows no Debian mirror on this machine: run apt-get update"
+    return lines
+
+
+def _write(root: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+
+
+def _build_system(release: Release, folder: Path) -> None:
+    root, early = folder / "root", folder / "early"
+    _write(early, INITRD_FILES)
+    # mmdebstrap ignores this machine's apt configuration, which may name a proxy.
+    access = run(
+        "apt-config", "dump", "--no-empty", "Acquire::http", "Acquire::https", "Acquire::Check-Valid-Until"
+    )
+    run(
+        "unshare", "--mount", "mmdebstrap", "--variant=important", f"--include={','.join(INSTALLED)}",
+        *(f"--aptopt={line}" for line in access.splitlines()), f'--essential-hook=cp -r "{early}/." "$1"',
+        release.codename, root, *_sources(release),
+    )  # fmt: skip
+    shutil.rmtree(early)
+    _write(root, FILES)
+    run(
+        "unshare",
+        "--mount",
+        "sh",
+        "-ec",
+        'mount -t proc proc "$0/proc"; chroot "$0" sh -ec "$1"',
+        root,
+        FINISH,
+    )
+    for name in ("vmlinuz", "initrd.img"):
+        shutil.copy(root / name, folder)
+    run("mke2fs", "-q", "-t", "ext4", "-d", root, folder / "disk.img", DISK_SIZE)
+
+
+def _download_packages(release: Release, system: Path, folder: Path) -> None:
+    """Make a repository of ``OFFERED`` and of those dependencies that the image lacks."""
+    state = folder / "apt"
+    for name in ("apt/lists/partial", "partial"):
+        (folder / name).mkdir(parents=True)
+    (state / "sources.list").write_text("\n".join(_sources(release)))
+    options = {
+        "Dir::Etc::SourceList": state / "sources.list",
+        "Dir::Etc::SourceParts": "-",
+        "Dir::State::Lists": state / "lists",
+        "Dir::State::Status": system / "root/var/lib/dpkg/status",
+        "Dir::Cache": state,
+        "Dir::Cache::Archives": folder,
+        "Debug::NoLocking": 1,
+        "Acquire::Languages": "none",
+    }
+    apt = ["apt-get", "-q", *(f"-o{key}={value}" for key, value in options.items())]
+    run(*apt, "update", "--error-on=any")
+    run(*apt, "install", "-y", "--download-only", "--no-install-recommends", *OFFERED)
+    shutil.rmtree(state)
+    (folder / "Packages").write_text(run("apt-ftparchive", "packages", ".", cwd=folder))
+
+
+def _download_wheels(release: Release, folder: Path) -> None:
+    """Download the locked dependencies of the product for the release's Python."""
+    # uv selects them, because pip evaluates the lock's markers only for the Python that runs it.
+    wanted = folder / "requirements.txt"
+    run(
+        VENV / "bin/uv", "pip", "compile", "--quiet", "--python-version", release.python_version, "--no-header",
+        "--constraints", CHECKOUT / "requirements/base.txt", CHECKOUT / "pyproject.toml", "-o", wanted,
+    )  # fmt: skip
+    platforms = ["manylinux1", "manylinux2014", *(f"manylinux_2_{minor}" for minor in range(17, 37))]
+    run(
+        VENV / "bin/python", "-I", str(pip_script()), "download", "--quiet", "--no-deps", "--only-binary", ":all:",
+        "--python-version", release.python_version, *(f"--platform={name}_x86_64" for name in platforms),
+        "-r", wanted, "--dest", folder,
+    )  # fmt: skip

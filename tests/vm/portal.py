@@ -1,0 +1,149 @@
+"""A portal behind HTTPS in the test network, and the administrator who uses it from there."""
+
+import contextlib
+import http.client
+import json
+import shlex
+import socket
+import ssl
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from nfvportal.supervise.check import Browser, RoundTrip
+from tests.support.portal_client import PortalClient
+from tests.support.whole_portal import whole_portal
+from tests.vm.images import run
+from tests.vm.namespaces import Namespace
+from tests.vm.network import NAME_SERVER, PORTAL_NAME, Network
+from tests.vm.waiting import wait_for, wait_for_value
+
+NGINX = """
+daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr;
+events {{}}
+http {{
+    access_log off;
+    map $http_upgrade $connection_header {{ default upgrade; "" ""; }}
+    server {{
+        listen 443 ssl;
+        ssl_certificate {folder}/portal.crt;
+        ssl_certificate_key {folder}/portal.key;
+        proxy_http_version 1.1;
+        proxy_set_header Host $http_host;
+        proxy_set_header X-Forwarded-Proto https;
+        proxy_set_header Upgrade $http_upgrade;
+        proxy_set_header Connection $connection_header;
+        proxy_read_timeout 300s;
+        location / {{ proxy_pass {url}; }}
+    }}
+}}
+"""
+NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-noenc")
+
+
+class RemoteBrowser(Browser):
+    """Runs in a namespace, and trusts one certificate."""
+
+    def __init__(self, name: str, address: str, space: Namespace, authority: Path) -> None:
+        super().__init__(f"https://{name}")
+        context = ssl.create_default_context(cafile=authority)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+
+        class Connection(http.client.HTTPConnection):
+            def connect(self) -> None:
+                with space.entered():
+                    link = socket.create_connection((address, 443), self.timeout)
+                self.sock = context.wrap_socket(link, server_hostname=name)
+
+        class Handler(urllib.request.HTTPSHandler):
+            handler_order = 0
+
+            def https_open(self, request: urllib.request.Request) -> http.client.HTTPResponse:
+                return self.do_open(Connection, request)
+
+        self._opener.add_handler(Handler())
+
+
+class Administrator(PortalClient):
+    """Logs in as ``admin``. ``authority`` is the certificate that devices must trust."""
+
+    def __init__(self, network: Network, name: str, address: str, authority: Path, password: str) -> None:
+        trip = RoundTrip(f"https://{name}", password)
+        trip.browser = RemoteBrowser(name, address, network.internet, authority)
+        trip.login()
+        super().__init__(trip.browser)
+        self.authority = authority
+
+    def call(self, path: str, **body: object) -> Any:
+        """Send a POST below ``/api/v1/``, and return the response's JSON."""
+        return json.loads(self.post(f"/api/v1/{path}/", body)[1])
+
+    def delete(self, path: str) -> None:
+        status, _, answer = self.browser.request("DELETE", f"/api/v1/{path}/", etag="*")
+        assert status < 300, answer
+
+    def row(self, table: str, name: str) -> dict[str, Any]:
+        (found,) = [row for row in self.browser.rows(f"/api/v1/{table}/") if row["name"] == name]
+        return found
+
+    def alarms(self) -> list[str]:
+        return [f"{row['title']}: {row['words']}" for row in self.browser.rows("/api/v1/alarms/?state=open")]
+
+    def enrolment_command(self, device: str) -> str:
+        return self.call(f"inventory/devices/{self.row('inventory/devices', device)['id']}/join")["line"]
+
+    def role_states(self, device: str) -> dict[str, str]:
+        """Return role -> ``applied``, or another state with its reason."""
+        path = f"/api/v1/inventory/devices/{self.row('inventory/devices', device)['id']}/desired-states/"
+        return {
+            row["role"]: row["word"] if row["word"] == "applied" else f"{row['word']}: {row['reason']}"
+            for row in self.browser.get_json(path)
+        }
+
+    def wait_applied(self, device: str) -> None:
+        wait_for_value(lambda: set(self.role_states(device).values()), {"applied"}, f"the roles of {device}")
+
+    def enrol_natively(self, space: Namespace, command: str, folder: Path) -> None:
+        """Paste an enrolment command in a namespace, where the agent runs without systemd."""
+        command = command.replace("$(command -v sudo) sh", "sh -s -- --foreground")
+        trust = f"SSL_CERT_FILE={self.authority} CURL_CA_BUNDLE={self.authority}"
+        agent = space.start(f"env {trust} NFV_AGENT_FOLDER={folder} sh -c {shlex.quote(command)}", "agent")
+        log = space.log_path("agent")
+        wait_for(lambda: "is enrolled" in log.read_text() or agent.poll() is not None, f"{space.name} enrols")
+        assert agent.poll() is None, log.read_text()
+
+
+def make_certificates(folder: Path, *, has_key_usage: bool) -> Path:
+    """Write ``portal.crt`` and ``portal.key``, and return the certificate of the private CA that signed it.
+
+    Args:
+        has_key_usage: a plain ``openssl req -x509`` leaves that extension out, and Python 3.13 demands it by default.
+    """
+    usage = ("-addext", "keyUsage=critical,keyCertSign") if has_key_usage else ()
+    request = ("openssl", "req", "-x509", *NEW_KEY)
+    run(*request, "-subj", "/CN=Private CA", "-keyout", "ca.key", "-out", "ca.crt", *usage, cwd=folder)
+    run(
+        *request, "-subj", f"/CN={PORTAL_NAME}", "-keyout", "portal.key", "-out", "portal.crt",
+        "-CA", "ca.crt", "-CAkey", "ca.key", "-addext", f"subjectAltName=DNS:{PORTAL_NAME}",
+        "-addext", "basicConstraints=CA:FALSE", cwd=folder,
+    )  # fmt: skip
+    return folder / "ca.crt"
+
+
+@contextlib.contextmanager
+def native_portal(network: Network, *, has_key_usage: bool = False) -> Iterator[Administrator]:
+    """Run this checkout's portal in ``network.internet``, as ``https://portal.example.net``."""
+    authority = make_certificates(network.folder, has_key_usage=has_key_usage)
+    with contextlib.ExitStack() as stack:
+        with network.internet.entered():
+            portal = stack.enter_context(
+                whole_portal("--no-lab", "--no-demo", allowed_hosts=f"{PORTAL_NAME},localhost,127.0.0.1")
+            )
+        site = network.folder / "nginx.conf"
+        site.write_text(
+            NGINX.format(folder=network.folder, url=portal.url.rstrip("/").replace("localhost", "127.0.0.1"))
+        )
+        stack.enter_context(network.internet.running(f"nginx -e stderr -c {site}", "nginx"))
+        wait_for(lambda: network.internet.run("ss -Hltn sport 443"), "nginx listens")
+        yield Administrator(network, PORTAL_NAME, NAME_SERVER, authority, portal.password)
