@@ -14,7 +14,7 @@ from django.db import InterfaceError, OperationalError, close_old_connections
 
 from nfvportal.conf.django_apps import active_configs
 from nfvportal.plugins.registry import registry
-from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S, VisibilityRenewal
+from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S, VisibilityRenewal, broker_settings
 from nfvportal.workers.queues import QUEUES
 
 # Left alone, Celery closes the connection to the database before and after every task: under the telemetry of the demo
@@ -51,7 +51,7 @@ def celery_make(**options: Any) -> Celery:
     made = Celery("nfvportal", task_cls=PortalTask, **options)
     made.conf.update(
         CELERY_DB_REUSE_MAX=TASKS_PER_CONNECTION,
-        broker_url=settings.CELERY_BROKER_URL,
+        **broker_settings(settings.CELERY_BROKER_URL),
         broker_connection_retry_on_startup=True,
         # A killed worker's task is back within seconds instead of minutes; a living worker renews its messages.
         broker_transport_options={

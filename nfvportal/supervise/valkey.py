@@ -61,8 +61,8 @@ def valkey_argv(program: Path, socket_path: Path, data: Path) -> list[str]:
 def valkey_url_verified(url: str) -> str:
     """Return the URL for all clients: with ``rediss://``, it requires a valid certificate for the host name.
 
-    Celery's transport verifies nothing unless the URL has these options, and it spells their values differently from
-    redis-py. Options that the operator gave, such as ``ssl_ca_certs``, stay.
+    Celery's transport verifies nothing without these options. Those that the operator gave, such as
+    ``ssl_ca_certs``, stay.
 
     Raises:
         ValueError: one of the two options has an unknown value.
@@ -79,6 +79,7 @@ def valkey_url_verified(url: str) -> str:
         raise ValueError("ssl_check_hostname must be true or false")
     options["ssl_cert_reqs"] = required
     options["ssl_check_hostname"] = "true" if checks_name in YES and required != "none" else "false"
+    options.setdefault("ssl_exclude_verify_flags", "VERIFY_X509_STRICT")  # as in ``nfvportal.sdk.tls``
     return parts._replace(query=urlencode(options, safe="/", quote_via=quote)).geturl()
 
 

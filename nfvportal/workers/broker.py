@@ -1,4 +1,4 @@
-"""Keeps a living worker's messages from being redelivered.
+"""Adapts Kombu's Redis transport: its TLS options, and the redelivery of a living worker's messages.
 
 Kombu's Redis transport redelivers every message that has been unacknowledged for the visibility timeout, whether its
 worker died or not. A task that waits for its countdown, or runs for longer, would be started again each time.
@@ -7,6 +7,7 @@ worker died or not. A task that waits for its countdown, or runs for longer, wou
 import logging
 import time
 from typing import Any, Final
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import redis
 from celery import bootsteps
@@ -14,6 +15,19 @@ from celery import bootsteps
 logger = logging.getLogger(__name__)
 VISIBILITY_TIMEOUT_S: Final = 5
 RENEW_EVERY_S: Final = 1.0
+
+
+def broker_settings(url: str) -> dict[str, Any]:
+    """Return Celery's settings for a broker. redis-py parses the TLS options, because Kombu cannot parse them all."""
+    parts = urlsplit(url)
+    if parts.scheme != "rediss":
+        return {"broker_url": url}
+    others = [(name, value) for name, value in parse_qsl(parts.query) if not name.startswith("ssl_")]
+    options = redis.ConnectionPool.from_url(url).connection_kwargs
+    return {
+        "broker_url": parts._replace(query=urlencode(others)).geturl(),
+        "broker_use_ssl": {name: value for name, value in options.items() if name.startswith("ssl_")},
+    }
 
 
 class VisibilityRenewal(bootsteps.StartStopStep):  # type: ignore[misc]  # Celery has no types

@@ -11,12 +11,20 @@ from kombu import Connection
 
 from nfvportal.supervise import valkey
 from nfvportal.supervise.errors import SuperviseError
+from nfvportal.workers.broker import broker_settings
 from tests.support.external_servers import PASSWORD, tls_redis
 from tests.support.waiting import PATIENCE_S
 
 # Settings are read once per process.
 CLIENTS = """
-import asyncio, json, django, redis.asyncio
+import asyncio, json, ssl, django, redis.asyncio
+
+def strict_as_in_python_3_13(*arguments, create=ssl.create_default_context, **options):
+    context = create(*arguments, **options)
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    return context
+
+ssl.create_default_context = strict_as_in_python_3_13
 django.setup()
 from channels.layers import get_channel_layer
 from django.conf import settings
@@ -101,7 +109,8 @@ def test_start_names_what_waiting_cannot_fix(server, given, expected):
 def test_explicit_options_mean_the_same_to_both_libraries(server, options):
     url = valkey.valkey_url_verified(url_of(server, "localhost", options))
     valkey.wait_for_url(url, 0)
-    with Connection(url) as broker:
+    given = broker_settings(url)
+    with Connection(given["broker_url"], ssl=given["broker_use_ssl"]) as broker:
         assert broker.ensure_connection(max_retries=0).default_channel.client.ping()
 
 
