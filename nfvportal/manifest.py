@@ -71,6 +71,10 @@ EXPLAIN_PACKET = Query(
 MANIFEST = AppManifest(
     name="nfvportal",
     title="Platform",
+    site_removal=(
+        "nfvportal.notices.site_removal:removal_steps",
+        "nfvportal.netbox.site_removal:removal_steps",
+    ),
     topics={
         "devices": Topic("nfvportal.inventory.selectors:devices_snapshot", by_site=True),
         "alarms": Topic("nfvportal.alarms.selectors:alarms_snapshot", by_site=True),

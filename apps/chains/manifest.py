@@ -48,6 +48,7 @@ MANIFEST = AppManifest(
     explain_roles=["chains.classifier"],
     explain_inspection="apps.chains.explain:inspection",
     site_sections=("apps.chains.overview:site_chains",),
+    site_removal=["apps.chains.services.site_removal:removal_steps"],
     search={
         "Chains": "apps.chains.overview:search_chains",
         "NF types": "apps.chains.overview:search_nf_types",

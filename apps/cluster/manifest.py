@@ -31,6 +31,7 @@ MANIFEST = AppManifest(
     explain_roles=["cluster.switch"],
     explain_steps="apps.cluster.explain:steps",
     site_sections=["apps.cluster.overview:site_clusters"],
+    site_removal=["apps.cluster.services.site_removal:removal_steps"],
     search={"Clusters": "apps.cluster.overview:search_clusters"},
     topics={"clusters": Topic("apps.cluster.selectors:clusters_snapshot")},
     roles={

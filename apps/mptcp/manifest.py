@@ -40,6 +40,7 @@ MANIFEST = AppManifest(
     explain_roles=["mptcp.enforcer"],
     explain_steps="apps.mptcp.explain:steps",
     site_sections=("apps.mptcp.overview:site_connections",),
+    site_removal=["apps.mptcp.services.site_removal:removal_steps"],
     search={
         "MPTCP connections": "apps.mptcp.overview:search_connections",
         "Captures": "apps.mptcp.overview:search_captures",

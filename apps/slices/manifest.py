@@ -15,6 +15,7 @@ MANIFEST = AppManifest(
     tile="apps.slices.overview:tile",
     explain_steps="apps.slices.explain:steps",
     site_sections=["apps.slices.overview:site_slices"],
+    site_removal=["apps.slices.services.site_removal:removal_steps"],
     search={"Slices": "apps.slices.overview:search_slices"},
     metrics=["apps.slices.selectors:slice_metrics"],
     demo=Demo("apps.slices.seeds:demo_setup"),

@@ -46,6 +46,7 @@ MANIFEST = AppManifest(
     explain_roles=["wan.gateway"],
     explain_steps="apps.wan.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
+    site_removal=["apps.wan.services.site_removal:removal_steps"],
     search={
         "Site pairs": "apps.wan.overview:search_pairs",
         "WAN links": "apps.wan.overview:search_links",

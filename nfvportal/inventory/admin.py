@@ -58,7 +58,7 @@ class AuditedAdmin(TableAdmin):
     def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Any]) -> None:
         """Delete several with an audit entry each."""
         for obj in queryset:
-            services.entity_delete(entity=obj, actor=request.user)
+            self.delete_model(request, obj)
 
 
 class InterfaceInline(TypedFieldsAdmin, admin.TabularInline[Interface, Device]):
@@ -118,6 +118,13 @@ class DeviceAdmin(AuditedAdmin):
             if device.status == DeviceStatus.OFFLINE
         ]
         return [*deleted, *away], counts, missing, [*protected, *filter(None, map(services.why_kept, objs))]
+
+    def delete_model(self, request: HttpRequest, obj: Device) -> None:
+        """Delete, and tell how to clean up an enrolled machine."""
+        super().delete_model(request, obj)
+        if obj.token_hash:
+            text = "To remove the agent, run <code>{}</code> on {}."
+            messages.warning(request, format_html(text, services.UNINSTALL_COMMAND, obj.name))
 
     def save_formset(self, request: HttpRequest, form: Any, formset: Any, change: bool) -> None:
         """Save interfaces as their own page does."""

@@ -13,15 +13,17 @@ from django.db import IntegrityError, models, transaction
 from django.db.models import ProtectedError, Q
 from django.utils import timezone
 
+from nfvportal.alarms.services import alarms_clear_where
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.agent_messages import agent_tell
 from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.desired_states import devices_mark
+from nfvportal.inventory.desired_states import device_announce, devices_mark
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice, Interface, Link, Site
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 
 TOKEN_PREFIX = "nfv_dev_"  # noqa: S105  names the kind of a token, is none
+UNINSTALL_COMMAND = "sudo nfvportal-agent uninstall"
 _UNSTORABLE = re.compile("[\x00\ud800-\udfff]")
 Actor = AbstractBaseUser | AnonymousUser | str | None
 Entity = TypeVar("Entity", Site, Device, Interface, Link)
@@ -176,7 +178,9 @@ def _device_remember(device: Device) -> None:
         )
 
 
-def entity_delete(*, entity: Site | Device | Interface | Link, actor: Actor) -> None:
+def entity_delete(
+    *, entity: Site | Device | Interface | Link, actor: Actor, even_if_active: bool = False
+) -> None:
     """Delete an entity. The machine of a device undoes what it was told, as soon as it is connected.
 
     Raises:
@@ -189,9 +193,13 @@ def entity_delete(*, entity: Site | Device | Interface | Link, actor: Actor) -> 
             words = f"{subject} is the only {kind} of {users}, and an empty selection means all"
             raise InvalidInputError("", f"{words}; select another there first, or delete that entry")
         if isinstance(entity, Device):
-            if why := why_kept(entity):
+            if not even_if_active and (why := why_kept(entity)):
                 raise InvalidInputError("roles", why)
             _device_remember(entity)
+            alarms_clear_where(device_id=entity.pk)
+            device_announce(entity.pk)
+        elif isinstance(entity, Site):
+            alarms_clear_where(site_id=entity.pk)
         _affected_mark([entity])
         try:
             entity.delete()

@@ -26,6 +26,7 @@ from nfvportal.plugins.manifest import (
 )
 from nfvportal.plugins.overview import Cell, Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
 from nfvportal.plugins.schema import FLOW, Field
+from nfvportal.plugins.site_removal import Blocker, Consequence, Deletion, RemovalStep
 
 __all__ = [
     "FLOW",
@@ -34,9 +35,12 @@ __all__ = [
     "AlarmKind",
     "AppManifest",
     "Benchmark",
+    "Blocker",
     "Cell",
     "Chart",
+    "Consequence",
     "CsvTable",
+    "Deletion",
     "Demo",
     "EventType",
     "Explanation",
@@ -49,6 +53,7 @@ __all__ = [
     "NavItem",
     "Periodic",
     "Query",
+    "RemovalStep",
     "Retention",
     "SearchHit",
     "Setting",

@@ -351,6 +351,7 @@ class AppManifest:
     demo: Demo = Demo()
     config_sections: Mapping[str, str] = field(default_factory=dict)
     config_exempt: Mapping[str, str] = field(default_factory=dict)
+    site_removal: Sequence[str] = ()
 
     # Command line
     settings: Mapping[str, Setting] = field(default_factory=dict)

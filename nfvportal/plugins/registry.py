@@ -43,6 +43,7 @@ class Registry:
         self.uploads = self._merged("upload path", lambda app: app.uploads)
         self.csv_tables = self._merged("CSV table", lambda app: app.csv_tables)
         self.site_sections = self._joined(lambda app: app.site_sections)
+        self.site_removal = self._joined(lambda app: app.site_removal)
         self.search = self._merged("search category", lambda app: app.search)
         self.roles = self._merged("role", lambda app: app.roles)
         self.kernels = self._joined(lambda app: app.kernels)
@@ -123,6 +124,7 @@ def _validate(app: AppManifest) -> None:
         "demo_seeds",
         "checks",
         "site_sections",
+        "site_removal",
         "explain_roles",
     ):
         if isinstance(getattr(app, field), str):

@@ -198,7 +198,7 @@ def _members_set(deployment: Deployment, members: Members, replaced: Device | No
         return
     if deployment.backend != ClusterKind.ETCD:
         raise InvalidInputError("members", "can be changed only with the backend etcd")
-    _quorum_check(deployment, kept)
+    quorum_check(deployment, kept)
     devices_mark(row.device_id for row in rows)
     deployment.members.exclude(device__in=kept).delete()
     deployment.generation += 1
@@ -211,7 +211,7 @@ def _members_set(deployment: Deployment, members: Members, replaced: Device | No
     deployment_publish(deployment)
 
 
-def _quorum_check(deployment: Deployment, kept: Collection[Device]) -> None:
+def quorum_check(deployment: Deployment, kept: Collection[Device]) -> None:
     """A former member stops at once, so those that stay must be a majority of all that may have a vote."""
     members = deployment_status(deployment).members
     running = [one.member for one in members if one.state == "running" and one.member.device in kept]

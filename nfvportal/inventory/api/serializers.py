@@ -167,3 +167,29 @@ class ImportFileSerializer(TableFileSerializer):
     """A CSV or .xlsx file to import."""
 
     dry_run = serializers.BooleanField(default=False)
+
+
+class DeletedObjectsSerializer(serializers.Serializer[Any]):
+    """The objects of one kind that are deleted with a site."""
+
+    kind = serializers.CharField(help_text="A heading for people, such as Devices.")
+    names = serializers.ListField(child=serializers.CharField())
+
+
+class RemovalBlockerSerializer(serializers.Serializer[Any]):
+    """Why a site cannot be removed yet."""
+
+    text = serializers.CharField()
+    url = serializers.CharField(help_text="The page on which to resolve it; may be empty.")
+
+
+class SiteRemovalSerializer(serializers.Serializer[Any]):
+    """What the removal of a site does."""
+
+    site = serializers.CharField()
+    deleted = DeletedObjectsSerializer(many=True)
+    consequences = serializers.ListField(child=serializers.CharField(), help_text="Changes outside the site.")
+    blockers = RemovalBlockerSerializer(many=True)
+    machines = serializers.ListField(
+        child=serializers.CharField(), help_text="The enrolled devices, whose agents must be uninstalled."
+    )

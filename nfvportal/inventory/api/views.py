@@ -13,6 +13,7 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
+from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.inventory import selectors, services
 from nfvportal.inventory.answers import answers_of
 from nfvportal.inventory.api.csv_actions import CsvActions
@@ -24,6 +25,7 @@ from nfvportal.inventory.api.serializers import (
     JoinLineSerializer,
     JoinSerializer,
     LinkSerializer,
+    SiteRemovalSerializer,
     SiteSerializer,
 )
 from nfvportal.inventory.enrolment import (
@@ -34,12 +36,15 @@ from nfvportal.inventory.enrolment import (
     portal_url,
 )
 from nfvportal.inventory.models import Device, DeviceKind, DeviceStatus, Interface, Link, LinkKind, Site
+from nfvportal.inventory.site_removal import site_removal_plan, site_remove
 from nfvportal.jobs.api.serializers import JobSerializer
 from nfvportal.jobs.services import job_start
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.permissions import ViewerReadsAdminWrites
+from nfvportal.rest.entity_tags import check_match, entity_tag
+from nfvportal.rest.permissions import AdminOnly, ViewerReadsAdminWrites
+from nfvportal.rest.problems import ConflictError
 from nfvportal.rest.strict import StrictSerializer, check_filters, choice_filter, text_filter
-from nfvportal.rest.views import READ_BY_SITE, EditViewSet, accepted
+from nfvportal.rest.views import READ_BY_SITE, EditViewSet, accepted, tagged
 
 
 def _filters(**described: str) -> list[OpenApiParameter]:
@@ -79,6 +84,28 @@ class SiteViewSet(InventoryViewSet):
     def get_queryset(self) -> QuerySet[Site]:
         """Return all sites."""
         return selectors.site_list()
+
+    @extend_schema(responses=SiteRemovalSerializer)
+    @action(detail=True, permission_classes=(AdminOnly,))
+    def removal(self, request: Request, pk: str) -> Response:
+        """Preview the removal of the site with all that belongs to it. Nothing is changed."""
+        check_filters(request, (), paged=False)
+        return tagged(site_removal_plan(self.get_object()).summary())
+
+    @extend_schema(request=None, responses=SiteRemovalSerializer)
+    @removal.mapping.post
+    def remove(self, request: Request, pk: str) -> Response:
+        """Remove the site with all that belongs to it. Requires `If-Match` with the ETag of the preview."""
+        check_filters(request, (), paged=False)
+        try:
+            done = site_remove(
+                site=self.get_object(),
+                actor=request.user,
+                check=lambda now: check_match(request, entity_tag(now)),
+            )
+        except StateConflictError as error:
+            raise ConflictError(str(error)) from error
+        return Response(done.summary())
 
 
 @extend_schema_view(

@@ -1,0 +1,62 @@
+"""What the removal of a site deletes of the WAN, and what other sites lose."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+
+from django.db.models import Q
+
+from apps.wan.models import BgpNeighbour, GatewayRouting, Reservation, SitePair, Standby
+from apps.wan.services.pairs import pair_delete
+from apps.wan.services.routing import routing_delete
+from apps.wan.specs import described_pairs
+from nfvportal.inventory.models import Device, Site
+from nfvportal.plugins import Consequence, Deletion, RemovalStep
+
+
+def removal_steps(site: Site) -> Iterator[RemovalStep]:
+    """Yield the steps; see ``nfvportal.plugins.site_removal``."""
+    at_site = Q(gateway_a__site=site) | Q(gateway_b__site=site)
+    pairs = list(described_pairs().filter(at_site))
+    for pair in pairs:
+        yield Deletion(
+            "Site pairs, with their settings and history", pair.name, partial(pair_delete, pair=pair)
+        )
+    for reservation in Reservation.objects.filter(pair__in=pairs, released_at=None):
+        yield Deletion("Bandwidth reservations", reservation.name)
+    for neighbour in BgpNeighbour.objects.filter(gateway__site=site).select_related("gateway"):
+        name = f"{neighbour.address} of {neighbour.gateway}"
+        yield Deletion("BGP neighbours", name, partial(routing_delete, row=neighbour))
+    for routing in GatewayRouting.objects.filter(gateway__site=site).select_related("gateway"):
+        yield Deletion("Routing settings", routing.gateway.name, partial(routing_delete, row=routing))
+    for standby in Standby.objects.filter(gateway__site=site).select_related("gateway"):
+        yield Deletion("Standby settings", standby.gateway.name)
+    yield from _consequences(
+        site, pairs, SitePair.objects.exclude(at_site).values_list("gateway_a", "gateway_b")
+    )
+
+
+def _consequences(
+    site: Site, pairs: Sequence[SitePair], remaining: Iterable[tuple[int, int]]
+) -> Iterator[Consequence]:
+    paired = {gateway for ends in remaining for gateway in ends}
+    branches = {pair.gateway_a for pair in pairs if pair.gateway_a.site_id != site.pk}
+    hubs = {pair.gateway_b for pair in pairs if pair.gateway_b.site_id != site.pk}
+    if stranded := _names(gateway for gateway in branches if gateway.pk not in paired):
+        yield Consequence(
+            f"{site.name} is the only headquarters of {stranded}. Their WAN stops: tunnels, failover, DHCP, and "
+            "managed Internet access with its firewall and NAT. A gateway that reaches the portal only through "
+            "this site goes offline."
+        )
+    if others := _names(gateway for gateway in branches if gateway.pk in paired):
+        yield Consequence(
+            f"{site.name} is a headquarters of {others}. They keep their other site pairs, and lose the routes, "
+            "DHCP and Internet access of the pair with this site."
+        )
+    if hubs:
+        yield Consequence(f"The tunnels and routes to this site are removed from {_names(hubs)}.")
+    if idle := _names(gateway for gateway in hubs if gateway.pk not in paired):
+        yield Consequence(f"No site pair remains on {idle}, so all WAN configuration is withdrawn there.")
+
+
+def _names(gateways: Iterable[Device]) -> str:
+    return ", ".join(sorted(gateway.name for gateway in gateways))
