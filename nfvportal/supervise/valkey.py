@@ -61,8 +61,8 @@ def valkey_argv(program: Path, socket_path: Path, data: Path) -> list[str]:
 def valkey_url_verified(url: str) -> str:
     """Return the URL for all clients: with ``rediss://``, it requires a valid certificate for the host name.
 
-    Celery's transport verifies nothing unless the URL has these options, and it spells their values differently from
-    redis-py. Options that the operator gave, such as ``ssl_ca_certs``, stay.
+    Celery's transport verifies nothing without these options. Those that the operator gave, such as
+    ``ssl_ca_certs``, stay.
 
     Raises:
         ValueError: one of the two options has an unknown value.
@@ -79,6 +79,7 @@ def valkey_url_verified(url: str) -> str:
         raise ValueError("ssl_check_hostname must be true or false")
     options["ssl_cert_reqs"] = required
     options["ssl_check_hostname"] = "true" if checks_name in YES and required != "none" else "false"
+    options.setdefault("ssl_exclude_verify_flags", "VERIFY_X509_STRICT")  # as in ``nfvportal.sdk.tls``
     return parts._replace(query=urlencode(options, safe="/", quote_via=quote)).geturl()
 
 
@@ -111,13 +112,15 @@ def wait_for_url(url: str, within_s: float) -> None:
     Raises:
         SuperviseError: it did not within ``within_s`` seconds; at once for a wrong certificate or password.
     """
-    import ssl  # these two are not loaded by commands that only need the settings
+    import ssl  # these are not loaded by commands that only need the settings
 
     import redis
 
+    from nfvportal.sdk.tls import client_context
+
     if ca_file := dict(parse_qsl(urlsplit(url).query)).get("ssl_ca_certs"):
         try:
-            ssl.create_default_context(cafile=ca_file)
+            client_context(ca_file=ca_file)
         except OSError as error:
             raise SuperviseError(f"Cannot read {ca_file}, the ssl_ca_certs of VALKEY_URL: {error}") from error
     deadline_s = time.monotonic() + within_s
