@@ -1,5 +1,6 @@
 """Runs system programs such as ``ip``, ``nft``, ``tc`` and ``wg`` to completion, without a shell."""
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -18,7 +19,6 @@ SYSTEM_DIRECTORIES: Final = ("/usr/sbin", "/sbin", str(Path(sys.executable).pare
 # Program -> its Debian package, where the names differ.
 PACKAGES: Final = {
     **dict.fromkeys(("ip", "tc", "bridge"), "iproute2"),
-    "chrt": "util-linux",
     "nft": "nftables",
     "wg": "wireguard-tools",
     "dnsmasq": "dnsmasq-base",
@@ -70,8 +70,8 @@ def run_command(
     program, words = find_program(argv[0]), argv
     if is_realtime():
         # Not SCHED_RESET_ON_FORK: until its exec, a child must be quick, for we hold the interpreter lock meanwhile.
-        words = ["chrt", "--other", "0", program, *argv[1:]]
-        program = find_program("chrt")
+        with contextlib.suppress(ProgramMissingError):
+            program, words = find_program("chrt"), ["chrt", "--other", "0", program, *argv[1:]]
     try:
         done = subprocess.run(
             words, executable=program, input=text, capture_output=True, text=True, errors="replace",
