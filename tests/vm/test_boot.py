@@ -1,0 +1,239 @@
+"""A gateway's life, from enrolment to uninstall: it is never less protected than in normal operation.
+
+The tests share one gateway, and the last one uninstalls its agent.
+"""
+
+import contextlib
+import json
+import socket
+import subprocess
+import sys
+import threading
+import time
+
+import pytest
+
+from tests.compatibility.history import release_extract
+from tests.compatibility.stored.test_agents import ARCHIVE
+from tests.vm.branch import GATEWAY, OPEN_PORT, PUBLIC, new_branch, seen_as
+from tests.vm.network import HOST, HQ_HOST, WEB
+from tests.vm.waiting import wait_for, wait_for_value
+
+FOLDER = "/opt/nfvportal-agent"
+PROBE_EVERY_S, MAX_PROBES = 0.01, 360_000
+CLOSED_PORT, SSH = 9, 22
+FORWARDING = "/etc/sysctl.d/forwarding.conf"
+STATE = """
+systemctl list-unit-files --no-legend | grep -v -e '\\.scope ' -e generated
+systemctl list-units --no-legend --plain --type=service,socket --state=running,listening,failed | cut -d' ' -f1
+find /etc /opt /root /usr/local /var/lib/systemd -xdev -not -path '/var/lib/systemd/[tdr]*' -printf '%p %y %m\n' | sort
+find /etc -type f -not -name ld.so.cache | sort | xargs sha256sum
+sysctl net | grep -v -e conntrack -e netfilter -e _key -e _secret -e _mem -e _time_ms
+ip -br address; ip route show table all; ip rule; ip nexthop; tc qdisc; nft list ruleset
+"""
+
+
+class Probes:
+    """Probes every 10 ms from both providers and from the LAN, and counts what must never get through."""
+
+    def __init__(self, network):
+        self.network, self.count = network, 0
+        self._stop = threading.Event()
+        self._counting = {
+            network.host: "ip saddr 192.168.0.0/16 udp dport 9 counter comment reached_the_lan",
+            **dict.fromkeys(
+                (network.isp1, network.isp2),
+                "iifname inner ip saddr 10.0.0.0/8 counter comment lan_address_left; "
+                f"iifname inner tcp sport {{ {CLOSED_PORT}, {SSH} }} counter comment closed_port_answered",
+            ),
+        }
+
+    def leaks(self):
+        """Return what got through since the last call."""
+        found = set()
+        for space, rules in self._counting.items():
+            listed = json.loads(space.run("nft -j list ruleset"))["nftables"]
+            for rule in (each["rule"] for each in listed if "comment" in each.get("rule", {})):
+                if any(part["counter"]["packets"] for part in rule["expr"] if "counter" in part):
+                    found.add(rule["comment"])
+            chain = f"chain count {{ type filter hook prerouting priority -400; {rules}; }}"
+            space.run(f"nft 'add table ip probes; delete table ip probes; table ip probes {{ {chain}; }}'")
+        return found
+
+    @contextlib.contextmanager
+    def running(self):
+        self.leaks()
+        self._stop.clear()
+        thread = threading.Thread(target=self._send)
+        thread.start()
+        try:
+            yield
+        finally:
+            self._stop.set()
+            thread.join()
+
+    def pause(self, count=300):
+        """Let so many more rounds of probes pass."""
+        goal = self.count + count
+        wait_for(lambda: self.count >= goal, "the probes were sent")
+
+    def _send(self):
+        network = self.network
+        for _ in range(MAX_PROBES):
+            if self._stop.wait(PROBE_EVERY_S):
+                return
+            for number, provider in enumerate((network.isp1, network.isp2), start=1):
+                port = (CLOSED_PORT, SSH)[self.count % 2]
+                _probe(provider, socket.SOCK_STREAM, f"192.168.{number}.100", port)
+                _probe(provider, socket.SOCK_DGRAM, HOST, CLOSED_PORT)
+            _probe(network.host, socket.SOCK_DGRAM, (WEB, HQ_HOST, "192.168.1.1")[self.count % 3], OPEN_PORT)
+            self.count += 1
+
+
+def _probe(space, kind, address, port):
+    with space.entered():
+        sender = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    with sender, contextlib.suppress(OSError):
+        sender.connect((address, port))
+        sender.send(b"probe")
+
+
+@pytest.fixture(scope="module")
+def life(image):
+    """A gateway whose administrator has turned forwarding on at boot, which is the worst case."""
+    with new_branch(image) as branch:
+        network, gateway = branch.network, branch.gateway
+        for number, provider in enumerate((network.isp1, network.isp2), start=1):
+            address, mac = f"192.168.{number}.100", f"52:54:00:00:00:0{number}"
+            provider.run(f"ip route add 10.11.0.0/16 via {address}")
+            provider.run(f"ip neighbour replace {address} lladdr {mac} dev inner nud permanent")
+        network.host.run("ip neighbour replace 10.11.1.1 lladdr 52:54:00:00:00:00 dev eth0 nud permanent")
+        # Enrolment would install these, and packages may stay.
+        gateway.install("nftables", "wireguard-tools", "wireguard-go", "bird2", "keepalived", "dnsmasq-base")
+        gateway.run("systemctl disable --now bird keepalived; systemctl is-system-running --wait || true")
+        branch.before = gateway.run(STATE)
+        branch.probes = Probes(network)
+        with branch.probes.running():
+            gateway.run("sysctl -qw net.ipv4.ip_forward=1")
+            seen = set()
+            wait_for(
+                lambda: seen.update(branch.probes.leaks()) or len(seen) == 3, "each kind of probe can leak"
+            )
+        gateway.run("sysctl -qw net.ipv4.ip_forward=0")
+        branch.enrol()
+        gateway.write(FORWARDING, "net.ipv4.ip_forward = 1\n")
+        gateway.run("sync")
+        yield branch
+
+
+@contextlib.contextmanager
+def closed_throughout(life):
+    life.wait_working()
+    with life.probes.running():
+        yield life.gateway
+        life.probes.pause()
+    assert life.probes.leaks() == set()
+
+
+def test_nothing_leaks_during_a_reboot_or_after_a_power_cut(life):
+    with closed_throughout(life) as gateway:
+        gateway.reboot()
+        life.wait_working()
+        gateway.cut_power()
+        gateway.boot()
+        life.wait_working()
+
+
+def test_a_boot_with_a_failing_nft_leaves_the_site_closed_and_the_lan_can_log_in(life):
+    with closed_throughout(life) as gateway:
+        gateway.run("mv /usr/sbin/nft /usr/sbin/nft.real; ln -s /bin/false /usr/sbin/nft")
+        try:
+            gateway.reboot()
+            wait_for(lambda: "nft" in life.admin.role_states(GATEWAY)["wan.gateway"], "the portal names nft")
+            life.probes.pause()
+            assert seen_as(life.network.host, WEB) == ""
+            assert wait_for(lambda: seen_as(life.network.host, "10.11.1.1", SSH), "SSH").startswith("SSH-")
+        finally:
+            gateway.run("mv /usr/sbin/nft.real /usr/sbin/nft")
+        life.wait_working()
+
+
+def test_a_boot_without_the_agent_and_a_flushed_ruleset_leave_the_site_closed(life):
+    with closed_throughout(life) as gateway:
+        gateway.run("systemctl restart nftables; systemctl stop nftables; systemctl daemon-reexec")
+        wait_for(lambda: seen_as(life.network.host, WEB) in PUBLIC, "the agent repairs its tables")
+        gateway.run("systemctl stop nfvportal-agent; nft flush ruleset")
+        life.probes.pause()
+        gateway.run(f"mv {FOLDER}/agent.zip /root/agent.zip; touch {FOLDER}/agent.zip")
+        try:
+            gateway.reboot()
+            wait_for(lambda: seen_as(life.network.host, "10.11.1.1", SSH), "the boot has ended")
+            life.probes.pause()
+        finally:
+            gateway.run(f"mv /root/agent.zip {FOLDER}/agent.zip")
+        life.wait_working()
+
+
+def test_the_service_has_its_limits_and_only_the_agent_is_real_time(life):
+    with life.changed(name_servers=["192.0.2.1"]):
+        gateway = life.gateway
+        wait_for(lambda: gateway.attempt("pgrep -x dnsmasq").stdout, "the DHCP server runs")
+        assert "65536" in gateway.run("grep files /proc/$(systemctl show -P MainPID nfvportal-agent)/limits")
+        wait_for_value(
+            lambda: gateway.run("ps --ppid 2 -p 2 --deselect -o cls=,comm= | grep -v TS").split(),
+            ["RR", "python3"],
+            "the real-time processes",
+        )
+
+
+ROUTING = "ip rule; ip route show table all | grep -v -e 'proto dhcp' -e 'proto kernel' | sort; ip nexthop"
+
+
+def test_restarting_the_network_managers_removes_nothing(life):
+    life.wait_working()
+    gateway = life.gateway
+    gateway.run("systemctl stop nfvportal-agent")  # it would hide a loss by repairing it
+    try:
+        before = set(gateway.run(ROUTING).splitlines())
+        gateway.run(
+            "systemctl restart systemd-networkd; /lib/systemd/systemd-networkd-wait-online -4 -i wan1"
+        )
+        time.sleep(10)  # for what must not happen
+        assert before - set(gateway.run(ROUTING).splitlines()) == set()
+    finally:
+        gateway.run("systemctl start nfvportal-agent")
+    life.wait_working()
+
+
+def test_a_rollback_to_an_agent_without_the_guard_works_and_an_update_brings_it_back(life, tmp_path):
+    release_extract("645a898", tmp_path, "nfvportal", "apps", "pyproject.toml", "manage.py")
+    gateway = life.gateway
+    gateway.write(f"{FOLDER}/old.zip", subprocess.check_output([sys.executable, "-c", ARCHIVE], cwd=tmp_path))
+    gateway.run(
+        f"cd {FOLDER}; systemctl stop nfvportal-agent; touch -d '-3 min' old.zip; mv old.zip agent.previous; "
+        "systemctl start nfvportal-agent"
+    )
+    wait_for(lambda: life.admin.row("inventory/devices", GATEWAY)["agent_version"] == "0.7.0", "it is back")
+    life.wait_working()
+    assert "nfvportal_guard" not in gateway.run("nft list tables")
+    with closed_throughout(life):
+        life.admin.call("inventory/devices/update-agents")
+        wait_for(lambda: "nfvportal_guard_internet" in gateway.run("nft list tables"), "the guard is back")
+
+
+def test_uninstall_restores_the_machine(life):
+    life.wait_working()
+    gateway = life.gateway
+    gateway.run(f"rm {FORWARDING}")
+    assert "is uninstalled" in gateway.run("nfvportal-agent uninstall")
+    for is_rebooted in (False, True):
+        if is_rebooted:
+            gateway.reboot()
+        gateway.run("systemctl is-system-running --wait || true")
+        assert gateway.run("sysctl -n net.ipv4.ip_forward; nft list ruleset") == "0\n"
+
+    def differences():
+        return set(life.before.splitlines()) ^ set(gateway.run(STATE).splitlines())
+
+    gateway.run("/lib/systemd/systemd-networkd-wait-online -4 -i wan1 -i wan2")
+    assert differences() == set()
