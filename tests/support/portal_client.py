@@ -11,6 +11,8 @@ from tests.support.waiting import wait_until
 
 
 class PortalClient:
+    JOB_WITHIN_S = 300.0
+
     def __init__(self, browser: Browser) -> None:
         """The browser must be logged in."""
         self.browser = browser
@@ -45,7 +47,7 @@ class PortalClient:
             lambda: self._job(headers["location"])["state"] in ended,
             f"the job of {path} has ended",
             every_s=0.2,
-            within_s=300,
+            within_s=self.JOB_WITHIN_S,
         )
         job = self._job(headers["location"])
         assert job["state"] == "succeeded", job["error"]

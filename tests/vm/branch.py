@@ -51,8 +51,9 @@ class Branch:
             space.start(f"{sys.executable} {TRAFFIC} mirror", "mirror")
         self.gateway: Machine = network.boot("gateway", image)
         self.gateway.write("/usr/local/share/ca-certificates/portal.crt", admin.authority.read_bytes())
+        # The effect of update-ca-certificates, which takes an emulated minute.
         self.gateway.run(
-            "update-ca-certificates; /lib/systemd/systemd-networkd-wait-online -i wan1 -i wan2 --ipv4"
+            "cat /usr/local/share/ca-certificates/portal.crt >>/etc/ssl/certs/ca-certificates.crt"
         )
         wait_for(lambda: self.gateway.attempt(f"getent hosts {PORTAL_NAME}").stdout, "DNS works")
 
@@ -60,6 +61,17 @@ class Branch:
         """Paste the enrolment command, and wait until the branch works."""
         said = self.gateway.run(self.command)
         assert f"{GATEWAY} is enrolled" in said, said
+        self.wait_working()
+
+    def install_numba(self) -> None:
+        """Enrol the gateway again with a chain role, which installs numba into the agent's environment."""
+        if self.gateway.attempt("ls /opt/nfvportal-agent/venv/lib/*/site-packages/numba").returncode == 0:
+            return
+        with self.roles_restored():
+            self.admin.change("inventory/devices", {"name": GATEWAY}, roles=["wan.gateway", "chains.server"])
+            # Byte-compiling all of numba would take minutes.
+            self.gateway.write("/root/.config/pip/pip.conf", "[install]\ncompile = false\n")
+            self.gateway.run(self.admin.enrolment_command(GATEWAY))
         self.wait_working()
 
     def wait_working(self) -> None:
@@ -85,6 +97,15 @@ class Branch:
         finally:
             self.change(**{name: before[name] for name in fields})
 
+    @contextlib.contextmanager
+    def roles_restored(self) -> Iterator[None]:
+        """After the block, take the roles from the gateway that it got meanwhile."""
+        roles = self.admin.row("inventory/devices", GATEWAY)["roles"]
+        try:
+            yield
+        finally:
+            self.admin.change("inventory/devices", {"name": GATEWAY}, roles=roles)
+
 
 def seen_as(client: Namespace, server: str, port: int = OPEN_PORT, source: str = "") -> str:
     """Return the address from which a server sees a new TCP connection come; empty if there is no answer."""
@@ -98,8 +119,8 @@ def seen_as(client: Namespace, server: str, port: int = OPEN_PORT, source: str =
 
 
 @contextlib.contextmanager
-def nft_table(space: Namespace, chain: str) -> Iterator[None]:
-    """Give a namespace one more chain of nftables during a block."""
+def nft_table(space: Namespace | Machine, chain: str) -> Iterator[None]:
+    """Give a namespace or machine one more chain of nftables during a block."""
     space.run(f"nft 'table ip scenario {{ chain only {{ {chain}; }}; }}'")
     try:
         yield

@@ -6,6 +6,7 @@
 import base64
 import json
 import socket
+import struct
 import subprocess
 import sys
 import time
@@ -14,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 SOCKET_NAME: Final = "commands.socket"
-ANSWER_WITHIN_S: Final = 300.0
+ANSWER_WITHIN_S: Final = 300
 
 
 class GuestAgent:
@@ -48,12 +49,14 @@ class GuestAgent:
             command, end.get("exitcode", -end.get("signal", 0)), stdout, stderr
         )
 
-    def _ask(self, request: str, timeout_s: float = ANSWER_WITHIN_S, **arguments: object) -> Any:
+    def _ask(self, request: str, timeout_s: int = ANSWER_WITHIN_S, **arguments: object) -> Any:
         """Send one request. The agent serves one client at a time, so each request has its own connection."""
         mark = uuid.uuid4().hex  # answers to requests that timed out may still arrive
         with socket.socket(socket.AF_UNIX) as link:
-            link.settimeout(timeout_s)
+            # Unlike settimeout, this lets connect wait while other clients fill the backlog.
+            link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", timeout_s, 0))
             link.connect(str(self._path))
+            link.settimeout(timeout_s)
             link.sendall(
                 json.dumps({"execute": request, "arguments": arguments, "id": mark}).encode() + b"\n"
             )

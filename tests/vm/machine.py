@@ -2,14 +2,17 @@
 
 import os
 import shlex
+import shutil
+import socket
 import subprocess
 import sysconfig
+import time
 from pathlib import Path
 from typing import Final
 
 from nfvportal.supervise.setup import CHECKOUT
 from tests.vm.guest_agent import SOCKET_NAME, GuestAgent
-from tests.vm.images import Image, mac_address, run
+from tests.vm.images import Image, cached, mac_address, run
 from tests.vm.namespaces import Namespace
 from tests.vm.waiting import PATIENCE_S, wait_for
 
@@ -30,32 +33,28 @@ class Machine:
     """It has a disk of its own, and sees the checkout read-only at ``/srv/checkout``."""
 
     def __init__(self, image: Image, folder: Path, cables: Namespace, taps: dict[str, str]) -> None:
-        """Make the disk. ``taps`` maps the machine's cards to tap devices in ``cables``."""
+        """``taps`` maps the machine's cards to tap devices in ``cables``."""
         self.image = image
         self.folder = folder
         self._cables = cables
         self._taps = taps
         self._agent = GuestAgent(folder)
         self._qemu: subprocess.Popen[bytes] | None = None
+        self._disk = folder / "disk.qcow2"
         folder.mkdir()
-        run(
-            "qemu-img",
-            "create",
-            "-f",
-            "qcow2",
-            "-F",
-            "raw",
-            "-b",
-            image.system / "disk.img",
-            folder / "disk.qcow2",
-        )
+
+    def start_new(self) -> None:
+        """Start as a new installation whose boot has finished. That state is saved once, and resumed in seconds."""
+        recipe = (self.image.system.name, self._hardware(), run("qemu-system-x86_64", "--version"))
+        saved = cached(f"{self.image.release.name}-booted", recipe, self._boot_and_save)
+        shutil.copy(saved / self._disk.name, self._disk)
+        self._power_on("-incoming", f"exec:cat {shlex.quote(str(saved))}/memory")
+        # The clock stood still, and the neighbours are new.
+        self.run(f"date --set @{time.time()}; ip neighbour flush all")
 
     def boot(self) -> None:
         """Power on, and wait until the machine takes commands. Other services may still be starting."""
-        qemu = self._qemu = self._cables.start(shlex.join(self._qemu_command()), f"qemu-{self.folder.name}")
-        wait_for(lambda: qemu.poll() is not None or self._agent.answers(), "the boot")
-        assert qemu.poll() is None, self._cables.log_path(f"qemu-{self.folder.name}").read_text()
-        KERNELS[self.image.release.name] = self.run("uname -r").strip()
+        self._power_on()
 
     def shut_down(self) -> None:
         """Stop all services in order and power off."""
@@ -128,30 +127,72 @@ class Machine:
             return "The machine does not answer."
         return self.attempt("journalctl --no-pager -n 2000 | grep -v qemu-ga").stdout
 
-    def _qemu_command(self) -> list[str]:
-        shares = {
+    def _power_on(self, *options: str) -> None:
+        log = f"qemu-{self.folder.name}"
+        command = shlex.join(["qemu-system-x86_64", *self._hardware(), *self._connections(), *options])
+        qemu = self._qemu = self._cables.start(command, log)
+        wait_for(lambda: qemu.poll() is not None or self._agent.answers(), "the boot")
+        assert qemu.poll() is None, self._cables.log_path(log).read_text()
+        KERNELS[self.image.release.name] = self.run("uname -r").strip()
+
+    def _boot_and_save(self, folder: Path) -> None:
+        run(
+            "qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", self.image.system / "disk.img", self._disk
+        )
+        monitor_path = self.folder / "monitor.socket"
+        self._power_on("-monitor", f"unix:{monitor_path},server=on,wait=off")
+        cards = " ".join(f"--interface={card}" for card in self._taps)
+        self.run(f"""
+            systemctl is-system-running --wait || {{ systemctl --failed; false; }}
+            /lib/systemd/systemd-networkd-wait-online --ipv4 {cards}
+            sync
+        """)
+        with socket.socket(socket.AF_UNIX) as monitor:
+            monitor.connect(str(monitor_path))
+            monitor.sendall(f'migrate "exec:cat >{shlex.quote(str(folder))}/memory"\nquit\n'.encode())
+            self._qemu.wait(PATIENCE_S)
+        self.cut_power()
+        shutil.copy(self._disk, folder)
+
+    def _hardware(self) -> list[str]:
+        """Return the options of QEMU that a saved state depends on."""
+        devices = [
+            "virtio-blk-pci,drive=disk",
+            "virtio-rng-pci",
+            "virtio-serial",
+            "virtserialport,chardev=commands,name=org.qemu.guest_agent.0",
+            *(f"virtio-9p-pci,fsdev={tag},mount_tag={tag}" for tag in self._shares()),
+            *(f"virtio-net-pci,netdev={card},mac={mac_address(card)},romfile=" for card in self._taps),
+        ]
+        return [
+            "-accel", "tcg", "-cpu", CPU_MODEL, "-smp", os.environ.get("VM_CPUS", "1"), "-m", "3G",
+            "-nodefaults", "-display", "none", "-serial", "chardev:console", "-append", KERNEL_OPTIONS,
+            "-kernel", f"{self.image.system}/vmlinuz", "-initrd", f"{self.image.system}/initrd.img",
+            *(word for device in devices for word in ("-device", device)),
+        ]  # fmt: skip
+
+    def _connections(self) -> list[str]:
+        """Return the options of QEMU that connect the hardware to this run's files and network."""
+        options = [
+            # A power cut ends only QEMU, so this machine's page cache is as good as a disk.
+            "-drive", f"id=disk,file={self._disk},if=none,cache=unsafe",
+            "-chardev", f"file,id=console,path={self.folder}/console.log,append=on",
+            "-chardev", f"socket,id=commands,path={self.folder}/{SOCKET_NAME},server=on,wait=off",
+        ]  # fmt: skip
+        for tag, path in self._shares().items():
+            options += [
+                "-fsdev",
+                f"local,id={tag},path={path},security_model=none,readonly=on,multidevs=remap",
+            ]
+        for card, tap in self._taps.items():
+            options += ["-netdev", f"tap,id={card},ifname={tap},script=no,downscript=no"]
+        return options
+
+    def _shares(self) -> dict[str, Path]:
+        """Return the folders that the machine mounts below ``/srv``."""
+        return {
             "packages": self.image.packages,
             "wheels": self.image.wheels,
             "checkout": CHECKOUT,
-            "site-packages": sysconfig.get_path("purelib"),
+            "site-packages": Path(sysconfig.get_path("purelib")),
         }
-        command = [
-            "qemu-system-x86_64", "-accel", "tcg", "-cpu", CPU_MODEL, "-smp", os.environ.get("VM_CPUS", "1"),
-            "-m", "3G", "-nodefaults", "-display", "none", "-device", "virtio-rng-pci",
-            "-kernel", f"{self.image.system}/vmlinuz", "-initrd", f"{self.image.system}/initrd.img",
-            "-append", KERNEL_OPTIONS,
-            # The guest's flushes still order its writes; only this machine's disk is not waited for.
-            "-drive", f"file={self.folder}/disk.qcow2,if=virtio,cache=unsafe",
-            "-chardev", f"file,id=console,path={self.folder}/console.log,append=on", "-serial", "chardev:console",
-            "-chardev", f"socket,id=commands,path={self.folder}/{SOCKET_NAME},server=on,wait=off",
-            "-device", "virtio-serial", "-device", "virtserialport,chardev=commands,name=org.qemu.guest_agent.0",
-        ]  # fmt: skip
-        for tag, path in shares.items():
-            command += [
-                "-virtfs",
-                f"local,path={path},mount_tag={tag},security_model=none,readonly=on,multidevs=remap",
-            ]
-        for card, tap in self._taps.items():
-            command += ["-netdev", f"tap,id={card},ifname={tap},script=no,downscript=no"]
-            command += ["-device", f"virtio-net-pci,netdev={card},mac={mac_address(card)},romfile="]
-        return command

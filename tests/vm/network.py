@@ -24,9 +24,7 @@ WEB: Final = "198.51.100.10"
 HEADQUARTERS: Final = "203.0.113.2"
 HOST: Final = "10.11.1.10"
 HQ_HOST: Final = "10.20.0.10"
-# The portal that runs natively in ``internet``, and the one that the server machine installs.
 PORTAL_NAME: Final = "portal.example.net"
-SERVER_NAME: Final = "server.example.net"
 # Machine -> card -> bridge.
 CABLES: Final = {"gateway": {"lan0": "lan", "wan1": "isp1", "wan2": "isp2"}, "server": {"wan1": "servers"}}
 # Networks that exist now, for the report of a failed test.
@@ -36,7 +34,8 @@ RUNNING: "list[Network]" = []
 class Network:
     """Its namespaces are attributes. ``folder`` holds logs and disks, and ``resources`` ends with the network."""
 
-    def __init__(self, folder: Path, resources: contextlib.ExitStack) -> None:
+    def __init__(self, folder: Path, resources: contextlib.ExitStack, portal_address: str) -> None:
+        self.portal_address = portal_address
         self.folder = folder
         self.resources = resources
         self.machines: list[Machine] = []
@@ -66,8 +65,16 @@ class Network:
         if address:
             space.run(f"ip address add {address} dev {interface}")
 
+    @contextlib.contextmanager
+    def neighbour(self, name: str, cables: dict[str, tuple[str, str]]) -> Iterator[Namespace]:
+        """Add a namespace during a block. ``cables`` maps each of its interfaces to an address and a bridge."""
+        with contextlib.closing(Namespace(name, self.folder, NAME_SERVER)) as space:
+            for interface, (address, bridge) in cables.items():
+                self.plug(space, interface, address, bridge)
+            yield space
+
     def boot(self, name: str, image: Image) -> Machine:
-        """Boot ``gateway`` or ``server`` from a new disk; it ends with the network."""
+        """Start ``gateway`` or ``server`` as a new installation; it ends with the network."""
         taps = {card: f"tap-{bridge}" for card, bridge in CABLES[name].items()}
         for card, bridge in CABLES[name].items():
             self.cables.run(
@@ -76,7 +83,7 @@ class Network:
         machine = Machine(image, self.folder / name, self.cables, taps)
         self.resources.callback(machine.cut_power)
         self.machines.append(machine)
-        machine.boot()
+        machine.start_new()
         return machine
 
     def log_ends(self, lines: int = 40) -> str:
@@ -113,7 +120,7 @@ class Network:
         space.start(
             "dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --leasefile-ro --dhcp-authoritative "
             f"--dhcp-range={address},static,12h --dhcp-host={mac_address(card)},{address} --local=/#/ "
-            f"--host-record={PORTAL_NAME},{NAME_SERVER} --host-record={SERVER_NAME},{SERVER}",
+            f"--host-record={PORTAL_NAME},{self.portal_address}",
             "dnsmasq",
         )
 
@@ -135,10 +142,10 @@ def wire(
 
 
 @contextlib.contextmanager
-def new_network() -> Iterator[Network]:
-    """Make a network of its own; nothing is left of it afterwards."""
+def new_network(portal_address: str = NAME_SERVER) -> Iterator[Network]:
+    """Make a network of its own; nothing is left of it afterwards. The portal is in ``internet``, or ``SERVER``."""
     with tempfile.TemporaryDirectory(prefix="nfvvm-") as folder, contextlib.ExitStack() as resources:
-        network = Network(Path(folder), resources)
+        network = Network(Path(folder), resources, portal_address)
         RUNNING.append(network)
         resources.callback(RUNNING.remove, network)
         yield network

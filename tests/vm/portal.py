@@ -3,9 +3,11 @@
 import contextlib
 import http.client
 import json
+import os
 import shlex
 import socket
 import ssl
+import sys
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,8 +18,8 @@ from tests.support.portal_client import PortalClient
 from tests.support.whole_portal import whole_portal
 from tests.vm.images import run
 from tests.vm.namespaces import Namespace
-from tests.vm.network import NAME_SERVER, PORTAL_NAME, Network
-from tests.vm.waiting import wait_for, wait_for_value
+from tests.vm.network import PORTAL_NAME, Network
+from tests.vm.waiting import PATIENCE_S, wait_for, wait_for_value
 
 NGINX = """
 daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr;
@@ -43,18 +45,18 @@ NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-noenc"
 
 
 class RemoteBrowser(Browser):
-    """Runs in a namespace, and trusts one certificate."""
+    """Reaches the portal from ``network.internet``, and trusts one certificate."""
 
-    def __init__(self, name: str, address: str, space: Namespace, authority: Path) -> None:
-        super().__init__(f"https://{name}")
+    def __init__(self, network: Network, authority: Path) -> None:
+        super().__init__(f"https://{PORTAL_NAME}")
         context = ssl.create_default_context(cafile=authority)
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
 
         class Connection(http.client.HTTPConnection):
             def connect(self) -> None:
-                with space.entered():
-                    link = socket.create_connection((address, 443), self.timeout)
-                self.sock = context.wrap_socket(link, server_hostname=name)
+                with network.internet.entered():
+                    link = socket.create_connection((network.portal_address, 443), self.timeout)
+                self.sock = context.wrap_socket(link, server_hostname=PORTAL_NAME)
 
         class Handler(urllib.request.HTTPSHandler):
             handler_order = 0
@@ -68,9 +70,11 @@ class RemoteBrowser(Browser):
 class Administrator(PortalClient):
     """Logs in as ``admin``. ``authority`` is the certificate that devices must trust."""
 
-    def __init__(self, network: Network, name: str, address: str, authority: Path, password: str) -> None:
-        trip = RoundTrip(f"https://{name}", password)
-        trip.browser = RemoteBrowser(name, address, network.internet, authority)
+    JOB_WITHIN_S = PATIENCE_S
+
+    def __init__(self, network: Network, authority: Path, password: str) -> None:
+        trip = RoundTrip(f"https://{PORTAL_NAME}", password)
+        trip.browser = RemoteBrowser(network, authority)
         trip.login()
         super().__init__(trip.browser)
         self.authority = authority
@@ -82,6 +86,10 @@ class Administrator(PortalClient):
     def delete(self, path: str) -> None:
         status, _, answer = self.browser.request("DELETE", f"/api/v1/{path}/", etag="*")
         assert status < 300, answer
+
+    def delete_device(self, name: str) -> None:
+        self.change("inventory/devices", {"name": name}, roles=[])
+        self.delete(f"inventory/devices/{self.row('inventory/devices', name)['id']}")
 
     def row(self, table: str, name: str) -> dict[str, Any]:
         (found,) = [row for row in self.browser.rows(f"/api/v1/{table}/") if row["name"] == name]
@@ -107,8 +115,12 @@ class Administrator(PortalClient):
     def enrol_natively(self, space: Namespace, command: str, folder: Path) -> None:
         """Paste an enrolment command in a namespace, where the agent runs without systemd."""
         command = command.replace("$(command -v sudo) sh", "sh -s -- --foreground")
+        # The environment's programs include etcd.
+        path = shlex.quote(f"{os.environ['PATH']}:{Path(sys.executable).parent}")
         trust = f"SSL_CERT_FILE={self.authority} CURL_CA_BUNDLE={self.authority}"
-        agent = space.start(f"env {trust} NFV_AGENT_FOLDER={folder} sh -c {shlex.quote(command)}", "agent")
+        agent = space.start(
+            f"env PATH={path} {trust} NFV_AGENT_FOLDER={folder} sh -c {shlex.quote(command)}", "agent"
+        )
         log = space.log_path("agent")
         wait_for(lambda: "is enrolled" in log.read_text() or agent.poll() is not None, f"{space.name} enrols")
         assert agent.poll() is None, log.read_text()
@@ -146,4 +158,4 @@ def native_portal(network: Network, *, has_key_usage: bool = False) -> Iterator[
         )
         stack.enter_context(network.internet.running(f"nginx -e stderr -c {site}", "nginx"))
         wait_for(lambda: network.internet.run("ss -Hltn sport 443"), "nginx listens")
-        yield Administrator(network, PORTAL_NAME, NAME_SERVER, authority, portal.password)
+        yield Administrator(network, authority, portal.password)
