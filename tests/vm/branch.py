@@ -33,12 +33,23 @@ SITE: Final = {
 }
 # An emulated CPU pauses for long, which must not count as a failed link, and each probe costs it much.
 PATIENT_PROBING: Final = {"probe_interval_ms": 500, "probe_multiplier": 10, "hold_max_s": 1}
+# Enrolment would install these one by one, which takes an emulated CPU five minutes. ``test_enrolment.py`` lets it.
+PREINSTALLED: Final = (
+    "wireguard-tools",
+    "wireguard-go",
+    "bird2",
+    "keepalived",
+    "dnsmasq-base",
+    "python3-venv",
+)
 
 
 class Branch:
     """``gateway`` trusts the portal's certificate, and ``command`` is its enrolment command."""
 
-    def __init__(self, network: Network, admin: Administrator, image: Image) -> None:
+    def __init__(
+        self, network: Network, admin: Administrator, image: Image, packages: tuple[str, ...]
+    ) -> None:
         self.network = network
         self.admin = admin
         admin.enrol_natively(
@@ -49,7 +60,7 @@ class Branch:
         self.change(internet_targets=[WEB], **PATIENT_PROBING)
         for space in (network.host, network.hqhost, network.internet):
             space.start(f"{sys.executable} {TRAFFIC} mirror", "mirror")
-        self.gateway: Machine = network.boot("gateway", image)
+        self.gateway: Machine = network.boot("gateway", image, packages)
         self.gateway.write("/usr/local/share/ca-certificates/portal.crt", admin.authority.read_bytes())
         # The effect of update-ca-certificates, which takes an emulated minute.
         self.gateway.run(
@@ -69,8 +80,7 @@ class Branch:
             return
         with self.roles_restored():
             self.admin.change("inventory/devices", {"name": GATEWAY}, roles=["wan.gateway", "chains.server"])
-            # Byte-compiling all of numba would take minutes.
-            self.gateway.write("/root/.config/pip/pip.conf", "[install]\ncompile = false\n")
+            self.gateway.skip_byte_compiling()
             self.gateway.run(self.admin.enrolment_command(GATEWAY))
         self.wait_working()
 
@@ -134,7 +144,9 @@ def black_hole(provider: Namespace) -> contextlib.AbstractContextManager[None]:
 
 
 @contextlib.contextmanager
-def new_branch(image: Image, *, has_key_usage: bool = False) -> Iterator[Branch]:
+def new_branch(
+    image: Image, *, packages: tuple[str, ...] = PREINSTALLED, has_key_usage: bool = False
+) -> Iterator[Branch]:
     """Make a network, a portal, a headquarters, and a branch whose gateway is not enrolled yet."""
     with new_network() as network, native_portal(network, has_key_usage=has_key_usage) as admin:
-        yield Branch(network, admin, image)
+        yield Branch(network, admin, image, packages)

@@ -10,7 +10,7 @@ from tests.vm.images import RELEASES, Image, image_of
 from tests.vm.machine import KERNELS, Machine
 from tests.vm.network import RUNNING, Network, new_network
 
-LIMIT_S = 3600  # for one test with its fixtures; it only ends one that hangs
+LIMIT_S = 3 * 3600  # for one test with its fixtures; it only ends one that hangs
 
 
 def pytest_itemcollected(item):

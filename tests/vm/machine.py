@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sysconfig
 import time
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -43,10 +44,18 @@ class Machine:
         self._disk = folder / "disk.qcow2"
         folder.mkdir()
 
-    def start_new(self) -> None:
-        """Start as a new installation whose boot has finished. That state is saved once, and resumed in seconds."""
+    def start_new(self, packages: tuple[str, ...] = ()) -> None:
+        """Start as a new installation whose boot has finished. That state is saved once, and resumed in seconds.
+
+        Args:
+            packages: are installed already, with their services disabled.
+        """
+        name = self.image.release.name
         recipe = (self.image.system.name, self._hardware(), run("qemu-system-x86_64", "--version"))
-        saved = cached(f"{self.image.release.name}-booted", recipe, self._boot_and_save)
+        if packages:
+            saved = cached(f"{name}-prepared", (recipe, packages), partial(self._install_and_save, packages))
+        else:
+            saved = cached(f"{name}-booted", recipe, self._boot_and_save)
         shutil.copy(saved / self._disk.name, self._disk)
         self._power_on("-incoming", f"exec:cat {shlex.quote(str(saved))}/memory")
         # The clock stood still, and the neighbours are new.
@@ -103,6 +112,10 @@ class Machine:
             f"DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends {' '.join(packages)}"
         )
 
+    def skip_byte_compiling(self) -> None:
+        """Keep pip from compiling every module that it installs, which would take many minutes."""
+        self.write("/etc/xdg/pip/pip.conf", "[install]\ncompile = false\n")
+
     def python(self, *arguments: str, timeout_s: float = PATIENCE_S) -> str:
         """Run Debian's Python in the checkout, with the packages of our environment, and return its output.
 
@@ -139,16 +152,30 @@ class Machine:
         run(
             "qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", self.image.system / "disk.img", self._disk
         )
-        monitor_path = self.folder / "monitor.socket"
-        self._power_on("-monitor", f"unix:{monitor_path},server=on,wait=off")
+        self._power_on()
         cards = " ".join(f"--interface={card}" for card in self._taps)
         self.run(f"""
             systemctl is-system-running --wait || {{ systemctl --failed; false; }}
             /lib/systemd/systemd-networkd-wait-online --ipv4 {cards}
-            sync
         """)
+        self._save(folder)
+
+    def _install_and_save(self, packages: tuple[str, ...], folder: Path) -> None:
+        self.start_new()
+        enabled = "ls /etc/systemd/system/multi-user.target.wants"
+        before = set(self.run(enabled).split())
+        self.run("printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d")
+        self.install(*packages)
+        if added := set(self.run(enabled).split()) - before:
+            self.run(f"systemctl disable {' '.join(added)}")
+        # QEMU cannot save a mounted share.
+        self.run("rm /usr/sbin/policy-rc.d; systemctl stop srv-packages.mount")
+        self._save(folder)
+
+    def _save(self, folder: Path) -> None:
+        self.run("sync")
         with socket.socket(socket.AF_UNIX) as monitor:
-            monitor.connect(str(monitor_path))
+            monitor.connect(f"{self.folder}/monitor.socket")
             monitor.sendall(f'migrate "exec:cat >{shlex.quote(str(folder))}/memory"\nquit\n'.encode())
             self._qemu.wait(PATIENCE_S)
         self.cut_power()
@@ -176,6 +203,7 @@ class Machine:
         options = [
             # A power cut ends only QEMU, so this machine's page cache is as good as a disk.
             "-drive", f"id=disk,file={self._disk},if=none,cache=unsafe",
+            "-monitor", f"unix:{self.folder}/monitor.socket,server=on,wait=off",
             "-chardev", f"file,id=console,path={self.folder}/console.log,append=on",
             "-chardev", f"socket,id=commands,path={self.folder}/{SOCKET_NAME},server=on,wait=off",
         ]  # fmt: skip

@@ -73,7 +73,7 @@ class Network:
                 self.plug(space, interface, address, bridge)
             yield space
 
-    def boot(self, name: str, image: Image) -> Machine:
+    def boot(self, name: str, image: Image, packages: tuple[str, ...] = ()) -> Machine:
         """Start ``gateway`` or ``server`` as a new installation; it ends with the network."""
         taps = {card: f"tap-{bridge}" for card, bridge in CABLES[name].items()}
         for card, bridge in CABLES[name].items():
@@ -83,7 +83,7 @@ class Network:
         machine = Machine(image, self.folder / name, self.cables, taps)
         self.resources.callback(machine.cut_power)
         self.machines.append(machine)
-        machine.start_new()
+        machine.start_new(packages)
         return machine
 
     def log_ends(self, lines: int = 40) -> str:

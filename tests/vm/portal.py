@@ -1,6 +1,7 @@
 """A portal behind HTTPS in the test network, and the administrator who uses it from there."""
 
 import contextlib
+import hashlib
 import http.client
 import json
 import os
@@ -111,6 +112,12 @@ class Administrator(PortalClient):
 
     def wait_applied(self, device: str) -> None:
         wait_for_value(lambda: set(self.role_states(device).values()), {"applied"}, f"the roles of {device}")
+
+    def update_agent(self, device: str) -> None:
+        """Choose **Update agents**, and check that the device then runs the portal's agent."""
+        assert self.run_job("inventory/devices/update-agents") == {"updated": 1}
+        current = hashlib.sha256(self.browser.request("GET", "/join/agent.zip")[2]).hexdigest()
+        assert self.row("inventory/devices", device)["capabilities"]["archive"] == current
 
     def enrol_natively(self, space: Namespace, command: str, folder: Path) -> None:
         """Paste an enrolment command in a namespace, where the agent runs without systemd."""
