@@ -1,0 +1,68 @@
+"""Fills a machine's cache of compiled packet code. Under emulation, compiling would take up to an hour.
+
+The code is compiled natively, by the image's own Python and for the emulated CPU, so its cache keys are the machine's.
+"""
+
+import subprocess
+import zipfile
+from pathlib import Path
+from typing import Final
+
+from nfvportal.supervise.setup import CHECKOUT
+from tests.vm.images import Image, cached, run
+from tests.vm.machine import Machine
+
+AGENT_CACHE: Final = "/root/.cache/nfvportal"
+LIBRARIES: Final = ("numba", "llvmlite", "numpy", "hyperscan")
+ASK_CPU: Final = (
+    "import llvmlite.binding as b; print(b.get_host_cpu_name(), b.get_host_cpu_features().flatten())"
+)
+COMPILE: Final = """
+import sys
+import llvmlite.binding as llvm
+
+module, name, flags = sys.argv[1:]
+features = llvm.FeatureMap({flag[1:]: flag[0] == "+" for flag in flags.split(",")})
+llvm.get_host_cpu_name, llvm.get_host_cpu_features = lambda: name, lambda: features
+from nfvportal.plane.jit.kernels import build
+
+build(module)
+"""
+# Arguments: the image's root, the checkout, the libraries, the cache, and those of Python. The image stays unchanged.
+IN_IMAGE: Final = """
+mount --bind -o ro "$0" "$0"
+mount -t proc proc "$0/proc"
+mount --rbind /dev "$0/dev"
+mount -t tmpfs tmpfs "$0/tmp"
+mount --bind -o ro "$1" "$0/srv/checkout"
+mount --bind "$2" "$0/srv/site-packages"
+mount --bind "$3" "$0/mnt"
+shift 3
+exec chroot "$0" env -i NFV_CACHE_DIR=/mnt PYTHONPATH=/srv/checkout:/srv/site-packages /usr/bin/python3 "$@"
+"""
+
+
+def install_kernels(machine: Machine, module: str) -> None:
+    """Put a compiled kernel set where the machine's agent looks for it."""
+    image = machine.image
+    libraries = cached(
+        f"{image.release.name}-numba", image.wheels.name, lambda folder: _unpack(image, folder)
+    )
+    # Its files are named by the digests of their sources, so all checkouts can share it.
+    cache = cached(f"{image.release.name}-kernels", image.system.name, lambda _: None)
+    cpu = machine.python("-c", ASK_CPU).split()
+    run(
+        "unshare", "--mount", "sh", "-ec", IN_IMAGE, image.system / "root", CHECKOUT, libraries, cache,
+        "-c", COMPILE, module, *cpu,
+    )  # fmt: skip
+    app = ".".join(module.split(".")[:2])
+    names = [path.name for start in (app, "nfvportal") for path in cache.glob(f"{start}.*-*")]
+    archive = subprocess.run(["tar", "-cz", *names], cwd=cache, capture_output=True, check=True).stdout
+    machine.write("/tmp/kernels.tar.gz", archive)
+    machine.run(f"mkdir -p {AGENT_CACHE}; tar -xf /tmp/kernels.tar.gz -C {AGENT_CACHE}")
+
+
+def _unpack(image: Image, folder: Path) -> None:
+    for name in LIBRARIES:
+        with zipfile.ZipFile(next(image.wheels.glob(f"{name}-*.whl"))) as wheel:
+            wheel.extractall(folder)

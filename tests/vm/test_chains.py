@@ -1,0 +1,35 @@
+"""A chain on the gateway."""
+
+from tests.sites.test_sites_chains import deploy, submit
+from tests.vm.branch import GATEWAY, OTHER_PORT, Branch, seen_as
+from tests.vm.kernels import install_kernels
+from tests.vm.network import HOST, HQ_HOST
+from tests.vm.traffic import download
+from tests.vm.waiting import wait_for, wait_for_value
+
+FIREWALL = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp", "dst_port": [OTHER_PORT]}]}
+
+
+def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
+    def offloaded_packets() -> int:
+        moving.read()
+        newest = admin.browser.get_json("/api/v1/chains/chains/site/latency/")["newest"]
+        return newest["counters"].get("offloaded", 0) if newest else 0
+
+    admin, host = branch.admin, branch.network.host
+    install_kernels(branch.gateway, "apps.chains.agent.fast.warming")
+    branch.install_numba()
+    submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
+    try:
+        admin.wait_applied(GATEWAY)
+        deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
+        wait_for_value(lambda: seen_as(host, HQ_HOST), HOST, "the open port answers")
+        with download(branch.network) as moving:
+            wait_for(lambda: offloaded_packets() > 1000, "the kernel forwards the download")
+        assert seen_as(host, HQ_HOST, OTHER_PORT) == ""
+        admin.run_job("chains/chains/site/remove")
+    finally:
+        submit(admin, f"/chains/classifiers/{admin.row('inventory/devices', GATEWAY)['id']}/remove/")
+    wait_for_value(
+        lambda: seen_as(host, HQ_HOST, OTHER_PORT), HOST, "the denied port answers without the chain"
+    )

@@ -1,0 +1,119 @@
+"""A production server. The commands are read from the manual, so it is tested as written."""
+
+import contextlib
+import re
+import sys
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from nfvportal import __version__
+from nfvportal.supervise.setup import CHECKOUT
+from tests.compatibility.history import release_extract
+from tests.package.installation import uv
+from tests.support.whole_portal import PASSWORD
+from tests.vm.images import Image, cached
+from tests.vm.network import SERVER, Network, new_network
+from tests.vm.portal import Administrator, make_certificates
+from tests.vm.waiting import PATIENCE_S, wait_for_value
+
+RELEASE = "645a898"
+DEVICE = "hq-gw"
+
+
+def commands_of(page: str, heading: str) -> list[str]:
+    """Return the shell blocks below a heading of the manual."""
+    section = (CHECKOUT / "docs" / page).read_text().partition(f"\n## {heading}\n")[2].partition("\n##")[0]
+    blocks = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
+    assert blocks, f"{page} has no commands below {heading}"
+    return [textwrap.dedent(block) for block in blocks]
+
+
+def build_wheel(source: Path, folder: Path) -> None:
+    uv("build", "--wheel", "--python", sys.executable, "--out-dir", folder, source)
+
+
+@pytest.fixture(scope="module")
+def new_wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    build_wheel(CHECKOUT, folder := tmp_path_factory.mktemp("wheel"))
+    return next(folder.glob("*.whl"))
+
+
+@pytest.fixture
+def old_wheel(tmp_path: Path) -> Path:
+    def build(folder: Path) -> None:
+        release_extract(RELEASE, tmp_path)
+        build_wheel(tmp_path, folder)
+
+    return next(cached("release", RELEASE, build).glob("*.whl"))
+
+
+class Server:
+    """A machine on which a wheel was installed, with a headquarters whose agent runs natively."""
+
+    def __init__(self, network: Network, image: Image, wheel: Path) -> None:
+        self.machine = network.boot("server", image)
+        self.machine.skip_byte_compiling()
+        authority = make_certificates(network.folder, has_key_usage=False)
+        self.machine.write("/root/fullchain.pem", (network.folder / "portal.crt").read_bytes())
+        self.machine.write("/root/privkey.pem", (network.folder / "portal.key").read_bytes())
+        said = self.follow(commands_of("install.md", "Install"), SOURCE=self.upload(wheel))
+        self.wait_ready()
+        self.admin = Administrator(network, authority, PASSWORD.search(said)[1])
+        self.admin.enrol_natively(network.hq, self.admin.add_site(name="hq"), network.folder / DEVICE)
+        self.wait_connected()
+
+    def upload(self, wheel: Path) -> str:
+        self.machine.write(f"/root/{wheel.name}", wheel.read_bytes())
+        return f"/root/{wheel.name}"
+
+    def follow(self, commands: list[str], **placeholders: str) -> str:
+        """Run commands of the manual in root's home, and return their output."""
+        script = "\n".join(["cd /root", *commands])
+        for name, value in placeholders.items():
+            script = script.replace(name, value)
+        return self.machine.run(script, timeout_s=4 * PATIENCE_S)
+
+    def wait_ready(self) -> None:
+        for port in (8001, 8002):
+            ask = f"curl -s -o /dev/null -w %{{http_code}} http://127.0.0.1:{port}/readyz"
+            wait_for_value(lambda ask=ask: self.machine.attempt(ask).stdout, "200", "the portal is ready")
+
+    def wait_connected(self) -> None:
+        wait_for_value(lambda: self.admin.row("inventory/devices", DEVICE)["status"], "online", "the agent")
+
+    def site_names(self) -> set[str]:
+        return {row["name"] for row in self.admin.browser.rows("/api/v1/inventory/sites/")}
+
+
+@contextlib.contextmanager
+def new_server(image: Image, wheel: Path) -> Iterator[Server]:
+    with new_network(portal_address=SERVER) as network:
+        yield Server(network, image, wheel)
+
+
+def test_a_server_is_installed_backed_up_and_restored(image: Image, new_wheel: Path):
+    with new_server(image, new_wheel) as server:
+        assert server.machine.run("systemctl --failed --no-legend") == ""
+        server.follow(commands_of("upgrade.md", "Back up"))
+        server.admin.call("inventory/sites", name="later", title="Added after the backup")
+        assert server.site_names() == {"hq", "later"}
+
+        # On the same server, the manual starts at step 4.
+        server.follow(commands_of("upgrade.md", "Restore a backup")[2:])
+        server.wait_ready()
+        assert server.site_names() == {"hq"}
+        server.wait_connected()
+
+
+def test_a_server_of_645a898_is_upgraded(image: Image, old_wheel: Path, new_wheel: Path):
+    with new_server(image, old_wheel) as server:
+        assert __version__ not in server.machine.run("nfvportal version")
+        server.follow(commands_of("upgrade.md", "Upgrade"), WHEEL_OR_GIT_URL=server.upload(new_wheel))
+        server.wait_ready()
+        assert __version__ in server.machine.run("nfvportal version")
+        assert server.site_names() == {"hq"}
+        server.wait_connected()
+        server.admin.update_agent(DEVICE)

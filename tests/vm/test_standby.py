@@ -1,0 +1,77 @@
+"""VRRP between the gateway and a second one, which runs natively."""
+
+import contextlib
+import re
+from collections.abc import Iterator
+from urllib.parse import urlencode
+
+from tests.vm.branch import GATEWAY, Branch, seen_as
+from tests.vm.namespaces import Namespace
+from tests.vm.network import CABLES, HOST, HQ_HOST, Network
+from tests.vm.waiting import wait_for_value
+
+PAGE = f"/wan/gateways/{GATEWAY}/"
+SECOND = f"{GATEWAY}2"
+SHARED = "lan0=10.11.1.1/24 lan0=10.11.2.1/24"
+SECOND_CABLES = {
+    "lan0": ("10.11.1.3/24", "lan"),
+    "wan1": ("192.168.1.101/24", "isp1"),
+    "wan2": ("192.168.2.101/24", "isp2"),
+}
+
+
+@contextlib.contextmanager
+def unplugged(network: Network) -> Iterator[None]:
+    taps = [f"tap-{bridge}" for bridge in CABLES["gateway"].values()]
+    network.cables.run("; ".join(f"ip link set {tap} down" for tap in taps))
+    try:
+        yield
+    finally:
+        network.cables.run("; ".join(f"ip link set {tap} up" for tap in taps))
+
+
+@contextlib.contextmanager
+def second_gateway(branch: Branch) -> Iterator[Namespace]:
+    def choose(action: str) -> None:
+        form = urlencode({"does": action, "addresses": SHARED}).encode()
+        status = admin.browser.request("POST", f"{PAGE}change/", form, "application/x-www-form-urlencoded")[0]
+        assert status == 302, action
+
+    admin = branch.admin
+    branch.gateway.run("ip address add 10.11.1.2/24 dev lan0")
+    with branch.network.neighbour("second", SECOND_CABLES) as second:
+        for number in (1, 2):
+            second.run(f"ip route add default via 192.168.{number}.1 metric {number}00")
+        command = admin.add_site(f"{PAGE}change/", does="add", addresses=SHARED)
+        try:
+            admin.enrol_natively(second, command, branch.network.folder / SECOND)
+            yield second
+        finally:
+            choose("remove")
+            admin.delete_device(SECOND)
+            admin.wait_applied(GATEWAY)
+            choose("delete")
+    admin.wait_applied(GATEWAY)
+    branch.gateway.run("ip address delete 10.11.1.2/24 dev lan0")
+
+
+def test_a_standby_takes_over_and_yields(branch: Branch):
+    def shown() -> dict[str, str]:
+        page = branch.admin.browser.request("GET", PAGE)[2].decode()
+        return dict(re.findall(rf">({GATEWAY}2?)</a>\s+<span[^>]+>([^<]+)", page))
+
+    def wait_carried_by(is_second: bool) -> None:
+        wait_for_value(
+            lambda: (seen_as(branch.network.host, HQ_HOST), "10.11.1.1/" in second.run("ip address")),
+            (HOST, is_second),
+            "the host reaches the headquarters",
+        )
+
+    with second_gateway(branch) as second:
+        wait_for_value(shown, {GATEWAY: "active", SECOND: "standby"}, "the states of both gateways")
+        wait_carried_by(is_second=False)
+        with unplugged(branch.network):
+            wait_carried_by(is_second=True)
+        # The machine never lost its carrier, so it is still active, and its priority is higher.
+        wait_carried_by(is_second=False)
+    branch.wait_working()
