@@ -9,10 +9,11 @@ import time
 from typing import Protocol
 
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.descriptors import file_limit, is_reserved
 
 DSCP_CS6 = 0xC0
 PRIORITY_CONTROL = 6
-SO_TIMESTAMPNS = 35
+SO_TIMESTAMPNS, SO_BINDTOIFINDEX = 35, 62
 MAX_DATAGRAM_BYTES = 2048
 IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3
 SIOCGIFMTU = 0x8921
@@ -47,22 +48,21 @@ class ProbeSocket:
     Many pairs probe from one address and port: the kernel gives each socket what comes from the peer it connected to.
 
     Raises:
-        InvalidInputError: the interface or the local address does not exist; says what to do.
+        InvalidInputError: the interface or the local address does not exist, or the agent has too many open files;
+            says what to do.
     """
 
     def __init__(self, path: ProbePath, port: int) -> None:
         self._peer = (path.peer, port)
         self._interface = path.interface
         self._is_connected = False
-        self._socket = socket.socket(
-            socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
-        )
+        self._socket = _udp_socket()
         self._arrivals = Arrivals(self._socket)
         try:
-            self.interface_number = socket.if_nametoindex(path.interface) if path.interface else 0
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if path.interface:
                 self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, path.interface.encode())
+            self.interface_number = self._socket.getsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX)
             self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, DSCP_CS6)
             # No packet of ours is cut into pieces: whether large ones arrive is what the peer wants to know.
             self._socket.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
@@ -75,7 +75,7 @@ class ProbeSocket:
         self._connect()
 
     def fileno(self) -> int:
-        """Return the descriptor, for select."""
+        """Return the descriptor, to wait for it."""
         return self._socket.fileno()
 
     def close(self) -> None:
@@ -163,6 +163,21 @@ def _offset_s() -> float:
     return time.monotonic() - wall_s
 
 
+def _udp_socket() -> socket.socket:
+    """Return a new socket, unless that would leave the agent too few files for its other work."""
+    try:
+        opened = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    except OSError as error:
+        if error.errno != errno.EMFILE:
+            raise
+    else:
+        if not is_reserved(opened.fileno()):
+            return opened
+        opened.close()
+    words = f"the agent is at its limit of {file_limit():,} open files: raise LimitNOFILE of its service"
+    raise InvalidInputError("interface", words)
+
+
 def _in_words(path: ProbePath, port: int, error: OSError) -> InvalidInputError:
     """Return what is wrong with a path's place on this device, and what to do."""
     if error.errno == errno.EADDRNOTAVAIL:
@@ -174,5 +189,7 @@ def _in_words(path: ProbePath, port: int, error: OSError) -> InvalidInputError:
         )
     if isinstance(error, PermissionError):
         return InvalidInputError("interface", f"{path.interface} needs an agent that runs as root")
+    if error.errno != errno.ENODEV:
+        return InvalidInputError("interface", f"{path.interface} cannot be probed: {error.strerror}")
     words = f"{path.interface} does not exist on this device: connect it, or correct the inventory"
     return InvalidInputError("interface", words)

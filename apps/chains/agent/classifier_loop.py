@@ -3,7 +3,6 @@
 Both sides are alike: what comes in at one may take a path, and leaves by the other one.
 """
 
-import select
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
@@ -20,6 +19,7 @@ from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES
 from apps.chains.engine.streams.siblings import SiblingRoutes
+from nfvportal.linux.descriptors import readable
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
@@ -151,7 +151,7 @@ class ClassifierLoop:
     def _read(self, opened: PacketSocket, side: int) -> None:
         now_us, other = self._waiter.time_us(), self._sides[1 - side]
         if time.monotonic() < self._ring_waits_until_s and not self._is_settled:
-            select.select([self._fabric()], [], [], 0.001)
+            readable([self._fabric()], 0.001)
         elif other is not None:
             for frame in self._plane.take_in(side, opened, other, self._fabric(), now_us):
                 self._take_in(side, frame, now_us)

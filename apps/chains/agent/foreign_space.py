@@ -17,12 +17,12 @@ An inline program replaces the bridge and that rule: it forwards packets and mar
 import contextlib
 import os
 import secrets
-import select
 import struct
 import time
 from typing import Final
 
 from nfvportal.linux.commands import run_command
+from nfvportal.linux.descriptors import readable
 from nfvportal.linux.numbers import CHAIN_INGRESS
 from nfvportal.linux.syscalls import CLONE_NEWNET, offloads_off, unshare, write_sysctls
 from nfvportal.plane.bursts import Burst
@@ -155,7 +155,7 @@ class Space:
         self.put_marker(0)
         deadline_s = time.monotonic() + PROBE_WITHIN_S
         while not self.has_markers and time.monotonic() < deadline_s:
-            select.select([self], [], [], PROBE_WITHIN_S)
+            readable([self], PROBE_WITHIN_S)
             self.has_markers = 0 in self.taken()
         return self.has_markers
 

@@ -1,12 +1,12 @@
 """Asks a third-party NF for its verdict on frames that are not the chain's own, such as a reassembled stream."""
 
-import select
 import time
 from collections.abc import Sequence
 from typing import Final
 
 from apps.chains.agent.fast.host import STILL_S
 from apps.chains.agent.foreign_space import FRAME_MIN, PORTS, Space
+from nfvportal.linux.descriptors import readable
 from nfvportal.plane.fifo_identity import INSIDE_MAX
 from nfvportal.plane.packet_socket import FRAME_MAX, lost_between
 
@@ -61,9 +61,7 @@ class Verdicts:
         self._unanswered_since_s = self._unanswered_since_s or started_s
         passed: set[bytes | int] = set()
         while self._marker not in passed:
-            if not select.select(
-                [self._space], [], [], max(0.0, started_s + self._timeout_s - time.monotonic())
-            )[0]:
+            if not readable([self._space], started_s + self._timeout_s - time.monotonic()):
                 if time.monotonic() - self._unanswered_since_s > STILL_S:
                     raise ChildProcessError("the program is unresponsive")
                 raise VerdictError("timeout")

@@ -50,6 +50,7 @@ from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.merging import undeclared_writes
+from nfvportal.linux.descriptors import readable
 from nfvportal.plane.fifo_identity import (
     FIRST,
     INSIDE_MAX,
@@ -232,7 +233,7 @@ class Proxy:
         while (other := find(inside, *where)) >= 0 and self._frame(other) != frame:
             # Were one of them dropped, nobody could tell which.
             self._put_in()
-            select.select([self._space], [], [], TICK_MS / 1000)
+            readable([self._space], TICK_MS / 1000)
             self._take_out()
         enter(inside, *where, time.monotonic_ns() // 1000)
         self._space.put(frame)

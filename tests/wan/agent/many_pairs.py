@@ -2,17 +2,20 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
 from apps.wan.agent.gateway import Gateway
+from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import ip
+from tests.support.waiting import PATIENCE_S
 from tests.wan.agent.specs import Context
 
 HEADQUARTERS = 65_000
+MACS = ("02:00:00:00:01:0a", "02:00:00:00:01:0b")  # of the branches, and of the headquarters
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,11 +38,12 @@ class ManyPairs:
             {"name": name, "interface": f"wan{wire}", "local": address(wire, ends[0]), "peer": address(wire, ends[1]),
                 "rate_bps": 50_000_000, "idle_s": self.idle_s * (wire - 1)} for wire, name in enumerate(names, 1)
         ]  # fmt: skip
+        prefixes = [f"10.{at + 2 * (number >> 8)}.{number & 255}.0/24" for at in (1, 2)]
         home = dict(zip("12", names, strict=True))
         probe = {"interval_ms": self.interval_ms, "multiplier": self.multiplier, "port": 4785}
         return {
             "number": number, "name": f"b{number}", "side": side, "links": links,
-            "virtual_subnets": [{"index": at, "prefix": f"10.{at}.{number}.0/24"} for at in (1, 2)],
+            "virtual_subnets": [{"index": at, "prefix": prefix} for at, prefix in enumerate(prefixes, 1)],
             "remote_prefixes": ["10.50.0.0/24"] if side == "a" else [], "home": home, "map": home, "epoch": 1,
             "probe": {**probe, "key": f"{number:064x}"},
         }  # fmt: skip
@@ -48,23 +52,25 @@ class ManyPairs:
     def branches(self) -> Iterator[None]:
         """Wire this namespace to the branches, and let them work; they end with the block."""
         (ready, is_ready), (go, end) = os.pipe(), os.pipe()
-        pid = os.fork()
+        numbers, pid = range(1, self.count + 1), os.fork()
         if pid == 0:
             try:
                 os.close(end)
                 unshare(CLONE_NEWNET)
                 os.write(is_ready, b"1")
                 os.read(go, 1)
-                _add_addresses(range(1, self.count + 1))
+                _add_addresses(numbers, [HEADQUARTERS], MACS[1])
                 asyncio.run(self._run_until(lambda: os.read(go, 1) == b""))
             finally:
                 os._exit(0)
         os.read(ready, 1)
         for wire in (1, 2):
-            ip(f"link add wan{wire} type veth peer name wan{wire} netns {pid}")
+            ip(
+                f"link add wan{wire} address {MACS[1]} type veth peer name wan{wire} address {MACS[0]} netns {pid}"
+            )
         os.write(end, b"1")
         try:
-            _add_addresses(range(HEADQUARTERS, HEADQUARTERS + 1))
+            _add_addresses([HEADQUARTERS], numbers, MACS[0])
             yield
         finally:
             os.close(end)
@@ -93,8 +99,12 @@ def failures(context: Context) -> dict[str, Any]:
     return {str(data["link"]): data for event, data in list(context.events) if event == "wan.link_failed"}
 
 
-def _add_addresses(numbers: range) -> None:
+def _add_addresses(own: Sequence[int], peers: Sequence[int], peer_mac: str) -> None:
+    """Permanent neighbours do not count against the ARP table's limit, which all namespaces share."""
     for wire in (1, 2):
-        for number in numbers:
-            ip(f"address add {address(wire, number)}/16 dev wan{wire}")
-        ip(f"link set wan{wire} up")
+        lines = [
+            *(f"address add {address(wire, number)}/16 dev wan{wire}" for number in own),
+            f"link set wan{wire} up",
+            *(f"neighbour add {address(wire, number)} lladdr {peer_mac} dev wan{wire}" for number in peers),
+        ]
+        run_command(["ip", "-batch", "-"], "\n".join(lines), timeout_s=PATIENCE_S)

@@ -1,7 +1,6 @@
 """One running program: its start, its output, and reloading it."""
 
 import os
-import select
 import threading
 import time
 from collections import deque
@@ -13,6 +12,7 @@ from apps.chains.agent.programs.launch import launch, write_files
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Manifest
 from apps.chains.engine.programs.output import Deduplicator, OutputParser
+from nfvportal.linux.descriptors import readable
 from nfvportal.plane.packet_socket import is_listened_to
 
 LINE_BYTES_MAX: Final = 1 << 18
@@ -99,7 +99,7 @@ class ProgramProcess:
     def _read(self, output: int, events: int) -> None:
         pending = {output: b"", events: b""}
         while True:
-            for descriptor in select.select(list(pending), [], [])[0]:
+            for descriptor in readable(list(pending)):
                 data = os.read(descriptor, 1 << 16)
                 *lines, rest = (pending[descriptor] + (data or b"\n")).split(b"\n")
                 pending[descriptor] = rest[:LINE_BYTES_MAX]

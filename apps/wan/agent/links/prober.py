@@ -16,6 +16,7 @@ from apps.wan.agent.links.site_pair import SAMPLE_EVERY_S, QualityWindow, SitePa
 from apps.wan.engine.silence_habit import SilenceHabit
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.probe_socket import ProbeSocket
+from nfvportal.linux.descriptors import readable
 from nfvportal.linux.realtime import use_realtime
 
 logger = logging.getLogger(__name__)
@@ -121,9 +122,8 @@ class Prober(threading.Thread):
         """Give turns until stopped."""
         logger.info("probing, real-time %s", use_realtime())
         while not self._stopping.is_set():
-            # The descriptor of epoll in select: epoll itself waits for whole milliseconds only.
             wake_s = min(self._next_sample_s, self._due[0][0] if self._due else math.inf)
-            select.select([self._arrivals], [], [], max(0.0, wake_s - time.monotonic()))
+            readable([self._arrivals], wake_s - time.monotonic())  # epoll waits for whole milliseconds only
             with self._lock:
                 windows = self._round()
             if windows:
