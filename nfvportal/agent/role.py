@@ -52,6 +52,14 @@ class LastingRole(Role, Protocol):
 
 
 @runtime_checkable
+class VerifyingRole(Role, Protocol):
+    """A role that notices when it stops working. It then counts as failed, and is applied again until it works."""
+
+    def verify_applied(self) -> None:
+        """Raise ``InvalidInputError`` with the cause if the applied spec no longer works. It must not block."""
+
+
+@runtime_checkable
 class ExplainingRole(Role, Protocol):
     """A role that takes part in "Explain a packet"."""
 

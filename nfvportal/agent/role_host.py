@@ -1,6 +1,7 @@
 """Keeps the roles of one agent: loads, applies, retries; a broken role never takes the agent down."""
 
 import asyncio
+import contextlib
 import json
 import logging
 import threading
@@ -14,13 +15,14 @@ from typing import TextIO
 from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.desired import Desired
 from nfvportal.agent.outbox import Outbox
-from nfvportal.agent.role import ExplainingRole, LastingRole, Role, RoleContext
+from nfvportal.agent.role import ExplainingRole, LastingRole, Role, RoleContext, VerifyingRole
 from nfvportal.agent.roles import load_role
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 RETRY_CAP_S = 30.0
+VERIFY_EVERY_S = 5.0
 _journal_lock = threading.Lock()  # roles write from threads of their own
 
 
@@ -127,18 +129,32 @@ class RoleHost:
         backoff = Backoff(self._rng, first_s=1.0, cap_s=RETRY_CAP_S)
         delay_s: float | None = None
         while True:
-            try:
+            with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(delay_s):
                     await self._changed[name].wait()
+            if self._changed[name].is_set():
+                self._changed[name].clear()
                 backoff.reset()
-            except TimeoutError:
-                pass
-            self._changed[name].clear()
-            delay_s = None
+            elif self._still_works(name):
+                continue
             outcome = await self._apply(name, self._wanted[name])
             if not outcome.ok:
                 delay_s = backoff.next_s()
+            else:
+                backoff.reset()
+                delay_s = VERIFY_EVERY_S if isinstance(self._roles.get(name), VerifyingRole) else None
             self._report(outcome)
+
+    def _still_works(self, name: str) -> bool:
+        """Whether a role is applied and has no complaint; one that has is no longer applied."""
+        role = self._roles.get(name)
+        if name in self._applied and isinstance(role, VerifyingRole):
+            try:
+                role.verify_applied()
+            except Exception as error:
+                logger.warning("role %s has stopped working: %s", name, error)
+                del self._applied[name]
+        return name in self._applied
 
     async def _apply(self, name: str, desired: Desired) -> Applied:
         if self._applied.get(name) == desired:

@@ -3,7 +3,7 @@
 Source: linux/mptcp_pm.h, linux/mptcp.h, linux/inet_diag.h.
 """
 
-import contextlib
+import errno
 import os
 import socket
 import struct
@@ -34,8 +34,11 @@ DIAG_INFO, DIAG_ULP_INFO = 2, 19
 ULP_INFO_MPTCP = 3
 SUBFLOW_TOKEN_LOC = 2
 TCP_ESTABLISHED = 1
+NO_MPTCP = "the kernel of this device has no Multipath TCP"
 _GENL = struct.Struct("=BBH")
 _DIAG_ADDRESSES = struct.Struct("!HH16s16s")
+# In all, also those of other programs such as NetworkManager. Newer kernels may allow more.
+MAX_ENDPOINTS = 8
 PASSING_ID = 255  # of the endpoint that comes and goes, see ``MptcpKernel.look_again``
 
 
@@ -73,6 +76,22 @@ def switches_set(switches: Mapping[str, tuple[str, str]], *, is_wanted: bool) ->
         ensure_sysctl(name.replace(".", "/"), ours if is_wanted else before)
 
 
+def require_mptcp() -> None:
+    """Check that programs in this network namespace can open Multipath TCP sockets.
+
+    Raises:
+        OSError: they cannot; says why.
+    """
+    try:
+        socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_MPTCP).close()
+    except OSError as error:
+        if error.errno == errno.ENOPROTOOPT:
+            raise OSError("Multipath TCP is disabled on this device: set net.mptcp.enabled to 1") from error
+        if error.errno in (errno.EPROTONOSUPPORT, errno.EINVAL):
+            raise OSError(NO_MPTCP) from error
+        raise
+
+
 class MptcpKernel:
     """The kernel's path manager of this network namespace.
 
@@ -90,10 +109,12 @@ class MptcpKernel:
         )
         self._diagnosis.settimeout(5.0)
         payload = _GENL.pack(CTRL_GETFAMILY, 1, 0) + pack_attribute(CTRL_FAMILY_NAME, b"mptcp_pm\0")
-        answer = next(iter(self._ask(GENL_ID_CTRL, payload, 0)), b"")
-        family = dict(iter_attributes(answer[_GENL.size :])).get(CTRL_FAMILY_ID)
-        if family is None:
-            raise NetlinkError(95, "this kernel has no Multipath TCP")
+        try:
+            (answer,) = self._ask(GENL_ID_CTRL, payload, 0)
+        except NetlinkError as error:
+            self.close()
+            raise NetlinkError(error.errno, NO_MPTCP) from error
+        family = dict(iter_attributes(answer[_GENL.size :]))[CTRL_FAMILY_ID]
         self._family = struct.unpack("=H", family[:2])[0]
 
     def close(self) -> None:
@@ -104,15 +125,19 @@ class MptcpKernel:
     def endpoints(self) -> dict[MptcpEndpoint, int]:
         """Return the subflow endpoints and the kernel's id of each."""
         found = {}
-        for body in self._ask(self._family, _GENL.pack(PM_GET_ADDR, 1, 0), 0x300):
-            outer = dict(iter_attributes(body[_GENL.size :]))
-            inner = dict(iter_attributes(outer.get(PM_ATTR_ADDR, b"")))
+        for inner in self._entries():
             flags = int.from_bytes(inner.get(ADDR_FLAGS, bytes(4)), "little")
             if flags & FLAG_SUBFLOW:
                 number = int.from_bytes(inner.get(ADDR_IF_IDX, bytes(4)), "little")
                 endpoint = MptcpEndpoint(str(ip_address(inner.get(ADDR_ADDR4) or inner[ADDR_ADDR6])), number)
                 found[endpoint] = inner.get(ADDR_ID, b"\0")[0]
         return found
+
+    def _entries(self) -> list[dict[int, bytes]]:
+        """Return the attributes of all endpoints, whatever their flags."""
+        bodies = self._ask(self._family, _GENL.pack(PM_GET_ADDR, 1, 0), 0x300)
+        outers = (dict(iter_attributes(body[_GENL.size :])) for body in bodies)
+        return [dict(iter_attributes(outer.get(PM_ATTR_ADDR, b""))) for outer in outers]
 
     def add_endpoint(self, endpoint: MptcpEndpoint, endpoint_id: int = 0) -> None:
         """Let the kernel open subflows over an address.
@@ -121,22 +146,32 @@ class MptcpKernel:
             endpoint_id: by which it shall be known; 0: the kernel chooses.
 
         Raises:
-            NetlinkError: the kernel refused, e.g. because the address is not there.
+            NetlinkError: the kernel refused; says why.
         """
         inner = pack_attribute(ADDR_FLAGS, struct.pack("=I", FLAG_SUBFLOW))
         inner += pack_attribute(ADDR_IF_IDX, struct.pack("=i", endpoint.interface_number))
         if endpoint_id:
             inner += pack_attribute(ADDR_ID, bytes([endpoint_id]))
-        self._add(endpoint.address, inner)
+        try:
+            self._add(endpoint.address, inner)
+        except NetlinkError as error:
+            count = len(self._entries())  # Linux 6.1 answers EINVAL whatever the cause
+            cause = f"the kernel allows only {count} in all" if count >= MAX_ENDPOINTS else error.strerror
+            words = f"cannot add the MPTCP endpoint {endpoint.address}: {cause}. See: ip mptcp endpoint"
+            raise NetlinkError(error.errno, words) from error
 
     def look_again(self) -> None:
         """Have the kernel open the subflows that connections lack.
 
         It looks at a connection when it is established, and when an endpoint comes. One that was just being established
-        while the endpoints came would have one subflow for ever. So an endpoint that allows nothing comes and goes.
+        while the endpoints came would have one subflow for ever. So an endpoint that allows nothing comes and goes,
+        if the kernel has room for it.
         """
-        with contextlib.suppress(NetlinkError):  # an agent that was killed in between left it there
+        try:
             self._add("127.0.0.1", pack_attribute(ADDR_ID, bytes([PASSING_ID])))
+        except NetlinkError:  # no room, or an agent that was killed in between left it there
+            if bytes([PASSING_ID]) not in (entry.get(ADDR_ID) for entry in self._entries()):
+                return
         self.delete_endpoint(PASSING_ID)
 
     def _add(self, address: str, more: bytes) -> None:

@@ -6,7 +6,6 @@ import gc
 import logging
 import sys
 import time
-from collections import ChainMap
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -93,8 +92,14 @@ class Gateway:
                 self._keeper = asyncio.create_task(self._keep(), name="wan-routes")
             state.asked, state.settings = {item.number: item for item in asked}, settings
             await self._reconcile(is_new=True)
+        for part in self._parts:
+            await part.settle()
+        self.verify_applied()
+
+    def verify_applied(self) -> None:
+        """Raise ``InvalidInputError`` as ``apply`` does, for what is wrong now."""
         if errors := self._errors():
-            raise _all_of([(state.asked[number].name, error) for number, error in errors.items()])
+            raise _all_of([(self._state.asked[number].name, error) for number, error in errors.items()])
 
     def snapshot(self) -> Mapping[str, object]:
         """Return links, map, epoch, whether the kernel follows the map and what is wrong, for every pair."""
@@ -171,7 +176,10 @@ class Gateway:
 
     def _errors(self) -> dict[int, InvalidInputError]:
         """Return what is wrong, by site pair; of several errors, that of the earliest part."""
-        return dict(ChainMap(*self._failures.values(), self._links.problems))
+        errors: dict[int, InvalidInputError] = {}
+        for found in (*self._failures.values(), *(part.problems for part in self._parts)):
+            errors = {**found, **errors}
+        return {number: error for number, error in errors.items() if number in self._state.asked}
 
     def _report_state(self) -> None:
         self._context.emit("wan.gateway.state", self.snapshot(), time.time())

@@ -24,13 +24,14 @@ from ipaddress import (
 from typing import Any
 
 from apps.wan.engine.addresses import EVERYWHERE
-from apps.wan.engine.multipath_switches import HOST_SWITCHES
+from apps.wan.engine.multipath_switches import HOST_SWITCHES, SINGLE_BUFFER_SWITCHES
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.checks import list_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import netlink
+from nfvportal.linux.capabilities import adds_send_buffers
 from nfvportal.linux.kernel_watch import KernelWatch
-from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, Subflow, switches_set
+from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, Subflow, require_mptcp, switches_set
 from nfvportal.linux.netlink import EXISTS, GONE, Address, Netlink, NetlinkError, Route, Rule
 from nfvportal.linux.numbers import HOST_RULES, HOST_TABLES, SITE_PROTOCOL
 from nfvportal.linux.policy_routes import PolicyRoutes
@@ -115,27 +116,29 @@ class Host:
         self._routes = PolicyRoutes("host", SITE_PROTOCOL, HOST_TABLES[1:])
         self._repairs = RepairLog("wan.state_repaired", context.emit)
         self._tasks: list[asyncio.Task[None]] = []
-        self._is_ok = False
+        self._switches = HOST_SWITCHES if adds_send_buffers() else SINGLE_BUFFER_SWITCHES
+        self._is_ok, self._problem = False, ""
         self._look_until_s = 0.0
 
     async def apply(self, spec: Mapping[str, Any]) -> None:
         """Make the host match the spec and keep it so.
 
         Raises:
-            InvalidInputError: a field breaks its limit, or the interface does not exist.
+            InvalidInputError: a field breaks its limit, the interface does not exist, or the kernel refused something.
         """
         wanted = parse_host_spec(spec)
-        try:
-            socket.if_nametoindex(wanted.interface)
-        except OSError as error:
-            raise InvalidInputError(
-                "interface", f"{wanted.interface} does not exist on this device"
-            ) from error
+        if self._kernel.link(wanted.interface) is None:
+            raise InvalidInputError("interface", f"{wanted.interface} does not exist on this device")
         self._spec = wanted
-        with self._repairs.collecting():
-            self._reconcile()
+        self._attempt()
+        self.verify_applied()
         if not self._tasks:
             self._tasks = [asyncio.create_task(self._keep()), asyncio.create_task(self._watch())]
+
+    def verify_applied(self) -> None:
+        """Raise ``InvalidInputError`` if the last pass failed."""
+        if self._problem:
+            raise InvalidInputError("", self._problem)
 
     def snapshot(self) -> Mapping[str, object]:
         """Return addresses and whether the kernel matches."""
@@ -164,12 +167,18 @@ class Host:
         with watch.listening():
             while True:
                 await watch.wait(RECONCILE_EVERY_S)
-                try:
-                    with self._repairs.collecting():
-                        self._reconcile()
-                except OSError as error:
-                    self._is_ok = False
-                    logger.warning("could not reconcile addresses and endpoints: %s", error)
+                self._attempt()
+
+    def _attempt(self) -> None:
+        try:
+            require_mptcp()
+            with self._repairs.collecting():
+                self._reconcile()
+        except OSError as error:
+            self._is_ok, self._problem = False, error.strerror or str(error)
+            logger.warning("could not reconcile addresses and endpoints: %s", error)
+        else:
+            self._problem = ""
 
     async def _watch(self) -> None:
         while True:
@@ -185,7 +194,7 @@ class Host:
         """Set addresses, then routes and rules, then what Multipath TCP needs. Repeating changes nothing."""
         spec, kernel = self._spec, self._kernel
         number = socket.if_nametoindex(spec.interface) if spec.addresses else 0
-        switches_set(HOST_SWITCHES, is_wanted=spec is not UNTOUCHED)
+        switches_set(self._switches, is_wanted=spec is not UNTOUCHED)
         held = {rule for rule in kernel.rules(SITE_PROTOCOL) if rule.table in HOST_TABLES[1:]}
         wanted = {
             Rule(

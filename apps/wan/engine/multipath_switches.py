@@ -21,3 +21,9 @@ HOST_SWITCHES: Final = SENDER_SWITCHES | {
     # acknowledges it; the connection then sends it again piece by piece, and delivers nothing for seconds.
     "net.ipv4.tcp_rmem": ("4096 16777216", "4096 131072"),
 }
+
+# For a kernel that gives a connection only the largest send buffer of its subflows, as Linux 6.1 does. It starts from
+# the second number. Other kernels would grant that to each subflow, and hold more than the window.
+SINGLE_BUFFER_SWITCHES: Final = HOST_SWITCHES | {
+    "net.ipv4.tcp_wmem": (f"{SENDER_BYTES} {SENDER_BYTES}", "4096 16384"),
+}

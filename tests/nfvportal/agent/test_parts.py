@@ -235,6 +235,37 @@ async def test_refused_spec_and_unknown_role_are_reported(
     await roles.close()
 
 
+async def test_a_role_that_stops_working_is_failed_until_it_works_again(
+    host: tuple[RoleHost, list[Applied], Outbox], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Failing:
+        problem, verified_count = "", 0
+
+        async def apply(self, spec: object) -> None:
+            self.verify_applied()
+
+        def verify_applied(self) -> None:
+            self.verified_count += 1
+            if self.problem:
+                raise InvalidInputError("port", self.problem)
+
+        def snapshot(self) -> None: ...
+
+        async def close(self) -> None: ...
+
+    (roles, outcomes, _), role = host, Failing()
+    monkeypatch.setattr("nfvportal.agent.role_host.load_role", lambda *_: role)
+    monkeypatch.setattr("nfvportal.agent.role_host.VERIFY_EVERY_S", 0.001)
+    roles.want("test.echo", Desired(1, {}))
+    await eventually(lambda: role.verified_count > 3)
+    assert outcomes == [Applied("test.echo", 1, True, None)]
+    role.problem = "is taken"
+    assert (await _outcomes(outcomes, 2))[1] == Applied("test.echo", 1, False, "port: is taken")
+    role.problem = ""
+    await eventually(lambda: outcomes[-1].ok)
+    await roles.close()
+
+
 async def test_a_crashing_role_is_tried_again_until_it_works(
     host: tuple[RoleHost, list[Applied], Outbox], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,7 +1,8 @@
-"""``python -m tests.wan.agent.plain_tcp serve | send SERVER PORT BYTES | hold SERVER PORT``: TCP as ever.
+"""``python -m tests.wan.agent.plain_tcp serve | send|fetch SERVER PORT BYTES | hold SERVER PORT``: TCP as ever.
 
 ``serve`` answers on ``PORTS`` how much came, and from where, once the sender has ended its half; a connection to
 ``END_PORT`` ends it. ``hold`` says how a connection ends in which nobody has ended anything: ``reset`` or ``end``.
+``fetch`` downloads, and says how much came.
 """
 
 import contextlib
@@ -21,6 +22,9 @@ class Counting(socketserver.BaseRequestHandler):
         """Answer after the sender's end."""
         count = 0
         with contextlib.suppress(ConnectionResetError):  # what some tests ask for
+            if self.request.recv(1, socket.MSG_PEEK).isdigit():
+                self.request.sendall(bytes(int(self.request.makefile().read())))
+                return
             while data := self.request.recv(1 << 16):
                 count += len(data)
             self.request.sendall(f"{count} {self.client_address[0]}:{self.client_address[1]}".encode())
@@ -56,8 +60,18 @@ def ask(action: str, server: str, port: int, size: int = 1) -> str:
         return f"{said} {address}:{own_port}"
 
 
+def fetch(server: str, port: int, size: int) -> str:
+    """Download, and return how much came."""
+    with socket.create_connection((server, port), timeout=120) as client:
+        client.sendall(str(size).encode())
+        client.shutdown(socket.SHUT_WR)
+        return str(len(client.makefile("rb").read()))
+
+
 if __name__ == "__main__":
     if sys.argv[1] == "serve":
         serve()
+    elif sys.argv[1] == "fetch":
+        sys.stdout.write(fetch(sys.argv[2], *map(int, sys.argv[3:])))
     else:
         sys.stdout.write(ask(*sys.argv[1:3], *map(int, sys.argv[3:])))

@@ -11,11 +11,13 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.host import Host
-from apps.wan.engine.multipath_switches import HOST_SWITCHES
+from apps.wan.engine.multipath_switches import HOST_SWITCHES, SENDER_BYTES
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.syscalls import write_sysctls
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.web import eventually
 from tests.wan.agent.specs import HOST, Context, changed
+from tests.wan.agent.test_mptcp_netlink import connected
 
 pytestmark = pytest.mark.skipif(
     not Path("/proc/sys/net/mptcp").is_dir(), reason="this kernel has no Multipath TCP"
@@ -244,3 +246,24 @@ def test_a_connection_older_than_the_endpoints_gets_its_subflows() -> None:
     finally:
         talk.kill()
         talk.wait()
+
+
+@in_namespace
+def test_a_connection_gets_the_large_send_buffer_on_any_kernel() -> None:
+    async def body(host: Host) -> None:
+        for end in connected(socket.IPPROTO_MPTCP):
+            with end:
+                assert SENDER_BYTES <= end.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) < 2 * SENDER_BYTES
+
+    with_host(body)
+
+
+@in_namespace
+def test_a_host_whose_multipath_tcp_is_disabled_is_not_applied() -> None:
+    async def body(host: Host) -> None:
+        write_sysctls({"net/mptcp/enabled": "0"})
+        with pytest.raises(InvalidInputError, match=r"set net\.mptcp\.enabled to 1"):
+            await host.apply(HOST)
+        assert not host.snapshot()["is_ok"]
+
+    with_host(body)

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, _subflow
+from nfvportal.linux.mptcp import PASSING_ID, MptcpEndpoint, MptcpKernel, _subflow
 from nfvportal.linux.netlink import NetlinkError
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip_json
 from tests.support.waiting import wait_until
@@ -75,6 +75,21 @@ def test_endpoints_and_limits() -> None:
     assert kernel.endpoints() == {}
     kernel.set_limits(3, 5)
     assert kernel.limits() == (3, 5)
+
+
+@in_namespace
+def test_a_full_table_of_endpoints_is_named_and_is_no_error_otherwise() -> None:
+    kernel = MptcpKernel()
+
+    def fill() -> None:
+        for last in range(1, 257):
+            kernel.add_endpoint(MptcpEndpoint(f"10.1.{last}.10" if last < 256 else "10.2.0.10", 0))
+
+    with pytest.raises(NetlinkError, match=r"the kernel allows only \d+ in all"):
+        fill()
+    held = kernel.endpoints()
+    kernel.look_again()
+    assert {key: number for key, number in held.items() if number != PASSING_ID} == kernel.endpoints()
 
 
 @given(st.binary(min_size=72, max_size=400))

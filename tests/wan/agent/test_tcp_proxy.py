@@ -58,18 +58,19 @@ def ask(branch: Branch, host: str, action: str, *words: int) -> str:
     return str(answer["stdout"])
 
 
+def carried_bytes(branch: Branch, way: str) -> dict[str, int]:
+    """Return what each link has carried in a direction."""
+    links = branch.lab.status()["links"]
+    return {link["name"]: link["counters"][way]["bytes_out"] for link in links if link["name"] in LINKS}
+
+
 def links_used(branch: Branch, host: str = "branch-legacy", port: int = PORTS[0]) -> set[str]:
     """Send something from that host; return the links that carried a good part of it."""
     way = "ab" if host == "branch-legacy" else "ba"
-
-    def carried() -> dict[str, int]:
-        links = branch.lab.status()["links"]
-        return {link["name"]: link["counters"][way]["bytes_out"] for link in links if link["name"] in LINKS}
-
-    before = carried()
+    before = carried_bytes(branch, way)
     count, seen, own = ask(branch, host, "send", port, SIZE).split()
     assert (int(count), seen) == (SIZE, own), "all bytes came, and the server sees the host itself"
-    return {name for name, size in carried().items() if size - before[name] > SIZE / 20}
+    return {name for name, size in carried_bytes(branch, way).items() if size - before[name] > SIZE / 20}
 
 
 @pytest.fixture(scope="module")
@@ -115,6 +116,13 @@ def held(branch: Branch, threads: ThreadPoolExecutor) -> "Future[str]":
 @pytest.mark.parametrize("host", HOSTS)
 def test_a_connection_uses_all_links_whoever_opens_it(proxied: Branch, host: str) -> None:
     assert {"fiber", "dsl"} <= links_used(proxied, host)
+
+
+def test_a_download_uses_all_links(proxied: Branch) -> None:
+    before = carried_bytes(proxied, "ba")
+    assert int(ask(proxied, "branch-legacy", "fetch", PORTS[0], SIZE)) == SIZE
+    after = carried_bytes(proxied, "ba")
+    assert min(after[name] - before[name] for name in ("fiber", "dsl")) > SIZE / 20
 
 
 def test_what_goes_past_the_proxy_uses_one_link(proxied: Branch) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from apps.wan.agent.proxy import relay as tcp_relay
 from apps.wan.agent.proxy.relay import IPPROTO_MPTCP, Carried, Spare, connect_as, open_socket, read_exactly
+from nfvportal.linux.capabilities import adds_send_buffers
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import PATIENCE_S
 
@@ -72,7 +73,8 @@ def test_only_a_transfer_from_the_other_gateway_gets_a_wide_window(protocol: int
 
     with patch.object(tcp_relay, "TRANSFER_BYTES", 1000):  # too few for the kernel to widen anything itself
         is_wide = [size > 2 << 20 for size in asyncio.run(buffers_bytes())]
-    assert is_wide == [False, *[protocol == IPPROTO_MPTCP] * 2]
+    # Both came with Linux 6.7.
+    assert is_wide == [False, *[protocol == IPPROTO_MPTCP and adds_send_buffers()] * 2]
 
 
 @in_namespace
@@ -133,3 +135,9 @@ def test_subflows_between_gateways_use_cubic_and_connections_to_hosts_the_machin
     for protocol, name in ((IPPROTO_MPTCP, b"cubic"), (socket.IPPROTO_TCP, b"reno")):
         with open_socket(protocol) as made:
             assert made.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0") == name
+
+
+@in_namespace
+def test_a_kernel_that_rejects_a_tuning_option_still_carries() -> None:
+    with patch.dict(tcp_relay._MPTCP_TUNING, {socket.TCP_QUICKACK: 1, 9999: 1}):
+        open_socket(IPPROTO_MPTCP).close()

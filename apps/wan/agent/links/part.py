@@ -20,6 +20,7 @@ from apps.wan.formats.gateway_spec import AskedPair
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.neighbours import make_room_for_neighbours
 from nfvportal.linux.sysctls import forward_ipv4, forward_ipv6, loosen_filters
 from nfvportal.linux.trace_records import Trace
 
@@ -31,16 +32,12 @@ class LinksPart(Part):
 
     Args:
         report_state: sends the gateway's whole state; the probing thread calls it.
-
-    Attributes:
-        problems: why a pair does not run as asked, by its number.
     """
 
     name = "links"
 
     def __init__(self, context: RoleContext, state: GatewayState, report_state: Callable[[], None]) -> None:
         super().__init__(context, state)
-        self.problems: dict[int, InvalidInputError] = {}
         self.rerouter = Rerouter()
         self.threads: tuple[Prober, Replayer] | None = None
         self._report_state = report_state
@@ -219,9 +216,15 @@ class SiteRoutesPart(Part):
         state, (prober, replayer) = self.state, self._links.threads
         prober.open_missing()
         replayer.reconcile(state.running)
+        self.problems = {
+            pair.number: InvalidInputError("replay", problem)
+            for pair in state.running
+            if (problem := replayer.problem_of(pair))
+        }
         links = [link for pair in state.running for link in pair.links]
         interfaces = {link.interface for link in links}
         forward_ipv4(interfaces)
+        make_room_for_neighbours(sum(link.tunnel is None for link in links))
         kept = state.due.keys() - {pair.number for pair in state.running}
         self.refused = self._links.rerouter.reconcile(kept, state.uplinks.links.values()).refused
         if any(link.peer6 for link in links):

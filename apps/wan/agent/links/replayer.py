@@ -74,6 +74,7 @@ class Replayer(threading.Thread):
         self._orders: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._rings: dict[tuple[str, int], ReplayRing] = {}
         self._rates_bps: Mapping[tuple[str, int], int] = {}
+        self._problems: Mapping[str, str] = {}
         self._hedger = Hedger()
         self._queues: Mapping[tuple[str, str], int] = {}
 
@@ -88,6 +89,11 @@ class Replayer(threading.Thread):
         self._queues = replay_queues(pairs)
         self._orders.put(partial(self._keep_only, rates))
         self._orders.put(partial(self._hedger.keep_only, {pair.number for pair in pairs}))
+
+    def problem_of(self, pair: PairSpec) -> str:
+        """Return why a link of a site pair has no ring although it needs one; empty if all have."""
+        problems = (self._problems.get(link.interface, "") for link in pair.links)
+        return next(filter(None, problems), "") if pair.is_rerouting and pair.is_replaying else ""
 
     def hedge(self, pair: PairSpec, hedges: Mapping[tuple[int, str], Hedge[str]]) -> None:
         """From now on copy what is overdue by these hedges of a site pair; see ``Hedger``. Returns at once."""
@@ -179,17 +185,19 @@ class Replayer(threading.Thread):
 
     def _keep_only(self, rates_bps: Mapping[tuple[str, int], int]) -> None:
         """Open and close rings until there is one for each interface; one that is large enough stays as it is."""
-        if rates_bps == self._rates_bps:
+        if rates_bps == self._rates_bps and not self._problems:
             return
         self._rates_bps = rates_bps
         for key, ring in list(self._rings.items()):
             if key not in rates_bps or ring.block_count < block_count(rates_bps[key]):
                 self._rings.pop(key).close()
+        problems = {}
         for key in rates_bps.keys() - self._rings.keys():
             try:
                 self._rings[key] = ReplayRing(key[0], rates_bps[key])
             except OSError as error:
-                logger.warning("retransmission is unavailable on %s: %s", key[0], error)
+                problems[key[0]] = f"retransmission is unavailable on {key[0]}: {error}"
+        self._problems = problems
 
     def _carry_out(self, order: _Order) -> None:
         """Replay what the ring holds, then what the kernel hands over a moment later."""

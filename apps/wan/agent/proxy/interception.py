@@ -21,15 +21,15 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from ipaddress import IPv4Network, collapse_addresses
 from typing import Any, Final
 
-from apps.wan.agent.proxy.process import End
+from apps.wan.agent.proxy.process import MAX_LINE_BYTES, End, Fault, Report
 from apps.wan.agent.shared.marks import IS_RESERVED
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import SENDER_SWITCHES
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, switches_set
-from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, NetlinkError, Route, Rule
+from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
+from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
 from nfvportal.linux.nftables import NftTable, has_table, nft
 from nfvportal.linux.numbers import (
     PROXY_BEFORE_INPUT,
@@ -61,6 +61,7 @@ RESTART_PAUSE_S: Final = 1.0
 MAX_PORTS_TOLD: Final = 5
 NOTHING: Final = b"[]\n"
 TELL_AGAIN_S: Final = 10.0
+STARTING: Final = Fault("has not started", "process")
 
 
 class TcpProxy:
@@ -74,6 +75,10 @@ class TcpProxy:
         self._sample = sample
         self._names: dict[int, str] = {}
         self._line = NOTHING
+        self._numbers: list[int] = []
+        # Of the running process: the lines that it was sent, and its last report.
+        self._line_count, self._report = 0, Report(0, {}, {})
+        self._stopped = STARTING
         self._table = NftTable(TABLE)
         self._routes = PolicyRoutes("TCP proxy", STEERING_PROTOCOL, {RULE.table})
         self._is_removed = False
@@ -97,9 +102,8 @@ class TcpProxy:
             self._table = NftTable(TABLE)  # ports that were shut out have another chance afterwards
         shut_out = await asyncio.to_thread(self._set_up, pairs) if pairs else []
         if line != self._line:
-            self._line = line
-            if self._process is not None and self._process.stdin is not None:
-                self._process.stdin.write(line)
+            self._line, self._numbers = line, [pair.number for pair in pairs]
+            self._send_line()
         is_kept = self._keeper is not None and not self._keeper.done()
         if pairs and not is_kept:
             self._keeper = asyncio.create_task(self._keep(), name="wan-proxy")
@@ -114,6 +118,13 @@ class TcpProxy:
         """Whether new connections are proxied."""
         return self._line != NOTHING
 
+    @property
+    def faults(self) -> dict[int, Fault]:
+        """Why the process does not work for some site pairs, by their number."""
+        if self._process is None or self._report.line_count != self._line_count:
+            return dict.fromkeys(self._numbers, self._stopped)
+        return {int(number): Fault(*fault) for number, fault in self._report.faults.items()}
+
     async def close(self) -> None:
         """End the process; new connections are forwarded from now on."""
         await end_task(self._keeper)
@@ -125,14 +136,11 @@ class TcpProxy:
         Returns:
             Interface and port of connections that the device's own firewall kept from us.
         """
+        require_mptcp()
         switches_set(SENDER_SWITCHES, is_wanted=True)
         if refused := self._routes.ensure([ROUTE], [RULE]).refused:
             raise OSError(f"the kernel rejected the proxy's route: {refused[RULE.table]}")
-        try:
-            _set_endpoints([address for pair in pairs if pair.side == "a" for address in _addresses(pair)])
-        except NetlinkError as error:
-            words = f"needs a kernel with Multipath TCP on this device ({error})"
-            raise InvalidInputError("tcp_proxy", words) from error
+        _set_endpoints([address for pair in pairs if pair.side == "a" for address in _addresses(pair)])
         try:
             is_new = self._table.ensure(_filter(pairs))
         except OSError as error:
@@ -155,11 +163,16 @@ class TcpProxy:
             try:
                 await self._run_once()
             except OSError as error:
-                logger.warning("the proxy could not start: %s", error)
+                self._stopped = Fault(f"cannot start: {error}", "process")
             if self._line == NOTHING:
                 return
-            logger.warning("the TCP proxy exited; its connections were reset")
+            logger.warning("the TCP proxy %s; its connections were reset", self._stopped.words)
             await asyncio.sleep(RESTART_PAUSE_S)
+
+    def _send_line(self) -> None:
+        if self._process is not None and self._process.stdin is not None:
+            self._process.stdin.write(self._line)
+            self._line_count += 1
 
     async def _run_once(self) -> None:
         pipe = asyncio.subprocess.PIPE
@@ -168,27 +181,27 @@ class TcpProxy:
             stdin=pipe,
             stdout=pipe,
             env=child_environment(),
+            limit=MAX_LINE_BYTES,
         )
-        assert process.stdin is not None
         assert process.stdout is not None
         try:
-            process.stdin.write(self._line)
-            counts: dict[str, int] = {}
+            self._line_count, self._report = 0, Report(0, {}, {})
+            self._send_line()
             while True:
                 try:
                     async with asyncio.timeout(TELL_AGAIN_S):
                         line = await process.stdout.readline()
                     if not line:
                         return
-                    counts = json.loads(line)
+                    self._report, self._stopped = Report(*json.loads(line)), STARTING
                 except TimeoutError:
                     pass  # tell them again: the portal may have missed them
-                self._tell(counts)
+                self._tell(self._report.counts)
         finally:
             self._process = None
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
-            await process.wait()
+            self._stopped = Fault(f"exited with status {await process.wait()}", "process")
             self._tell({})
 
     def _tell(self, counts: Mapping[str, int]) -> None:

@@ -1,13 +1,22 @@
 """The TCP proxy as a part of a gateway."""
 
+import asyncio
+import time
 from collections.abc import Mapping
+from typing import Final
 
 from apps.wan.agent.proxy.interception import TcpProxy, listens_at
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Packet, Trace
+
+# Time for the process to start, and for the other gateway to apply the same change.
+GRACE_S: Final = 5.0
+SETTLE_STEP_S: Final = 0.05
 
 
 class ProxyPart(Part):
@@ -18,6 +27,7 @@ class ProxyPart(Part):
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
         self._proxy = TcpProxy(context.sample)
+        self._faulty_since_s: dict[int, float] = {}
 
     async def reconcile(self) -> None:
         """Intercept what the pairs ask for. Open connections go on until they end."""
@@ -25,6 +35,40 @@ class ProxyPart(Part):
             await self._proxy.reconcile(self.users())
         finally:
             self.state.is_proxying = self._proxy.is_intercepting
+            self._judge()
+
+    async def settle(self) -> None:
+        """Wait until the process listens and connects, or has had its time."""
+        until_s = time.monotonic() + GRACE_S
+        while self._judge() and time.monotonic() <= until_s:  # noqa: ASYNC110 (time and links change it, too)
+            await asyncio.sleep(SETTLE_STEP_S)
+
+    def _judge(self) -> bool:
+        """Turn the faults that count into ``problems``; return whether others are within their time of grace.
+
+        A peer that cannot be reached is no fault of the proxy while no link works.
+        """
+        state, now_s = self.state, time.monotonic()
+        heard = {
+            pair.number
+            for pair in self.users()
+            if any(state.link_states.get(link.name) in WORKING for link in pair.links)
+        }
+        faults = {
+            number: fault
+            for number, fault in self._proxy.faults.items()
+            if fault.place != "peer" or number in heard
+        }
+        self._faulty_since_s = {number: self._faulty_since_s.get(number, now_s) for number in faults}
+        problems = {
+            number: InvalidInputError(self.name, fault.words)
+            for number, fault in faults.items()
+            if fault.place == "here" or now_s - self._faulty_since_s[number] >= GRACE_S
+        }
+        before, self.problems = self.problems, problems
+        if before.keys() != problems.keys():
+            state.report_soon()
+        return len(problems) < len(faults)
 
     def users(self) -> list[PairSpec]:
         """Return the pairs with a proxy."""

@@ -12,7 +12,7 @@ and ports of host and server, then come their bytes. An end is passed on as an e
 when this process is killed: nobody may take half a file for a whole one.
 
 Standard input brings lists of ``End``, a line each; when it ends, so does the process, and after an empty list once
-nothing is carried any more. Standard output tells how many connections are carried for each site pair that takes some.
+nothing is carried any more. Standard output has a ``Report`` whenever one differs from the last.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ import struct
 import sys
 from collections.abc import Awaitable, Callable
 from ipaddress import IPv4Address, IPv4Network
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from apps.wan.agent.proxy.relay import (
     IPPROTO_MPTCP,
@@ -72,6 +72,30 @@ class End(NamedTuple):
     called_at: Address
     peer_hosts: tuple[str, ...]
     sources: tuple[str, ...] = ()
+
+
+class Fault(NamedTuple):
+    """Why an end does not work.
+
+    Args:
+        words: continue the sentence "The TCP proxy ...".
+        place: of the cause: ``here``, ``peer`` (also the way to it), or ``process`` while that does not run.
+    """
+
+    words: str
+    place: Literal["here", "peer", "process"] = "here"
+
+
+class Report(NamedTuple):
+    """What the process says after following ``line_count`` lines. Keys are the numbers of site pairs, as text.
+
+    Args:
+        counts: of the connections that are carried, for each pair that takes some.
+    """
+
+    line_count: int
+    counts: dict[str, int]
+    faults: dict[str, Fault]
 
 
 class Taker:
@@ -120,7 +144,8 @@ class Branch:
         self._taker = Taker(end, carried, self._find_way)
         self._ready = Spare()
         self._is_short = asyncio.Event()
-        self._trouble = ""
+        self._peer = f"the headquarters at {end.called_at[0]}, TCP port {end.called_at[1]}"
+        self.fault: Fault | None = Fault(f"has no answer from {self._peer}", "peer")
 
     async def run(self) -> None:
         """Keep ways ready, and take connections while there are some."""
@@ -141,15 +166,34 @@ class Branch:
 
     async def _refill(self) -> None:
         self._ready.sort_out()
+        if self.fault:
+            try:
+                self._bound().close()
+            except OSError as error:
+                self._note(Fault(f"cannot connect from {self._end.sources[0]}: {_cause(error)}"))
+                return
         ways = [self._open(is_lent=False) for _ in range(READY_COUNT - len(self._ready))]
         answers = await asyncio.gather(*ways, return_exceptions=True)
         for way in answers:
             if isinstance(way, socket.socket):
                 self._ready.add(way)
-        trouble = "" if self._ready else repr(answers[0])
-        if trouble != self._trouble:
-            sys.stderr.write(f"{self._end.called_at[0]} {trouble or 'answers again'}\n")
-            self._trouble = trouble
+        self._note(
+            None if self._ready else Fault(f"cannot connect to {self._peer}: {_cause(answers[0])}", "peer")
+        )
+
+    def _note(self, fault: Fault | None) -> None:
+        if fault != self.fault:
+            self.fault = fault
+            self._carried.has_news.set()
+
+    def _bound(self) -> socket.socket:
+        way = open_socket(IPPROTO_MPTCP)
+        try:
+            way.bind((self._end.sources[0], 0))
+        except OSError:
+            way.close()
+            raise
+        return way
 
     async def _find_way(self) -> socket.socket:
         self._is_short.set()
@@ -176,10 +220,9 @@ class Branch:
     async def _open(self, *, is_lent: bool) -> socket.socket:
         """Return a new way that the headquarters has accepted."""
         loop = asyncio.get_running_loop()
-        way = open_socket(IPPROTO_MPTCP)
+        way = self._bound()
         try:
             async with asyncio.timeout(ANSWER_WITHIN_S):
-                way.bind((self._end.sources[0], 0))
                 await loop.sock_connect(way, self._end.called_at)
                 nonce = await read_exactly(way, NONCE_BYTES)
                 digest = _digest(self._end.key, is_lent, nonce)
@@ -238,6 +281,7 @@ class Proxy:
     def __init__(self) -> None:
         self.carried = Carried()
         self._headquarters: dict[int, Headquarters] = {}
+        self._branches: dict[int, Branch] = {}
         self._tasks: dict[End | Address, asyncio.Task[None]] = {}
 
     def reconcile(self, ends: set[End]) -> None:
@@ -247,15 +291,31 @@ class Proxy:
             self._tasks.pop(gone).cancel()
             if isinstance(gone, End):
                 self._headquarters.pop(gone.number, None)
+                self._branches.pop(gone.number, None)
         for new in wanted - self._tasks.keys():
             if not isinstance(new, End):
                 work = self.carried.listen(new, IPPROTO_MPTCP, self._answer)
             elif new.side == "a":
-                work = Branch(new, self.carried).run()
+                self._branches[new.number] = Branch(new, self.carried)
+                work = self._branches[new.number].run()
             else:
                 self._headquarters[new.number] = Headquarters(new, self.carried)
                 work = self._headquarters[new.number].run()
             self._tasks[new] = asyncio.create_task(work)
+
+    def report(self, line_count: int) -> Report:
+        """Return how the ends stand."""
+        carried = self.carried
+        counts = {str(number): carried.counts[number] for number in sorted(carried.taking)}
+        ends = (each for each in self._tasks if isinstance(each, End))
+        faults = {str(end.number): fault for end in ends if (fault := self._fault_of(end))}
+        return Report(line_count, {key: counts[key] for key in counts if key not in faults}, faults)
+
+    def _fault_of(self, end: End) -> Fault | None:
+        errors = self.carried.listen_errors
+        if words := errors.get(end.takes_at) or (end.side == "b" and errors.get(end.called_at)):
+            return Fault(words)
+        return self._branches[end.number].fault if end.side == "a" else None
 
     async def _answer(self, way: socket.socket) -> None:
         """Have the caller prove itself; then the way is for our hosts, or waits for one of the branch."""
@@ -276,6 +336,12 @@ class Proxy:
             else:
                 call = await _hear_call(way)
                 await _deliver(self.carried, asked.end, way, call)
+
+
+def _cause(error: object) -> str:
+    if isinstance(error, OSError) and error.errno:
+        return os.strerror(error.errno)  # asyncio replaces ``strerror`` with the address
+    return str(error) or f"no answer within {ANSWER_WITHIN_S:g} s"
 
 
 def _digest(key: str, is_lent: bool, nonce: bytes) -> bytes:
@@ -315,25 +381,27 @@ async def main() -> None:
     os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))  # probes must not wait for data
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    proxy, told, is_needed = Proxy(), "", True
+    proxy, told, is_needed, line_count = Proxy(), None, True, 0
     reader = asyncio.StreamReader(limit=MAX_LINE_BYTES)
     loop = asyncio.get_running_loop()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     line = asyncio.create_task(reader.readline())
     while is_needed or proxy.carried.counts.total():
-        await asyncio.wait({line}, timeout=TELL_EVERY_S)
+        news = asyncio.create_task(proxy.carried.has_news.wait())
+        await asyncio.wait((line, news), timeout=TELL_EVERY_S, return_when=asyncio.FIRST_COMPLETED)
+        news.cancel()
         if line.done():
             if not line.result():
                 return
             ends = set(map(_end, json.loads(line.result())))
             proxy.reconcile(ends)
-            is_needed = bool(ends)
+            is_needed, line_count = bool(ends), line_count + 1
             line = asyncio.create_task(reader.readline())
-        carried = proxy.carried
-        counts = json.dumps({number: carried.counts[number] for number in sorted(carried.taking)})
-        if counts != told:
-            print(counts, flush=True)
-            told = counts
+            await asyncio.sleep(0)  # the new ends open their sockets
+        proxy.carried.has_news.clear()
+        if (report := proxy.report(line_count)) != told:
+            print(json.dumps(report), flush=True)
+            told = report
 
 
 def _end(values: list[Any]) -> End:

@@ -31,33 +31,40 @@ ASK_EVERY_S, ASK_COUNT = 60, 15
 # A socket that is closed, or whose process dies, ends by a reset; only after both ends it does not.
 _ABORT: Final = struct.pack("ii", 1, 0)
 _LINGER: Final = struct.pack("ii", 0, 0)
+# The proxy works without these, and Multipath TCP lacks some on older kernels. TCP_NOTSENT_LOWAT needs Linux 6.9; the
+# subflows obey the sysctl of that name on all of them.
+_TUNING: Final[dict[int, int | bytes]] = {
+    socket.TCP_NODELAY: 1,
+    socket.TCP_KEEPIDLE: ASK_EVERY_S,
+    socket.TCP_KEEPINTVL: ASK_EVERY_S,
+    socket.TCP_KEEPCNT: ASK_COUNT,
+}
+_MPTCP_TUNING: Final = _TUNING | {TCP_NOTSENT_LOWAT: UNSENT_BYTES, socket.TCP_CONGESTION: CONGESTION_CONTROL}
 
 Address = tuple[str, int]
 Serve = Callable[[socket.socket], Coroutine[Any, Any, None]]
 
 
 class Carried:
-    """Connections under way: how many for each site pair, and their tasks. ``taking`` are pairs that take more."""
+    """Connections under way: how many for each site pair, and their tasks.
+
+    Attributes:
+        taking: the pairs that take more.
+        listen_errors: why nobody listens at a place.
+        has_news: set when a fault comes or goes.
+    """
 
     def __init__(self) -> None:
         self.counts: Counter[int] = Counter()
         self.taking: set[int] = set()
+        self.listen_errors: dict[Address, str] = {}
+        self.has_news = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def listen(self, place: Address, protocol: int, serve: Serve) -> None:
         """Serve every connection that comes to a place, which may come later than we."""
         loop = asyncio.get_running_loop()
-        with open_socket(protocol) as listener:
-            # What the kernel hands to us was meant for a server.
-            listener.setsockopt(socket.SOL_IP, IP_TRANSPARENT, protocol == socket.IPPROTO_TCP)
-            while True:
-                try:
-                    listener.bind(place)
-                    break
-                except OSError as error:
-                    sys.stderr.write(f"cannot listen at {place[0]}:{place[1]}: {error}\n")
-                    await asyncio.sleep(BIND_AGAIN_S)
-            listener.listen(BACKLOG)
+        with await self._listener(place, protocol) as listener:
             try:
                 while True:
                     try:
@@ -73,6 +80,20 @@ class Carried:
                         connection, _ = listener.accept()
                         connection.setblocking(False)
                         self.start(serve(connection))
+
+    async def _listener(self, place: Address, protocol: int) -> socket.socket:
+        """Return a listening socket, however long that takes."""
+        try:
+            while True:
+                try:
+                    return _listening(place, protocol)
+                except OSError as error:
+                    self.listen_errors[place] = f"cannot listen at {place[0]}:{place[1]}: {error.strerror}"
+                    self.has_news.set()
+                await asyncio.sleep(BIND_AGAIN_S)
+        finally:
+            if self.listen_errors.pop(place, None):
+                self.has_news.set()
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         """Do something for a connection beside all else."""
@@ -95,6 +116,17 @@ class Carried:
             await asyncio.gather(*ways, return_exceptions=True)  # before their sockets are closed
 
 
+def _listening(place: Address, protocol: int) -> socket.socket:
+    with contextlib.ExitStack() as closing:
+        listener = closing.enter_context(open_socket(protocol))
+        if protocol == socket.IPPROTO_TCP:  # what the kernel hands to us was meant for a server
+            listener.setsockopt(socket.SOL_IP, IP_TRANSPARENT, 1)
+        listener.bind(place)
+        listener.listen(BACKLOG)
+        closing.pop_all()
+    return listener
+
+
 def open_socket(protocol: int) -> socket.socket:
     """Return a socket that ends by a reset, and notices when the other end is gone."""
     kind = socket.AF_INET, socket.SOCK_STREAM
@@ -104,17 +136,8 @@ def open_socket(protocol: int) -> socket.socket:
     made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     made.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _ABORT)
     made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    if protocol == IPPROTO_MPTCP:
-        made.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, UNSENT_BYTES)
-        with contextlib.suppress(OSError):  # a kernel without it keeps its own
-            made.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, CONGESTION_CONTROL)
-    for option, value in (
-        (socket.TCP_NODELAY, 1),
-        (socket.TCP_KEEPIDLE, ASK_EVERY_S),
-        (socket.TCP_KEEPINTVL, ASK_EVERY_S),
-        (socket.TCP_KEEPCNT, ASK_COUNT),
-    ):
-        with contextlib.suppress(OSError):  # Multipath TCP knows some of them since 6.13 only
+    for option, value in (_MPTCP_TUNING if protocol == IPPROTO_MPTCP else _TUNING).items():
+        with contextlib.suppress(OSError):
             made.setsockopt(socket.IPPROTO_TCP, option, value)
     return made
 
@@ -148,7 +171,7 @@ def _widen(source: socket.socket) -> None:
     """Give a connection from the other gateway room for ``WINDOW_BYTES``, as far as ``tcp_rmem`` allows.
 
     The kernel makes room for what a reader says it waits for, and leaves it there. Unlike ``SO_RCVBUF`` this needs no
-    privilege, and the buffer can still grow.
+    privilege, and the buffer can still grow. Linux 6.1 makes no room, and widens the window as the transfer speeds up.
     """
     if source.getsockopt(socket.SOL_SOCKET, socket.SO_PROTOCOL) == IPPROTO_MPTCP:
         with contextlib.suppress(OSError):

@@ -12,6 +12,7 @@ from apps.wan.engine.reservations import Grant
 from apps.wan.formats.gateway_spec import AskedPair, GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Trace
 
 
@@ -95,12 +96,15 @@ class Part:
 
     Attributes:
         name: the field of the spec that its errors name.
+        problems: why it does not work for some site pairs, by their number. Any thread may read it, so it is replaced
+            and never changed.
     """
 
     name: ClassVar[str]
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         self.context, self.state = context, state
+        self.problems: Mapping[int, InvalidInputError] = {}
 
     async def reconcile(self) -> None:
         """Make the kernel match ``state``. Repeating it changes nothing.
@@ -110,6 +114,9 @@ class Part:
             OSError: a command or a netlink request failed.
         """
         raise NotImplementedError
+
+    async def settle(self) -> None:
+        """Wait, for a few seconds at most, until ``problems`` covers what ``reconcile`` began in the background."""
 
     def users(self) -> Iterable[PairSpec]:
         """Return the site pairs that do not get what they ask for if ``reconcile`` fails."""

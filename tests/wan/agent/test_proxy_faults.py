@@ -1,0 +1,95 @@
+"""A gateway whose TCP proxy does not work is not applied, and names the cause."""
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+
+from apps.wan.agent.gateway import Gateway
+from apps.wan.agent.proxy import part
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.syscalls import write_sysctls
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.waiting import PATIENCE_S
+from tests.wan.agent.many_pairs import ManyPairs
+from tests.wan.agent.specs import GATEWAY, PROXY, Context, add_lan, add_wan_wires
+
+BRANCH = {**GATEWAY, "proxy": PROXY}
+HUB_PROXY = {"hosts": PROXY["peer_hosts"], "peer_hosts": PROXY["hosts"], "addresses": [PROXY["peer"]]}
+HUB = {**GATEWAY, "side": "b", "remote_prefixes": [], "proxy": HUB_PROXY}
+
+
+def with_gateway(body: Callable[[Gateway], Awaitable[None]]) -> None:
+    """Run ``body`` with a gateway whose process may take its time to start."""
+
+    async def live() -> None:
+        gateway = Gateway(Context())
+        try:
+            await body(gateway)
+        finally:
+            await gateway.close()
+
+    part.GRACE_S = PATIENCE_S  # type: ignore[misc]  # in a process of our own
+    asyncio.run(live())
+
+
+@in_namespace
+def test_a_headquarters_that_cannot_listen_fails_until_it_has_a_free_port() -> None:
+    async def body(gateway: Gateway) -> None:
+        cause = "tcp_proxy: cannot listen at 10.2.0.1:4785: Address already in use"
+        with socket.create_server(("10.2.0.1", 4785)), pytest.raises(InvalidInputError, match=cause):
+            await gateway.apply(HUB)
+        await gateway.apply({**HUB, "probe": {**GATEWAY["probe"], "port": 4786}})
+        socket.create_connection(("10.2.0.1", 4786)).close()
+
+    add_wan_wires()
+    ip("address add 10.2.0.1/32 dev lo")
+    with_gateway(body)
+
+
+@in_namespace
+def test_a_branch_without_its_address_or_multipath_tcp_fails() -> None:
+    async def body(gateway: Gateway) -> None:
+        with pytest.raises(InvalidInputError, match=r"cannot connect from 10\.1\.1\.1: Cannot assign"):
+            await gateway.apply(BRANCH)
+        write_sysctls({"net/mptcp/enabled": "0"})
+        with pytest.raises(InvalidInputError, match=r"tcp_proxy: .* set net\.mptcp\.enabled to 1"):
+            await gateway.apply(BRANCH)
+
+    add_wan_wires()
+    with_gateway(body)
+
+
+@in_namespace
+def test_a_headquarters_that_no_link_reaches_is_no_fault_of_the_proxy() -> None:
+    add_wan_wires()
+    add_lan()
+    with_gateway(lambda gateway: gateway.apply(BRANCH))
+
+
+@in_namespace
+def test_a_branch_fails_once_links_work_and_the_headquarters_does_not_accept_it() -> None:
+    async def body(gateway: Gateway) -> None:
+        (pair,) = pairs.spec("b")["pairs"]
+        proxy: dict[str, Any] = {**PROXY, "addresses": ["10.101.253.232"], "peer": "10.101.0.1"}
+        spec = {"pairs": [{**pair, "side": "a", "remote_prefixes": ["10.2.0.0/24"]}]}
+        await gateway.apply(spec)
+        part.GRACE_S = 0.0  # type: ignore[misc]
+        spec["pairs"][0]["proxy"] = proxy
+
+        async def is_refused() -> bool:
+            try:
+                await gateway.apply(spec)
+            except InvalidInputError as error:
+                return "to the headquarters at 10.101.0.1, TCP port 4785: Connection refused" in str(error)
+            return False
+
+        async with asyncio.timeout(PATIENCE_S):
+            while not await is_refused():  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+
+    pairs = ManyPairs(1, interval_ms=50, multiplier=20)
+    with pairs.branches():
+        with_gateway(body)
