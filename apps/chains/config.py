@@ -11,7 +11,7 @@ from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import definition_of
 from apps.chains.models import AttachmentPoint, Chain, NfType
 from apps.chains.seeds import builtin_types
-from apps.chains.services.attachments import attachment_delete, attachment_save
+from apps.chains.services.attachments import attachment_delete, attachment_needs, attachment_save
 from apps.chains.services.chains import chain_create, chain_delete, chain_update
 from apps.chains.services.deployment_requests import (
     are_devices_connected,
@@ -32,6 +32,7 @@ from nfvportal.accounts.sealing import SECRET
 from nfvportal.config.schema import object_schema
 from nfvportal.config.section import Data, FieldPath, Section
 from nfvportal.inputs.values import parse_flag
+from nfvportal.inventory.kernel_needs import kernel_warnings
 from nfvportal.lib.errors import InvalidInputError
 
 NOTE = "configuration"
@@ -94,7 +95,11 @@ class AttachmentPoints(Section):
 
     def save(self, row: AttachmentPoint | None, fields: Data) -> AttachmentPoint:
         """Create or change an attachment point."""
-        return attachment_save(point=row or AttachmentPoint(), fields=fields, actor=self.actor)
+        before = attachment_needs(vars(row)) if row else []
+        point = attachment_save(point=row or AttachmentPoint(), fields=fields, actor=self.actor)
+        added = [need for need in attachment_needs(vars(point)) if need not in before]
+        self.warnings += kernel_warnings([point.device], added)
+        return point
 
     def delete(self, row: AttachmentPoint) -> None:
         """Delete one that carries no chain."""

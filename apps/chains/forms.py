@@ -11,7 +11,7 @@ from django.utils.safestring import SafeString
 
 from apps.chains.models import AttachmentMode, AttachmentPoint, FailurePolicy
 from apps.chains.services import rollouts
-from apps.chains.services.attachments import EDITABLE, attachment_save, roles_remove
+from apps.chains.services.attachments import EDITABLE, attachment_needs, attachment_save, roles_remove
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
 from nfvportal.inventory.models import Device, DeviceKind, Interface
@@ -34,6 +34,10 @@ class ServerForm(GuidedForm):
 
     site = site_field()
     name = forms.CharField(max_length=64, help_text="A new device, or an existing one at this site.")
+
+    def kernel_needs(self) -> list[str]:
+        """Return those of the role."""
+        return [SERVER_ROLE]
 
     def add(self, actor: Actor) -> Added:
         """Create or extend the device."""
@@ -163,6 +167,11 @@ class AttachmentForm(GuidedForm):
     def clean_server_prefixes(self) -> list[str]:
         """Split the prefixes at spaces and commas."""
         return str(self.cleaned_data["server_prefixes"]).replace(",", " ").split()
+
+    def kernel_needs(self) -> list[str]:
+        """Return those of the options that are newly chosen."""
+        before = attachment_needs(self.initial) if "name" in self.initial else []
+        return [need for need in attachment_needs(self.cleaned_data) if need not in before]
 
     def add(self, actor: Actor) -> Added:
         """Create or change the device and its attachment point."""

@@ -12,6 +12,7 @@ from nfvportal.plugins import (
     EventType,
     Field,
     JobKind,
+    KernelNeed,
     NavItem,
     Periodic,
     Retention,
@@ -107,6 +108,14 @@ MANIFEST = AppManifest(
             description="Sends or receives the demo's chain traffic.",
             requires="Demo only.",
         ),
+    },
+    kernel_needs={
+        "chains.classifier": KernelNeed("An attachment point", ["packet_sockets"]),
+        "chains.server": KernelNeed("A chain server", ["packet_sockets"]),
+        "chains.diversion": KernelNeed(
+            "A routed or fail-open attachment point", ["veth", "ingress_hook", "egress_hook"]
+        ),
+        "chains.offload": KernelNeed("Flow offload", ["tc_bpf"]),
     },
     agent_modules=[
         "apps.chains.agent",

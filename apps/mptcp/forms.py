@@ -66,6 +66,10 @@ class SensorForm(GuidedForm):
         help_text="Select this if the traffic is routed through the machine.",
     )
 
+    def kernel_needs(self) -> list[str]:
+        """Return those of the roles."""
+        return [SENSOR_ROLE, ENFORCER_ROLE] if self.cleaned_data["is_enforcer"] else [SENSOR_ROLE]
+
     def add(self, actor: Actor) -> Added:
         """Give the device its roles and start sampling."""
         data = self.cleaned_data

@@ -9,6 +9,7 @@ from nfvportal.plugins import (
     Demo,
     EventType,
     JobKind,
+    KernelNeed,
     NavItem,
     Periodic,
     Retention,
@@ -75,6 +76,10 @@ MANIFEST = AppManifest(
             description="Sends or receives one MPTCP connection when no other app generates traffic.",
             requires="Demo only.",
         ),
+    },
+    kernel_needs={
+        "mptcp.sensor": KernelNeed("An MPTCP sensor", ["packet_sockets"]),
+        "mptcp.enforcer": KernelNeed("Blocking", ["nftables"]),
     },
     agent_modules=["apps.mptcp.agent", "apps.mptcp.declarations", "apps.mptcp.engine", "apps.mptcp.formats"],
     kernels=["apps.mptcp.engine.warming"],

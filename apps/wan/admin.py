@@ -11,6 +11,7 @@ from django.forms.models import BaseInlineFormSet
 from django.http import HttpRequest
 
 from apps.wan.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.selectors.kernel_warnings import enabling_warnings, pair_needs
 from apps.wan.services.internet import internet_clean
 from apps.wan.services.pairs import (
     EDITABLE,
@@ -22,6 +23,7 @@ from apps.wan.services.pairs import (
     subnets_check,
 )
 from nfvportal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.inventory.kernel_needs import KernelWarningForm
 from nfvportal.inventory.models import Link
 from nfvportal.inventory.table_admin import TableAdmin
 from nfvportal.lib.errors import InvalidInputError
@@ -116,6 +118,18 @@ class SubnetInline(admin.TabularInline[VirtualSubnet, SitePair]):
     extra = 0
 
 
+class SitePairForm(KernelWarningForm, forms.ModelForm[SitePair]):
+    """Warns of options that a gateway's kernel cannot provide."""
+
+    def warnings(self) -> list[str]:
+        """Return the warnings about what this change enables."""
+        pair = self.instance
+        before = SitePair.objects.filter(
+            pk=pair.pk, gateway_a=pair.gateway_a, gateway_b=pair.gateway_b
+        ).first()
+        return enabling_warnings(pair, pair_needs(before) if before else ())
+
+
 @admin.register(SitePair)
 class SitePairAdmin(TableAdmin):
     """Site pairs; the probe key is made by the portal and never shown. Everything is saved by the service at once."""
@@ -124,6 +138,7 @@ class SitePairAdmin(TableAdmin):
     list_select_related = ("gateway_a", "gateway_b")
     search_fields = ("name", "gateway_a__name", "gateway_b__name")
     autocomplete_fields = ("gateway_a", "gateway_b")
+    form = SitePairForm
     fields = EDITABLE
     inlines = (LinkInline, SubnetInline)
     csv_table = "site-pairs"

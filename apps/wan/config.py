@@ -10,6 +10,7 @@ from rest_framework import serializers
 
 from apps.wan.api.serializers import SitePairSerializer, StandbySerializer
 from apps.wan.models import SitePair, Standby
+from apps.wan.selectors.kernel_warnings import enabling_warnings, pair_needs
 from apps.wan.services.pairs import MAX_SUBNETS, pair_delete, pair_fields, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
 from apps.wan.specs import described_pairs
@@ -51,8 +52,11 @@ class SitePairs(Section):
         return super().normalise(name, value)
 
     def save(self, row: SitePair | None, fields: Data) -> SitePair:
-        """Save the pair with its links and subnets."""
-        return pair_fields_save(entity=row or SitePair(), fields=fields, actor=self.actor)
+        """Save the pair with its links and subnets, and warn of new options that a gateway cannot provide."""
+        needed_before = pair_needs(row) if row else ()
+        pair = pair_fields_save(entity=row or SitePair(), fields=fields, actor=self.actor)
+        self.warnings += enabling_warnings(pair, needed_before)
+        return pair
 
     def delete(self, row: SitePair) -> None:
         """Delete the pair."""

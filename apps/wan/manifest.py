@@ -1,6 +1,7 @@
 """Everything that the app wan adds to the portal and to agents."""
 
 from apps.wan.declarations import ACTIONS, EVENTS, QUERIES, RULES
+from apps.wan.kernel_needs import KERNEL_NEEDS
 from apps.wan.reservation_declarations import RESERVATION_ACTIONS, RESERVATION_QUERIES
 from nfvportal.plugins import (
     AgentRole,
@@ -98,8 +99,10 @@ MANIFEST = AppManifest(
         "apps.wan.declarations",
         "apps.wan.engine",
         "apps.wan.formats",
+        "apps.wan.kernel_needs",
         "apps.wan.reservation_declarations",
     ],
+    kernel_needs=KERNEL_NEEDS,
     events=EVENTS,
     queries=QUERIES | RESERVATION_QUERIES,
     actions=ACTIONS | RESERVATION_ACTIONS,
@@ -212,12 +215,13 @@ MANIFEST = AppManifest(
             "The message names the last error.",
         ),
         "wan.proxy_off": AlarmKind(
-            "TCP proxy misconfigured",
+            "TCP proxy not working",
             "warning",
             30,
             0,
             PAIR_PAGE,
-            description="The TCP proxy is enabled, but the inventory has no LAN address for one of the gateways.",
+            description="The TCP proxy is enabled, but the inventory has no LAN address for one of the gateways, or "
+            "a gateway cannot run it. The message names the cause.",
         ),
         "wan.pair_incomplete": AlarmKind(
             "Site pair incomplete",

@@ -12,10 +12,12 @@ from django.views.decorators.http import require_POST
 
 from apps.wan.forms import BranchForm, BranchTableForm, FirstSiteForm
 from apps.wan.host_specs import host_files
+from apps.wan.kernel_needs import KERNEL_NEEDS
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors import pairs_of, site_addresses
 from apps.wan.selectors.diagnoses import findings_of, gateway_runs
 from apps.wan.selectors.faults import proxy_warnings
+from apps.wan.selectors.kernel_warnings import pair_warnings
 from apps.wan.selectors.pair_lines import STATES, lines_verdict, pair_lines
 from apps.wan.services.branch_import import branch_import_start
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
@@ -169,5 +171,8 @@ def _pair_page(request: HttpRequest, pair: SitePair) -> HttpResponse:
         "interval_ms": interval_ms,
         "detection_ms": interval_ms * pair.probe_multiplier,
         "proxy_warnings": proxy_warnings(pair, findings_of([pair])),
+        "lacks": {
+            need.removeprefix("wan."): texts for need, texts in pair_warnings(pair, KERNEL_NEEDS).items()
+        },
     }
     return render(request, "wan/pair.html", shown)

@@ -31,6 +31,7 @@ from nfvportal.agent.roles import MAKING, ROLLING_BACK
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.wire import Frame
+from nfvportal.linux.capabilities import kernel_capabilities
 
 logger = logging.getLogger(__name__)
 RECONNECT_CAP_S = 5.0
@@ -350,7 +351,17 @@ def _capabilities(outbox: Outbox) -> dict[str, Any]:
     """Return what this device can do, and what was lost while the portal was away."""
     system = os.uname()
     drops = outbox.drops
+    tried = kernel_capabilities()
+    support = {wire.KERNEL_SUPPORT: tried.result()} if tried.done() else {}
+    if not support:  # the first hello does not wait for it
+        tried.add_done_callback(
+            lambda _: outbox.add_samples(
+                wire.KERNEL_SUPPORT,
+                {"name": list(tried.result()), "is_available": list(tried.result().values())},
+            )
+        )
     return {
+        **support,
         "kernel": system.release,
         "machine": system.machine,
         "mptcp": Path("/proc/sys/net/mptcp").is_dir(),

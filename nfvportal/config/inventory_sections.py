@@ -17,6 +17,7 @@ from nfvportal.inventory.api.serializers import (
     LinkSerializer,
     SiteSerializer,
 )
+from nfvportal.inventory.kernel_needs import kernel_warnings
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.inventory.services import entity_delete, fields_save
 
@@ -65,6 +66,14 @@ class Devices(InventorySection):
     def rows(self) -> QuerySet[Device]:
         """Return all devices."""
         return selectors.device_list().order_by()
+
+    def save(self, row: Device | None, fields: Data) -> Model:
+        """Save a device, and warn of added roles that its kernel cannot run."""
+        if row is not None:
+            self.warnings += kernel_warnings(
+                [row], [role for role in fields.get("roles", ()) if role not in row.roles]
+            )
+        return super().save(row, fields)
 
 
 class Interfaces(InventorySection):

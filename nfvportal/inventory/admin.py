@@ -14,6 +14,7 @@ from nfvportal.accounts.read_only import ReadOnlyAdmin
 from nfvportal.accounts.sealing import without_secrets
 from nfvportal.inputs.values import parse_mac
 from nfvportal.inventory import services
+from nfvportal.inventory.kernel_needs import KernelWarningForm, kernel_warnings
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, Interface, Link, Site
 from nfvportal.inventory.table_admin import EXPORT_ACTIONS, TableAdmin, TypedFieldsAdmin
 from nfvportal.lib.errors import InvalidInputError
@@ -77,10 +78,20 @@ class SiteAdmin(AuditedAdmin):
     search_fields = ("name", "title")
 
 
+class DeviceAdminForm(KernelWarningForm, forms.ModelForm[Device]):
+    """Warns of roles that the device's kernel cannot run."""
+
+    def warnings(self) -> list[str]:
+        """Return the warnings about the added roles."""
+        added = [role for role in self.instance.roles if role not in self.initial.get("roles", ())]
+        return kernel_warnings([self.instance], added)
+
+
 @admin.register(Device)
 class DeviceAdmin(AuditedAdmin):
     """Devices and their agents."""
 
+    form = DeviceAdminForm
     csv_table = "devices"
     list_display = (
         "name",

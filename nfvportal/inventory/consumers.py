@@ -21,6 +21,7 @@ from prometheus_client import Counter
 from nfvportal.inventory import sessions
 from nfvportal.inventory.agent_messages import agent_group, answer_deliver
 from nfvportal.inventory.desired_states import desired_frames, desired_state_applied
+from nfvportal.inventory.kernel_needs import kernel_report
 from nfvportal.inventory.reported_interfaces import interfaces_report
 from nfvportal.inventory.samples import DROPPED, samples_forward
 from nfvportal.lib import wire
@@ -45,6 +46,7 @@ from nfvportal.southbound.session import (
     StoreApplied,
     StoreEvent,
     StoreInterfaces,
+    StoreKernelSupport,
 )
 
 logger = logging.getLogger(__name__)
@@ -343,7 +345,9 @@ class AgentConsumer(AsyncWebsocketConsumer):
                 case StoreApplied(frame):
                     await self._store_applied(frame)
                 case StoreInterfaces(columns):
-                    await self._store_interfaces(columns)
+                    await self._store_report(interfaces_report, columns)
+                case StoreKernelSupport(columns):
+                    await self._store_report(kernel_report, columns)
                 case DeliverAnswer(frame):
                     await asyncio.to_thread(answer_deliver, frame)
                 case ClockSeen(at_s):
@@ -412,11 +416,11 @@ class AgentConsumer(AsyncWebsocketConsumer):
             await self.store_events()
         await self._throttle()
 
-    async def _store_interfaces(self, columns: dict[str, list[Any]]) -> None:
+    async def _store_report(self, store: Callable[..., object], columns: dict[str, list[Any]]) -> None:
         try:
-            await _in_database(interfaces_report, device_id=self.device_id, columns=columns)
+            await _in_database(store, device_id=self.device_id, columns=columns)
         except django.db.Error as error:  # the agent repeats its report
-            logger.warning("the interfaces of %s are not stored yet: %s", self._name, error)
+            logger.warning("a report of %s is not stored yet: %s", self._name, error)
         await self._throttle()
 
     async def _throttle(self) -> None:

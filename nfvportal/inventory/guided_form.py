@@ -10,6 +10,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from nfvportal.inventory.enrolment import enrolment_open, join_line, portal_url
+from nfvportal.inventory.kernel_needs import KernelWarningForm, kernel_warnings
 from nfvportal.inventory.models import Device, DeviceKind, Site
 from nfvportal.inventory.services import Actor, Entity, entity_save
 from nfvportal.lib.errors import InvalidInputError
@@ -41,7 +42,7 @@ class Added:
     notes: Sequence[str] = ()
 
 
-class GuidedForm(forms.Form):
+class GuidedForm(KernelWarningForm, forms.Form):
     """A subclass declares its fields and the class attributes, and implements ``add``."""
 
     heading: str
@@ -57,6 +58,15 @@ class GuidedForm(forms.Form):
             InvalidInputError: nothing is stored, and the message appears at the form field of that name.
         """
         raise NotImplementedError
+
+    def kernel_needs(self) -> Sequence[str]:
+        """Return the manifest's ``kernel_needs`` that ``cleaned_data`` asks of the device in the field ``name``."""
+        return ()
+
+    def warnings(self) -> list[str]:
+        """Return what that device cannot do, if it exists already."""
+        needs = self.kernel_needs()
+        return kernel_warnings(Device.objects.filter(name=self.cleaned_data["name"]), needs) if needs else []
 
     def bound_steps(self) -> list[tuple[Step, list[forms.BoundField]]]:
         """Return each step with its fields, for the template."""

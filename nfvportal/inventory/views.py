@@ -23,6 +23,7 @@ from nfvportal.inventory.enrolment import (
 )
 from nfvportal.inventory.forms import DeviceForm
 from nfvportal.inventory.guided_form import guided_page
+from nfvportal.inventory.kernel_needs import capability_lines, kernel_warnings
 from nfvportal.inventory.models import Device, DeviceKind
 from nfvportal.inventory.selectors import device_list
 from nfvportal.inventory.update_job import outdated_agents
@@ -120,6 +121,8 @@ def _device_page(request: HttpRequest, row: Device, command: str = "") -> HttpRe
         "line": device_lines([row])[0],
         "roles": roles,
         "wires": wires_of(row),
+        "kernel_lines": capability_lines(row),
+        "kernel_warnings": kernel_warnings([row], row.roles),
         "about": " ".join([f"device:{row.pk}", *pages]),
         "is_outdated": row.capabilities.get("archive") and row.capabilities["archive"] != agent_sha256(),
         "command": command,

@@ -22,6 +22,8 @@ MAX_ROLES: Final = 32
 MAX_DEPTH: Final = 32
 # Both use existing frames, because an older portal ends the session over a frame or field that it does not know.
 INTERFACES: Final = "inventory.interfaces"  # the role of ``samples`` that list the device's interfaces
+# In the hello's capabilities: name -> whether the kernel has it. Also the role of ``samples`` that bring it later.
+KERNEL_SUPPORT: Final = "kernel_support"
 ROLLED_BACK: Final = (
     "A change cut the device off from the portal and was rolled back."  # starts ``applied.error``
 )

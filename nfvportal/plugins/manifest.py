@@ -70,6 +70,21 @@ class AgentRole:
 
 
 @dataclass(frozen=True, slots=True)
+class KernelNeed:
+    """What a feature needs of a device's kernel. A need with the name of a role applies to that role.
+
+    Args:
+        title: the feature, as the subject of a sentence: ``The TCP proxy``.
+        capabilities: names from ``docs/systems.md``.
+        fallback: continues the sentence if the feature also works without them. Forms then do not warn.
+    """
+
+    title: str
+    capabilities: Sequence[str]
+    fallback: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class AlarmKind:
     """A condition that becomes an alarm when it lasts.
 
@@ -318,6 +333,7 @@ class AppManifest:
     agent_modules: Sequence[str] = ()
     kernels: Sequence[str] = ()
     kernel_numbers: Mapping[str, KernelNumbers] = field(default_factory=dict)
+    kernel_needs: Mapping[str, KernelNeed] = field(default_factory=dict)
 
     # Explain a packet; the functions use the types of ``explain.py``
     explain_roles: Sequence[str] = ()

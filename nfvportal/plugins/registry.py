@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from typing import Final, TypeVar
 
+from nfvportal.linux.capabilities import CAPABILITIES
 from nfvportal.manifest import MANIFEST
 from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, enabled_names, manifest_of
 from nfvportal.plugins.kernel_numbers import allocate_all
@@ -46,6 +47,7 @@ class Registry:
         self.search = self._merged("search category", lambda app: app.search)
         self.roles = self._merged("role", lambda app: app.roles)
         self.kernels = self._joined(lambda app: app.kernels)
+        self.kernel_needs = self._merged("kernel need", lambda app: app.kernel_needs)
         self.explain_roles = self._joined(lambda app: app.explain_roles)
         self.explain_inspections = [app.explain_inspection for app in apps if app.explain_inspection]
         # An app without a role on the path builds on the steps of the others, so it comes last.
@@ -127,6 +129,9 @@ def _validate(app: AppManifest) -> None:
     ):
         if isinstance(getattr(app, field), str):
             raise AppError(f"In the manifest of app {app.name!r}, {field} must be a list, not a string.")
+    for name, need in app.kernel_needs.items():
+        if unknown := sorted(set(need.capabilities) - CAPABILITIES.keys()):
+            raise AppError(f"The kernel need {name!r} names {unknown[0]!r}; use {', '.join(CAPABILITIES)}.")
     for row in app.schedule:
         if row.queue not in QUEUES:
             raise AppError(

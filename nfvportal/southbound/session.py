@@ -10,6 +10,7 @@ open       event of an own role                open        StoreEvent (acknowled
 open       event of a foreign role             open        Ignore, Send ack: it would come again for ever
 open       samples of an own role              open        ForwardSamples
 open       samples of the device's interfaces  open        StoreInterfaces
+open       samples of what its kernel can do   open        StoreKernelSupport
 open       applied                             open        StoreApplied
 open       answer to a question that is open   open        DeliverAnswer
 open       any other answer                    open        Ignore
@@ -168,6 +169,13 @@ class StoreInterfaces:
 
 
 @dataclass(frozen=True, slots=True)
+class StoreKernelSupport:
+    """Add to the device's capabilities what its kernel can do."""
+
+    columns: dict[str, list[Any]]
+
+
+@dataclass(frozen=True, slots=True)
 class DeliverAnswer:
     """Hand an ``answer`` frame to the process that asked."""
 
@@ -196,6 +204,7 @@ Action = (
     | StoreApplied
     | ForwardSamples
     | StoreInterfaces
+    | StoreKernelSupport
     | DeliverAnswer
     | Ignore
     | Seen
@@ -369,6 +378,8 @@ class Session:
             return (StoreApplied(frame),)
         if kind == "samples" and role == wire.INTERFACES:
             return (StoreInterfaces(frame["columns"]),)
+        if kind == "samples" and role == wire.KERNEL_SUPPORT:
+            return (StoreKernelSupport(frame["columns"]),)
         if not self._may_speak(role, frame["event"] if kind == "event" else role):
             ignored = Ignore(
                 f"{kind} {frame.get('event', '')} of role {role} is not allowed from this device"

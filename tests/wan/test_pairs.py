@@ -311,6 +311,20 @@ def test_admin_s_form_saves_by_the_same_service(hq: Device) -> None:
     assert homes == [None, "b1-fiber"], "a home whose link went is planned anew"
 
 
+def test_admin_warns_before_an_option_is_enabled_that_a_kernel_lacks(hq: Device) -> None:
+    client = session_client("admin", is_staff=True, is_superuser=True)
+    Device.objects.filter(name="b1-gw").update(capabilities={"kernel_support": {"htb": False}})
+    form = _form(traffic_classes="voice")
+    page = client.post(f"{ADMIN}add/", form).text
+    assert "QoS cannot work on b1-gw: its kernel lacks HTB shaping." in page
+    assert '<input type="checkbox" name="accept_kernel_warnings">' in page
+    assert "cannot work on hq-gw" not in page, "it has reported nothing"
+    assert not SitePair.objects.exists()
+    assert client.post(f"{ADMIN}add/", form | {"accept_kernel_warnings": "on"}).status_code == 302
+    change = f"{ADMIN}{SitePair.objects.get().pk}/change/"
+    assert "cannot work" not in client.post(change, form).text, "it is enabled already"
+
+
 TYPED: list[tuple[dict[str, Any], str]] = [
     ({"subnets-1-prefix": "10.100.1.0/24"}, "overlaps 10.100.1.0/25 of this site pair"),
     ({"subnets-1-prefix": "somewhere"}, "must be an IPv4 prefix like 10.1.1.0/24"),

@@ -166,6 +166,9 @@ def test_the_settings_name_a_forward_chain_that_proxied_connections_skip(operato
         device=Device.objects.get(name="gw-b"), role="wan.gateway", defaults=error
     )
     assert "gw-b: The TCP proxy is inactive: why." in operator.get("/wan/pairs/branch-hq/").content.decode()
+    SitePair.objects.update(has_tcp_proxy=True)
+    _say("up")
+    assert message("wan.proxy_off") == "gw-b: The TCP proxy is inactive: why."
 
 
 def test_a_private_headquarters_address_is_named_with_the_tunnel_ports() -> None:

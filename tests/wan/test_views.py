@@ -52,3 +52,19 @@ def test_settings_show_the_probe_interval_that_gateways_really_use(viewer: Clien
     page = _page(viewer, "/wan/pairs/b001-hq/")
     assert "20 ms, raised from 10 ms" in page
     assert "<dd>60 ms (multiplier 3)" in page
+
+
+def test_an_option_that_a_kernel_lacks_has_a_warning_before_it_is_enabled(
+    viewer: Client, pair: SitePair
+) -> None:
+    assert "cannot work" not in _page(viewer, "/wan/")
+    pair.gateway_b.capabilities = {
+        "kernel_support": {"mptcp": False, "tproxy": False, "ifb": False, "htb": True}
+    }
+    pair.gateway_b.save()
+    page = _page(viewer, "/wan/")
+    assert (
+        "The TCP proxy cannot work on gw-b: its kernel lacks Multipath TCP and transparent proxying." in page
+    )
+    assert "QoS cannot work" not in page
+    assert "QoS for Internet traffic" not in page, "only the branch needs it"

@@ -9,7 +9,7 @@ from django.db import transaction
 from apps.chains.agent.specs import INTERFACE_NAME, MAC_ADDRESS
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import prefix_parse
-from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment
+from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, FailurePolicy
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
 from nfvportal.audit.services import audit_record
 from nfvportal.events.models import Event
@@ -32,6 +32,17 @@ EDITABLE: Final = (
 SERVER_PREFIXES_MAX: Final = 64
 VARIABLES_MAX: Final = 32
 _VARIABLE: Final = re.compile(r"[a-z][a-z0-9_]{0,31}")
+
+
+def attachment_needs(values: Mapping[str, Any]) -> list[str]:
+    """Return the kernel needs of an attachment point with these ``EDITABLE`` values."""
+    is_diverting = values["mode"] == AttachmentMode.ROUTED or values["on_failure"] == FailurePolicy.OPEN
+    is_used = {
+        CLASSIFIER_ROLE: True,
+        "chains.diversion": is_diverting,
+        "chains.offload": values["offloads_flows"],
+    }
+    return [need for need in is_used if is_used[need]]
 
 
 def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor: Actor) -> AttachmentPoint:

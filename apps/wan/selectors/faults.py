@@ -1,7 +1,7 @@
-"""Causes and fixes for the alarms of a site pair, from what its gateways report unasked. No queries."""
+"""Causes and fixes for the alarms of a site pair, from what its gateways report unasked."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from apps.wan.engine.diagnosis import address_of, is_private, private_endpoint
@@ -10,6 +10,8 @@ from apps.wan.models import SitePair, TunnelEnd, WanLink
 from apps.wan.selectors.diagnoses import Findings
 from nfvportal.alarms.services import MAX_MESSAGE_LENGTH
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
+
+_PROXY_ERROR = re.compile(r"(?:^|; )([\w-]+): tcp_proxy: ([^;]+)")
 
 
 def forwarding_faults(pair: SitePair, findings: Findings) -> Iterator[tuple[Device, str]]:
@@ -27,16 +29,24 @@ def pair_findings(pair: SitePair, findings: Findings, check: str) -> Iterator[tu
             yield gateway, f"{gateway.name}: {causes} {found[0]['fix']}"
 
 
+def proxy_failures(pairs: Collection[SitePair]) -> Iterator[tuple[SitePair, str]]:
+    """Yield each pair whose TCP proxy fails on a gateway, with the cause. One query, unless there is no pair."""
+    failed = DesiredState.objects.filter(
+        device__in={gateway.pk for pair in pairs for gateway in _gateways(pair)},
+        role="wan.gateway",
+        applied_ok=False,
+    )
+    by_name = {pair.name: pair for pair in pairs}
+    for gateway, error in failed.values_list("device__name", "applied_error"):
+        for name, cause in _PROXY_ERROR.findall(error):
+            if name in by_name and gateway in (each.name for each in _gateways(by_name[name])):
+                yield by_name[name], f"{gateway}: The TCP proxy {cause}."
+
+
 def proxy_warnings(pair: SitePair, findings: Findings) -> list[str]:
     """Return why a gateway does not run the pair's TCP proxy, and which of its firewall chains the proxy skips."""
-    states = DesiredState.objects.filter(device__in=_gateways(pair), role="wan.gateway", applied_ok=False)
-    cause = re.compile(rf"(?:^|; ){re.escape(pair.name)}: tcp_proxy: ([^;]+)")
     return [
-        *(
-            f"{name}: The TCP proxy {found[1]}."
-            for name, error in states.values_list("device__name", "applied_error")
-            if (found := cause.search(error))
-        ),
+        *(message for _, message in proxy_failures([pair])),
         *(message for _, message in pair_findings(pair, findings, "proxy")),
     ]
 

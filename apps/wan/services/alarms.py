@@ -9,6 +9,7 @@ from itertools import chain
 from django.utils import timezone
 
 from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.internet_specs import needs_proxy
 from apps.wan.mapping import worst_state
 from apps.wan.models import LinkLatest, SitePair, WanLink
 from apps.wan.selectors import FRESH, is_drilled, pair_data
@@ -19,6 +20,7 @@ from apps.wan.selectors.faults import (
     offline_fault,
     pair_findings,
     private_endpoint_fault,
+    proxy_failures,
 )
 from apps.wan.selectors.internet import provider_data, provider_faults
 from apps.wan.specs import interfaces_of, pair_problem, proxy_problem
@@ -72,6 +74,9 @@ def alarms_compare(pairs: Iterable[SitePair]) -> None:
         rows.values(), lambda pair: list(causes_of(pair, interfaces, findings)), task="wan.alarms"
     )
     causes = {(cause.kind, cause.key): cause for cause in chain.from_iterable(told)}
+    for pair, words in proxy_failures(list(filter(needs_proxy, rows.values()))):
+        key = f"site_pair:{pair.pk}"
+        causes.setdefault(("wan.proxy_off", key), Cause("wan.proxy_off", key, pair.name, words))
     prefix = (
         next(iter(rows)) if len(rows) == 1 else ""
     )  # after a failover, skip the alarms of all other pairs

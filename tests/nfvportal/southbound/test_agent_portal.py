@@ -32,6 +32,7 @@ from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Site
 from nfvportal.inventory.services import device_change_retry, device_token_rotate, entity_delete
 from nfvportal.lib import wire
+from nfvportal.linux.capabilities import kernel_capabilities
 from nfvportal.plugins import AgentRole
 from nfvportal.southbound.refusals import RefusalBrake
 from tests.nfvportal.agent.echo import ECHO
@@ -170,6 +171,19 @@ async def test_from_hello_to_applied_and_reported(server: WebServer, token: str,
         lambda: [event.type for event in Event.objects.filter(type__startswith="inventory")]
     )
     assert kinds == ["inventory.device_offline", "inventory.device_online"]
+
+
+async def test_what_the_kernel_supports_arrives_after_the_first_hello_and_in_later_ones(
+    server: WebServer, token: str, tmp_path: Path
+) -> None:
+    kernel_capabilities.cache_clear()
+    for _ in range(2):
+        await in_database(lambda: Device.objects.update(capabilities={}))
+        async with running_agent(server, tmp_path):
+            await eventually(lambda: in_database(lambda: wire.KERNEL_SUPPORT in _device().capabilities))
+        await _status("offline")
+        device = await in_database(_device)
+        assert device.capabilities[wire.KERNEL_SUPPORT] == kernel_capabilities().result() != {}
 
 
 async def test_interface_reports_and_retries(server: WebServer, token: str) -> None:
