@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from nfvportal.plugins import FLOW, Action, EventType, Field, Query, UserRole
+from nfvportal.plugins import FLOW, Action, EventType, Field, KernelNeed, Query, UserRole
 
 _LINK: Final = Field("string", "Name of the WAN link.", suggestions="apps.wan.interfaces:link_names")
 _PAIR: Final = Field("string", "Name of the site pair.", suggestions="apps.wan.interfaces:pair_names")
@@ -195,4 +195,19 @@ RULES: Final = {
         "max_runs_per_hour": 20,
         "undo_after_s": 1800,
     }
+}
+
+KERNEL_NEEDS: Final = {
+    "wan.gateway": KernelNeed("An SD-WAN gateway", ["nexthops", "packet_sockets"]),
+    "wan.host": KernelNeed("An SD-WAN host", ["mptcp"]),
+    "wan.tunnels": KernelNeed("An encrypted tunnel", ["wireguard"], "uses wireguard-go, which is slower"),
+    "wan.plain_tunnels": KernelNeed("An unencrypted tunnel", ["vxlan"]),
+    "wan.internet": KernelNeed("Managed Internet access", ["nat"]),
+    "wan.backhaul": KernelNeed("Internet access through the headquarters", ["nat"]),
+    "wan.tcp_proxy": KernelNeed("The TCP proxy", ["mptcp", "tproxy"]),
+    "wan.disjoint_paths": KernelNeed("The option “disjoint paths”", ["packet_log"]),
+    "wan.qos": KernelNeed("QoS", ["nftables", "htb"]),
+    "wan.fair_queues": KernelNeed("QoS", ["fq_codel"], "uses a short FIFO queue for each class"),
+    "wan.internet_qos": KernelNeed("QoS for Internet traffic", ["ifb", "ingress_hook", "egress_hook"]),
+    "wan.duplication": KernelNeed("Voice duplication", ["duplication"]),
 }

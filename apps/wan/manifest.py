@@ -1,7 +1,6 @@
 """Everything that the app wan adds to the portal and to agents."""
 
-from apps.wan.declarations import ACTIONS, EVENTS, QUERIES, RULES
-from apps.wan.kernel_needs import KERNEL_NEEDS
+from apps.wan.declarations import ACTIONS, EVENTS, KERNEL_NEEDS, QUERIES, RULES
 from apps.wan.reservation_declarations import RESERVATION_ACTIONS, RESERVATION_QUERIES
 from nfvportal.plugins import (
     AgentRole,
@@ -99,7 +98,6 @@ MANIFEST = AppManifest(
         "apps.wan.declarations",
         "apps.wan.engine",
         "apps.wan.formats",
-        "apps.wan.kernel_needs",
         "apps.wan.reservation_declarations",
     ],
     kernel_needs=KERNEL_NEEDS,

@@ -10,9 +10,9 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.utils import timezone
 from django.views.decorators.http import require_POST
 
+from apps.wan.declarations import KERNEL_NEEDS
 from apps.wan.forms import BranchForm, BranchTableForm, FirstSiteForm
 from apps.wan.host_specs import host_files
-from apps.wan.kernel_needs import KERNEL_NEEDS
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors import pairs_of, site_addresses
 from apps.wan.selectors.diagnoses import findings_of, gateway_runs

@@ -181,3 +181,23 @@ def test_what_is_sent_again_waits_in_a_queue_that_has_room_for_it() -> None:
     wait_until(
         lambda: kernel.queues(ring.interface_index)[class_id].sent_bytes == 120 * 1514, "all have left"
     )
+
+
+@in_namespace
+def test_classes_use_fq_codel_where_the_kernel_has_it_and_busy_queues_are_left_alone() -> None:
+    add_wan_wires()
+    ip("neighbour replace 192.0.2.2 lladdr 02:00:00:00:00:01 dev wan1")
+    ip("route add 10.2.0.0/24 via 192.0.2.2")
+    run("tc", "qdisc", "add", "dev", "lo", "root", "fq_codel")
+    expected_count = len(CLASSES) * ("fq_codel" in run("tc", "qdisc", "show", "dev", "lo"))
+    slow = sorted_pair(links=changed(GATEWAY, ("links", 0, "upload_bps"), 100_000)["links"])
+    queues, number = ClassQueues(), socket.if_nametoindex("wan1")
+    queues.reconcile([slow], {})
+    assert run("tc", "qdisc", "show", "dev", "wan1").count("fq_codel") == expected_count
+    leaves = {(each.handle, each.kind) for each in Netlink().qdiscs() if each.oif == number}
+    for port in range(9, 29):  # fq_codel lists each waiting flow as a class
+        send(50, "10.2.0.10", port)
+    queues.reconcile([slow], {})
+    assert {(each.handle, each.kind) for each in Netlink().qdiscs() if each.oif == number} == leaves
+    queues.reconcile([sorted_pair()], {"fiber": 200.0})
+    assert run("tc", "qdisc", "show", "dev", "wan1").count("fq_codel") == expected_count

@@ -31,7 +31,7 @@ def with_gateway(body: Callable[[Gateway], Awaitable[None]]) -> None:
         finally:
             await gateway.close()
 
-    part.GRACE_S = PATIENCE_S  # type: ignore[misc]  # in a process of our own
+    part.GRACE_S.update(peer=0, process=PATIENCE_S)  # in a process of our own
     asyncio.run(live())
 
 
@@ -76,7 +76,6 @@ def test_a_branch_fails_once_links_work_and_the_headquarters_does_not_accept_it(
         proxy: dict[str, Any] = {**PROXY, "addresses": ["10.101.253.232"], "peer": "10.101.0.1"}
         spec = {"pairs": [{**pair, "side": "a", "remote_prefixes": ["10.2.0.0/24"]}]}
         await gateway.apply(spec)
-        part.GRACE_S = 0.0  # type: ignore[misc]
         spec["pairs"][0]["proxy"] = proxy
 
         async def is_refused() -> bool:

@@ -14,8 +14,8 @@ from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Packet, Trace
 
-# Time for the process to start, and for the other gateway to apply the same change.
-GRACE_S: Final = 5.0
+# How long a fault may last, by its place: the other gateway must apply the same change, and a process must start.
+GRACE_S: Final = {"here": 0.0, "peer": 10.0, "process": 30.0}
 SETTLE_STEP_S: Final = 0.05
 
 
@@ -27,7 +27,7 @@ class ProxyPart(Part):
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
         self._proxy = TcpProxy(context.sample)
-        self._faulty_since_s: dict[int, float] = {}
+        self._faulty_since_s: dict[tuple[int, str], float] = {}
 
     async def reconcile(self) -> None:
         """Intercept what the pairs ask for. Open connections go on until they end."""
@@ -39,7 +39,7 @@ class ProxyPart(Part):
 
     async def settle(self) -> None:
         """Wait until the process listens and connects, or has had its time."""
-        until_s = time.monotonic() + GRACE_S
+        until_s = time.monotonic() + max(GRACE_S.values())
         while self._judge() and time.monotonic() <= until_s:  # noqa: ASYNC110 (time and links change it, too)
             await asyncio.sleep(SETTLE_STEP_S)
 
@@ -59,11 +59,12 @@ class ProxyPart(Part):
             for number, fault in self._proxy.faults.items()
             if fault.place != "peer" or number in heard
         }
-        self._faulty_since_s = {number: self._faulty_since_s.get(number, now_s) for number in faults}
+        places = ((number, fault.place) for number, fault in faults.items())
+        self._faulty_since_s = {key: self._faulty_since_s.get(key, now_s) for key in places}
         problems = {
             number: InvalidInputError(self.name, fault.words)
             for number, fault in faults.items()
-            if fault.place == "here" or now_s - self._faulty_since_s[number] >= GRACE_S
+            if now_s - self._faulty_since_s[number, fault.place] >= GRACE_S[fault.place]
         }
         before, self.problems = self.problems, problems
         if before.keys() != problems.keys():

@@ -116,7 +116,7 @@ class Part:
         raise NotImplementedError
 
     async def settle(self) -> None:
-        """Wait, for a few seconds at most, until ``problems`` covers what ``reconcile`` began in the background."""
+        """Wait, for a limited time, until ``problems`` covers what ``reconcile`` began in the background."""
 
     def users(self) -> Iterable[PairSpec]:
         """Return the site pairs that do not get what they ask for if ``reconcile`` fails."""

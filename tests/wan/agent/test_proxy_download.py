@@ -1,0 +1,107 @@
+"""One plain TCP download between two gateways. It needs no punctual probes, so an emulated CPU runs it too."""
+
+import asyncio
+import contextlib
+import os
+import socket
+import threading
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from apps.wan.agent.gateway import Gateway
+from apps.wan.agent.proxy import part
+from nfvportal.linux.commands import run_command
+from nfvportal.linux.netlink import Netlink
+from nfvportal.linux.syscalls import inside_network
+from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.wan.agent.specs import GATEWAY, PROXY, Context
+from tests.wan.agent.test_proxy_faults import HUB_PROXY
+from tests.wan.agent.test_tunnels import elsewhere, inside
+
+SERVER = ("10.2.0.10", 80)
+SIZE = 2_000_000
+BRANCH = {**GATEWAY, "proxy": PROXY, "probe": {**GATEWAY["probe"], "interval_ms": 200, "multiplier": 50}}
+HUB = {
+    **BRANCH,
+    "side": "b",
+    "links": [{**link, "local": link["peer"], "peer": link["local"]} for link in GATEWAY["links"]],
+    "remote_prefixes": [],
+    "proxy": HUB_PROXY,
+}
+
+
+def serve(spec: dict[str, Any], wait: Callable[[], object]) -> None:
+    async def live() -> None:
+        gateway = Gateway(Context())
+        await gateway.apply(spec)
+        await asyncio.to_thread(wait)
+        await gateway.close()
+
+    part.GRACE_S.update(peer=PATIENCE_S, process=PATIENCE_S)
+    asyncio.run(live())
+
+
+@contextlib.contextmanager
+def at(pid: int) -> Iterator[None]:
+    with Path(f"/proc/{pid}/ns/net").open("rb") as namespace, inside_network(namespace.fileno()):
+        yield
+
+
+def wire_up(branch: int, hub: int, client: int) -> None:
+    """Connect the client's namespace to ours, which is the server's."""
+    for link in GATEWAY["links"]:
+        name = link["interface"]
+        inside(branch, f"ip link add {name} up type veth peer name {name} netns {hub}")
+        inside(branch, f"ip address add {link['local']}/30 dev {name}")
+        inside(hub, f"ip link set {name} up", f"ip address add {link['peer']}/30 dev {name}")
+        inside(hub, f"tc qdisc add dev {name} root tbf rate 8mbit burst 64k latency 50ms")
+    for gateway, host, networks in ((branch, client, ("10.1.1", "10.1.2")), (hub, os.getpid(), ("10.2.0",))):
+        inside(gateway, "ip link set lo up", f"ip link add lan0 up type veth peer name eth0 netns {host}")
+        inside(gateway, *(f"ip address add {network}.1/24 dev lan0" for network in networks))
+        inside(host, "ip link set eth0 up", f"ip address add {networks[0]}.10/24 dev eth0")
+        inside(host, f"ip route add default via {networks[0]}.1")
+
+
+def received_bytes(branch: int) -> list[int]:
+    with at(branch), Netlink() as kernel:
+        return [kernel.counters()[link["interface"]].rx_bytes for link in GATEWAY["links"]]
+
+
+def download(sender: socket.socket, receiver: socket.socket, branch: int) -> list[int]:
+    """Transfer ``SIZE`` bytes, and return what each link has carried meanwhile."""
+    before = received_bytes(branch)
+    sending = threading.Thread(target=sender.sendall, args=(bytes(SIZE),))
+    sending.start()
+    with receiver.makefile("rb") as data:
+        assert len(data.read(SIZE)) == SIZE
+    sending.join()
+    return [now - then for now, then in zip(received_bytes(branch), before, strict=True)]
+
+
+@in_namespace
+def test_a_download_uses_both_links_and_a_reset_reaches_the_client() -> None:
+    with (
+        elsewhere(partial(serve, HUB)) as (hub, start_hub),
+        elsewhere(partial(serve, BRANCH)) as (branch, start_branch),
+        elsewhere(lambda wait: wait()) as (client, start_client),
+    ):
+        wire_up(branch, hub, client)
+        for start in (start_hub, start_branch, start_client):
+            start()
+        with at(branch):
+            wait_until(lambda: "127.78." in run_command(["ss", "-tln"]), "the proxy takes connections")
+        with socket.create_server(SERVER) as server, at(client):
+            server.settimeout(PATIENCE_S)
+            receiver = socket.create_connection(SERVER, PATIENCE_S)
+            sender, seen = server.accept()
+        assert seen == receiver.getsockname()
+        wait_until(lambda: min(download(sender, receiver, branch)) > SIZE / 20, "both links carry a part")
+        sender.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, bytes([1, 0, 0, 0, 0, 0, 0, 0]))
+        sender.close()
+        with pytest.raises(ConnectionResetError):
+            receiver.recv(1)
