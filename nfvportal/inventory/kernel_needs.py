@@ -10,6 +10,7 @@ from typing import Any, Final
 from django import forms
 from django.db import transaction
 from django.utils.html import format_html
+from django.utils.text import capfirst
 
 from nfvportal.inventory.desired_states import device_announce
 from nfvportal.inventory.models import Device
@@ -58,7 +59,7 @@ def capability_lines(device: Device) -> list[CapabilityLine]:
     reported, needs = _reported(device), registry().kernel_needs.values()
     lines = [
         CapabilityLine(
-            each.title.removeprefix("the "),
+            name if each.title == name else capfirst(each.title.removeprefix("the ")),
             each.modules,
             reported[name],
             [

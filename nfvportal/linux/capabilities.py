@@ -109,7 +109,7 @@ CAPABILITIES: Final = {
     "htb": Capability("HTB shaping", "sch_htb", _command("tc qdisc replace dev lo root htb")),
     "fq_codel": Capability("fq_codel", "sch_fq_codel", _command("tc qdisc replace dev lo root fq_codel")),
     "ifb": Capability("IFB devices", "ifb", _add_ifb),
-    "tc_bpf": Capability("BPF on interfaces", "tcx, or cls_bpf and sch_ingress; root", _attach_bpf),
+    "tc_bpf": Capability("BPF on interfaces", "tcx, or cls_bpf and sch_ingress", _attach_bpf),
 }
 
 
