@@ -6,6 +6,7 @@ from django.test.utils import CaptureQueriesContext
 
 from apps.wan.models import SitePair, Standby, WanLink
 from apps.wan.specs import gateway_spec
+from nfvportal.config.services import config_apply
 from nfvportal.inventory.models import Device
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected
 from tests.wan.branches import branches_make, headquarters_make
@@ -130,3 +131,10 @@ def test_unchanged_pairs_cost_no_queries():
             assert apply({PAIRS: pairs}) == []
         counts.append(len(queries))
     assert counts[0] == counts[1]
+
+
+def test_a_new_option_that_a_kernel_lacks_is_warned_of_once(document):
+    Device.objects.filter(name="hub-gw2").update(capabilities={"kernel_support": {"packet_log": False}})
+    (warning,) = config_apply(pair(has_disjoint_paths=True), actor="ci").warnings
+    assert "cannot work on hub-gw2: its kernel lacks packet logging." in warning
+    assert not config_apply(pair(probe_multiplier=4), actor="ci").warnings
