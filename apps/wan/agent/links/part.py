@@ -21,7 +21,7 @@ from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.neighbours import make_room_for_neighbours
-from nfvportal.linux.sysctls import forward_ipv4, forward_ipv6, loosen_filters
+from nfvportal.linux.sysctls import loosen_filters
 from nfvportal.linux.trace_records import Trace
 
 SILENT_PASSES: Final = 5
@@ -221,12 +221,8 @@ class SiteRoutesPart(Part):
             for pair in state.running
             if (problem := replayer.problem_of(pair))
         }
-        links = [link for pair in state.running for link in pair.links]
-        interfaces = {link.interface for link in links}
-        forward_ipv4(interfaces)
-        make_room_for_neighbours(sum(link.tunnel is None for link in links))
         kept = state.due.keys() - {pair.number for pair in state.running}
         self.refused = self._links.rerouter.reconcile(kept, state.uplinks.links.values()).refused
-        if any(link.peer6 for link in links):
-            forward_ipv6()
-        loosen_filters(interfaces)
+        links = [link for pair in state.running for link in pair.links]
+        loosen_filters({link.interface for link in links})
+        make_room_for_neighbours(sum(link.tunnel is None for link in links))
