@@ -1,8 +1,9 @@
 """Wait for a condition with a deadline; never for a time to pass."""
 
+import asyncio
 import time
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
@@ -30,3 +31,17 @@ def wait_until(
             return value
         assert time.monotonic() < deadline_s, f"not within {within_s:.0f} s: {what} (last: {value!r})"
         time.sleep(every_s)
+
+
+async def eventually(condition: Callable[[], Any], within_s: float = PATIENCE_S) -> Any:
+    """Wait until ``condition`` (plain, or a coroutine function) returns something true, and return that."""
+    deadline_s = asyncio.get_running_loop().time() + within_s
+    while True:
+        value = condition()
+        if asyncio.iscoroutine(value):
+            value = await value
+        if value:
+            return value
+        if asyncio.get_running_loop().time() > deadline_s:
+            raise AssertionError(f"not within {within_s:g} s: {condition}")
+        await asyncio.sleep(0.01)

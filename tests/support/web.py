@@ -6,7 +6,7 @@ import socket
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import ParamSpec, TypeVar
 
 import uvicorn
 from channels.auth import AuthMiddlewareStack
@@ -19,7 +19,7 @@ from django.db import connections
 
 from nfvportal.supervise.web import WEBSOCKET_MAX_BYTES
 from nfvportal.supervise.websocket_protocol import SharedFrameProtocol
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually as eventually
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -88,20 +88,6 @@ async def in_database(function: Callable[P, R], *args: P.args, **kwargs: P.kwarg
     """Run a function that uses the database in a thread that ends its connection."""
     result: R = await DatabaseSyncToAsync(function, thread_sensitive=False)(*args, **kwargs)
     return result
-
-
-async def eventually(condition: Callable[[], Any], within_s: float = PATIENCE_S) -> Any:
-    """Wait until ``condition`` (plain, or a coroutine function) returns something true, and return that."""
-    deadline_s = asyncio.get_running_loop().time() + within_s
-    while True:
-        value = condition()
-        if asyncio.iscoroutine(value):
-            value = await value
-        if value:
-            return value
-        if asyncio.get_running_loop().time() > deadline_s:
-            raise AssertionError(f"not within {within_s:g} s: {condition}")
-        await asyncio.sleep(0.01)
 
 
 def user_make(name: str, role: str | None) -> User:

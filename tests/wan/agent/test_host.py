@@ -15,7 +15,7 @@ from apps.wan.engine.multipath_switches import HOST_SWITCHES, SENDER_BYTES
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import write_sysctls
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
-from tests.support.web import eventually
+from tests.support.waiting import eventually
 from tests.wan.agent.specs import HOST, Context, changed
 from tests.wan.agent.test_mptcp_netlink import connected
 

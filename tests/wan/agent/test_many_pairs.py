@@ -10,6 +10,7 @@ import pytest
 
 from apps.wan.agent.gateway import Gateway
 from apps.wan.formats.gateway_spec import MAX_PAIRS
+from nfvportal.agent.service import OPEN_FILES
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.descriptors import RESERVED_COUNT
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
@@ -19,7 +20,6 @@ from tests.wan.agent.specs import Context
 
 # More patient than real ones: the process that is all branches shares this machine with other tests.
 PAIRS = ManyPairs(200, interval_ms=200, multiplier=10)
-OPEN_FILES = 65_536
 
 
 @in_namespace
