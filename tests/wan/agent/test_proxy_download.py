@@ -19,13 +19,12 @@ from nfvportal.linux.netlink import Netlink
 from nfvportal.linux.syscalls import inside_network
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.specs import GATEWAY, PROXY, Context
-from tests.wan.agent.test_proxy_faults import HUB_PROXY
+from tests.wan.agent.specs import GATEWAY, Context
+from tests.wan.agent.test_proxy_faults import BRANCH, HUB_PROXY
 from tests.wan.agent.test_tunnels import elsewhere, inside
 
 SERVER = ("10.2.0.10", 80)
 SIZE = 2_000_000
-BRANCH = {**GATEWAY, "proxy": PROXY, "probe": {**GATEWAY["probe"], "interval_ms": 200, "multiplier": 50}}
 HUB = {
     **BRANCH,
     "side": "b",

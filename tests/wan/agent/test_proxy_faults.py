@@ -16,9 +16,11 @@ from tests.support.waiting import PATIENCE_S
 from tests.wan.agent.many_pairs import ManyPairs
 from tests.wan.agent.specs import GATEWAY, PROXY, Context, add_lan, add_wan_wires
 
-BRANCH = {**GATEWAY, "proxy": PROXY}
+# Fast probes at real-time priority would leave an emulated CPU no time for the proxy.
+PROBE = {**GATEWAY["probe"], "interval_ms": 1000, "multiplier": 50}
+BRANCH = {**GATEWAY, "probe": PROBE, "proxy": PROXY}
 HUB_PROXY = {"hosts": PROXY["peer_hosts"], "peer_hosts": PROXY["hosts"], "addresses": [PROXY["peer"]]}
-HUB = {**GATEWAY, "side": "b", "remote_prefixes": [], "proxy": HUB_PROXY}
+HUB = {**BRANCH, "side": "b", "remote_prefixes": [], "proxy": HUB_PROXY}
 
 
 def with_gateway(body: Callable[[Gateway], Awaitable[None]]) -> None:
@@ -41,7 +43,7 @@ def test_a_headquarters_that_cannot_listen_fails_until_it_has_a_free_port() -> N
         cause = "tcp_proxy: cannot listen at 10.2.0.1:4785: Address already in use"
         with socket.create_server(("10.2.0.1", 4785)), pytest.raises(InvalidInputError, match=cause):
             await gateway.apply(HUB)
-        await gateway.apply({**HUB, "probe": {**GATEWAY["probe"], "port": 4786}})
+        await gateway.apply({**HUB, "probe": {**PROBE, "port": 4786}})
         socket.create_connection(("10.2.0.1", 4786)).close()
 
     add_wan_wires()
@@ -89,6 +91,6 @@ def test_a_branch_fails_once_links_work_and_the_headquarters_does_not_accept_it(
             while not await is_refused():  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
 
-    pairs = ManyPairs(1, interval_ms=50, multiplier=20)
+    pairs = ManyPairs(1, interval_ms=300, multiplier=50)
     with pairs.branches():
         with_gateway(body)
