@@ -33,12 +33,23 @@ SITE: Final = {
 }
 # An emulated CPU pauses for long, which must not count as a failed link, and each probe costs it much.
 PATIENT_PROBING: Final = {"probe_interval_ms": 500, "probe_multiplier": 10, "hold_max_s": 1}
+# Enrolment would install these one by one, which takes an emulated CPU five minutes. ``test_enrolment.py`` lets it.
+PREINSTALLED: Final = (
+    "wireguard-tools",
+    "wireguard-go",
+    "bird2",
+    "keepalived",
+    "dnsmasq-base",
+    "python3-venv",
+)
 
 
 class Branch:
     """``gateway`` trusts the portal's certificate, and ``command`` is its enrolment command."""
 
-    def __init__(self, network: Network, admin: Administrator, image: Image) -> None:
+    def __init__(
+        self, network: Network, admin: Administrator, image: Image, packages: tuple[str, ...]
+    ) -> None:
         self.network = network
         self.admin = admin
         admin.enrol_natively(
@@ -49,10 +60,11 @@ class Branch:
         self.change(internet_targets=[WEB], **PATIENT_PROBING)
         for space in (network.host, network.hqhost, network.internet):
             space.start(f"{sys.executable} {TRAFFIC} mirror", "mirror")
-        self.gateway: Machine = network.boot("gateway", image)
+        self.gateway: Machine = network.boot("gateway", image, packages)
         self.gateway.write("/usr/local/share/ca-certificates/portal.crt", admin.authority.read_bytes())
+        # The effect of update-ca-certificates, which takes an emulated minute.
         self.gateway.run(
-            "update-ca-certificates; /lib/systemd/systemd-networkd-wait-online -i wan1 -i wan2 --ipv4"
+            "cat /usr/local/share/ca-certificates/portal.crt >>/etc/ssl/certs/ca-certificates.crt"
         )
         wait_for(lambda: self.gateway.attempt(f"getent hosts {PORTAL_NAME}").stdout, "DNS works")
 
@@ -60,6 +72,16 @@ class Branch:
         """Paste the enrolment command, and wait until the branch works."""
         said = self.gateway.run(self.command)
         assert f"{GATEWAY} is enrolled" in said, said
+        self.wait_working()
+
+    def install_numba(self) -> None:
+        """Enrol the gateway again with a chain role, which installs numba into the agent's environment."""
+        if self.gateway.attempt("ls /opt/nfvportal-agent/venv/lib/*/site-packages/numba").returncode == 0:
+            return
+        with self.roles_restored():
+            self.admin.change("inventory/devices", {"name": GATEWAY}, roles=["wan.gateway", "chains.server"])
+            self.gateway.skip_byte_compiling()
+            self.gateway.run(self.admin.enrolment_command(GATEWAY))
         self.wait_working()
 
     def wait_working(self) -> None:
@@ -85,6 +107,15 @@ class Branch:
         finally:
             self.change(**{name: before[name] for name in fields})
 
+    @contextlib.contextmanager
+    def roles_restored(self) -> Iterator[None]:
+        """After the block, take the roles from the gateway that it got meanwhile."""
+        roles = self.admin.row("inventory/devices", GATEWAY)["roles"]
+        try:
+            yield
+        finally:
+            self.admin.change("inventory/devices", {"name": GATEWAY}, roles=roles)
+
 
 def seen_as(client: Namespace, server: str, port: int = OPEN_PORT, source: str = "") -> str:
     """Return the address from which a server sees a new TCP connection come; empty if there is no answer."""
@@ -98,8 +129,8 @@ def seen_as(client: Namespace, server: str, port: int = OPEN_PORT, source: str =
 
 
 @contextlib.contextmanager
-def nft_table(space: Namespace, chain: str) -> Iterator[None]:
-    """Give a namespace one more chain of nftables during a block."""
+def nft_table(space: Namespace | Machine, chain: str) -> Iterator[None]:
+    """Give a namespace or machine one more chain of nftables during a block."""
     space.run(f"nft 'table ip scenario {{ chain only {{ {chain}; }}; }}'")
     try:
         yield
@@ -113,7 +144,9 @@ def black_hole(provider: Namespace) -> contextlib.AbstractContextManager[None]:
 
 
 @contextlib.contextmanager
-def new_branch(image: Image, *, has_key_usage: bool = False) -> Iterator[Branch]:
+def new_branch(
+    image: Image, *, packages: tuple[str, ...] = PREINSTALLED, has_key_usage: bool = False
+) -> Iterator[Branch]:
     """Make a network, a portal, a headquarters, and a branch whose gateway is not enrolled yet."""
     with new_network() as network, native_portal(network, has_key_usage=has_key_usage) as admin:
-        yield Branch(network, admin, image)
+        yield Branch(network, admin, image, packages)
