@@ -24,7 +24,6 @@ MANAGED: Final = (
     "net/ipv4/conf/*/rp_filter",
     "net/ipv6/conf/*/forwarding",
     "net/ipv6/conf/*/accept_ra",
-    "net/ipv[46]/neigh/default/gc_thresh[23]",
 )
 
 
