@@ -13,6 +13,7 @@ from apps.wan.engine.reservations import Grant
 from apps.wan.formats.gateway_spec import AskedPair, GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Trace
 
 
@@ -98,12 +99,15 @@ class Part:
 
     Attributes:
         name: the field of the spec that its errors name.
+        problems: why it does not work for some site pairs, by their number. Any thread may read it, so it is replaced
+            and never changed.
     """
 
     name: ClassVar[str]
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         self.context, self.state = context, state
+        self.problems: Mapping[int, InvalidInputError] = {}
 
     async def reconcile(self) -> None:
         """Make the kernel match ``state``. Repeating it changes nothing.
@@ -113,6 +117,9 @@ class Part:
             OSError: a command or a netlink request failed.
         """
         raise NotImplementedError
+
+    async def settle(self) -> None:
+        """Wait, for a limited time, until ``problems`` covers what ``reconcile`` began in the background."""
 
     @contextlib.contextmanager
     def protecting(self) -> Iterator[None]:
