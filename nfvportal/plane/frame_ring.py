@@ -9,6 +9,7 @@ Layout of slots: TPACKET_V2 of Linux' packet(7). Unlike blocks (``packet_ring.py
 """
 
 import ctypes
+import math
 import mmap
 import socket
 import struct
@@ -54,8 +55,10 @@ HELD_MAX: Final = PACKET_MAX + 64
 SLOT_BYTES, _JUMBO_SLOT_BYTES = 2304, (9216, 10_752)
 _BEFORE_FRAME: Final = 130  # the kernel's header and ``_HEAD_ROOM``
 _LISTED_BYTES: Final = PACKET_MAX + 320
-# A deep ring's 37 MB hold a tenth of a second at 150 000 frames a second.
-_BLOCK, _BLOCK_COUNT, _DEEP_BLOCK_COUNT = 63 * 4096, 24, 144
+# The kernel wants whole pages. Loops want no gap between blocks: every slot size divides 63 pages of 4 KiB or more.
+_BLOCK_PAGES: Final = 63
+# A deep ring holds a tenth of a second at 150 000 frames a second.
+_RING_BYTES, _DEEP_RING_BYTES = 6_000_000, 37_000_000
 # Before each frame, for headers that loops put there.
 _HEAD_ROOM: Final = 64
 SLOTS, COUNT, NEXT, HELD, HAS_BUNDLES, BYTES, HAS_OFFLOADS, HELD_FRAMES, DONE, DESCRIPTOR, FRAMES = range(
@@ -113,10 +116,12 @@ class RingSocket(PacketSocket):
         if has_bundles and self.mtu + 14 > FRAME_MAX:
             self.frame_max = min(self.mtu + 14, HELD_MAX)
             slot_bytes = next(size for size in _JUMBO_SLOT_BYTES if size >= _BEFORE_FRAME + self.frame_max)
-        blocks = _DEEP_BLOCK_COUNT if is_deep else _BLOCK_COUNT
-        count = _BLOCK // slot_bytes * blocks
-        self._socket.setsockopt(SOL_PACKET, _RX_RING, struct.pack("=4I", _BLOCK, blocks, slot_bytes, count))
-        self._slots = mmap.mmap(self._socket.fileno(), _BLOCK * blocks)
+        block_bytes = _BLOCK_PAGES * mmap.PAGESIZE
+        blocks = math.ceil((_DEEP_RING_BYTES if is_deep else _RING_BYTES) / block_bytes)
+        count = block_bytes // slot_bytes * blocks
+        request = struct.pack("=4I", block_bytes, blocks, slot_bytes, count)
+        self._socket.setsockopt(SOL_PACKET, _RX_RING, request)
+        self._slots = mmap.mmap(self._socket.fileno(), block_bytes * blocks)
         self._record = SharedMemory(RECORD_BYTES)
         self.ring = self._record.address
         slots = ctypes.addressof(ctypes.c_char.from_buffer(self._slots))

@@ -1,5 +1,6 @@
 """Frames by ring and burst: what one sends, bundled or not, another reads as it was."""
 
+import mmap
 import random
 import socket
 
@@ -7,11 +8,13 @@ import pytest
 
 from nfvportal.plane.bundles import Neighbours, frames_of, hello, is_bundle
 from nfvportal.plane.bursts import FREE_BEFORE, Burst, put_frame, send_frames
-from nfvportal.plane.frame_ring import TO_US, frame_copy, give_back, receive
+from nfvportal.plane.frame_ring import TO_US, RingSocket, frame_copy, give_back, receive
 from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.packet_socket import TAG_TYPE_VALID, TAG_VALID
+from nfvportal.plane.packet_socket import TAG_TYPE_VALID, TAG_VALID, PacketSocket
 from nfvportal.plane.shared_memory import SharedMemory
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.fake_ring import SLOT_COUNT, FakeRing
+from tests.support.waiting import wait_until
 
 READER, OTHER = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")
 ROOM = 2048
@@ -79,6 +82,32 @@ def test_slots_are_given_back_and_used_again() -> None:
             del frames[:count]
         assert not receive(ring.address)
         number += 300
+
+
+@pytest.mark.parametrize("page_bytes", [4096, 16_384, 65_536])
+@in_namespace
+def test_rings_work_with_every_page_size(page_bytes: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    if page_bytes < mmap.PAGESIZE:
+        pytest.skip("this machine's pages are larger")
+    monkeypatch.setattr(mmap, "PAGESIZE", page_bytes)
+    for mtu in (1500, 9000, 9254):  # one for each slot size
+        ip(f"link set lo mtu {mtu}")
+        reader, sender, taken = RingSocket("lo", 0x88B5), PacketSocket("lo", 0), []
+        # All blocks, and so also a single one, are whole pages.
+        assert len(reader._slots) % (63 * page_bytes) == 0
+
+        def take(reader: RingSocket = reader, taken: list[bytes] = taken) -> int:
+            taken += [frame_copy(reader.ring, number) for number in range(receive(reader.ring))]
+            give_back(reader.ring)
+            return len(taken)
+
+        # More than any ring has slots, so they cross every block's end.
+        frames = [bytes(12) + b"\x88\xb5" + number.to_bytes(50) for number in range(4000)]
+        for end in range(200, len(frames) + 1, 200):
+            for frame in frames[end - 200 : end]:
+                sender.send(frame)
+            wait_until(lambda end=end: take() == end, "the frames arrive", every_s=0.001)
+        assert sorted(taken) == frames
 
 
 def test_tags_are_put_back() -> None:

@@ -8,6 +8,7 @@ from typing import Final
 
 from nfvportal.plane.jit.kernels import inlined
 
+# Only the layout depends on this. With larger pages, rooms share them.
 PAGE_BYTES: Final = 4096
 ROOM_STRIDE: Final = 3 * PAGE_BYTES
 _LINE_BYTES, _LINES = 64, 32
