@@ -321,13 +321,14 @@ def main() -> None:
     die_with_parent(signal.SIGKILL)
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     wait_precisely()
-    use_precedence()
     control = socket.socket(fileno=descriptor)
     control.setblocking(True)
     wait_until_ready("apps.chains.agent.fast.warming")
     load_all()
     forwarder = Forwarder(kind, name, control)
     gc.freeze()
+    # Not real-time priority: traffic can keep this loop busy, and the agent and its commands must still run.
+    use_precedence()
     forwarder.run()
 
 

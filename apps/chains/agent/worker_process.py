@@ -7,6 +7,7 @@ import signal
 import socket
 from collections.abc import Callable
 
+from nfvportal.linux.realtime import use_precedence
 from nfvportal.linux.syscalls import die_with_parent, wait_precisely
 
 logger = logging.getLogger(__name__)
@@ -27,6 +28,7 @@ def fork_worker(run: Callable[[socket.socket], None]) -> tuple[int, socket.socke
     try:
         die_with_parent(signal.SIGKILL, parent)
         wait_precisely()
+        use_precedence()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         os.dup2(theirs.detach(), 3)

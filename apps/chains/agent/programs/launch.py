@@ -36,7 +36,7 @@ def write_files(manifest: Manifest, params: Mapping[str, Any], directory: Path) 
 def launch(
     manifest: Manifest, command: Sequence[Argument], params: Mapping[str, Any], directory: Path
 ) -> subprocess.Popen[bytes]:
-    """Start a command without a shell or the agent's environment. It ends with the calling thread.
+    """Start a command without a shell or the agent's environment, at normal priority. It ends with the calling thread.
 
     Raises:
         OSError: the program is missing or cannot be executed.
@@ -51,8 +51,14 @@ def launch(
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
-        preexec_fn=die_with_parent,
+        preexec_fn=_prepare_child,
     )
+
+
+def _prepare_child() -> None:
+    die_with_parent()
+    # Loading rules can take a core for a minute.
+    os.setpriority(os.PRIO_PROCESS, 0, max(0, os.getpriority(os.PRIO_PROCESS, 0)))
 
 
 def require_programs(manifest: Manifest) -> None:

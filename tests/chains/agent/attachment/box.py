@@ -107,6 +107,22 @@ class Box:
                     return int(pid)
         raise AssertionError("no forwarder runs")
 
+    def priorities(self) -> dict[str, set[tuple[int, int]]]:
+        """Return policy and niceness of the threads of the agent and its descendants, by module or program."""
+        assert self.agent is not None
+        found: dict[str, set[tuple[int, int]]] = {}
+        pending = [(self.agent.pid, [""])]
+        for pid, parent in pending:
+            with contextlib.suppress(OSError):  # a command that has ended
+                words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+                name = words[words.index("-m") + 1] if "-m" in words else Path(words[0]).name
+                for task in Path(f"/proc/{pid}/task").iterdir():
+                    policy = os.sched_getscheduler(int(task.name)) & ~os.SCHED_RESET_ON_FORK
+                    priority = policy, os.getpriority(os.PRIO_PROCESS, int(task.name))
+                    found.setdefault(f"fork of {name}" if words == parent else name, set()).add(priority)
+                    pending += [(int(child), words) for child in (task / "children").read_text().split()]
+        return found
+
     def want(self, spec: Mapping[str, Any] | None, role: str = ROLE) -> None:
         """Change the desired state, without waiting for it."""
         self._desired[role] = {"revision": next(self._numbers), "spec": spec}

@@ -1,11 +1,13 @@
 """Suricata in a chain, with a real agent and the kernel's TCP."""
 
+import os
 from pathlib import Path
 
 import pytest
 
 from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.programs.library import shipped_manifests
+from nfvportal.linux.realtime import PRECEDENCE
 from tests.chains.agent.attachment.box import SERVER, running_box, specs_of
 from tests.chains.agent.foreign_bed import with_tool
 from tests.support.rack import SERVERS, loops_ensure
@@ -37,6 +39,8 @@ def test_new_rules_apply_in_place_and_bad_ones_change_nothing(tmp_path: Path, ca
         box.wait_passes(port=7002)
         box.transfer(size_bytes=3_000_000)
         assert not box.arrivals(SERVER, 7001)
+        if os.geteuid() == 0:
+            assert box.priorities()["suricata"] == {(os.SCHED_OTHER, PRECEDENCE)}
 
         box.deploy(blocking(7002), waits_for_samples=False)
         box.wait_passes(port=7001)
