@@ -11,6 +11,8 @@ Space = Literal[
     "mark",
     "conntrack mark",
     "qdisc handle",
+    "filter priority",
+    "filter handle",
     "log group",
     "MPTCP endpoint",
     "prerouting",

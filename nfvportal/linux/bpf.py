@@ -15,7 +15,7 @@ _CALL_NUMBERS: Final = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le"
 _MAP_CREATE, _LOOKUP, _UPDATE, _DELETE, _NEXT_KEY, _PROGRAM_LOAD = range(6)
 _INFO, _LINK_CREATE = 15, 28
 _TYPE_HASH, _NO_PREALLOCATION = 1, 1
-_TYPE_ARRAY, _TYPE_PER_CPU_ARRAY, _SHARED = 2, 6, 1 << 10
+_TYPE_ARRAY, _TYPE_PROGRAM_ARRAY, _TYPE_PER_CPU_ARRAY, _SHARED = 2, 3, 6, 1 << 10
 TYPE_SOCKET_FILTER: Final = 1
 TYPE_CLASSIFIER: Final = 3
 _INGRESS, _EGRESS, _BEFORE_OTHERS = 46, 47, 1 << 3
@@ -120,6 +120,15 @@ def per_cpu_array(name: str, size_bytes: int, count: int) -> int:
     """Return the descriptor of an array map of which each CPU has its own copy; errors as of ``shared_memory``."""
     attributes = struct.pack("=IIIIIII16s", _TYPE_PER_CPU_ARRAY, 4, size_bytes, count, 0, 0, 0, name.encode())
     return _call(_MAP_CREATE, attributes)
+
+
+def program_array(name: str) -> BpfMap:
+    """Return a map from 0 to a program's descriptor, for a tail call; errors as of ``shared_memory``.
+
+    The kernel empties it when it is closed, even if a program still refers to it.
+    """
+    attributes = struct.pack("=IIIIIII16s", _TYPE_PROGRAM_ARRAY, 4, 4, 1, 0, 0, 0, name.encode())
+    return BpfMap(_call(_MAP_CREATE, attributes), 4, 4)
 
 
 def load_program(kind: int, name: str, instructions: Sequence[Instruction]) -> int:

@@ -38,6 +38,11 @@ class Code:
         """Add an instruction; ``value`` is taken as 32 bits."""
         self._rows.append((code, target, source, offset, (value & 0xFFFFFFFF ^ 1 << 31) - (1 << 31)))
 
+    def point(self, target: int, base: int, offset: int) -> None:
+        """Set a register to another one plus a number."""
+        self.do(COPY, target, base)
+        self.do(ADD, target, value=offset)
+
     def jump_if(self, code: int, left: int, place: str, right: int = 0, value: int = 0) -> None:
         """Go on at a place further down if a register compares so with another one, or with a number."""
         self._jumps[len(self._rows)] = place

@@ -63,6 +63,7 @@ LAN_TABLE: Final = _one("LAN routes during an address overlap", "table", 0x4E420
 INTERNET_CONNECTIONS: Final = _block("Internet access", "conntrack mark", 0x4E430000, 1 << 16)
 ATTACHMENT_MARK: Final = _one("Attachment points", "mark", 0x4E430001)
 INTERNET_MARKS: Final = _marked_tables("Internet access", 0x4E430002, (1 << 16) - 2)
+SEGMENT_MARK: Final = _one("Attachment points: segments of offloaded UDP", "mark", 0x4E440000)
 PROXY_MARK: Final = _marked_tables("TCP proxy", 0x4E440001, 1)[0]
 TUNNEL_MARKS: Final = _marked_tables("Tunnels", 0x4E450000, 1 << 16)
 # Also the IDs of their nexthop objects.
@@ -85,6 +86,8 @@ TUNNEL_FALLBACK_RULE: Final = _one("Tunnels, after the main table", "rule priori
 INTERNET_FALLBACK_RULES: Final = _block("Internet access, after the main table", "rule priority", 33_000, 32)
 
 QDISC_HANDLE: Final = _one("QoS and reservations", "qdisc handle", 0x4E46)
+FILTER_PRIORITY: Final = _one("Attachment points: tc filters without tcx", "filter priority", 1)
+FILTER_HANDLES: Final = _block("Attachment points: tc filters without tcx", "filter handle", 0x4E460000, 16)
 SUBFLOW_LOG_GROUP: Final = _one("Subflow reports", "log group", 20_038)
 PROXY_ENDPOINTS: Final = _block("TCP proxy", "MPTCP endpoint", 200, 8)
 

@@ -144,6 +144,14 @@ def _ethtool(interface: str, command: int, value: int) -> int:
     return int(data[1])
 
 
+def is_interface_up(interface: str) -> bool:
+    """Return whether an interface exists and is up. Unlike netlink, this never waits for the RTNL lock."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control, suppress(OSError):
+        answer = fcntl.ioctl(control, _SIOCGIFFLAGS, struct.pack("16sH22x", interface.encode(), 0))
+        return bool(struct.unpack_from("H", answer, 16)[0] & _IFF_UP)
+    return False
+
+
 def set_interface_up(interface: str, is_up: bool) -> None:
     """Bring an interface of this network namespace up or down."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:

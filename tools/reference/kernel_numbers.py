@@ -27,9 +27,12 @@ SECTIONS: Final[dict[str, tuple[str, tuple[Space, ...]]]] = {
         "Within a hook, the lowest comes first. Destination NAT usually has -100, filters 0, and source NAT 100.",
         ("ingress", "prerouting", "input", "forward", "output", "postrouting", "egress"),
     ),
-    "Other numbers": ("The log group is that of NFLOG.", ("qdisc handle", "log group", "MPTCP endpoint")),
+    "Other numbers": (
+        "The log group is that of NFLOG.",
+        ("qdisc handle", "filter priority", "filter handle", "log group", "MPTCP endpoint"),
+    ),
 }
-HEXADECIMAL: Final[tuple[Space, ...]] = ("mark", "conntrack mark", "qdisc handle")
+HEXADECIMAL: Final[tuple[Space, ...]] = ("mark", "conntrack mark", "qdisc handle", "filter handle")
 
 
 def page() -> Iterator[str]:

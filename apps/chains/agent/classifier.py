@@ -12,6 +12,7 @@ from apps.chains.agent.attachment.checks import machine_check
 from apps.chains.agent.attachment.kernel import LEASE_S, AttachmentKernel
 from apps.chains.agent.attachment.link_state import LinkPropagation
 from apps.chains.agent.attachment.spec import Attachment, parse_attachment
+from apps.chains.agent.offload.kernel import remove_leftovers
 from apps.chains.agent.plane_process import PlaneRole
 from apps.chains.engine.plane.compile import CLASSIFIER
 from nfvportal.agent.role import RoleContext, end_task
@@ -113,6 +114,7 @@ class Classifier(PlaneRole):
         self._kernel.lease_until_s = 0.0
         await self._lease_write()
         await super().close()
+        await asyncio.to_thread(remove_leftovers)
 
     async def _rehearse(self, spec: Mapping[str, Any], attachment: Attachment) -> None:
         """Let the forwarder accept a spec before the kernel is changed for it.

@@ -85,8 +85,7 @@ class ClassifierLoop:
             self._sides[side] = opened
             if old is not None:
                 old.close()
-        is_offloading = any(path.is_offloadable for path in spec.paths)
-        self.offload.attach(self._opened if is_offloading else [])
+        self.offload.attach(self._opened, is_wanted=any(path.is_offloadable for path in spec.paths))
         self._plane.frame_max = max(FRAME_MAX, min(self._fabric().frame_max - HEADER_BYTES, PACKET_MAX))
         self._next_rules = (
             layers_of(spec.rules, spec.stacked, INGRESS),

@@ -22,9 +22,13 @@ EGRESS, STACK_END = f"{OWN_PREFIX}egress", f"{OWN_PREFIX}stack"
 SPLICE: Final = (LAN_END, INGRESS, EGRESS, STACK_END)
 # Up but without carrier: the forwarder waits here while an interface of its own is down or missing.
 IDLE, _IDLE_PEER = f"{OWN_PREFIX}idle", f"{OWN_PREFIX}idle-peer"
+# Takes no offloaded frames, so the kernel segments what it carries. Each side of the forwarder uses one direction.
+SEGMENTER: Final = (f"{OWN_PREFIX}segment0", f"{OWN_PREFIX}segment1")
+_MTU_MAX_BYTES: Final = 65_535
 # Fixed, so that neighbour entries stay valid when a pair is recreated. They never appear on a real link.
 _MACS: Final = {
-    name: f"02:6e:66:76:63:{number:02x}" for number, name in enumerate((*SPLICE, IDLE, _IDLE_PEER), start=1)
+    name: f"02:6e:66:76:63:{number:02x}"
+    for number, name in enumerate((*SPLICE, IDLE, _IDLE_PEER, *SEGMENTER), start=1)
 }
 
 
@@ -58,6 +62,13 @@ def idle_ensure(netlink: Netlink) -> None:
     if netlink.link(IDLE) is None:
         _pair_create(netlink, IDLE, _IDLE_PEER, 1500)
     set_interface_up(IDLE, is_up=True)
+
+
+def segmenter_create(netlink: Netlink) -> None:
+    """Create or replace the pair ``SEGMENTER``; errors as of ``splice_ensure``."""
+    _pair_create(netlink, *SEGMENTER, _MTU_MAX_BYTES)
+    for name in SEGMENTER:
+        run("ip", "link", "set", "dev", name, "gso_max_segs", "1", "up")
 
 
 def pairs_delete(netlink: Netlink, *names: str) -> None:

@@ -4,4 +4,5 @@ The kernel holds a cache, not a second implementation of the NFs, as in "The Des
 (NSDI 2015). An entry is what the chain did to a *probe* with the flow's headers. Later probes keep the flow in the NFs'
 tables, give monitors its counts, and renew the entry's lease. So the NFs may run on any server, and a flow stops when
 they no longer pass it. ``flows`` has the policy, ``kernel`` the table, and ``programs`` the BPF code.
+``segmenter`` extends that code on kernels whose packet ring drops offloaded UDP.
 """

@@ -16,7 +16,9 @@ from typing import Final
 
 from apps.chains.agent.classifying import PathFlow
 from apps.chains.agent.fast.classifier import ClassifierPlane
-from apps.chains.agent.offload.kernel import KernelFlows, action_of, key_of
+from apps.chains.agent.offload.kernel import KernelFlows, action_of, key_of, remove_leftovers
+from apps.chains.agent.offload.segmenter import ring_takes_offloaded_udp
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.frame_ring import receive
 from nfvportal.plane.packet_socket import PacketSocket
 
@@ -29,7 +31,6 @@ PROBES_PER_TICK: Final = 48
 _FOREVER_NS: Final = (1 << 63) - 1
 _REASONS: Final[Mapping[int | None, str]] = {
     errno.EPERM: "the agent lacks CAP_BPF or CAP_NET_ADMIN; run it as root, outside a user namespace",
-    errno.EINVAL: "it needs Linux 6.6 or newer",
     errno.ENOSYS: "the kernel has no BPF support",
 }
 
@@ -58,7 +59,7 @@ class FlowOffload:
         time_us: the classifier's clock for packets.
 
     Attributes:
-        error: why all flows stay in user space although offload is wanted; else empty.
+        error: why all flows stay in user space although offload is wanted, or offloaded UDP is dropped; else empty.
     """
 
     def __init__(
@@ -71,6 +72,8 @@ class FlowOffload:
         self._probed: dict[int, _Flow] = {}
         self._due: list[tuple[int, bytes]] = []
         self._tokens = itertools.count(1)
+        self._is_segmenting = not ring_takes_offloaded_udp()
+        remove_leftovers()
 
     def is_due_within(self, duration_s: float) -> bool:
         """Whether ``tick`` has work that soon."""
@@ -80,8 +83,12 @@ class FlowOffload:
         """Return how many flows of each path the kernel forwards."""
         return Counter(flow.path for flow in self._flows.values() if flow.result and flow.counted[0])
 
-    def attach(self, sides: Sequence[PacketSocket]) -> None:
-        """Offload between these two sockets; with none, not at all."""
+    def attach(self, sides: Sequence[PacketSocket], *, is_wanted: bool) -> None:
+        """Offload between these two sockets, or not. The segmenter needs the programs either way."""
+        self._load(sides if is_wanted or self._is_segmenting else [])
+        self._plane.is_offloading = is_wanted and self._kernel is not None
+
+    def _load(self, sides: Sequence[PacketSocket]) -> None:
         if self._kernel is not None:
             if self._kernel.sides == sides and self._kernel.is_attached:
                 return
@@ -89,10 +96,13 @@ class FlowOffload:
             self._kernel.close()
         self._kernel, self.error = None, ""
         try:
-            self._kernel = KernelFlows(sides) if sides else None
+            self._kernel = KernelFlows(sides, is_segmenting=self._is_segmenting) if sides else None
         except OSError as error:
-            self.error = _REASONS.get(error.errno, str(error))
-        self._plane.is_offloading = self._kernel is not None
+            self.error = _REASONS.get(error.errno, error.strerror or str(error))
+        except InvalidInputError as error:
+            self.error = error.limit
+        if self.error and self._is_segmenting:
+            self.error += "; until then, offloaded UDP may be dropped"
 
     def revoke(self) -> None:
         """Return all flows to user space."""
@@ -104,7 +114,8 @@ class FlowOffload:
     def tick(self) -> None:
         """Adopt busy flows, probe those that are due, and remove idle ones."""
         if self._kernel is not None:
-            self.attach(self._kernel.sides)  # an administrator may have detached the programs
+            # An administrator may have detached the programs.
+            self.attach(self._kernel.sides, is_wanted=self._plane.is_offloading)
         if self._kernel is None:
             return
         now_ns = time.monotonic_ns()

@@ -1,5 +1,6 @@
-"""The kernel's table of offloaded flows. All of it belongs to descriptors, so it ends with the forwarder."""
+"""The kernel's table of offloaded flows. All that forwards belongs to descriptors, so it ends with the forwarder."""
 
+import logging
 import os
 import socket
 import struct
@@ -10,11 +11,14 @@ from contextlib import ExitStack
 from typing import Final
 
 from apps.chains.agent.offload import programs
+from apps.chains.agent.offload.segmenter import Segmenter, remove_pair
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import UDP
-from nfvportal.linux import bpf
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux import bpf, bpf_ingress
 from nfvportal.plane.packet_socket import PacketSocket
 
+logger = logging.getLogger(__name__)
 FLOWS_MAX: Final = 2048
 
 
@@ -40,17 +44,28 @@ def action_of(before: bytes, after: bytes) -> bytes:
     return programs.ACTION.pack(*sums, *checksum, new[:-1], after[:6])
 
 
+def remove_leftovers() -> None:
+    """Remove the tc filters and interfaces of a forwarder that has ended. They no longer affect packets."""
+    try:
+        remove_pair()
+        bpf_ingress.remove_filters()
+    except (InvalidInputError, OSError) as error:
+        logger.warning("could not clean up after flow offload: %s", error)
+
+
 class KernelFlows:
     """Entries by number. A new entry forwards nothing until it has an action and a lease.
 
     Args:
         sides: the classifier's sockets at ingress and egress.
+        is_segmenting: whether to add a ``Segmenter`` for the frames that stay in user space.
 
     Raises:
-        OSError: a privilege is missing, or the kernel is older than 6.6.
+        OSError: a privilege or a kernel feature is missing, or another tc filter is in the way.
+        InvalidInputError: a command failed.
     """
 
-    def __init__(self, sides: Sequence[PacketSocket]) -> None:
+    def __init__(self, sides: Sequence[PacketSocket], *, is_segmenting: bool) -> None:
         self.sides = list(sides)
         self._free = deque(range(1, FLOWS_MAX + 1))
         with ExitStack() as self._resources:
@@ -62,27 +77,32 @@ class KernelFlows:
             maps = programs.Maps(
                 self._flows.descriptor, self._own(entries), self._own(bpf.per_cpu_array("nfv_choices", 4, 2))
             )
-            self._links = [self._attach(maps, side) for side in range(2)]
+            indexes = [socket.if_nametoindex(side.interface) for side in sides]
+            segmenter = Segmenter(indexes, self._resources) if is_segmenting else None
+            self._checks = list(segmenter.checks) if segmenter else []
+            for side in range(2):
+                self._attach(maps, side, indexes, segmenter)
             self._resources = self._resources.pop_all()
 
     def _own(self, descriptor: int) -> int:
         self._resources.callback(os.close, descriptor)
         return descriptor
 
-    def _attach(self, maps: programs.Maps, side: int) -> int:
-        here, there = (socket.if_nametoindex(self.sides[one].interface) for one in (side, 1 - side))
-        code = programs.forward_program(maps, side, there)
-        forward = self._own(bpf.load_program(bpf.TYPE_CLASSIFIER, "nfv_forward", code))
-        link = self._own(bpf.attach_to_ingress(here, forward))
-        code = programs.lookup_program(maps, side)
+    def _attach(
+        self, maps: programs.Maps, side: int, indexes: Sequence[int], segmenter: Segmenter | None
+    ) -> None:
+        code = programs.forward_program(maps, side, indexes[1 - side], segmenter)
+        self._checks.append(
+            self._resources.enter_context(bpf_ingress.attached(indexes[side], "nfv_forward", code))
+        )
+        code = programs.lookup_program(maps, side, segmenter)
         self.sides[side].set_filter(self._own(bpf.load_program(bpf.TYPE_SOCKET_FILTER, "nfv_lookup", code)))
         self._resources.callback(self.sides[side].clear_filter)
-        return link
 
     @property
     def is_attached(self) -> bool:
-        """Whether both tc programs are still on their interfaces."""
-        return all(map(bpf.is_attached, self._links))
+        """Whether all tc programs are still on their interfaces."""
+        return all(check() for check in self._checks)
 
     def add(self, key: bytes) -> int | None:
         """Return the number of a new entry; ``None`` if the table is full or the kernel is out of memory."""

@@ -9,6 +9,7 @@ import socket
 import struct
 from typing import Final, NamedTuple
 
+from apps.chains.agent.offload.segmenter import Segmenter
 from apps.chains.engine.packets.protocols import TCP, UDP
 from nfvportal.linux import bpf_code as op
 from nfvportal.linux.bpf import Instruction
@@ -47,7 +48,7 @@ class Maps(NamedTuple):
     choices: int
 
 
-def lookup_program(maps: Maps, side: int) -> list[Instruction]:
+def lookup_program(maps: Maps, side: int, segmenter: Segmenter | None) -> list[Instruction]:
     """Return the socket filter."""
     code = Code()
     _find_choice(code, maps, side)
@@ -76,11 +77,13 @@ def lookup_program(maps: Maps, side: int) -> list[Instruction]:
     code.place("punt")
     code.do(op.STORE_64, _ENTRY, 0, PUNTED_NS)
     code.place("miss")
+    if segmenter is not None:
+        segmenter.add_to_filter(code, side)
     code.leave(_WHOLE_PACKET)
     return code.instructions()
 
 
-def forward_program(maps: Maps, side: int, target: int) -> list[Instruction]:
+def forward_program(maps: Maps, side: int, target: int, segmenter: Segmenter | None) -> list[Instruction]:
     """Return the tc program; ``target`` is the index of the other side's interface."""
     code = Code()
     _find_choice(code, maps, side)
@@ -116,18 +119,15 @@ def forward_program(maps: Maps, side: int, target: int) -> list[Instruction]:
     code.place("drop")
     code.leave(_DROP)
     code.place("miss")
+    if segmenter is not None:
+        segmenter.add_to_tc_program(code, side)
     code.leave(_NEXT_PROGRAM)
     return code.instructions()
 
 
-def _point(code: Code, register: int, base: int, offset: int) -> None:
-    code.do(op.COPY, register, base)
-    code.do(op.ADD, register, value=offset)
-
-
 def _look_up(code: Code, descriptor: int, key_at: int) -> None:
     code.load_map(1, descriptor)
-    _point(code, 2, _STACK, key_at)
+    code.point(2, _STACK, key_at)
     code.call(_LOOKUP)
     code.jump_if(op.IF_EQUAL, 0, "miss", value=0)
 
@@ -151,7 +151,7 @@ def _load(code: Code, at: int | None, to: int, size: int) -> None:
     code.do(op.COPY, 1, _SKB)
     if at is not None:
         code.do(op.SET, 2, value=at)
-    _point(code, 3, _STACK, to)
+    code.point(3, _STACK, to)
     code.do(op.SET, 4, value=size)
     code.call(_LOAD_BYTES)
     code.jump_if(op.IF_UNLIKE, 0, "miss", value=0)
@@ -206,7 +206,7 @@ def _read_transport(code: Code) -> None:
     code.do(op.SET, 2, value=8)
     code.jump_if(op.IF_EQUAL, 1, "measured", value=UDP)
     code.jump_if(op.IF_UNLIKE, 1, "miss", value=TCP)
-    _point(code, 2, _HEADER_BYTES, 14 + 12)
+    code.point(2, _HEADER_BYTES, 14 + 12)
     _load(code, None, _IP, 1)
     code.do(op.LOAD_8, 2, _STACK, _IP)
     code.do(op.SHIFT_RIGHT_32, 2, value=4)
@@ -216,7 +216,7 @@ def _read_transport(code: Code) -> None:
     code.do(op.ADD_32, _HEADER_BYTES, 2)
     code.jump_if(op.IF_ABOVE_THAT, _HEADER_BYTES, "miss", _IP_BYTES)
     code.do(op.LOAD_32, 1, _SKB, _LENGTH)
-    _point(code, 2, _IP_BYTES, 14)
+    code.point(2, _IP_BYTES, 14)
     code.jump_if(op.IF_ABOVE_THAT, 2, "miss", 1)
 
 
@@ -226,7 +226,7 @@ def _count(code: Code) -> None:
     code.do(op.SET, 1, value=1)
     code.do(op.LOAD_32, 2, _SKB, _GSO_SIZE)
     code.jump_if(op.IF_EQUAL, 2, "counted", value=0)
-    _point(code, 1, _IP_BYTES, -1)
+    code.point(1, _IP_BYTES, -1)
     code.do(op.ADD_32, 1, 2)
     code.do(op.DIVIDE_32, 1, 2)
     code.place("counted")
@@ -239,7 +239,7 @@ def _count(code: Code) -> None:
 def _store(code: Code, at: int, source: int, size: int, flags: int = 0) -> None:
     code.do(op.COPY, 1, _SKB)
     code.do(op.SET, 2, value=at)
-    _point(code, 3, _ENTRY, source)
+    code.point(3, _ENTRY, source)
     code.do(op.SET, 4, value=size)
     code.do(op.SET, 5, value=flags)
     code.call(_STORE_BYTES)

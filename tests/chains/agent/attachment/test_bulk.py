@@ -20,6 +20,7 @@ from tests.chains.agent.attachment.wire import Wire
 from tests.chains.agent.test_plane_in_lab import ONE, chain_of
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.examples import examples
+from tests.support.old_kernel import refuse_new_features
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
 
@@ -174,9 +175,11 @@ def test_a_rule_change_stops_an_offloaded_flow(tmp_path):
 
 
 @needs_bpf
-@pytest.mark.parametrize("failure", ["server gone", "classifier hangs", "agent killed"])
+@pytest.mark.parametrize("failure", ["server gone", "classifier hangs", "agent killed", "killed without tcx"])
 @in_namespace
 def test_offloaded_flows_fail_closed(tmp_path, failure):
+    if failure == "killed without tcx":
+        refuse_new_features()
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(chain := chain_of(FIREWALL))
         wire = Wire(box, chain)

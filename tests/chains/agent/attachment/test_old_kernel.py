@@ -1,0 +1,128 @@
+"""Flow offload and offloaded UDP without tcx, and with a packet ring that drops such UDP, as on Linux 6.1."""
+
+import os
+import signal
+import socket
+import struct
+from pathlib import Path
+
+import pytest
+
+from nfvportal.lab.bring_up import require_tools
+from nfvportal.linux.commands import run_command
+from nfvportal.linux.realtime import PRECEDENCE
+from nfvportal.linux.syscalls import inside_network
+from nfvportal.plane.packet_socket import enlarge_buffers
+from tests.chains.agent.attachment.box import DENIED_PORT, OPEN_PORT, SERVER, SERVER_6, Box, running_box
+from tests.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC, machine
+from tests.chains.agent.switch_bed import on_one_processor
+from tests.chains.agent.test_plane_in_lab import chain_of
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.old_kernel import UDP_SEGMENT, refuse_new_features
+from tests.support.rack import loops_ensure
+from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")]
+LIMITER = ("limit", "rate_limiter", {"rate_bps": 10**12, "burst_bytes": 1 << 30})
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _prerequisites() -> None:
+    if reason := require_tools():
+        pytest.skip(reason)
+    loops_ensure()
+
+
+def tc(commands: str) -> str:
+    return run_command(["tc", "-batch", "-"], f"{commands}\n")
+
+
+def check_offloaded_udp(box: Box, target: str) -> None:
+    """Send offloaded and single datagrams in turn. Each must arrive once and in order, and none at a denied port."""
+    family = socket.AF_INET6 if ":" in target else socket.AF_INET
+    with inside_network(box.client):
+        sender = socket.socket(family, socket.SOCK_DGRAM)
+    with inside_network(box.server):
+        allowed, denied = (socket.socket(family, socket.SOCK_DGRAM) for _ in range(2))
+    offloaded = [(socket.SOL_UDP, UDP_SEGMENT, struct.pack("=H", 1200))]
+    # A veth keeps the order only of what one CPU sends.
+    with sender, allowed, denied, on_one_processor():
+        allowed.bind(("", OPEN_PORT))
+        denied.bind(("", DENIED_PORT))
+        enlarge_buffers(allowed)
+        allowed.settimeout(PATIENCE_S)
+        sender.sendmsg([bytes(3000)], offloaded, 0, (target, DENIED_PORT))
+        expected = []
+        for size in (1201, 100, 60_000, 100, 2400, 100):
+            data = os.urandom(size)
+            sender.sendmsg([data], offloaded, 0, (target, OPEN_PORT))
+            expected += [data[at : at + 1200] for at in range(0, size, 1200)]
+        assert [allowed.recv(2000) for _ in expected] == expected
+        for each in (allowed, denied):
+            each.setblocking(False)
+            with pytest.raises(BlockingIOError):
+                each.recv(2000)
+
+
+def wait_offloaded(box: Box) -> None:
+    known = min(box.samples()["offloaded_bytes"])
+
+    def is_offloaded() -> bool:
+        assert box.transfer(SERVER, 3_000_000) == PUBLIC
+        return min(box.samples()["offloaded_bytes"]) > known
+
+    wait_until(is_offloaded, "the kernel has forwarded both directions")
+
+
+@pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
+@in_namespace
+def test_flows_and_udp_are_offloaded_and_nothing_is_left(tmp_path: Path, is_router: bool) -> None:
+    refuse_new_features()
+    side = "nfvc-ingress" if is_router else "lan0"
+    with running_box(tmp_path, is_router=is_router) as box:
+        tc("qdisc add dev lan0 ingress\nfilter add dev lan0 ingress u32 match u32 0 0 classid 1:1")
+        before = machine(), tc("qdisc show dev wan0 ingress")
+        box.deploy(chain_of(FIREWALL, NAT))
+        for target in (SERVER, SERVER_6):
+            box.wait_passes(target)
+            check_offloaded_udp(box, target)
+        wait_offloaded(box)
+
+        box.stop(signal.SIGKILL)
+        wait_until(lambda: not box.arrivals(SERVER), "the forwarder has ended")
+        assert tc(f"filter show dev {side} ingress").count("nfvportal") == 1
+        box.start()
+        box.wait_passes()
+        assert tc(f"filter show dev {side} ingress").count("nfvportal") == 1
+
+        box.stop(signal.SIGKILL)
+        box.want(None)
+        box.start(waits=False)
+        wait_until(lambda: (machine(), tc("qdisc show dev wan0 ingress")) == before, "all is removed")
+
+
+@in_namespace
+def test_udp_is_segmented_without_flow_offload_and_only_forwarding_has_precedence(tmp_path: Path) -> None:
+    refuse_new_features()
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain_of(FIREWALL, LIMITER), offloads_flows=False)
+        box.wait_passes()
+        for damage in ("tc qdisc del dev lan0 clsact", "ip link set nfvc-segment0 down"):
+            pair = ip("link show nfvc-segment0").split(":")[0]
+            run_command(damage.split())
+            wait_until(lambda pair=pair: is_renewed(pair), "the forwarder has repaired it")
+            box.wait_passes()
+            check_offloaded_udp(box, SERVER)
+        assert box.states()[-1]["flow_offload"] == {"is_active": False, "error": ""}
+
+        own = os.getpriority(os.PRIO_PROCESS, 0)
+        found = {name: each for name, each in box.priorities().items() if "." in name}
+        assert found == {
+            "nfvportal.agent": {(os.SCHED_OTHER, own)},
+            "apps.chains.agent.forwarder": {(os.SCHED_OTHER, PRECEDENCE)},
+            "fork of apps.chains.agent.forwarder": {(os.SCHED_OTHER, PRECEDENCE)},
+        }
+
+
+def is_renewed(old_index: str) -> bool:
+    return any(name == "nfvc-segment0" and str(index) != old_index for index, name in socket.if_nameindex())
