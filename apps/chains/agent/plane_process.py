@@ -11,6 +11,7 @@ from importlib.util import find_spec
 from typing import Any, Final
 
 from apps.chains.agent.local_fabric import LocalFabric, local_fabric_of
+from apps.chains.agent.priority import at_normal_priority
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.sources import child_environment
@@ -136,7 +137,9 @@ class PlaneRole:
     async def _run_once(self) -> None:
         ours, theirs = socket.socketpair()
         with theirs:
-            argv = [sys.executable, "-m", "apps.chains.agent.forwarder", self._kind, self._name]
+            argv = at_normal_priority(
+                sys.executable, "-m", "apps.chains.agent.forwarder", self._kind, self._name
+            )
             self._process = await asyncio.create_subprocess_exec(
                 *argv, str(theirs.fileno()), pass_fds=(theirs.fileno(),), env=child_environment()
             )

@@ -12,6 +12,7 @@ from apps.chains.agent.foreign_programs import foreign_nfs_check, is_foreign, st
 from apps.chains.agent.installed_types import TypeScanner
 from apps.chains.agent.packages.store_folders import assign_folders
 from apps.chains.agent.plane_process import PlaneRole
+from apps.chains.agent.priority import at_normal_priority
 from apps.chains.agent.programs.live import is_running, merge_live
 from apps.chains.agent.specs import NfSpec, differs_only_in_views, parse_server_spec
 from apps.chains.engine.nfs.registry import MAKERS
@@ -138,9 +139,7 @@ class Server(PlaneRole):
 async def _trial_run() -> bytes:
     """Return what a trial prints; nothing if it fails, and the agent's log says why."""
     process = await asyncio.create_subprocess_exec(
-        sys.executable,
-        "-m",
-        "apps.chains.agent.trial",
+        *at_normal_priority(sys.executable, "-m", "apps.chains.agent.trial"),
         stdout=asyncio.subprocess.PIPE,
         env=child_environment(),
     )

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from apps.chains.agent.priority import at_normal_priority
 from apps.chains.agent.worker_process import exit_reason
 from apps.chains.engine.nfs.declaration import class_declaration
 from apps.chains.engine.packages.loading import START_WITHIN_S, error_text, load_class
@@ -27,7 +28,7 @@ def run_probe(module: str, request: object, *, is_quiet: bool = False) -> dict[s
     output = subprocess.DEVNULL if is_quiet else 2
     with tempfile.NamedTemporaryFile() as result:
         code = subprocess.run(
-            [sys.executable, "-P", "-m", module, result.name],
+            at_normal_priority(sys.executable, "-P", "-m", module, result.name),
             input=json.dumps(request).encode(), stdout=output, stderr=output, env=child_environment(), check=False,
         ).returncode  # fmt: skip
         if text := result.read():

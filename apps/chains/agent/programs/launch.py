@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from apps.chains.agent.priority import at_normal_priority
 from apps.chains.agent.programs.installed import missing_program, programs_folder
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
@@ -45,20 +46,14 @@ def launch(
     folders = [str(Path(find_program(name)).parent) for name in manifest.requires]
     path = os.pathsep.join([*folders, os.environ.get("PATH", os.defpath), *SYSTEM_DIRECTORIES])
     return subprocess.Popen(
-        [find_program(program), *arguments],
+        at_normal_priority(find_program(program), *arguments),
         cwd=directory,
         env={"PATH": path, "HOME": str(directory), "LC_ALL": "C.UTF-8"},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
-        preexec_fn=_prepare_child,
+        preexec_fn=die_with_parent,
     )
-
-
-def _prepare_child() -> None:
-    die_with_parent()
-    # Loading rules can take a core for a minute.
-    os.setpriority(os.PRIO_PROCESS, 0, max(0, os.getpriority(os.PRIO_PROCESS, 0)))
 
 
 def require_programs(manifest: Manifest) -> None:

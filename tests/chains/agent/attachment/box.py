@@ -9,7 +9,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -79,12 +79,12 @@ class Box:
             if is_on:
                 ip("route add default dev eth0")
 
-    def start(self, *, waits: bool = True) -> None:
+    def start(self, *, waits: bool = True, under: Sequence[str] = ()) -> None:
         """Start the agent on the desired state so far; ``waits``: until the attachment point is installed."""
         words = ["--device", SERVERS[0], "--portal", "none", "--journal", "--state-dir", str(self._directory)]
         known = len(self.states())
         self.agent = subprocess.Popen(
-            [sys.executable, "-m", "nfvportal.agent", *words],
+            [*under, sys.executable, "-m", "nfvportal.agent", *words],
             preexec_fn=die_with_parent,
         )
         wait_until(
@@ -115,7 +115,8 @@ class Box:
         for pid, parent in pending:
             with contextlib.suppress(OSError):  # a command that has ended
                 words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
-                name = words[words.index("-m") + 1] if "-m" in words else Path(words[0]).name
+                program = Path(words[0]).name
+                name = words[2] if program.startswith("python") and words[1] == "-m" else program
                 for task in Path(f"/proc/{pid}/task").iterdir():
                     policy = os.sched_getscheduler(int(task.name)) & ~os.SCHED_RESET_ON_FORK
                     priority = policy, os.getpriority(os.PRIO_PROCESS, int(task.name))

@@ -10,7 +10,6 @@ import pytest
 
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.linux.commands import run_command
-from nfvportal.linux.realtime import PRECEDENCE
 from nfvportal.linux.syscalls import inside_network
 from nfvportal.plane.packet_socket import enlarge_buffers
 from tests.chains.agent.attachment.box import DENIED_PORT, OPEN_PORT, SERVER, SERVER_6, Box, running_box
@@ -23,7 +22,6 @@ from tests.support.rack import loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")]
-LIMITER = ("limit", "rate_limiter", {"rate_bps": 10**12, "burst_bytes": 1 << 30})
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -102,10 +100,10 @@ def test_flows_and_udp_are_offloaded_and_nothing_is_left(tmp_path: Path, is_rout
 
 
 @in_namespace
-def test_udp_is_segmented_without_flow_offload_and_only_forwarding_has_precedence(tmp_path: Path) -> None:
+def test_udp_is_segmented_without_flow_offload_and_repaired(tmp_path: Path) -> None:
     refuse_new_features()
     with running_box(tmp_path, is_router=False) as box:
-        box.deploy(chain_of(FIREWALL, LIMITER), offloads_flows=False)
+        box.deploy(chain_of(FIREWALL), offloads_flows=False)
         box.wait_passes()
         for damage in ("tc qdisc del dev lan0 clsact", "ip link set nfvc-segment0 down"):
             pair = ip("link show nfvc-segment0").split(":")[0]
@@ -114,14 +112,6 @@ def test_udp_is_segmented_without_flow_offload_and_only_forwarding_has_precedenc
             box.wait_passes()
             check_offloaded_udp(box, SERVER)
         assert box.states()[-1]["flow_offload"] == {"is_active": False, "error": ""}
-
-        own = os.getpriority(os.PRIO_PROCESS, 0)
-        found = {name: each for name, each in box.priorities().items() if "." in name}
-        assert found == {
-            "nfvportal.agent": {(os.SCHED_OTHER, own)},
-            "apps.chains.agent.forwarder": {(os.SCHED_OTHER, PRECEDENCE)},
-            "fork of apps.chains.agent.forwarder": {(os.SCHED_OTHER, PRECEDENCE)},
-        }
 
 
 def is_renewed(old_index: str) -> bool:
