@@ -19,6 +19,8 @@ _PR_SET_SECCOMP, _MODE_FILTER = 22, 2
 
 def refuse_new_features() -> None:
     """Refuse tcx links, and the socket option of the check for offloaded UDP, to this process and its children."""
+    if platform.release().startswith("6.1."):
+        return  # the product must find out from the kernel's own answers
     if platform.machine() not in _CALLS:
         pytest.skip(f"the system call numbers of {platform.machine()} are unknown")
     bpf, setsockopt = _CALLS[platform.machine()]

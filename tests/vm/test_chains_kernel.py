@@ -1,0 +1,7 @@
+"""The chains' BPF programs, tc filters and packet rings on the release's own kernel."""
+
+from tests.vm.machine import Machine
+
+
+def test_flows_and_udp_are_offloaded(machine: Machine) -> None:
+    machine.pytest("tests/nfvportal/agent/test_bpf_ingress.py", "tests/chains/agent/test_kernel_flows.py")
