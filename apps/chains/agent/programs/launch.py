@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from apps.chains.agent.priority import at_normal_priority
 from apps.chains.agent.programs.installed import missing_program, programs_folder
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
@@ -36,7 +37,7 @@ def write_files(manifest: Manifest, params: Mapping[str, Any], directory: Path) 
 def launch(
     manifest: Manifest, command: Sequence[Argument], params: Mapping[str, Any], directory: Path
 ) -> subprocess.Popen[bytes]:
-    """Start a command without a shell or the agent's environment. It ends with the calling thread.
+    """Start a command without a shell or the agent's environment, at normal priority. It ends with the calling thread.
 
     Raises:
         OSError: the program is missing or cannot be executed.
@@ -45,7 +46,7 @@ def launch(
     folders = [str(Path(find_program(name)).parent) for name in manifest.requires]
     path = os.pathsep.join([*folders, os.environ.get("PATH", os.defpath), *SYSTEM_DIRECTORIES])
     return subprocess.Popen(
-        [find_program(program), *arguments],
+        at_normal_priority(find_program(program), *arguments),
         cwd=directory,
         env={"PATH": path, "HOME": str(directory), "LC_ALL": "C.UTF-8"},
         stdin=subprocess.DEVNULL,

@@ -9,7 +9,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -79,12 +79,12 @@ class Box:
             if is_on:
                 ip("route add default dev eth0")
 
-    def start(self, *, waits: bool = True) -> None:
+    def start(self, *, waits: bool = True, under: Sequence[str] = ()) -> None:
         """Start the agent on the desired state so far; ``waits``: until the attachment point is installed."""
         words = ["--device", SERVERS[0], "--portal", "none", "--journal", "--state-dir", str(self._directory)]
         known = len(self.states())
         self.agent = subprocess.Popen(
-            [sys.executable, "-m", "nfvportal.agent", *words],
+            [*under, sys.executable, "-m", "nfvportal.agent", *words],
             preexec_fn=die_with_parent,
         )
         wait_until(
@@ -106,6 +106,23 @@ class Box:
                 if b"forwarder\0classifier" in Path(f"/proc/{pid}/cmdline").read_bytes():
                     return int(pid)
         raise AssertionError("no forwarder runs")
+
+    def priorities(self) -> dict[str, set[tuple[int, int]]]:
+        """Return policy and niceness of the threads of the agent and its descendants, by module or program."""
+        assert self.agent is not None
+        found: dict[str, set[tuple[int, int]]] = {}
+        pending = [(self.agent.pid, [""])]
+        for pid, parent in pending:
+            with contextlib.suppress(OSError):  # a command that has ended
+                words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+                program = Path(words[0]).name
+                name = words[2] if program.startswith("python") and words[1] == "-m" else program
+                for task in Path(f"/proc/{pid}/task").iterdir():
+                    policy = os.sched_getscheduler(int(task.name)) & ~os.SCHED_RESET_ON_FORK
+                    priority = policy, os.getpriority(os.PRIO_PROCESS, int(task.name))
+                    found.setdefault(f"fork of {name}" if words == parent else name, set()).add(priority)
+                    pending += [(int(child), words) for child in (task / "children").read_text().split()]
+        return found
 
     def want(self, spec: Mapping[str, Any] | None, role: str = ROLE) -> None:
         """Change the desired state, without waiting for it."""
