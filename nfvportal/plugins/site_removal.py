@@ -11,7 +11,10 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Deletion:
-    """An object that goes with the site. ``kind`` is a plural heading. Without ``run``, the database cascades to it."""
+    """An object that goes with the site. ``kind`` is a plural heading.
+
+    It needs no ``run`` if the database cascades to it, or if another step deletes it too.
+    """
 
     kind: str
     name: str

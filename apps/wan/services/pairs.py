@@ -173,13 +173,22 @@ def pair_fields_save(*, entity: SitePair, fields: Mapping[str, Any], actor: Acto
 def pair_delete(*, pair: SitePair, actor: Actor) -> None:
     """Delete a site pair; its gateways take back what they did for it. Reports keep what its links were like."""
     with transaction.atomic():
-        before, ends = pair_fields(pair), _ends(pair, -1)
-        alarms_clear_where(about=f"site_pair:{pair.pk}")
         links_remember(rows=pair.links.all())
-        pair.delete()
-        audit_record(actor=actor, action="wan.pair_delete", subject=pair.name, before=before, after=None)
-        defer(_affected_mark, ends)
+        pairs_delete(pairs=[pair], actor=actor)
+
+
+@transaction.atomic
+def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
+    """Delete site pairs together, without keeping their links for reports."""
+    ends = [end for pair in pairs for end in _ends(pair, -1)]
+    for pair in pairs:
+        alarms_clear_where(about=f"site_pair:{pair.pk}")
+        audit_record(
+            actor=actor, action="wan.pair_delete", subject=pair.name, before=pair_fields(pair), after=None
+        )
         announce_removed(pair.name)
+    SitePair.objects.filter(pk__in=[pair.pk for pair in pairs]).delete()
+    defer(_affected_mark, ends)
 
 
 def pair_fields(pair: SitePair) -> dict[str, Any]:

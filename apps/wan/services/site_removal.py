@@ -6,7 +6,7 @@ from functools import partial
 from django.db.models import Q
 
 from apps.wan.models import BgpNeighbour, GatewayRouting, Reservation, SitePair, Standby
-from apps.wan.services.pairs import pair_delete
+from apps.wan.services.pairs import pairs_delete
 from apps.wan.services.routing import routing_delete
 from apps.wan.specs import described_pairs
 from nfvportal.inventory.models import Device, Site
@@ -17,10 +17,9 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
     """Yield the steps; see ``nfvportal.plugins.site_removal``."""
     at_site = Q(gateway_a__site=site) | Q(gateway_b__site=site)
     pairs = list(described_pairs().filter(at_site))
-    for pair in pairs:
-        yield Deletion(
-            "Site pairs, with their settings and history", pair.name, partial(pair_delete, pair=pair)
-        )
+    delete_all = partial(pairs_delete, pairs=pairs)  # a headquarters may have a thousand
+    for at, pair in enumerate(pairs):
+        yield Deletion("Site pairs, with their settings and history", pair.name, None if at else delete_all)
     for reservation in Reservation.objects.filter(pair__in=pairs, released_at=None):
         yield Deletion("Bandwidth reservations", reservation.name)
     for neighbour in BgpNeighbour.objects.filter(gateway__site=site).select_related("gateway"):
