@@ -18,6 +18,7 @@ from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import wireguard
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import daemons
+from nfvportal.linux.commands import CommandTimeoutError
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import wait_until
@@ -277,3 +278,13 @@ def test_what_carries_a_tunnel_is_no_part_of_the_agent_s_service(
     said = (tmp_path / "said").read_text()
     assert said.startswith("systemd-run --quiet --scope") == can_scope
     assert said.endswith("wireguard-go wg40001a\n")
+
+
+def test_a_slow_kernel_is_not_taken_for_one_without_wireguard(monkeypatch: pytest.MonkeyPatch) -> None:
+    def time_out(*argv: str) -> str:
+        raise CommandTimeoutError(" ".join(argv), "timed out after 10 s")
+
+    monkeypatch.setattr(wireguard, "run_program", time_out)
+    monkeypatch.setattr(wireguard, "start_outside", lambda *_, **__: pytest.fail("wireguard-go was started"))
+    with pytest.raises(CommandTimeoutError):
+        wireguard.create("wg40000a")

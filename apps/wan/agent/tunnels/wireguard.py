@@ -8,7 +8,7 @@ from typing import Final
 
 from nfvportal.agent.files import replace_text
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_program
+from nfvportal.linux.commands import CommandTimeoutError, run_program
 from nfvportal.linux.daemons import start_outside
 
 logger = logging.getLogger(__name__)
@@ -45,9 +45,12 @@ def create(name: str) -> None:
 
     Raises:
         InvalidInputError: the device has neither implementation.
+        CommandTimeoutError: the kernel has not answered yet.
     """
     try:
         run_program("ip", "link", "add", name, "type", "wireguard")
+    except CommandTimeoutError:
+        raise  # the module may still be loading, and the tunnel would stay in user space
     except OSError:
         threads = max(LEAST_THREADS, len(os.sched_getaffinity(0)))
         try:
