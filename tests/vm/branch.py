@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 from typing import Final
 
+from apps.wan.engine.pair_verdict import WORKING
 from tests.sites.site_operator import TRAFFIC
 from tests.vm.images import Image
 from tests.vm.machine import Machine
@@ -32,7 +33,7 @@ SITE: Final = {
     ],
 }
 # An emulated CPU pauses for long, which must not count as a failed link, and each probe costs it much.
-PATIENT_PROBING: Final = {"probe_interval_ms": 500, "probe_multiplier": 10, "hold_max_s": 1}
+PATIENT_PROBING: Final = {"probe_interval_ms": 1000, "probe_multiplier": 10, "hold_max_s": 1}
 # Enrolment would install these one by one, which takes an emulated CPU five minutes. ``test_enrolment.py`` lets it.
 PREINSTALLED: Final = (
     "wireguard-tools",
@@ -85,11 +86,14 @@ class Branch:
         self.wait_working()
 
     def wait_working(self) -> None:
-        """Wait until all is applied, both tunnels are up, and the host reaches the headquarters and the Internet."""
+        """Wait until all is applied, both tunnels work, and the host reaches the headquarters and the Internet."""
         self.admin.wait_applied(GATEWAY)
-        wait_for_value(self.admin.states, dict.fromkeys(LINKS, "up"), "the links")
+        wait_for_value(self._working_links, set(LINKS), "the links work")
         wait_for_value(lambda: seen_as(self.network.host, HQ_HOST), HOST, "the host reaches the headquarters")
         wait_for(lambda: seen_as(self.network.host, WEB) in PUBLIC, "the host reaches the Internet")
+
+    def _working_links(self) -> set[str]:
+        return {link for link, state in self.admin.states().items() if state in WORKING}
 
     def change(self, **fields: object) -> None:
         """Change fields of the site pair."""

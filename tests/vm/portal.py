@@ -122,8 +122,8 @@ class Administrator(PortalClient):
     def enrol_natively(self, space: Namespace, command: str, folder: Path) -> None:
         """Paste an enrolment command in a namespace, where the agent runs without systemd."""
         command = command.replace("$(command -v sudo) sh", "sh -s -- --foreground")
-        # The environment's programs include etcd.
-        path = shlex.quote(f"{os.environ['PATH']}:{Path(sys.executable).parent}")
+        # For our environment's Python and etcd.
+        path = shlex.quote(f"{Path(sys.executable).parent}:{os.environ['PATH']}")
         trust = f"SSL_CERT_FILE={self.authority} CURL_CA_BUNDLE={self.authority}"
         agent = space.start(
             f"env PATH={path} {trust} NFV_AGENT_FOLDER={folder} sh -c {shlex.quote(command)}", "agent"
