@@ -55,7 +55,7 @@ def second_gateway(branch: Branch) -> Iterator[Namespace]:
     branch.gateway.run("ip address delete 10.11.1.2/24 dev lan0")
 
 
-def test_a_standby_takes_over_and_yields(branch: Branch):
+def test_each_gateway_takes_over_from_the_other(branch: Branch):
     def shown() -> dict[str, str]:
         page = branch.admin.browser.request("GET", PAGE)[2].decode()
         return dict(re.findall(rf">({GATEWAY}2?)</a>\s+<span[^>]+>([^<]+)", page))
@@ -72,6 +72,6 @@ def test_a_standby_takes_over_and_yields(branch: Branch):
         wait_carried_by(is_second=False)
         with unplugged(branch.network):
             wait_carried_by(is_second=True)
-        # The machine never lost its carrier, so it is still active, and its priority is higher.
+        second.run("ip link set lan0 down")
         wait_carried_by(is_second=False)
     branch.wait_working()
