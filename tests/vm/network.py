@@ -25,6 +25,8 @@ HEADQUARTERS: Final = "203.0.113.2"
 HOST: Final = "10.11.1.10"
 HQ_HOST: Final = "10.20.0.10"
 PORTAL_NAME: Final = "portal.example.net"
+# Of each provider. An unlimited download would take all of the emulated CPU.
+DOWNLOAD_RATE: Final = "2mbit"
 # Machine -> card -> bridge.
 CABLES: Final = {"gateway": {"lan0": "lan", "wan1": "isp1", "wan2": "isp2"}, "server": {"wan1": "servers"}}
 # Networks that exist now, for the report of a failed test.
@@ -108,9 +110,10 @@ class Network:
         self.plug(provider, "inner", f"192.168.{number}.1/24", provider.name)
         outer = f"203.0.113.{number}0"
         wire(provider, "outer", f"{outer}2/30", self.internet, provider.name, f"{outer}1/30")
-        provider.run("""
+        provider.run(f"""
+            tc qdisc add dev inner root tbf rate {DOWNLOAD_RATE} burst 16k latency 200ms
             sysctl -qw net.ipv4.ip_forward=1
-            nft 'add table ip nat; add chain ip nat out { type nat hook postrouting priority 100; }'
+            nft 'add table ip nat; add chain ip nat out {{ type nat hook postrouting priority 100; }}'
             nft add rule ip nat out oifname outer masquerade
         """)
         self._serve_leases(provider, f"192.168.{number}.100", f"wan{number}")

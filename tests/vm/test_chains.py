@@ -1,5 +1,7 @@
 """A chain on the gateway."""
 
+import contextlib
+
 from tests.sites.test_sites_chains import deploy, submit
 from tests.vm.branch import GATEWAY, OTHER_PORT, Branch, seen_as
 from tests.vm.kernels import install_kernels
@@ -12,24 +14,25 @@ FIREWALL = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp", "ds
 
 def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
     def offloaded_packets() -> int:
-        moving.read()
+        moving.read(1_000_000)
         newest = admin.browser.get_json("/api/v1/chains/chains/site/latency/")["newest"]
-        return newest["counters"].get("offloaded", 0) if newest else 0
+        return newest["counters"]["replies"]["offloaded"] if newest else 0
 
     admin, host = branch.admin, branch.network.host
     install_kernels(branch.gateway, "apps.chains.agent.fast.warming")
     branch.install_numba()
     submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
-    try:
+    with contextlib.ExitStack() as undo:
+        undo.callback(
+            submit, admin, f"/chains/classifiers/{admin.row('inventory/devices', GATEWAY)['id']}/remove/"
+        )
         admin.wait_applied(GATEWAY)
         deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
+        undo.callback(admin.run_job, "chains/chains/site/remove")
         wait_for_value(lambda: seen_as(host, HQ_HOST), HOST, "the open port answers")
         with download(branch.network) as moving:
-            wait_for(lambda: offloaded_packets() > 1000, "the kernel forwards the download")
+            wait_for(lambda: offloaded_packets() > 200, "the kernel forwards the download")
         assert seen_as(host, HQ_HOST, OTHER_PORT) == ""
-        admin.run_job("chains/chains/site/remove")
-    finally:
-        submit(admin, f"/chains/classifiers/{admin.row('inventory/devices', GATEWAY)['id']}/remove/")
     wait_for_value(
         lambda: seen_as(host, HQ_HOST, OTHER_PORT), HOST, "the denied port answers without the chain"
     )

@@ -38,7 +38,7 @@ def second_gateway(branch: Branch) -> Iterator[Namespace]:
         assert status == 302, action
 
     admin = branch.admin
-    branch.gateway.run("ip address add 10.11.1.2/24 dev lan0")
+    branch.gateway.run("ip address replace 10.11.1.2/24 dev lan0")
     with branch.network.neighbour("second", SECOND_CABLES) as second:
         for number in (1, 2):
             second.run(f"ip route add default via 192.168.{number}.1 metric {number}00")

@@ -97,13 +97,13 @@ def test_one_plain_tcp_download_uses_both_links(branch: Branch):
     def uses_both() -> bool:
         before = [sent_bytes(provider, "inner") for provider in providers]
         with download(branch.network) as moving:
-            moving.read(10_000_000)
+            moving.read(3_000_000)
         carried = [
             sent_bytes(provider, "inner") - start for provider, start in zip(providers, before, strict=True)
         ]
         print("bytes through each provider:", carried)
         # A failover would move a plain connection too, but could not make the kernel join a subflow.
-        return min(carried) > 500_000 and joined_subflows() > joined_before
+        return min(carried) > 300_000 and joined_subflows() > joined_before
 
     def joined_subflows() -> int:
         return int(branch.gateway.run("nstat -asz MPTcpExtMPJoinSynAckRx").split()[2])
@@ -112,7 +112,7 @@ def test_one_plain_tcp_download_uses_both_links(branch: Branch):
     with branch.changed(has_tcp_proxy=True):
         # Connections stay plain until the gateways have found each other's proxy.
         wait_for(uses_both, "one download uses both links")
-        assert seen_as(branch.network.host, HQ_HOST) == HOST
+        wait_seen_as(branch.network.host, HQ_HOST, HOST)
 
 
 def test_bgp_exchanges_prefixes_with_a_lan_router(branch: Branch, tmp_path):
