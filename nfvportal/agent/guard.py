@@ -15,7 +15,7 @@ from typing import Final
 
 from nfvportal.agent.files import replace_bytes, replace_text
 from nfvportal.linux.commands import run_command
-from nfvportal.linux.nft_batch import owned_copy
+from nfvportal.linux.nft_batch import copy_batch
 from nfvportal.linux.nft_state import contents
 from nfvportal.linux.nftables import GUARD_CHAINS, GUARD_TABLES, NFT_TIMEOUT_S, NftTable, chain, has_table
 from nfvportal.linux.numbers import GUARD_CHECK, GUARD_WITNESS, GUARD_WITNESS_END, WITNESS_BIT
@@ -24,7 +24,8 @@ from nfvportal.linux.repairs import record_repair
 SERVICE: Final = "nfvportal-guard.service"
 # Beside the roles' state directories. It exists only where the service is installed.
 FOLDER: Final = "guard"
-SUFFIX: Final = ".batch"
+# systemd closes the socket before the machine is off, so a shutdown replaces the tables with ones that have no owner.
+SUFFIX, SHUTDOWN_SUFFIX = ".batch", ".shutdown"
 # The service loads the files of all features.
 _loading: Final = threading.Lock()
 
@@ -42,7 +43,7 @@ class Guard:
     def __init__(self, state_dir: Path, feature: str) -> None:
         self.table = f"{GUARD_TABLES}{feature}"
         self._batch = state_dir.parent / FOLDER / f"{feature}{SUFFIX}"
-        self._source = self._batch.with_suffix(".nft")
+        self._at_shutdown, self._source = map(self._batch.with_suffix, (SHUTDOWN_SUFFIX, ".nft"))
 
     def ensure(self, text: str) -> None:
         """Make the kernel hold the tables of a text, now and after every boot; none if it is empty.
@@ -62,6 +63,7 @@ class Guard:
             if text:
                 replace_text(self._source, text)
             else:
+                self._at_shutdown.unlink()
                 self._batch.unlink()
         if is_stored:
             record_repair(f"nftables table {self.table}")
@@ -74,12 +76,14 @@ class Guard:
             draft.install(
                 re.sub(rf"^(table \w+) {self.table} {{", rf"\1 {name} {{ flags dormant;", text, flags=re.M)
             )
-            wanted, batch = contents(name), owned_copy(name, self.table)
+            wanted = contents(name)
+            owned, ownerless = (copy_batch(name, self.table, is_owned=each) for each in (True, False))
             if not draft.is_intact():
                 raise OSError(f"another program changed the table {name}")
         finally:
             draft.install("")
-        replace_bytes(self._batch, batch)
+        replace_bytes(self._batch, owned)
+        replace_bytes(self._at_shutdown, ownerless)
         run_command(["systemctl", "restart", SERVICE], timeout_s=NFT_TIMEOUT_S)
         if contents(self.table) != wanted:
             raise OSError(f"{SERVICE} did not load the table {self.table}")

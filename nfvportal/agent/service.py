@@ -77,7 +77,9 @@ ConditionPathIsDirectory={tables}
 Requires={socket}
 After={socket}
 Wants=network-pre.target
-Before=network-pre.target
+# At shutdown the order is reversed, and nftables.service flushes the ruleset.
+Before=network-pre.target nftables.service shutdown.target
+Conflicts=shutdown.target
 StartLimitIntervalSec=0
 
 [Service]
@@ -85,6 +87,8 @@ Type=oneshot
 RemainAfterExit=yes
 # Each file is one netlink transaction, which needs one write.
 ExecStart=/usr/bin/find {tables} -name *{suffix} -exec dd if={{}} bs=32M status=none \\;
+ExecStop=-/bin/sh -c "systemctl is-system-running | grep -q stopping || exit 0; \\
+    find {tables} -name '*{shutdown_suffix}' -exec dd if={{}} bs=32M status=none ';'"
 StandardOutput=socket
 StandardError=journal
 
@@ -204,7 +208,10 @@ class Service:
             ),
             f"{UNITS}/{GUARD_SOCKET}": _GUARD_SOCKET,
             f"{UNITS}/{guard.SERVICE}": _GUARD_SERVICE.format(
-                tables=self._tables, socket=GUARD_SOCKET, suffix=guard.SUFFIX
+                tables=self._tables,
+                socket=GUARD_SOCKET,
+                suffix=guard.SUFFIX,
+                shutdown_suffix=guard.SHUTDOWN_SUFFIX,
             ),
             "etc/systemd/networkd.conf.d/10-nfvportal.conf": _NETWORKD,
             "etc/systemd/network/00-nfvportal.network": (

@@ -48,10 +48,10 @@ _SET: Final = (SET_NAME, SET_FLAGS, SET_KEY_TYPE, SET_KEY_LENGTH, SET_DESCRIPTIO
 _RULE: Final = (RULE_CHAIN, RULE_EXPRESSIONS | NESTED, RULE_COMMENT)
 
 
-def owned_copy(source: str, name: str) -> bytes:
+def copy_batch(source: str, name: str, *, is_owned: bool) -> bytes:
     """Return the transaction that replaces the tables ``name`` with copies of the tables ``source``, if there are any.
 
-    The copies belong to the socket that sends it: they end with that socket, and ``flush ruleset`` skips them.
+    Owned copies belong to the socket that sends it: they end with that socket, and ``flush ruleset`` skips them.
     Chains, rules and constant sets are copied; maps and stateful objects are not. The kernel rejects its own dump of
     a statement that sets a TCP option.
     """
@@ -60,18 +60,18 @@ def owned_copy(source: str, name: str) -> bytes:
             kind, flags, bytes([family, 0, 0, 0]) + pack_attribute(TABLE_NAME, name.encode() + b"\0") + body
         )
         for family in FAMILIES
-        for kind, flags, body in _messages(source, family)
+        for kind, flags, body in _messages(source, family, TABLE_OWNER * is_owned)
     )
 
 
-def _messages(source: str, family: int) -> Iterator[tuple[int, int, bytes]]:
+def _messages(source: str, family: int, table_flags: int) -> Iterator[tuple[int, int, bytes]]:
     """Yield type, flags and attributes, without the table's name."""
     # Deleting a table that does not exist would fail the transaction.
     yield from ((NEW_TABLE, NLM_CREATE, b""), (DELETE_TABLE, 0, b""))
     with netfilter_socket() as opened:
         if not (chains := dump_objects(opened, GET_CHAIN, family, source)):
             return
-        yield NEW_TABLE, NLM_CREATE, pack_attribute(TABLE_FLAGS, TABLE_OWNER.to_bytes(4))
+        yield NEW_TABLE, NLM_CREATE, pack_attribute(TABLE_FLAGS, table_flags.to_bytes(4))
         for _, found in chains:
             yield NEW_CHAIN, NLM_CREATE, _packed(found, _CHAIN)
         for _, found in dump_objects(opened, GET_SET, family, source):

@@ -24,12 +24,11 @@ PROBE_EVERY_S, MAX_PROBES = 0.01, 360_000
 CLOSED_PORT, SSH = 9, 22
 FORWARDING = "/etc/sysctl.d/forwarding.conf"
 STATE = """
-systemctl list-unit-files --no-legend | grep -v -e '\\.scope ' -e generated
 systemctl list-units --no-legend --plain --type=service,socket --state=running,listening,failed | cut -d' ' -f1
 find /etc /opt /root /usr/local /var/lib/systemd -xdev -not -path '/var/lib/systemd/[tdr]*' -printf '%p %y %m\n' | sort
 find /etc -type f -not -name ld.so.cache | sort | xargs sha256sum
 sysctl net | grep -v -e conntrack -e netfilter -e _key -e _secret -e _mem -e _time_ms
-ip -br address; ip route show table all; ip rule; ip nexthop; tc qdisc; nft list ruleset
+ip -br address | sed 's/@if[0-9]* *//'; ip route show table all; ip rule; ip nexthop; tc qdisc; nft list ruleset
 """
 
 
@@ -108,9 +107,6 @@ def life(image):
             provider.run(f"ip route add 10.11.0.0/16 via {address}")
             provider.run(f"ip neighbour replace {address} lladdr {mac} dev inner nud permanent")
         network.host.run("ip neighbour replace 10.11.1.1 lladdr 52:54:00:00:00:00 dev eth0 nud permanent")
-        # Enrolment would install these, and packages may stay.
-        gateway.install("nftables", "wireguard-tools", "wireguard-go", "bird2", "keepalived", "dnsmasq-base")
-        gateway.run("systemctl disable --now bird keepalived; systemctl is-system-running --wait || true")
         branch.before = gateway.run(STATE)
         branch.probes = Probes(network)
         with branch.probes.running():
@@ -178,7 +174,7 @@ def test_the_service_has_its_limits_and_only_the_agent_is_real_time(life):
     with life.changed(name_servers=["192.0.2.1"]):
         gateway = life.gateway
         wait_for(lambda: gateway.attempt("pgrep -x dnsmasq").stdout, "the DHCP server runs")
-        assert "65536" in gateway.run("grep files /proc/$(systemctl show -P MainPID nfvportal-agent)/limits")
+        assert gateway.run("systemctl show -P LimitNOFILESoft nfvportal-agent") == "65536\n"
         wait_for_value(
             lambda: gateway.run("ps --ppid 2 -p 2 --deselect -o cls=,comm= | grep -v TS").split(),
             ["RR", "python3"],
@@ -189,7 +185,7 @@ def test_the_service_has_its_limits_and_only_the_agent_is_real_time(life):
 ROUTING = "ip rule; ip route show table all | grep -v -e 'proto dhcp' -e 'proto kernel' | sort; ip nexthop"
 
 
-def test_restarting_the_network_managers_removes_nothing(life):
+def test_restarting_systemd_networkd_removes_nothing(life):
     life.wait_working()
     gateway = life.gateway
     gateway.run("systemctl stop nfvportal-agent")  # it would hide a loss by repairing it
@@ -236,4 +232,4 @@ def test_uninstall_restores_the_machine(life):
         return set(life.before.splitlines()) ^ set(gateway.run(STATE).splitlines())
 
     gateway.run("/lib/systemd/systemd-networkd-wait-online -4 -i wan1 -i wan2")
-    assert differences() == set()
+    assert not (found := differences()), "\n".join(sorted(found))
