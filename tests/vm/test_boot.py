@@ -15,8 +15,11 @@ import pytest
 
 from tests.compatibility.history import release_extract
 from tests.compatibility.stored.test_agents import ARCHIVE
-from tests.vm.branch import GATEWAY, OPEN_PORT, PUBLIC, new_branch, seen_as
+from tests.sites.test_sites_chains import deploy, submit
+from tests.vm.branch import GATEWAY, OPEN_PORT, OTHER_PORT, PREINSTALLED, PUBLIC, new_branch, seen_as
+from tests.vm.kernels import install_kernels
 from tests.vm.network import HOST, HQ_HOST, WEB
+from tests.vm.test_chains import FIREWALL
 from tests.vm.waiting import wait_for, wait_for_value
 
 FOLDER = "/opt/nfvportal-agent"
@@ -36,12 +39,13 @@ class Probes:
     """Probes every 10 ms from both providers and from the LAN, and counts what must never get through."""
 
     def __init__(self, network):
-        self.network, self.count = network, 0
+        self.network, self.count, self.has_chain = network, 0, False
         self._stop = threading.Event()
         self._counting = {
             network.host: "ip saddr 192.168.0.0/16 udp dport 9 counter comment reached_the_lan",
             **dict.fromkeys(
                 (network.isp1, network.isp2),
+                f"iifname inner tcp dport {OTHER_PORT} counter comment denied_port_passed; "
                 "iifname inner ip saddr 10.0.0.0/8 counter comment lan_address_left; "
                 f"iifname inner tcp sport {{ {CLOSED_PORT}, {SSH} }} counter comment closed_port_answered",
             ),
@@ -86,6 +90,8 @@ class Probes:
                 _probe(provider, socket.SOCK_STREAM, f"192.168.{number}.100", port)
                 _probe(provider, socket.SOCK_DGRAM, HOST, CLOSED_PORT)
             _probe(network.host, socket.SOCK_DGRAM, (WEB, HQ_HOST, "192.168.1.1")[self.count % 3], OPEN_PORT)
+            if self.has_chain:
+                _probe(network.host, socket.SOCK_STREAM, WEB, OTHER_PORT)
             self.count += 1
 
 
@@ -100,13 +106,14 @@ def _probe(space, kind, address, port):
 @pytest.fixture(scope="module")
 def life(image):
     """A gateway whose administrator has turned forwarding on at boot, which is the worst case."""
-    with new_branch(image) as branch:
+    with new_branch(image, packages=(*PREINSTALLED, "network-manager")) as branch:
         network, gateway = branch.network, branch.gateway
         for number, provider in enumerate((network.isp1, network.isp2), start=1):
             address, mac = f"192.168.{number}.100", f"52:54:00:00:00:0{number}"
             provider.run(f"ip route add 10.11.0.0/16 via {address}")
             provider.run(f"ip neighbour replace {address} lladdr {mac} dev inner nud permanent")
         network.host.run("ip neighbour replace 10.11.1.1 lladdr 52:54:00:00:00:00 dev eth0 nud permanent")
+        gateway.skip_byte_compiling()
         branch.before = gateway.run(STATE)
         branch.probes = Probes(network)
         with branch.probes.running():
@@ -116,6 +123,7 @@ def life(image):
                 lambda: seen.update(branch.probes.leaks()) or len(seen) == 3, "each kind of probe can leak"
             )
         gateway.run("sysctl -qw net.ipv4.ip_forward=0")
+        branch.change(internet_inbound=[])
         branch.enrol()
         gateway.write(FORWARDING, "net.ipv4.ip_forward = 1\n")
         gateway.run("sync")
@@ -185,19 +193,45 @@ def test_the_service_has_its_limits_and_only_the_agent_is_real_time(life):
 ROUTING = "ip rule; ip route show table all | grep -v -e 'proto dhcp' -e 'proto kernel' | sort; ip nexthop"
 
 
-def test_restarting_systemd_networkd_removes_nothing(life):
-    life.wait_working()
-    gateway = life.gateway
+TO_NETWORK_MANAGER = """
+systemctl stop systemd-networkd.socket systemd-networkd
+systemctl start NetworkManager
+for n in 1 2; do
+    nmcli connection add save no type ethernet con-name up$n ifname wan$n ipv4.route-metric ${n}00 ipv6.method ignore
+    nmcli --wait 600 connection up up$n
+done
+"""
+
+
+def lost_by(gateway, command):
+    """Return the routes, rules and nexthops that a command removes."""
     gateway.run("systemctl stop nfvportal-agent")  # it would hide a loss by repairing it
     try:
         before = set(gateway.run(ROUTING).splitlines())
-        gateway.run(
-            "systemctl restart systemd-networkd; /lib/systemd/systemd-networkd-wait-online -4 -i wan1"
-        )
-        time.sleep(10)  # for what must not happen
-        assert before - set(gateway.run(ROUTING).splitlines()) == set()
+        gateway.run(command)
+        time.sleep(20)  # for what must not happen
+        return before - set(gateway.run(ROUTING).splitlines())
     finally:
         gateway.run("systemctl start nfvportal-agent")
+
+
+def test_restarting_systemd_networkd_removes_nothing(life):
+    life.wait_working()
+    gateway = life.gateway
+    assert lost_by(gateway, "systemctl restart systemd-networkd") == set()
+    life.wait_working()
+
+
+def test_network_manager_leaves_the_tunnels_and_routes_alone(life):
+    gateway = life.gateway
+    gateway.run(TO_NETWORK_MANAGER)
+    try:
+        life.wait_working()
+        states = gateway.run("nmcli -g DEVICE,STATE device | grep -E '^(wg|nfv)' | cut -d: -f2")
+        assert set(states.split()) == {"unmanaged"}
+        assert lost_by(gateway, "systemctl restart NetworkManager") == set()
+    finally:
+        gateway.run("systemctl stop NetworkManager; systemctl start systemd-networkd")
     life.wait_working()
 
 
@@ -215,6 +249,24 @@ def test_a_rollback_to_an_agent_without_the_guard_works_and_an_update_brings_it_
     with closed_throughout(life):
         life.admin.call("inventory/devices/update-agents")
         wait_for(lambda: "nfvportal_guard_internet" in gateway.run("nft list tables"), "the guard is back")
+
+
+def test_a_fail_closed_chain_never_passes_its_denied_port(life):
+    """It leaves the chain in place, for the uninstall."""
+    gateway, admin = life.gateway, life.admin
+    install_kernels(gateway, "apps.chains.agent.fast.warming")
+    life.install_numba()
+    submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
+    life.wait_working()
+    wait_for(lambda: seen_as(life.network.host, WEB, OTHER_PORT), "the port is open without a chain")
+    deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
+    life.probes.has_chain = True
+    with closed_throughout(life):
+        gateway.reboot()
+        life.wait_working()
+        gateway.run("nft delete table netdev nfvportal_attachment\\; delete table inet nfvportal_attachment")
+        life.probes.pause()
+        life.wait_working()
 
 
 def test_uninstall_restores_the_machine(life):
