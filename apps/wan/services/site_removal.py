@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
+from typing import Final
 
 from django.db.models import Q
 
@@ -11,6 +12,8 @@ from apps.wan.services.routing import routing_delete
 from apps.wan.specs import described_pairs
 from nfvportal.inventory.models import Device, Site
 from nfvportal.plugins import Consequence, Deletion, RemovalStep
+
+NAMES_SHOWN: Final = 10
 
 
 def removal_steps(site: Site) -> Iterator[RemovalStep]:
@@ -42,13 +45,13 @@ def _consequences(
     hubs = {pair.gateway_b for pair in pairs if pair.gateway_b.site_id != site.pk}
     if stranded := _names(gateway for gateway in branches if gateway.pk not in paired):
         yield Consequence(
-            f"{site.name} is the only headquarters of {stranded}. Their WAN stops: tunnels, failover, DHCP, and "
+            f"{site.name} is the only headquarters of {stranded}. The WAN stops there: tunnels, failover, DHCP, and "
             "managed Internet access with its firewall and NAT. A gateway that reaches the portal only through "
             "this site goes offline."
         )
     if others := _names(gateway for gateway in branches if gateway.pk in paired):
         yield Consequence(
-            f"{site.name} is a headquarters of {others}. They keep their other site pairs, and lose the routes, "
+            f"{site.name} is a headquarters of {others}. Other site pairs remain there, but not the routes, "
             "DHCP and Internet access of the pair with this site."
         )
     if hubs:
@@ -58,4 +61,6 @@ def _consequences(
 
 
 def _names(gateways: Iterable[Device]) -> str:
-    return ", ".join(sorted(gateway.name for gateway in gateways))
+    names = sorted(gateway.name for gateway in gateways)
+    more = f" and {len(names) - NAMES_SHOWN:,} more gateways" if len(names) > NAMES_SHOWN else ""
+    return ", ".join(names[:NAMES_SHOWN]) + more
