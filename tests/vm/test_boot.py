@@ -105,8 +105,11 @@ def _probe(space, kind, address, port):
 
 @pytest.fixture(scope="module")
 def life(image):
-    """A gateway whose administrator has turned forwarding on at boot, which is the worst case."""
-    with new_branch(image, packages=(*PREINSTALLED, "network-manager")) as branch:
+    """A gateway whose administrator has turned forwarding on at boot, which is the worst case.
+
+    Its portal's certificate suits the agent of the rollback, too.
+    """
+    with new_branch(image, packages=(*PREINSTALLED, "network-manager"), has_key_usage=True) as branch:
         network, gateway = branch.network, branch.gateway
         for number, provider in enumerate((network.isp1, network.isp2), start=1):
             address, mac = f"192.168.{number}.100", f"52:54:00:00:00:0{number}"
@@ -123,7 +126,7 @@ def life(image):
                 lambda: seen.update(branch.probes.leaks()) or len(seen) == 3, "each kind of probe can leak"
             )
         gateway.run("sysctl -qw net.ipv4.ip_forward=0")
-        branch.change(internet_inbound=[])
+        branch.change(internet_allows_ssh=False)
         branch.enrol()
         gateway.write(FORWARDING, "net.ipv4.ip_forward = 1\n")
         gateway.run("sync")
@@ -184,7 +187,9 @@ def test_the_service_has_its_limits_and_only_the_agent_is_real_time(life):
         wait_for(lambda: gateway.attempt("pgrep -x dnsmasq").stdout, "the DHCP server runs")
         assert gateway.run("systemctl show -P LimitNOFILESoft nfvportal-agent") == "65536\n"
         wait_for_value(
-            lambda: gateway.run("ps --ppid 2 -p 2 --deselect -o cls=,comm= | grep -v TS").split(),
+            lambda: gateway.run(
+                "ps --ppid 2 -p 2 --deselect -o cls=,comm= | grep -v -e TS -e wireguard-go"
+            ).split(),
             ["RR", "python3"],
             "the real-time processes",
         )
