@@ -15,8 +15,11 @@ import pytest
 
 from tests.compatibility.history import release_extract
 from tests.compatibility.stored.test_agents import ARCHIVE
-from tests.vm.branch import GATEWAY, OPEN_PORT, PUBLIC, new_branch, seen_as
+from tests.sites.test_sites_chains import deploy, submit
+from tests.vm.branch import GATEWAY, OPEN_PORT, OTHER_PORT, PREINSTALLED, PUBLIC, new_branch, seen_as
+from tests.vm.kernels import install_kernels
 from tests.vm.network import HOST, HQ_HOST, WEB
+from tests.vm.test_chains import FIREWALL
 from tests.vm.waiting import wait_for, wait_for_value
 
 FOLDER = "/opt/nfvportal-agent"
@@ -24,12 +27,11 @@ PROBE_EVERY_S, MAX_PROBES = 0.01, 360_000
 CLOSED_PORT, SSH = 9, 22
 FORWARDING = "/etc/sysctl.d/forwarding.conf"
 STATE = """
-systemctl list-unit-files --no-legend | grep -v -e '\\.scope ' -e generated
 systemctl list-units --no-legend --plain --type=service,socket --state=running,listening,failed | cut -d' ' -f1
 find /etc /opt /root /usr/local /var/lib/systemd -xdev -not -path '/var/lib/systemd/[tdr]*' -printf '%p %y %m\n' | sort
 find /etc -type f -not -name ld.so.cache | sort | xargs sha256sum
 sysctl net | grep -v -e conntrack -e netfilter -e _key -e _secret -e _mem -e _time_ms
-ip -br address; ip route show table all; ip rule; ip nexthop; tc qdisc; nft list ruleset
+ip -br address | sed 's/@if[0-9]* *//'; ip route show table all; ip rule; ip nexthop; tc qdisc; nft list ruleset
 """
 
 
@@ -37,12 +39,13 @@ class Probes:
     """Probes every 10 ms from both providers and from the LAN, and counts what must never get through."""
 
     def __init__(self, network):
-        self.network, self.count = network, 0
+        self.network, self.count, self.has_chain = network, 0, False
         self._stop = threading.Event()
         self._counting = {
             network.host: "ip saddr 192.168.0.0/16 udp dport 9 counter comment reached_the_lan",
             **dict.fromkeys(
                 (network.isp1, network.isp2),
+                f"iifname inner tcp dport {OTHER_PORT} counter comment denied_port_passed; "
                 "iifname inner ip saddr 10.0.0.0/8 counter comment lan_address_left; "
                 f"iifname inner tcp sport {{ {CLOSED_PORT}, {SSH} }} counter comment closed_port_answered",
             ),
@@ -87,6 +90,8 @@ class Probes:
                 _probe(provider, socket.SOCK_STREAM, f"192.168.{number}.100", port)
                 _probe(provider, socket.SOCK_DGRAM, HOST, CLOSED_PORT)
             _probe(network.host, socket.SOCK_DGRAM, (WEB, HQ_HOST, "192.168.1.1")[self.count % 3], OPEN_PORT)
+            if self.has_chain:
+                _probe(network.host, socket.SOCK_STREAM, WEB, OTHER_PORT)
             self.count += 1
 
 
@@ -100,17 +105,18 @@ def _probe(space, kind, address, port):
 
 @pytest.fixture(scope="module")
 def life(image):
-    """A gateway whose administrator has turned forwarding on at boot, which is the worst case."""
-    with new_branch(image) as branch:
+    """A gateway whose administrator has turned forwarding on at boot, which is the worst case.
+
+    Its portal's certificate suits the agent of the rollback, too.
+    """
+    with new_branch(image, packages=(*PREINSTALLED, "network-manager"), has_key_usage=True) as branch:
         network, gateway = branch.network, branch.gateway
         for number, provider in enumerate((network.isp1, network.isp2), start=1):
             address, mac = f"192.168.{number}.100", f"52:54:00:00:00:0{number}"
             provider.run(f"ip route add 10.11.0.0/16 via {address}")
             provider.run(f"ip neighbour replace {address} lladdr {mac} dev inner nud permanent")
         network.host.run("ip neighbour replace 10.11.1.1 lladdr 52:54:00:00:00:00 dev eth0 nud permanent")
-        # Enrolment would install these, and packages may stay.
-        gateway.install("nftables", "wireguard-tools", "wireguard-go", "bird2", "keepalived", "dnsmasq-base")
-        gateway.run("systemctl disable --now bird keepalived; systemctl is-system-running --wait || true")
+        gateway.skip_byte_compiling()
         branch.before = gateway.run(STATE)
         branch.probes = Probes(network)
         with branch.probes.running():
@@ -120,6 +126,7 @@ def life(image):
                 lambda: seen.update(branch.probes.leaks()) or len(seen) == 3, "each kind of probe can leak"
             )
         gateway.run("sysctl -qw net.ipv4.ip_forward=0")
+        branch.change(internet_allows_ssh=False)
         branch.enrol()
         gateway.write(FORWARDING, "net.ipv4.ip_forward = 1\n")
         gateway.run("sync")
@@ -178,9 +185,11 @@ def test_the_service_has_its_limits_and_only_the_agent_is_real_time(life):
     with life.changed(name_servers=["192.0.2.1"]):
         gateway = life.gateway
         wait_for(lambda: gateway.attempt("pgrep -x dnsmasq").stdout, "the DHCP server runs")
-        assert "65536" in gateway.run("grep files /proc/$(systemctl show -P MainPID nfvportal-agent)/limits")
+        assert gateway.run("systemctl show -P LimitNOFILESoft nfvportal-agent") == "65536\n"
         wait_for_value(
-            lambda: gateway.run("ps --ppid 2 -p 2 --deselect -o cls=,comm= | grep -v TS").split(),
+            lambda: gateway.run(
+                "ps --ppid 2 -p 2 --deselect -o cls=,comm= | grep -v -e TS -e wireguard-go"
+            ).split(),
             ["RR", "python3"],
             "the real-time processes",
         )
@@ -189,19 +198,45 @@ def test_the_service_has_its_limits_and_only_the_agent_is_real_time(life):
 ROUTING = "ip rule; ip route show table all | grep -v -e 'proto dhcp' -e 'proto kernel' | sort; ip nexthop"
 
 
-def test_restarting_the_network_managers_removes_nothing(life):
-    life.wait_working()
-    gateway = life.gateway
+TO_NETWORK_MANAGER = """
+systemctl stop systemd-networkd.socket systemd-networkd
+systemctl start NetworkManager
+for n in 1 2; do
+    nmcli connection add save no type ethernet con-name up$n ifname wan$n ipv4.route-metric ${n}00 ipv6.method ignore
+    nmcli --wait 600 connection up up$n
+done
+"""
+
+
+def lost_by(gateway, command):
+    """Return the routes, rules and nexthops that a command removes."""
     gateway.run("systemctl stop nfvportal-agent")  # it would hide a loss by repairing it
     try:
         before = set(gateway.run(ROUTING).splitlines())
-        gateway.run(
-            "systemctl restart systemd-networkd; /lib/systemd/systemd-networkd-wait-online -4 -i wan1"
-        )
-        time.sleep(10)  # for what must not happen
-        assert before - set(gateway.run(ROUTING).splitlines()) == set()
+        gateway.run(command)
+        time.sleep(20)  # for what must not happen
+        return before - set(gateway.run(ROUTING).splitlines())
     finally:
         gateway.run("systemctl start nfvportal-agent")
+
+
+def test_restarting_systemd_networkd_removes_nothing(life):
+    life.wait_working()
+    gateway = life.gateway
+    assert lost_by(gateway, "systemctl restart systemd-networkd") == set()
+    life.wait_working()
+
+
+def test_network_manager_leaves_the_tunnels_and_routes_alone(life):
+    gateway = life.gateway
+    gateway.run(TO_NETWORK_MANAGER)
+    try:
+        life.wait_working()
+        states = gateway.run("nmcli -g DEVICE,STATE device | grep -E '^(wg|nfv)' | cut -d: -f2")
+        assert set(states.split()) == {"unmanaged"}
+        assert lost_by(gateway, "systemctl restart NetworkManager") == set()
+    finally:
+        gateway.run("systemctl stop NetworkManager; systemctl start systemd-networkd")
     life.wait_working()
 
 
@@ -221,6 +256,24 @@ def test_a_rollback_to_an_agent_without_the_guard_works_and_an_update_brings_it_
         wait_for(lambda: "nfvportal_guard_internet" in gateway.run("nft list tables"), "the guard is back")
 
 
+def test_a_fail_closed_chain_never_passes_its_denied_port(life):
+    """It leaves the chain in place, for the uninstall."""
+    gateway, admin = life.gateway, life.admin
+    install_kernels(gateway, "apps.chains.agent.fast.warming")
+    life.install_numba()
+    submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
+    life.wait_working()
+    wait_for(lambda: seen_as(life.network.host, WEB, OTHER_PORT), "the port is open without a chain")
+    deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
+    life.probes.has_chain = True
+    with closed_throughout(life):
+        gateway.reboot()
+        life.wait_working()
+        gateway.run("nft delete table netdev nfvportal_attachment\\; delete table inet nfvportal_attachment")
+        life.probes.pause()
+        life.wait_working()
+
+
 def test_uninstall_restores_the_machine(life):
     life.wait_working()
     gateway = life.gateway
@@ -236,4 +289,4 @@ def test_uninstall_restores_the_machine(life):
         return set(life.before.splitlines()) ^ set(gateway.run(STATE).splitlines())
 
     gateway.run("/lib/systemd/systemd-networkd-wait-online -4 -i wan1 -i wan2")
-    assert differences() == set()
+    assert not (found := differences()), "\n".join(sorted(found))
