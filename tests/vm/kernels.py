@@ -8,9 +8,8 @@ import zipfile
 from pathlib import Path
 from typing import Final
 
-from nfvportal.supervise.setup import CHECKOUT
+from tests.vm.branch import Branch
 from tests.vm.images import Image, cached, run
-from tests.vm.machine import Machine
 
 AGENT_CACHE: Final = "/root/.cache/nfvportal"
 LIBRARIES: Final = ("numba", "llvmlite", "numpy", "hyperscan")
@@ -28,23 +27,25 @@ from nfvportal.plane.jit.kernels import build
 
 build(module)
 """
-# Arguments: the image's root, the checkout, the libraries, the cache, and those of Python. The image stays unchanged.
+# Arguments: the image's read-only root, the agent's archive, the libraries, the cache, and those of Python.
 IN_IMAGE: Final = """
 mount --bind -o ro "$0" "$0"
 mount -t proc proc "$0/proc"
 mount --rbind /dev "$0/dev"
 mount -t tmpfs tmpfs "$0/tmp"
-mount --bind -o ro "$1" "$0/srv/checkout"
+cp "$1" "$0/tmp/agent.zip"
 mount --bind "$2" "$0/srv/site-packages"
 mount --bind "$3" "$0/mnt"
 shift 3
-exec chroot "$0" env -i NFV_CACHE_DIR=/mnt PYTHONPATH=/srv/checkout:/srv/site-packages /usr/bin/python3 "$@"
+exec chroot "$0" env -i NFV_CACHE_DIR=/mnt PYTHONPATH=/tmp/agent.zip:/srv/site-packages /usr/bin/python3 "$@"
 """
 
 
-def install_kernels(machine: Machine, module: str) -> None:
-    """Put a compiled kernel set where the machine's agent looks for it."""
-    image = machine.image
+def install_kernels(branch: Branch, module: str) -> None:
+    """Put a compiled kernel set of the portal's agent where the gateway looks for it."""
+    machine, image = branch.gateway, branch.gateway.image
+    agent = branch.network.folder / "agent.zip"
+    agent.write_bytes(branch.admin.browser.request("GET", "/join/agent.zip")[2])
     libraries = cached(
         f"{image.release.name}-numba", image.wheels.name, lambda folder: _unpack(image, folder)
     )
@@ -52,7 +53,7 @@ def install_kernels(machine: Machine, module: str) -> None:
     cache = cached(f"{image.release.name}-kernels", image.system.name, lambda _: None)
     cpu = machine.python("-c", ASK_CPU).split()
     run(
-        "unshare", "--mount", "sh", "-ec", IN_IMAGE, image.system / "root", CHECKOUT, libraries, cache,
+        "unshare", "--mount", "sh", "-ec", IN_IMAGE, image.system / "root", agent, libraries, cache,
         "-c", COMPILE, module, *cpu,
     )  # fmt: skip
     app = ".".join(module.split(".")[:2])

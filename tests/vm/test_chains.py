@@ -19,7 +19,7 @@ def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
         return newest["counters"]["replies"]["offloaded"] if newest else 0
 
     admin, host = branch.admin, branch.network.host
-    install_kernels(branch.gateway, "apps.chains.agent.fast.warming")
+    install_kernels(branch, "apps.chains.agent.fast.warming")
     branch.install_numba()
     submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
     with contextlib.ExitStack() as undo:
