@@ -13,6 +13,8 @@ from tests.vm.network import new_network
 TRY_ALL = "from nfvportal.linux.capabilities import *; import json; print(json.dumps(kernel_capabilities().result()))"
 STATE = "ls /sys/class/net; nft list ruleset; tc qdisc show; ip nexthop; ip mptcp endpoint"
 LIMIT_S = 1800
+# One needs Linux 6.12, and the others depend on no kernel.
+SELECTED = "not (black_hole or any_answer or dns_tells)"
 # Scenario -> its files in tests/wan/agent.
 SCENARIOS = {
     "tcp_proxy": ("test_proxy_download.py", "test_proxy_faults.py", "test_tcp_relay.py"),
@@ -35,7 +37,8 @@ def test_the_kernel_has_every_capability_and_trying_leaves_no_trace(stock: Machi
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_in_namespaces(stock: Machine, scenario: str):
-    stock.pytest(*(f"tests/wan/agent/{name}" for name in SCENARIOS[scenario]), timeout_s=LIMIT_S)
+    files = (f"tests/wan/agent/{name}" for name in SCENARIOS[scenario])
+    stock.pytest("-k", SELECTED, *files, timeout_s=LIMIT_S)
 
 
 def test_the_neighbours_of_1024_site_pairs_fit(stock: Machine):

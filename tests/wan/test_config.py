@@ -135,6 +135,7 @@ def test_unchanged_pairs_cost_no_queries():
 
 def test_a_new_option_that_a_kernel_lacks_is_warned_of_once(document):
     Device.objects.filter(name="hub-gw2").update(capabilities={"kernel_support": {"packet_log": False}})
+    apply(pair(has_disjoint_paths=False))
     (warning,) = config_apply(pair(has_disjoint_paths=True), actor="ci").warnings
     assert "cannot work on hub-gw2: its kernel lacks packet logging." in warning
     assert not config_apply(pair(probe_multiplier=4), actor="ci").warnings

@@ -12,7 +12,7 @@ from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import ip
 from tests.support.waiting import PATIENCE_S
-from tests.wan.agent.specs import Context
+from tests.wan.agent.specs import Context, own_gateway
 
 HEADQUARTERS = 65_000
 MACS = ("02:00:00:00:01:0a", "02:00:00:00:01:0b")  # of the branches, and of the headquarters
@@ -77,10 +77,9 @@ class ManyPairs:
             os.waitpid(pid, 0)
 
     async def _run_until(self, is_over: Callable[[], object]) -> None:
-        gateway = Gateway(Context())
-        await gateway.apply(self.spec("a"))
-        await asyncio.to_thread(is_over)
-        await gateway.close()
+        async with own_gateway() as gateway:
+            await gateway.apply(self.spec("a"))
+            await asyncio.to_thread(is_over)
 
 
 def address(wire: int, number: int) -> str:

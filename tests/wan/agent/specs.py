@@ -1,10 +1,13 @@
 """Specs of both roles as the portal sends them, and the wires they need."""
 
 import copy
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
+from apps.wan.agent.gateway import Gateway
 from tests.nfvportal.agent.in_namespace import add_wire, ip, ip_json
 
 GATEWAY: dict[str, Any] = {
@@ -106,6 +109,19 @@ def add_lan() -> None:
 def leaves_by(source: str, target: str = "10.2.0.10") -> str:
     """Return the interface by which the kernel would forward a packet of a virtual subnet."""
     return str(ip_json(f"route get {target} from {source} iif lan0")[0]["dev"])
+
+
+@asynccontextmanager
+async def own_gateway() -> AsyncIterator[Gateway]:
+    """Yield a gateway with a state folder of its own, and close it."""
+    with TemporaryDirectory() as folder:
+        context = Context()
+        context.state_dir = Path(folder)
+        gateway = Gateway(context)
+        try:
+            yield gateway
+        finally:
+            await gateway.close()
 
 
 class Context:

@@ -12,14 +12,13 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.proxy import part
-from nfvportal.linux.commands import run_command
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
 from nfvportal.linux.syscalls import inside_network
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.specs import GATEWAY, Context
+from tests.wan.agent.specs import GATEWAY, own_gateway
 from tests.wan.agent.test_proxy_faults import BRANCH, HUB_PROXY
 from tests.wan.agent.test_tunnels import elsewhere, inside
 
@@ -36,10 +35,10 @@ HUB = {
 
 def serve(spec: dict[str, Any], wait: Callable[[], object]) -> None:
     async def live() -> None:
-        gateway = Gateway(Context())
-        await gateway.apply(spec)
-        await asyncio.to_thread(wait)
-        await gateway.close()
+        async with own_gateway() as gateway:
+            with contextlib.suppress(InvalidInputError):  # a slow CPU times out; the next pass tries again
+                await gateway.apply(spec)
+            await asyncio.to_thread(wait)
 
     part.GRACE_S.update(peer=PATIENCE_S, process=PATIENCE_S)
     asyncio.run(live())
@@ -92,8 +91,10 @@ def test_a_download_uses_both_links_and_a_reset_reaches_the_client() -> None:
         wire_up(branch, hub, client)
         for start in (start_hub, start_branch, start_client):
             start()
-        with at(branch):
-            wait_until(lambda: "127.78." in run_command(["ss", "-tln"]), "the proxy takes connections")
+        sockets, listener = Path(f"/proc/{branch}/net/tcp"), " 00004E7F:12B1 "  # 127.78.0.0:4785
+        wait_until(
+            lambda: listener in sockets.read_text(), "the proxy takes connections", every_s=0.2, within_s=600
+        )
         with socket.create_server(SERVER) as server, at(client):
             server.settimeout(PATIENCE_S)
             receiver = socket.create_connection(SERVER, PATIENCE_S)

@@ -14,7 +14,7 @@ from nfvportal.linux.syscalls import write_sysctls
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S
 from tests.wan.agent.many_pairs import ManyPairs
-from tests.wan.agent.specs import GATEWAY, PROXY, Context, add_lan, add_wan_wires
+from tests.wan.agent.specs import GATEWAY, PROXY, add_lan, add_wan_wires, own_gateway
 
 # Fast probes at real-time priority would leave an emulated CPU no time for the proxy.
 PROBE = {**GATEWAY["probe"], "interval_ms": 1000, "multiplier": 50}
@@ -27,11 +27,8 @@ def with_gateway(body: Callable[[Gateway], Awaitable[None]]) -> None:
     """Run ``body`` with a gateway whose process may take its time to start."""
 
     async def live() -> None:
-        gateway = Gateway(Context())
-        try:
+        async with own_gateway() as gateway:
             await body(gateway)
-        finally:
-            await gateway.close()
 
     part.GRACE_S.update(peer=0, process=PATIENCE_S)  # in a process of our own
     asyncio.run(live())
