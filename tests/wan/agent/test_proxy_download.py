@@ -19,7 +19,7 @@ from nfvportal.linux.syscalls import inside_network
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.wan.agent.specs import GATEWAY, own_gateway
-from tests.wan.agent.test_proxy_faults import BRANCH, HUB_PROXY
+from tests.wan.agent.test_proxy_faults import BRANCH, HUB_PROXY, without_realtime
 from tests.wan.agent.test_tunnels import elsewhere, inside
 
 SERVER = ("10.2.0.10", 80)
@@ -33,6 +33,7 @@ HUB = {
 }
 
 
+@without_realtime()
 def serve(spec: dict[str, Any], wait: Callable[[], object]) -> None:
     async def live() -> None:
         async with own_gateway() as gateway:

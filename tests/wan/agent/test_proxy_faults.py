@@ -3,7 +3,9 @@
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -16,13 +18,15 @@ from tests.support.waiting import PATIENCE_S
 from tests.wan.agent.many_pairs import ManyPairs
 from tests.wan.agent.specs import GATEWAY, PROXY, add_lan, add_wan_wires, own_gateway
 
-# Fast probes at real-time priority would leave an emulated CPU no time for the proxy.
+# Fast probes, or real-time priority, would leave an emulated CPU no time for the proxy.
+without_realtime = partial(patch, "os.sched_setscheduler", new=Mock(side_effect=PermissionError))
 PROBE = {**GATEWAY["probe"], "interval_ms": 1000, "multiplier": 50}
 BRANCH = {**GATEWAY, "probe": PROBE, "proxy": PROXY}
 HUB_PROXY = {"hosts": PROXY["peer_hosts"], "peer_hosts": PROXY["hosts"], "addresses": [PROXY["peer"]]}
 HUB = {**BRANCH, "side": "b", "remote_prefixes": [], "proxy": HUB_PROXY}
 
 
+@without_realtime()
 def with_gateway(body: Callable[[Gateway], Awaitable[None]]) -> None:
     """Run ``body`` with a gateway whose process may take its time to start."""
 
@@ -89,5 +93,5 @@ def test_a_branch_fails_once_links_work_and_the_headquarters_does_not_accept_it(
                 await asyncio.sleep(0.1)
 
     pairs = ManyPairs(1, interval_ms=300, multiplier=50)
-    with pairs.branches():
+    with without_realtime(), pairs.branches():
         with_gateway(body)
