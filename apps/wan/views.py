@@ -10,7 +10,6 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.utils import timezone
 from django.views.decorators.http import require_POST
 
-from apps.wan.declarations import KERNEL_NEEDS
 from apps.wan.forms import BranchForm, BranchTableForm, FirstSiteForm
 from apps.wan.host_specs import host_files
 from apps.wan.models import SitePair, Standby
@@ -27,6 +26,7 @@ from nfvportal.inventory.enrolment import join_line, portal_url
 from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.plugins.registry import registry
 from nfvportal.testbed.services import lab_links
 
 # A longer table of branches is imported by a job.
@@ -172,7 +172,8 @@ def _pair_page(request: HttpRequest, pair: SitePair) -> HttpResponse:
         "detection_ms": interval_ms * pair.probe_multiplier,
         "proxy_warnings": proxy_warnings(pair, findings_of([pair])),
         "lacks": {
-            need.removeprefix("wan."): texts for need, texts in pair_warnings(pair, KERNEL_NEEDS).items()
+            need.removeprefix("wan."): texts
+            for need, texts in pair_warnings(pair, registry().apps["wan"].kernel_needs).items()
         },
     }
     return render(request, "wan/pair.html", shown)
