@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -37,12 +38,14 @@ HUB = {
 def serve(spec: dict[str, Any], wait: Callable[[], object]) -> None:
     async def live() -> None:
         async with own_gateway() as gateway:
-            with contextlib.suppress(InvalidInputError):  # a slow CPU times out; the next pass tries again
+            with contextlib.suppress(InvalidInputError):  # the proxy has not started yet
                 await gateway.apply(spec)
             await asyncio.to_thread(wait)
 
-    part.GRACE_S.update(peer=PATIENCE_S, process=PATIENCE_S)
-    asyncio.run(live())
+    # An emulated CPU needs seconds for a pass, which would leave the proxy too little time for its handshakes.
+    part.GRACE_S.update(peer=0, process=0)
+    with patch("apps.wan.agent.gateway.RECONCILE_EVERY_S", 60):
+        asyncio.run(live())
 
 
 @contextlib.contextmanager
