@@ -127,9 +127,11 @@ async def own_gateway() -> AsyncIterator[Gateway]:
 class Context:
     """A role's context that remembers what it was told."""
 
-    device, role, state_dir = "device", "role", Path()
+    device, role = "device", "role"
 
     def __init__(self) -> None:
+        self._folder = TemporaryDirectory()
+        self.state_dir = Path(self._folder.name)
         self.events: list[tuple[str, Mapping[str, object]]] = []
 
     def emit(self, event: str, data: Mapping[str, object], at_s: float | None = None) -> None:
