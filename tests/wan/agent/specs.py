@@ -1,10 +1,13 @@
 """Specs of both roles as the portal sends them, and the wires they need."""
 
 import copy
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
+from apps.wan.agent.gateway import Gateway
 from tests.nfvportal.agent.in_namespace import add_wire, ip, ip_json
 
 GATEWAY: dict[str, Any] = {
@@ -108,12 +111,27 @@ def leaves_by(source: str, target: str = "10.2.0.10") -> str:
     return str(ip_json(f"route get {target} from {source} iif lan0")[0]["dev"])
 
 
+@asynccontextmanager
+async def own_gateway() -> AsyncIterator[Gateway]:
+    """Yield a gateway with a state folder of its own, and close it."""
+    with TemporaryDirectory() as folder:
+        context = Context()
+        context.state_dir = Path(folder)
+        gateway = Gateway(context)
+        try:
+            yield gateway
+        finally:
+            await gateway.close()
+
+
 class Context:
     """A role's context that remembers what it was told."""
 
-    device, role, state_dir = "device", "role", Path()
+    device, role = "device", "role"
 
     def __init__(self) -> None:
+        self._folder = TemporaryDirectory()
+        self.state_dir = Path(self._folder.name)
         self.events: list[tuple[str, Mapping[str, object]]] = []
 
     def emit(self, event: str, data: Mapping[str, object], at_s: float | None = None) -> None:
