@@ -130,6 +130,8 @@ def test_bgp_exchanges_prefixes_with_a_lan_router(branch: Branch, tmp_path):
 def test_after_a_power_cut_the_gateway_works_without_the_portal(branch: Branch):
     network = branch.network
     with branch.changed(internet_access="headquarters"):
+        wait_seen_as(network.host, WEB, HEADQUARTERS)
+        branch.admin.wait_applied(GATEWAY)
         # At once: what the gateway has reported as applied must be on its disk.
         branch.gateway.cut_power()
         with nft_table(network.internet, "type filter hook input priority 0; iif != lo tcp dport 443 drop"):
