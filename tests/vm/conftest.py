@@ -87,7 +87,9 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for name, reports in sorted(
         scenarios.items(), key=lambda entry: min(report.start for report in entry[1])
     ):
-        result = next((report.outcome for report in reports if not report.passed), "passed")
+        has_ended = any(report.when == "call" for report in reports)
+        problems = [report.outcome for report in reports if not report.passed]
+        result = problems[0] if problems else "passed" if has_ended else "stopped"
         kernel = dict(pair for report in reports for pair in report.user_properties).get(
             "kernel", "no kernel"
         )
