@@ -117,6 +117,9 @@ def test_drained_link_is_the_last_resort(branch):
 
     configure(branch, drained=["fiber", "lte"])
     wait_until(lambda: links() == {"dsl"}, "the drained links are unused")
+    wait_until(
+        lambda: set(branch.journals["gw-a"].state()[1].values()) == {"dsl"}, "the gateway reports that"
+    )
     branch.lab.fault("dsl", "blackhole")
     wait_until(lambda: "dsl" not in links(), "the drained links take over")
     configure(branch)

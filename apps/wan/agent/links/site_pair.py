@@ -168,8 +168,8 @@ class SitePair:
         self.spec, self._hedges = spec, None
         if self._mtu_bytes:
             self._surface.rerouter.limit(spec.number, self._mtu_bytes)
-        if self._is_settled:
-            self._replan()
+        if self._is_settled and self._replan():
+            self._surface.tell_state()
 
     def turn(self, now_s: float) -> None:
         """Send when it is time, take what has arrived, judge, and say when to come again."""
