@@ -169,4 +169,4 @@ def test_wrong_use_is_told() -> None:
         ["sh", str(ROOT / "nfvportal" / "supervise" / "setup.sh"), "nonsense"], text=True, capture_output=True
     )
     assert answer.returncode == 2
-    assert "run|test|loops|lock|clean" in answer.stderr
+    assert "run|test|vm|loops|lock|clean" in answer.stderr

@@ -259,7 +259,7 @@ def test_a_rollback_to_an_agent_without_the_guard_works_and_an_update_brings_it_
 def test_a_fail_closed_chain_never_passes_its_denied_port(life):
     """It leaves the chain in place, for the uninstall."""
     gateway, admin = life.gateway, life.admin
-    install_kernels(gateway, "apps.chains.agent.fast.warming")
+    install_kernels(life, "apps.chains.agent.fast.warming")
     life.install_numba()
     submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
     life.wait_working()
