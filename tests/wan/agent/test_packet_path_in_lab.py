@@ -186,3 +186,15 @@ def test_break_out_and_tunnels_share_the_queues_and_counters_of_an_uplink(bed, d
     bed.configure("local")
     wait_until(lambda: "nfvq" not in bed.run("a", "ip link"), "the devices go with the queues")
     wait_until(lambda: bed.source_seen(), "break-out still works")
+
+
+def test_site_traffic_that_is_steered_to_a_provider_is_dropped(bed):
+    bed.configure("local")
+    wait_until(lambda: bed.source_seen() in (FIBER, LTE), "break-out works")
+    mark = re.search(r"192\.168\.1\.1 dev eth1 table (\d+)", bed.run("a", "ip route show table all"))[1]
+    with (
+        table(bed, "a", "prerouting", f"iifname lan0 ip daddr {HUB} meta mark set {mark}"),
+        table(bed, "net", "prerouting", f"iifname {{ fiber, lte }} ip daddr {HUB} counter drop") as leaked,
+    ):
+        assert not connects(bed, "b", HUB, PORT, origin="host")
+        assert leaked() == 0

@@ -17,6 +17,8 @@ from nfvportal.linux.numbers import SITE_GUARD
 
 TABLE: Final = "nfvportal_wan_guard"
 _DROP: Final = 'drop comment "traffic between sites must not leave an uplink unencrypted"'
+# To a connection that came by this uplink. The mark alone is not trusted: steering may have set it wrongly.
+_REPLIES: Final = f"meta mark {PROVIDER_MARKS} ct direction reply accept"
 
 
 def guard_text(pairs: Collection[PairSpec], uplinks: Collection[str], table: str = TABLE) -> str:
@@ -35,7 +37,7 @@ def guard_text(pairs: Collection[PairSpec], uplinks: Collection[str], table: str
                     "to_uplink",
                     "",
                     f"{family} daddr @branches {_DROP}",
-                    f"meta mark {PROVIDER_MARKS} accept",  # replies to a connection that came by this uplink
+                    _REPLIES if any(pair.internet for pair in pairs) else "",
                     f"{family} saddr @branches {family} daddr @remote {_DROP}",
                 ),
                 "}",
