@@ -118,6 +118,8 @@ class SitePair:
         self._riding = self._usable()
         self._mtu_bytes = 0
         self._health: LinkHealth | None = None
+        # Subnets that were reported away from home, and whose return therefore needs a report too.
+        self._reported_away: set[int] = set()
         self._left: dict[str, tuple[float, tuple[Move, ...]]] = {}
         self._lost: frozenset[str] = frozenset()
         self._sample_s = max(SAMPLE_EVERY_S, SAMPLE_INTERVALS * self._interval_s)
@@ -195,10 +197,17 @@ class SitePair:
         if self.spec.reservations:
             self._update_health()
         self._act(actions, moves)
-        if not actions and not self.spec.single_path.isdisjoint(move.index for move in moves):
-            self._surface.tell_state()  # a pause that is no failure; nothing else would say where they ride
+        if moves and not actions:
+            self._report_moves(moves)
         self._settle()
         self.wake_s = min(self._next_send_s, self._detector.next_deadline_s(judged_s) + 1e-4)
+
+    def _report_moves(self, moves: tuple[Move, ...]) -> None:
+        """Report moves for a pause, which no event names. Those of multipath subnets are too frequent to report all."""
+        returned = {move.index for move in moves if move.to_link == self.spec.home.get(move.index)}
+        if returned & self._reported_away or any(move.index in self.spec.single_path for move in moves):
+            self._reported_away -= returned
+            self._surface.tell_state()
 
     def _update_health(self) -> None:
         """Rank the links for reservations. These return right after a stall: elsewhere they displace others."""
@@ -398,6 +407,7 @@ class SitePair:
 
     def _map_facts(self, moves: tuple[Move, ...]) -> dict[str, object]:
         mapping = self._surface.rerouter.mapping(self.spec.number)
+        self._reported_away |= {index for index, link in mapping.items() if link != self.spec.home.get(index)}
         return {
             "moves": [{"index": move.index, "from": move.from_link, "to": move.to_link} for move in moves],
             "map": {str(index): link for index, link in sorted(mapping.items())},
