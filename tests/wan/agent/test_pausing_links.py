@@ -106,11 +106,12 @@ def test_acknowledgements_stay_on_a_link_that_pauses_again_just_after_a_long_pau
         branch.lab.fault("dsl", "blackhole")
         wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "acknowledgements have left")
         time.sleep(FAILURE_S)
+        # The gateway counts from the link's return, so any delay of this test after that must count as waiting.
+        away_s = time.monotonic()
         branch.lab.clear("dsl")
         wait_until(lambda: branch.link_of(2, "gw-b") == "dsl", "they are back")
-        cut_s = time.monotonic()
         branch.lab.fault("dsl", "blackhole")
         wait_until(lambda: branch.link_of(2, "gw-b") != "dsl", "they have left after all")
-        waited_s = time.monotonic() - cut_s
+        waited_s = time.monotonic() - away_s
         branch.lab.clear("dsl")
-    assert waited_s > CRAWL_S / 2
+    assert waited_s > CRAWL_S * 0.9
