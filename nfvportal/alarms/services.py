@@ -112,8 +112,12 @@ def alarms_clear_where(
     with transaction.atomic():
         rows = Alarm.objects.select_for_update().filter(condition, Q(lasts=True) | Q(due_at__isnull=False))
         doomed = list(rows.order_by("id"))
+        ended = Memory(messages=((now.timestamp(), False),))
         for row in doomed:
-            _settle(row, Memory(messages=((now.timestamp(), False),)), now)
+            if row.kind in KINDS:
+                _settle(row, ended, now)
+            else:
+                _close_silently(row, ended, now)
     return len(doomed)
 
 
@@ -197,6 +201,14 @@ def _settle(row: Alarm, memory: Memory, now: datetime) -> None:
         row.closed_at = now
         _step(row, "closed", now)
     _save(row, is_news=was_open or verdict.is_open)
+
+
+def _close_silently(row: Alarm, memory: Memory, now: datetime) -> None:
+    """End an alarm of a disabled app, which no page shows and no notification can describe."""
+    row.memory, row.due_at, row.lasts = _memory_as_json(memory), None, False
+    if row.is_open:
+        row.closed_at = now
+    _save(row, is_news=False)
 
 
 def _hand_over(alarm: Alarm, user: User, giver: str, holder: str) -> Alarm:

@@ -9,7 +9,7 @@ import pytest
 from django.utils import timezone
 
 from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarms_retain
+from nfvportal.alarms.services import alarms_clear_where, alarms_retain
 from nfvportal.desired import SPECS
 from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import Device
@@ -95,6 +95,15 @@ def test_retention_keeps_the_alarms_of_a_disabled_app():
         Alarm.objects.create(kind=kind, key="thing:1", lasts=True, opened_at=timezone.now())
     alarms_retain()
     assert [alarm.kind for alarm in Alarm.objects.all()] == ["disabled.down"]
+
+
+@pytest.mark.django_db
+def test_the_alarm_of_a_disabled_app_ends_with_its_device():
+    Alarm.objects.create(
+        kind="disabled.down", key="device:1", device_id=1, lasts=True, opened_at=timezone.now()
+    )
+    assert alarms_clear_where(device_id=1) == 1
+    assert [(alarm.is_open, alarm.lasts) for alarm in Alarm.objects.all()] == [(False, False)]
 
 
 def test_a_device_keeps_the_role_and_configuration_of_a_disabled_app(pair, monkeypatch):  # noqa: F811
