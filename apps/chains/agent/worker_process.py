@@ -6,6 +6,7 @@ import os
 import signal
 import socket
 from collections.abc import Callable
+from pathlib import Path
 
 from nfvportal.linux.realtime import use_precedence
 from nfvportal.linux.syscalls import die_with_parent, wait_precisely
@@ -31,14 +32,22 @@ def fork_worker(run: Callable[[socket.socket], None]) -> tuple[int, socket.socke
         use_precedence()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.signal(signal.SIGINT, signal.SIG_IGN)
-        os.dup2(theirs.detach(), 3)
-        os.closerange(4, 65_536)
+        _release_inherited(kept=theirs.fileno())
         with contextlib.suppress(ConnectionError):
-            run(socket.socket(fileno=3))
+            run(theirs)
     except BaseException:
         logger.exception("a network function's process failed")
     finally:
         os._exit(0)
+
+
+def _release_inherited(kept: int) -> None:
+    """Let go of the parent's files, but keep their numbers taken: inherited objects close them when they are freed."""
+    null = os.open(os.devnull, os.O_RDWR)
+    inherited = {int(path.name) for path in Path("/proc/self/fd").iterdir()} - {0, 1, 2, kept, null}
+    for descriptor in inherited:
+        os.dup2(null, descriptor, inheritable=False)
+    os.close(null)
 
 
 def exit_reason(code: int) -> str:

@@ -192,7 +192,6 @@ class PackageHost(FunctionHost):
     def _prepare(self, function: HostedFunction, end: socket.socket) -> None:
         if self._resume_at_s is not None:
             return
-        end.set_inheritable(False)
         sys.stdout = os.fdopen(2, "w", buffering=1, closefd=False)  # print reaches the log at once
         importlib.invalidate_caches()  # the package may be newer than the forwarder
         views = DeviceViews(
