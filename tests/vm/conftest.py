@@ -1,4 +1,4 @@
-"""Fixtures of ``make test-vm``. Every test here runs once for each release, and all tests of a release run together."""
+"""Fixtures of ``make test-vm``. Every test here runs once for each release, and each release has one worker."""
 
 import os
 from collections.abc import Generator, Iterator
@@ -16,6 +16,11 @@ LIMIT_S = 3 * 3600  # for one test with its fixtures; it only ends one that hang
 def pytest_itemcollected(item):
     item.add_marker("vm")
     item.add_marker(pytest.mark.timeout(LIMIT_S))
+
+
+def pytest_collection_modifyitems(items):
+    """Run the users of the shared branch last: its machine lives to the end, and takes CPU time even when idle."""
+    items.sort(key=lambda item: "shared_branch" in getattr(item, "fixturenames", ()))
 
 
 @pytest.fixture(
@@ -96,4 +101,4 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         took_s = sum(report.duration for report in reports)
         total_s += took_s
         terminalreporter.line(f"{result:<8}{took_s:5.0f} s  {kernel:<24}{name.removeprefix('tests/vm/')}")
-    terminalreporter.line(f"Total: {total_s / 60:.1f} minutes")
+    terminalreporter.line(f"Sum of all scenarios: {total_s / 60:.1f} minutes")
