@@ -276,6 +276,19 @@ def _told(device: str, **states: str) -> Event:
     )
 
 
+@pytest.mark.parametrize("is_overtaken", [False, True])
+def test_a_failure_counts_although_its_pause_is_dated_a_little_later(
+    is_overtaken: bool, pair: SitePair
+) -> None:
+    tasks = [
+        (reconcile_state, _told("gw-a", fiber="pausing")),
+        (record_failover, failed_event("fiber", "gw-a", NOW_S - 0.0004)),
+    ]
+    for task, event in reversed(tasks) if is_overtaken else tasks:
+        task(event.pk)
+    assert (LinkState.objects.get().state, _row()["restored_at_s"]) == ("down", None)
+
+
 def test_whole_state_on_connect_mends_what_was_missed(pair: SitePair) -> None:
     reconcile_state(_told("gw-a", fiber="down", dsl="up", lte="unknown", nowhere="down").pk)
     assert set(LinkState.objects.values_list("wan_link__link__name", "state")) == {

@@ -496,9 +496,10 @@ class Detector:
         is_late = link.heard_s is None or now_s - link.heard_s > LATE_INTERVALS * self._interval_s
         is_unheard = link.unheard_since_s < math.inf
         link.direction = ("both" if is_late else "tx") if is_unheard else "rx"
-        link.told, link.since_s = LinkState.DOWN, link.noticed_s
+        # The portal would ignore a failure that is dated before the last report of the link.
+        link.told, link.since_s = LinkState.DOWN, max(link.noticed_s, link.since_s, self._hearing.since_s)
         link.failures_s = [*self._recent(link.failures_s, now_s), link.noticed_s]
-        return [LinkDown(link.name, link.direction, link.last_heard_s, link.noticed_s, len(link.failures_s))]
+        return [LinkDown(link.name, link.direction, link.last_heard_s, link.since_s, len(link.failures_s))]
 
     def _return(self, link: WatchedLink, silence_s: float, now_s: float) -> list[Action]:
         """Have traffic come back: subflows at once, the rest after a hold-down."""

@@ -27,6 +27,8 @@ STEADY_SHARE = 0.9
 OTHER_GATEWAY_WITHIN = timedelta(seconds=10)
 FAULT_WITHIN = timedelta(seconds=5)
 MERGE_WITHIN = timedelta(seconds=5)
+# A silence is a pause before it is a failure. Both date from its start, apart from rounding.
+SAME_SILENCE = timedelta(seconds=0.1)
 # A device's clock may be off by so much before the portal corrects what it tells.
 CLOCK_SLACK = timedelta(seconds=1)
 # Share of a link's rate that reaches the application over Multipath TCP: 1428 of 1514 bytes of a full frame
@@ -43,6 +45,8 @@ class LinkWord(NamedTuple):
 
     def replaces(self, known: LinkState) -> bool:
         """Whether it says something else than what is known, and is not older."""
+        if {self.state, known.state} == {"down", "pausing"} and abs(self.since - known.since) < SAME_SILENCE:
+            return self.state == "down"
         is_older = self.since < known.since <= timezone.now()
         return not is_older and (known.state, known.direction) != (self.state, self.direction)
 

@@ -88,6 +88,16 @@ def test_no_link_fails_while_nothing_is_heard() -> None:
                 assert not any(isinstance(action, LinkDown | LinkUp) for action in actions)
 
 
+def test_a_failure_is_never_dated_before_the_state_that_it_replaces() -> None:
+    """The link pauses, then all links are silent, and it fails once they are heard again."""
+    reported_s = 0.0
+    for detector, _, actions in live(SMALL, "bba-2b---b2a2b-!-2-!b!-----!-"):
+        failures = [action for action in actions if isinstance(action, LinkDown) and action.link == "a"]
+        assert all(failure.detected_s >= reported_s for failure in failures)
+        reported_s = detector.snapshot()["a"]["since_s"]
+    assert failures
+
+
 def test_a_single_link_is_never_called_down() -> None:
     detector = Detector(["only"], DetectorConfig(), 0.0, {})
     detector.step(ProbeHeard("only", 0.01, 0.01, 0.0), 0.01)
