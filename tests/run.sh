@@ -49,15 +49,20 @@ run_linters() {
     step mypy $BIN/mypy
 }
 
-# run_tier NAME EXPRESSION [OPTIONS]: timed tests run one at a time, in parallel with the others, which get the options.
-run_tier() {
+# start_timed NAME EXPRESSION: run a tier's timed tests in the background, one at a time.
+start_timed() {
     rm -f "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
     # Linux shares CPU time between sessions. As root, the one that generates timed traffic gets a larger share.
     start "$1-timed" setsid sh -c '{ echo -10 >/proc/self/autogroup; } 2>/dev/null; exec "$@"' sh \
         $PYTEST -m "($2) and timed" --junitxml "$LOGS/$1-timed.xml"
-    timed=$!
+}
+
+# run_untimed NAME EXPRESSION [OPTIONS]
+run_untimed() {
     step "$1" $PYTEST -m "($2) and not timed" --junitxml "$LOGS/$1.xml" ${3:-}
-    collect "$1-timed" $timed
+}
+
+show_slowest() {
     $BIN/python -I tests/support/durations.py "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
 }
 
@@ -76,12 +81,20 @@ test)
     # Compiles the test files and creates the database template once, and not in every worker.
     $PYTEST --collect-only >/dev/null 2>&1
     collect kernels $kernels
-    run_tier test "$TEST" "$PARALLEL 5"
+    # The demo needs more than one core. Beside five workers, it starves them and is starved itself.
+    start_timed test "$TEST"
+    collect test-timed $!
+    run_untimed test "$TEST" "$PARALLEL 5"
+    show_slowest test
     ;;
 scenarios)
     step kernels sh nfvportal/supervise/setup.sh loops
     # Two portals at a time. With a third, real-time agents leave the portals too little of two cores.
-    run_tier scenarios "$SCENARIOS"
+    start_timed scenarios "$SCENARIOS"
+    timed=$!
+    run_untimed scenarios "$SCENARIOS"
+    collect scenarios-timed $timed
+    show_slowest scenarios
     ;;
 *)
     echo "usage: $0 lint|quick|test|scenarios" >&2

@@ -30,6 +30,7 @@ def repair(bed: Bed, kind: RepairKind = RepairKind.RELAY) -> dict[str, Any]:
         ("relays/", {}) if kind is RepairKind.RELAY else ("leader/", {"leader": line.repairs[0].leader})
     )
     response = client.post(url + path, body, content_type="application/json")
+    assert response.status_code == 200, response.json()
     assert response.json()["last_repair"]["outcome"] == "verifying"
     bed.specs_send()
     bed.until(lambda line: line.last_repair.outcome != "verifying", "the repair has a result")
