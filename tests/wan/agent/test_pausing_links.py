@@ -16,7 +16,8 @@ from apps.wan.engine.silence_habit import SilenceHabit
 from tests.support.waiting import wait_until
 from tests.wan.agent.branch import GATEWAYS, Branch, running_branch
 
-pytestmark = pytest.mark.lab
+# A gateway does not count a stall of the machine as a link's pause, so these pauses need an idle machine.
+pytestmark = [pytest.mark.lab, pytest.mark.timed]
 
 # No busy machine makes the steady link pause for so many probes.
 MULTIPLIER = 25
