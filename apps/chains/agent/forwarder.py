@@ -327,7 +327,7 @@ def main() -> None:
     load_all()
     forwarder = Forwarder(kind, name, control)
     gc.freeze()
-    # Not real-time priority: traffic can keep this loop busy, and the agent and its commands must still run.
+    # Traffic can keep this loop busy, and commands must still run. ``match_tunnel_priority`` is the one exception.
     use_precedence()
     forwarder.run()
 

@@ -11,7 +11,7 @@ from importlib.util import find_spec
 from typing import Any, Final
 
 from apps.chains.agent.local_fabric import LocalFabric, local_fabric_of
-from apps.chains.agent.priority import at_normal_priority
+from apps.chains.agent.priority import at_normal_priority, match_tunnel_priority
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.sources import child_environment
@@ -151,6 +151,7 @@ class PlaneRole:
                 message = json.loads(line)
                 self._take(message)
                 if "state" in message:
+                    match_tunnel_priority(self._process.pid)
                     await self._repair_local_fabric()
         finally:
             if again is not None:

@@ -2,17 +2,46 @@
 
 import contextlib
 import os
+from collections.abc import Iterator
+from pathlib import Path
 
+from nfvportal.linux.capabilities import kernel_capabilities
 from nfvportal.linux.commands import ProgramMissingError, find_program
-from nfvportal.linux.realtime import is_realtime
+from nfvportal.linux.realtime import PRECEDENCE, SUPPORT_PRIORITY, is_realtime
 
 
 def at_normal_priority(*argv: str) -> list[str]:
     """Return a command that does not inherit the calling thread's priority. On a WAN gateway, that is real-time."""
     command = list(argv)
     with contextlib.suppress(ProgramMissingError):
-        if (niceness := os.getpriority(os.PRIO_PROCESS, 0)) < 0:
-            command = [find_program("nice"), "-n", str(-niceness), *command]
         if is_realtime():
             command = [find_program("chrt"), "--other", "0", *command]
+    with contextlib.suppress(ProgramMissingError):
+        # This runs first, because niceness marks the packet path for ``match_tunnel_priority``.
+        if (niceness := os.getpriority(os.PRIO_PROCESS, 0)) < 0:
+            command = [find_program("nice"), "-n", str(-niceness), *command]
     return command
+
+
+def match_tunnel_priority(forwarder_pid: int) -> None:
+    """Give a forwarder's packet path the priority of ``wireguard-go``, on a gateway that has to use it.
+
+    That daemon is real-time. Under load it would starve the chain that feeds it, and all traffic would queue there.
+    """
+    tried = kernel_capabilities()
+    if not (is_realtime() and tried.done() and tried.result().get("wireguard") is False):
+        return
+    for thread in _threads_below(forwarder_pid):
+        with contextlib.suppress(OSError):
+            is_forwarding = os.getpriority(os.PRIO_PROCESS, thread) == PRECEDENCE
+            if is_forwarding and os.sched_getscheduler(thread) == os.SCHED_OTHER:
+                os.sched_setscheduler(thread, os.SCHED_RR, os.sched_param(SUPPORT_PRIORITY))
+
+
+def _threads_below(pid: int) -> Iterator[int]:
+    """Yield the threads of a process and of its descendants. Any of them may end meanwhile."""
+    with contextlib.suppress(OSError):
+        for task in Path(f"/proc/{pid}/task").iterdir():
+            yield int(task.name)
+            for child in (task / "children").read_text().split():
+                yield from _threads_below(int(child))

@@ -1,4 +1,4 @@
-"""No process of a chain is real-time, even if the agent is, and only the packet path has precedence."""
+"""Only the packet path of a chain has precedence, and it is real-time only beside ``wireguard-go``."""
 
 import os
 import subprocess
@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from nfvportal.linux.capabilities import kernel_capabilities
 from nfvportal.linux.realtime import PRECEDENCE
 from tests.chains.agent.attachment.box import running_box, specs_of
 from tests.chains.agent.test_plane_in_lab import ONE, chain_of
@@ -19,26 +20,30 @@ AS_ON_A_GATEWAY = ("chrt", "--rr", "1")
 HAS_A_PROCESS = ("limit", "rate_limiter", {"rate_bps": 10**12, "burst_bytes": 1 << 30})
 
 
+@pytest.mark.parametrize("is_gateway", [False, True])
 @in_namespace
-def test_only_the_packet_path_has_precedence(tmp_path: Path) -> None:
+def test_only_the_packet_path_has_precedence(tmp_path: Path, is_gateway: bool) -> None:
+    def packet_path() -> dict[str, set[tuple[int, int]]]:
+        return {name: each for name, each in box.priorities().items() if "forwarder" in name}
+
+    needs_wireguard_go = is_gateway and not kernel_capabilities().result()["wireguard"]
+    priority = {(os.SCHED_RR if needs_wireguard_go else os.SCHED_OTHER, PRECEDENCE)}
+    expected = {"apps.chains.agent.forwarder": priority, "fork of apps.chains.agent.forwarder": priority}
     loops_ensure()
     os.setpriority(os.PRIO_PROCESS, 0, 0)
     with running_box(tmp_path, is_router=False) as box:
         server, classifier = specs_of(chain_of(HAS_A_PROCESS), ONE)
         box.want(server, "chains.server")
         box.want({**classifier, "mode": "transparent"})
-        box.start(under=AS_ON_A_GATEWAY)
+        box.start(under=AS_ON_A_GATEWAY if is_gateway else ())
         box.wait_passes()
-        found = box.priorities()
-        assert {name: each for name, each in found.items() if "forwarder" in name} == {
-            "apps.chains.agent.forwarder": {(os.SCHED_OTHER, PRECEDENCE)},
-            "fork of apps.chains.agent.forwarder": {(os.SCHED_OTHER, PRECEDENCE)},
-        }
-        assert (os.SCHED_RR, 0) in found["nfvportal.agent"]
+        wait_until(lambda: packet_path() == expected, "the packet path has its priority")
+        assert ((os.SCHED_RR, 0) in box.priorities()["nfvportal.agent"]) == is_gateway
 
         box.want({**server, "has_trials": True}, "chains.server")
         trial = wait_until(lambda: box.priorities().get("apps.chains.agent.trial"), "the self-test runs")
         assert trial == {(os.SCHED_OTHER, 0)}
+        assert packet_path() == expected
 
 
 def test_a_command_inherits_neither_policy_nor_niceness() -> None:
