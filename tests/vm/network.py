@@ -151,4 +151,8 @@ def new_network(portal_address: str = NAME_SERVER) -> Iterator[Network]:
         network = Network(Path(folder), resources, portal_address)
         RUNNING.append(network)
         resources.callback(RUNNING.remove, network)
-        yield network
+        try:
+            yield network
+        except Exception as error:  # the network is gone before the test's report is made
+            error.add_note(network.log_ends())
+            raise

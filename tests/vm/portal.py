@@ -115,7 +115,9 @@ class Administrator(PortalClient):
 
     def update_agent(self, device: str) -> None:
         """Choose **Update agents**, and check that the device then runs the portal's agent."""
-        assert self.run_job("inventory/devices/update-agents") == {"updated": 1}
+        assert self.run_job("inventory/devices/update-agents") == {"updated": 1}, self.row(
+            "inventory/devices", device
+        )
         current = hashlib.sha256(self.browser.request("GET", "/join/agent.zip")[2]).hexdigest()
         assert self.row("inventory/devices", device)["capabilities"]["archive"] == current
 
