@@ -26,8 +26,10 @@ FOLDER = "/opt/nfvportal-agent"
 PROBE_EVERY_S, MAX_PROBES = 0.01, 360_000
 CLOSED_PORT, SSH = 9, 22
 FORWARDING = "/etc/sysctl.d/forwarding.conf"
+DELETE_ATTACHMENT = "nft 'delete table netdev nfvportal_attachment; delete table inet nfvportal_attachment'"
 STATE = """
-systemctl list-units --no-legend --plain --type=service,socket --state=running,listening,failed | cut -d' ' -f1
+systemctl list-units --no-legend --plain --type=service,socket --state=running,listening,failed | cut -d' ' -f1 |
+    grep -v -e polkit -e hostnamed  # D-Bus starts these on demand
 find /etc /opt /root /usr/local /var/lib/systemd -xdev -not -path '/var/lib/systemd/[tdr]*' -printf '%p %y %m\n' | sort
 find /etc -type f -not -name ld.so.cache | sort | xargs sha256sum
 sysctl net | grep -v -e conntrack -e netfilter -e _key -e _secret -e _mem -e _time_ms
@@ -266,12 +268,19 @@ def test_a_fail_closed_chain_never_passes_its_denied_port(life):
     wait_for(lambda: seen_as(life.network.host, WEB, OTHER_PORT), "the port is open without a chain")
     deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
     life.probes.has_chain = True
-    with closed_throughout(life):
-        gateway.reboot()
-        life.wait_working()
-        gateway.run("nft delete table netdev nfvportal_attachment\\; delete table inet nfvportal_attachment")
-        life.probes.pause()
-        life.wait_working()
+    steps = {
+
+        "a reboot": gateway.reboot,
+        "deleted tables": lambda: gateway.run(DELETE_ATTACHMENT),
+    }
+    leaks = {}
+    with life.probes.running():
+        for name, step in steps.items():
+            step()
+            life.probes.pause()
+            life.wait_working()
+            leaks[name] = life.probes.leaks()
+    assert leaks == {name: set() for name in steps}
 
 
 def test_uninstall_restores_the_machine(life):
