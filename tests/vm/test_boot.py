@@ -26,7 +26,8 @@ FOLDER = "/opt/nfvportal-agent"
 PROBE_EVERY_S, MAX_PROBES = 0.01, 360_000
 CLOSED_PORT, SSH = 9, 22
 FORWARDING = "/etc/sysctl.d/forwarding.conf"
-DELETE_ATTACHMENT = "nft 'delete table netdev nfvportal_attachment; delete table inet nfvportal_attachment'"
+# What a flush does to a chain. A whole flush would also stop all Internet access, and so hide a leak.
+DELETE_ATTACHMENT = "nft 'delete table inet nfvportal_attachment; delete table netdev nfvportal_attachment'"
 STATE = """
 systemctl list-units --no-legend --plain --type=service,socket --state=running,listening,failed | cut -d' ' -f1 |
     grep -v -e polkit -e hostnamed  # D-Bus starts these on demand
@@ -119,6 +120,7 @@ def life(image):
             provider.run(f"ip neighbour replace {address} lladdr {mac} dev inner nud permanent")
         network.host.run("ip neighbour replace 10.11.1.1 lladdr 52:54:00:00:00:00 dev eth0 nud permanent")
         gateway.skip_byte_compiling()
+        wait_for(lambda: not gateway.run("ip address show tentative"), "the addresses are assigned")
         branch.before = gateway.run(STATE)
         branch.probes = Probes(network)
         with branch.probes.running():
@@ -269,7 +271,6 @@ def test_a_fail_closed_chain_never_passes_its_denied_port(life):
     deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
     life.probes.has_chain = True
     steps = {
-
         "a reboot": gateway.reboot,
         "deleted tables": lambda: gateway.run(DELETE_ATTACHMENT),
     }
@@ -297,5 +298,4 @@ def test_uninstall_restores_the_machine(life):
     def differences():
         return set(life.before.splitlines()) ^ set(gateway.run(STATE).splitlines())
 
-    gateway.run("/lib/systemd/systemd-networkd-wait-online -4 -i wan1 -i wan2")
-    assert not (found := differences()), "\n".join(sorted(found))
+    wait_for_value(differences, set(), "the state is as before, once addresses are assigned")

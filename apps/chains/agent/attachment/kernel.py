@@ -18,7 +18,7 @@ from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.guard import Guard
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Link, Netlink
-from nfvportal.linux.nftables import NftTable
+from nfvportal.linux.nftables import NftTable, has_table
 from nfvportal.linux.syscalls import offloads_on
 
 # The forwarder reports once a second. One late report must not open the bypass.
@@ -142,6 +142,9 @@ class AttachmentKernel:
             return
         lease = self._lease(attachment) if attachment.fails_open else ""
         with reported():
+            if attachment.is_guarded and not has_table(rules.TABLE):
+                # Otherwise the witness would vouch for a packet that arrived just before the diversion began.
+                self._table.install(tables["netdev"])
             self._table.install("".join(tables.values()) + lease)
         self._source = source
 

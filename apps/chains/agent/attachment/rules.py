@@ -34,7 +34,8 @@ def tables_of(attachment: Attachment, macs: Mapping[str, str]) -> dict[str, str]
     """
     lease = ["set lease { type ifname; flags timeout; }"] if attachment.fails_open else []
     if attachment.is_routed:
-        bodies = {"netdev": [*lease, *_routed(attachment)], "inet": [_against_spoofing(attachment.lan)]}
+        # A flush removes tables one by one, oldest first. The guard must lose its witness before the diversion ends.
+        bodies = {"inet": [_against_spoofing(attachment.lan)], "netdev": [*lease, *_routed(attachment)]}
         bodies["inet"] += [witness_chains()] if attachment.is_guarded else []
     else:
         bodies = {"netdev": [*lease, *_bypass(attachment, macs)]} if attachment.fails_open else {}

@@ -1,6 +1,7 @@
 """The classifier on a real kernel: routed and transparent, working and failing."""
 
 import os
+import re
 import signal
 from pathlib import Path
 from typing import Any
@@ -130,6 +131,8 @@ def test_a_fail_closed_router_stays_closed_without_its_rules(tmp_path: Path) -> 
         for target, is_inbound in ways:
             wait_until(lambda: box.arrivals(target, is_inbound=is_inbound), target)  # noqa: B023
         box.stop()
+        # A flush removes them in this order. With the other one, packets pass in between.
+        assert re.findall(r"(\w+) nfvportal_attachment", nft("list tables")) == ["inet", "netdev"]
         nft("flush ruleset")
         ip("neighbour flush all")
         assert [box.arrivals(target, is_inbound=is_inbound) for target, is_inbound in ways] == [[]] * 4
