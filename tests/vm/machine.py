@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sysconfig
 import time
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -50,12 +51,20 @@ class Machine:
         Args:
             packages: are installed already, with their services disabled.
         """
-        name = self.image.release.name
-        recipe = (self.image.system.name, self._hardware(), run("qemu-system-x86_64", "--version"))
         if packages:
-            saved = cached(f"{name}-prepared", (recipe, packages), partial(self._install_and_save, packages))
+            self.resume("prepared", packages, partial(self._start_and_install, packages))
         else:
-            saved = cached(f"{name}-booted", recipe, self._boot_and_save)
+            self.resume("booted", None, self._start_first)
+
+    def resume(self, name: str, recipe: object, prepare: Callable[[], None]) -> None:
+        """Start in the state in which ``prepare``, which starts the machine, has left it. It runs once for a recipe."""
+
+        def build(folder: Path) -> None:
+            prepare()
+            self._save(folder)
+
+        machine = (self.image.system.name, self._hardware(), run("qemu-system-x86_64", "--version"))
+        saved = cached(f"{self.image.release.name}-{name}", (machine, recipe) if recipe else machine, build)
         shutil.copy(saved / self._disk.name, self._disk)
         self._power_on("-incoming", f"exec:cat {shlex.quote(str(saved))}/memory")
         # The clock stood still, and the neighbours are new.
@@ -148,7 +157,7 @@ class Machine:
         assert qemu.poll() is None, self._cables.log_path(log).read_text()
         KERNELS[self.image.release.name] = self.run("uname -r").strip()
 
-    def _boot_and_save(self, folder: Path) -> None:
+    def _start_first(self) -> None:
         run(
             "qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", self.image.system / "disk.img", self._disk
         )
@@ -158,9 +167,8 @@ class Machine:
             systemctl is-system-running --wait || {{ systemctl --failed; false; }}
             /lib/systemd/systemd-networkd-wait-online --ipv4 {cards}
         """)
-        self._save(folder)
 
-    def _install_and_save(self, packages: tuple[str, ...], folder: Path) -> None:
+    def _start_and_install(self, packages: tuple[str, ...]) -> None:
         self.start_new()
         enabled = "ls /etc/systemd/system/multi-user.target.wants"
         before = set(self.run(enabled).split())
@@ -168,12 +176,11 @@ class Machine:
         self.install(*packages)
         if added := set(self.run(enabled).split()) - before:
             self.run(f"systemctl disable {' '.join(added)}")
-        # QEMU cannot save a mounted share.
-        self.run("rm /usr/sbin/policy-rc.d; systemctl stop srv-packages.mount")
-        self._save(folder)
+        self.run("rm /usr/sbin/policy-rc.d")
 
     def _save(self, folder: Path) -> None:
-        self.run("sync")
+        # QEMU cannot save a mounted share.
+        self.run("systemctl stop srv-packages.mount srv-wheels.mount; sync")
         with socket.socket(socket.AF_UNIX) as monitor:
             monitor.connect(f"{self.folder}/monitor.socket")
             monitor.sendall(f'migrate "exec:cat >{shlex.quote(str(folder))}/memory"\nquit\n'.encode())

@@ -77,6 +77,12 @@ class Network:
 
     def boot(self, name: str, image: Image, packages: tuple[str, ...] = ()) -> Machine:
         """Start ``gateway`` or ``server`` as a new installation; it ends with the network."""
+        machine = self.add_machine(name, image)
+        machine.start_new(packages)
+        return machine
+
+    def add_machine(self, name: str, image: Image) -> Machine:
+        """Connect ``gateway`` or ``server``, which is still off."""
         taps = {card: f"tap-{bridge}" for card, bridge in CABLES[name].items()}
         for card, bridge in CABLES[name].items():
             self.cables.run(
@@ -85,7 +91,6 @@ class Network:
         machine = Machine(image, self.folder / name, self.cables, taps)
         self.resources.callback(machine.cut_power)
         self.machines.append(machine)
-        machine.start_new(packages)
         return machine
 
     def log_ends(self, lines: int = 40) -> str:

@@ -142,7 +142,7 @@ def make_certificates(folder: Path, *, has_key_usage: bool) -> Path:
         has_key_usage: a plain ``openssl req -x509`` leaves that extension out, and Python 3.13 demands it by default.
     """
     usage = ("-addext", "keyUsage=critical,keyCertSign") if has_key_usage else ()
-    request = ("openssl", "req", "-x509", *NEW_KEY)
+    request = ("openssl", "req", "-x509", "-days", "3650", *NEW_KEY)  # saved machines keep theirs
     run(*request, "-subj", "/CN=Private CA", "-keyout", "ca.key", "-out", "ca.crt", *usage, cwd=folder)
     run(
         *request, "-subj", f"/CN={PORTAL_NAME}", "-keyout", "portal.key", "-out", "portal.crt",

@@ -1,6 +1,5 @@
 """A production server. The commands are read from the manual, so it is tested as written."""
 
-import contextlib
 import re
 import sys
 import textwrap
@@ -51,17 +50,38 @@ def old_wheel(tmp_path: Path) -> Path:
 
 
 class Server:
-    """A machine on which a wheel was installed, with a headquarters whose agent runs natively."""
+    """A machine for the portal, with a headquarters whose agent runs natively."""
 
-    def __init__(self, network: Network, image: Image, wheel: Path) -> None:
-        self.machine = network.boot("server", image)
+    def __init__(self, network: Network, image: Image) -> None:
+        self.network = network
+        self.machine = network.add_machine("server", image)
+
+    def install(self, wheel: Path) -> None:
+        """Start the machine and follow the manual. Its first step, which installs Debian's packages, is cached."""
+
+        def install_packages() -> None:
+            self.machine.start_new()
+            self.follow([first])
+
+        first, *others = commands_of("install.md", "Install")
+        self.machine.resume("server", (first, self.machine.image.packages.name), install_packages)
         self.machine.skip_byte_compiling()
-        authority = make_certificates(network.folder, has_key_usage=False)
-        self.machine.write("/root/fullchain.pem", (network.folder / "portal.crt").read_bytes())
-        self.machine.write("/root/privkey.pem", (network.folder / "portal.key").read_bytes())
-        said = self.follow(commands_of("install.md", "Install"), SOURCE=self.upload(wheel))
+        make_certificates(self.network.folder, has_key_usage=False)
+        for name, path in (
+            ("portal.crt", "fullchain.pem"),
+            ("portal.key", "privkey.pem"),
+            ("ca.crt", "ca.crt"),
+        ):
+            self.machine.write(f"/root/{path}", (self.network.folder / name).read_bytes())
+        said = self.follow(others, SOURCE=self.upload(wheel))
+        self.machine.write("/root/password", PASSWORD.search(said)[1])
         self.wait_ready()
-        self.admin = Administrator(network, authority, PASSWORD.search(said)[1])
+
+    def enrol_headquarters(self) -> None:
+        network, authority = self.network, self.network.folder / "ca.crt"
+        authority.write_bytes(self.machine.read("/root/ca.crt"))
+        self.wait_ready()
+        self.admin = Administrator(network, authority, self.machine.read("/root/password").decode())
         self.admin.enrol_natively(network.hq, self.admin.add_site(name="hq"), network.folder / DEVICE)
         self.wait_connected()
 
@@ -88,32 +108,35 @@ class Server:
         return {row["name"] for row in self.admin.browser.rows("/api/v1/inventory/sites/")}
 
 
-@contextlib.contextmanager
-def new_server(image: Image, wheel: Path) -> Iterator[Server]:
+@pytest.fixture
+def server(image: Image) -> Iterator[Server]:
     with new_network(portal_address=SERVER) as network:
-        yield Server(network, image, wheel)
+        yield Server(network, image)
 
 
-def test_a_server_is_installed_backed_up_and_restored(image: Image, new_wheel: Path):
-    with new_server(image, new_wheel) as server:
-        assert server.machine.run("systemctl --failed --no-legend") == ""
-        server.follow(commands_of("upgrade.md", "Back up"))
-        server.admin.call("inventory/sites", name="later", title="Added after the backup")
-        assert server.site_names() == {"hq", "later"}
+def test_a_server_is_installed_backed_up_and_restored(server: Server, new_wheel: Path):
+    server.install(new_wheel)
+    server.enrol_headquarters()
+    assert server.machine.run("systemctl --failed --no-legend") == ""
+    server.follow(commands_of("upgrade.md", "Back up"))
+    server.admin.call("inventory/sites", name="later", title="Added after the backup")
+    assert server.site_names() == {"hq", "later"}
 
-        # On the same server, the manual starts at step 4.
-        server.follow(commands_of("upgrade.md", "Restore a backup")[2:])
-        server.wait_ready()
-        assert server.site_names() == {"hq"}
-        server.wait_connected()
+    # On the same server, the manual starts at step 4.
+    server.follow(commands_of("upgrade.md", "Restore a backup")[2:])
+    server.wait_ready()
+    assert server.site_names() == {"hq"}
+    server.wait_connected()
 
 
-def test_a_server_of_645a898_is_upgraded(image: Image, old_wheel: Path, new_wheel: Path):
-    with new_server(image, old_wheel) as server:
-        assert __version__ not in server.machine.run("nfvportal version")
-        server.follow(commands_of("upgrade.md", "Upgrade"), WHEEL_OR_GIT_URL=server.upload(new_wheel))
-        server.wait_ready()
-        assert __version__ in server.machine.run("nfvportal version")
-        assert server.site_names() == {"hq"}
-        server.wait_connected()
-        server.admin.update_agent(DEVICE)
+def test_a_server_of_645a898_is_upgraded(server: Server, old_wheel: Path, new_wheel: Path):
+    machine = server.machine
+    machine.resume("released-server", (RELEASE, machine.image.wheels.name), lambda: server.install(old_wheel))
+    server.enrol_headquarters()
+    assert __version__ not in machine.run("nfvportal version")
+    server.follow(commands_of("upgrade.md", "Upgrade"), WHEEL_OR_GIT_URL=server.upload(new_wheel))
+    server.wait_ready()
+    assert __version__ in machine.run("nfvportal version")
+    assert server.site_names() == {"hq"}
+    server.wait_connected()
+    server.admin.update_agent(DEVICE)
