@@ -18,8 +18,9 @@ from apps.cluster.agent.server.spec import CLIENT_USER_PREFIX, ServerSpec
 from apps.cluster.agent.values import RefusedError
 from apps.cluster.agent.web import Web
 
-ALLOWED: Final = re.compile("POST /v3/(auth|cluster)/.+|GET /debug/vars")
+ALLOWED: Final = re.compile("POST /v3/(auth|cluster)/.+|GET /(debug/vars|version)")
 REVISION_ROLE: Final = re.compile(r"revision-(\d+)")
+WRONG_PASSWORD: Final = "invalid user ID or password"  # noqa: S105  # etcd's error
 # A path below /v3/, and the body.
 Change = tuple[str, Mapping[str, Any]]
 
@@ -39,12 +40,32 @@ class EtcdAdmin:
     def log_in(self) -> None:
         """Log in as root, unless authentication is still off."""
         try:
-            token = self.post("auth/authenticate", {"name": "root", "password": self._spec.secret})["token"]
+            self._headers["Authorization"] = self._token("root", self._spec.secret)
         except RefusedError as error:
             if "authentication is not enabled" not in str(error):
                 raise
-        else:
-            self._headers["Authorization"] = token
+
+    def restore_passwords(self) -> None:
+        """Set the passwords that this member has lost because it runs etcd 3.4 beside newer members.
+
+        Those replicate a password as a hash, which 3.4 takes for an empty password. All versions read what 3.4 sends.
+        """
+        if not self._request("GET", "/version", None)["etcdserver"].startswith("3.4."):
+            return
+        passwords = {"root": self._spec.secret} | {
+            each["user"]: each["password"] for each in self._spec.clients
+        }
+        for name, password in passwords.items():
+            try:
+                token = self._token(name, "")
+            except RefusedError as error:
+                if WRONG_PASSWORD in str(error) or "not enabled" in str(error):
+                    continue
+                raise
+            self._headers["Authorization"] = (
+                token if name == "root" else self._token("root", passwords["root"])
+            )
+            self.post("auth/user/changepw", {"name": name, "password": password})
 
     def members(self) -> list[dict[str, Any]]:
         """Return etcd's member list."""
@@ -105,6 +126,9 @@ class EtcdAdmin:
             if name is None or member.get("name", name) != name:
                 self.current_roles()  # a newer revision may have added it meanwhile
                 yield "cluster/member/remove", {"ID": member["ID"]}
+
+    def _token(self, name: str, password: str) -> str:
+        return str(self.post("auth/authenticate", {"name": name, "password": password})["token"])
 
     def _request(self, method: str, path: str, body: object) -> Mapping[str, Any]:
         def exchange(connected: socket.socket) -> Mapping[str, Any]:

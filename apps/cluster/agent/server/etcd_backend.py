@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.server.etcd_admin import EtcdAdmin
+from apps.cluster.agent.server.etcd_admin import WRONG_PASSWORD, EtcdAdmin
 from apps.cluster.agent.server.process import RestartNeededError
 from apps.cluster.agent.server.spec import PEER_NAME, ServerSpec, Status
 from apps.cluster.agent.values import RefusedError
@@ -109,6 +109,8 @@ class EtcdBackend:
                 # etcd 3.5.1 does this once a snapshot has enabled authentication, as on a member that joins late.
                 if str(error) == f"{spec.client_url(spec.address)}: etcdserver: invalid auth token":
                     raise RestartNeededError("it rejects the tokens that it issues") from error
+                if WRONG_PASSWORD in str(error):
+                    EtcdAdmin(spec, spec.address, self._tls).restore_passwords()
                 return replace(self._status, detail=str(error))
         return self._status
 
@@ -127,6 +129,8 @@ class EtcdBackend:
             if own_id != leader_id and time.monotonic() < self._take_over_at_s:
                 return
             leader.post(*change)
+        if self._status.revision != spec.revision:
+            local.restore_passwords()
         voter_count = sum(not member.get("isLearner") for member in leader.members())
         self._status = Status("running", "", spec.revision, voter_count)
         self._reconcile_at_s, self._take_over_at_s = time.monotonic() + RECONCILE_EVERY_S, math.inf
