@@ -19,6 +19,7 @@ from nfvportal.agent.portal import Portal
 from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.agent.service import Service
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import at_normal_priority
 
 PROVE_WITHIN_S: Final = 120.0
 MAKE_WITHIN_S: Final = 150.0
@@ -67,7 +68,9 @@ async def make_code(archive: Path, modules: Iterable[str]) -> None:
     """
     for module in modules:
         environment = {**os.environ, "PYTHONPATH": str(archive)}
-        making = await asyncio.create_subprocess_exec(sys.executable, "-m", module, env=environment)
+        making = await asyncio.create_subprocess_exec(
+            *at_normal_priority(sys.executable, "-m", module), env=environment
+        )
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(MAKE_WITHIN_S):

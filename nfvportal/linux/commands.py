@@ -55,6 +55,19 @@ def find_program(name: str) -> str:
     return found
 
 
+def at_normal_priority(*argv: str) -> list[str]:
+    """Return a command that does not inherit the calling thread's priority. On a WAN gateway, that is real-time."""
+    command = list(argv)
+    with contextlib.suppress(ProgramMissingError):
+        if is_realtime():
+            command = [find_program("chrt"), "--other", "0", *command]
+    with contextlib.suppress(ProgramMissingError):
+        # This runs first, because a niceness below 0 marks the processes of a chain that may become real-time.
+        if (niceness := os.getpriority(os.PRIO_PROCESS, 0)) < 0:
+            command = [find_program("nice"), "-n", str(-niceness), *command]
+    return command
+
+
 def run_command(
     argv: Sequence[str], text: str = "", *, timeout_s: float = COMMAND_TIMEOUT_S, pass_fds: Sequence[int] = ()
 ) -> str:

@@ -1,6 +1,7 @@
 """Debian's etcd on the gateway, in one cluster with two members that run natively."""
 
 import contextlib
+import json
 
 from nfvportal.sdk import Store
 from tests.support.store_bed import succeeds
@@ -8,6 +9,10 @@ from tests.vm.branch import GATEWAY, Branch
 from tests.vm.waiting import wait_for
 
 NEIGHBOURS = {"store-1": "10.11.1.21", "store-2": "10.11.1.22"}
+LOG_IN = (
+    "cd /opt/nfvportal-agent/state/cluster.server/shared-*; "
+    "curl -s --cacert ca.crt --cert server.crt --key server.key https://10.11.1.1:2379/v3/auth/authenticate"
+)
 
 
 def test_a_cluster_keeps_its_quorum_with_the_gateways_member(branch: Branch, tmp_path):
@@ -35,9 +40,15 @@ def test_a_cluster_keeps_its_quorum_with_the_gateways_member(branch: Branch, tmp
             lambda: admin.browser.get_json(f"/api/v1/{path}/status/")["is_ready"], "the cluster is ready"
         )
         admin.wait_applied(GATEWAY)
+        assert branch.gateway.run("ps -C etcd -o cls=,ni=").split() == ["TS", "0"]
 
         connection = tmp_path / "connection.json"
         connection.write_bytes(admin.post(f"/api/v1/cluster/clients/{client['id']}/connection/", {})[1])
+        # On Debian 12 the gateway runs etcd 3.4, which loses the passwords that newer members replicate.
+        for user in ("root", json.loads(connection.read_text())["user"]):
+            said = branch.gateway.run(f"{LOG_IN} -d '{json.dumps({'name': user, 'password': ''})}'")
+            assert "authentication failed" in said
+
         spaces[0].run("ip link set eth0 down")
         with network.host.entered(), Store(connection) as store:
             wait_for(lambda: succeeds(store.put, "key", "value"), "a write with one native member less")

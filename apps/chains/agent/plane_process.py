@@ -11,9 +11,10 @@ from importlib.util import find_spec
 from typing import Any, Final
 
 from apps.chains.agent.local_fabric import LocalFabric, local_fabric_of
-from apps.chains.agent.priority import at_normal_priority, match_tunnel_priority
+from apps.chains.agent.priority import match_tunnel_priority
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import at_normal_priority
 from nfvportal.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)

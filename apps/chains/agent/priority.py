@@ -1,4 +1,4 @@
-"""Starts the chains' processes at normal priority. Those in the packet path raise their own once they forward."""
+"""A chain's processes start at normal priority, and those in the packet path take precedence once they forward."""
 
 import contextlib
 import os
@@ -6,21 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from nfvportal.linux.capabilities import kernel_capabilities
-from nfvportal.linux.commands import ProgramMissingError, find_program
 from nfvportal.linux.realtime import PRECEDENCE, SUPPORT_PRIORITY, is_realtime
-
-
-def at_normal_priority(*argv: str) -> list[str]:
-    """Return a command that does not inherit the calling thread's priority. On a WAN gateway, that is real-time."""
-    command = list(argv)
-    with contextlib.suppress(ProgramMissingError):
-        if is_realtime():
-            command = [find_program("chrt"), "--other", "0", *command]
-    with contextlib.suppress(ProgramMissingError):
-        # This runs first, because niceness marks the packet path for ``match_tunnel_priority``.
-        if (niceness := os.getpriority(os.PRIO_PROCESS, 0)) < 0:
-            command = [find_program("nice"), "-n", str(-niceness), *command]
-    return command
 
 
 def match_tunnel_priority(forwarder_pid: int) -> None:

@@ -12,12 +12,12 @@ from apps.chains.agent.foreign_programs import foreign_nfs_check, is_foreign, st
 from apps.chains.agent.installed_types import TypeScanner
 from apps.chains.agent.packages.store_folders import assign_folders
 from apps.chains.agent.plane_process import PlaneRole
-from apps.chains.agent.priority import at_normal_priority
 from apps.chains.agent.programs.live import is_running, merge_live
 from apps.chains.agent.specs import NfSpec, differs_only_in_views, parse_server_spec
 from apps.chains.engine.nfs.registry import MAKERS
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import at_normal_priority
 from nfvportal.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)

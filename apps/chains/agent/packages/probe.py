@@ -11,10 +11,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from apps.chains.agent.priority import at_normal_priority
 from apps.chains.agent.worker_process import exit_reason
 from apps.chains.engine.nfs.declaration import class_declaration
 from apps.chains.engine.packages.loading import START_WITHIN_S, error_text, load_class
+from nfvportal.linux.commands import at_normal_priority
 from nfvportal.linux.syscalls import die_with_parent
 from nfvportal.plane.sources import child_environment
 

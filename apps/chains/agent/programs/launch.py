@@ -7,13 +7,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from apps.chains.agent.priority import at_normal_priority
 from apps.chains.agent.programs.installed import missing_program, programs_folder
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
 from apps.chains.engine.programs.templates import render_file
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import SYSTEM_DIRECTORIES, find_program
+from nfvportal.linux.commands import SYSTEM_DIRECTORIES, at_normal_priority, find_program
 from nfvportal.linux.syscalls import die_with_parent
 
 

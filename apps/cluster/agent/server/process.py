@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from nfvportal.linux.commands import CommandError, find_program, run_command
+from nfvportal.linux.commands import CommandError, at_normal_priority, find_program, run_command
 from nfvportal.linux.daemons import process_end
 
 logger = logging.getLogger(__name__)
@@ -48,8 +48,8 @@ class ServerProcess:
         """Start it with only these variables, so that no proxy or ``ETCD_*`` setting of the host applies."""
         with self._log.open("ab") as log:
             self._child = subprocess.Popen(
-                [*_own_scope(), *command], env=environment, cwd=self._folder, start_new_session=True,
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                at_normal_priority(*_own_scope(), *command), env=environment, cwd=self._folder,
+                start_new_session=True, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
             )  # fmt: skip
         self._pid_file.write_text(str(self._child.pid))
 

@@ -28,6 +28,7 @@ from apps.wan.engine.multipath_switches import SENDER_SWITCHES
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import at_normal_priority
 from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
 from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
 from nfvportal.linux.nftables import NftTable, has_table, nft
@@ -177,7 +178,8 @@ class TcpProxy:
     async def _run_once(self) -> None:
         pipe = asyncio.subprocess.PIPE
         self._process = process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "apps.wan.agent.proxy.process"),
+            # Probes must not wait for data.
+            *at_normal_priority(sys.executable, "-m", "apps.wan.agent.proxy.process"),
             stdin=pipe,
             stdout=pipe,
             env=child_environment(),

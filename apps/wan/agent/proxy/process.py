@@ -378,7 +378,6 @@ async def _deliver(carried: Carried, end: End, way: socket.socket, call: bytes) 
 
 async def main() -> None:
     """Follow standard input until it ends."""
-    os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))  # probes must not wait for data
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     proxy, told, is_needed, line_count = Proxy(), None, True, 0
