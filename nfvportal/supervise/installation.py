@@ -29,6 +29,7 @@ CONNECTIONS_MAX = 16384
 # One after the other is replaced by an update; the proxy goes on to the next where nobody listens.
 WEB_PORTS = (8001, 8002)
 TARGET = "nfvportal.target"
+BYTECODE_CACHE = f"PYTHONPYCACHEPREFIX={SERVER_STATE_DIR}/pycache"
 # It sends its agents to the other one for up to 10 s. Whatever it answers longer than that, browsers ask again.
 WEB_STOPS_WITHIN_S = 16
 
@@ -96,7 +97,7 @@ StartLimitIntervalSec=0
 [Service]
 User={USER}
 WorkingDirectory={IMPORT_ROOT}
-Environment=PYTHONUNBUFFERED=1 PYTHONPYCACHEPREFIX={state}/pycache NUMBA_CACHE_DIR={state}/numba CELERY_SKIP_CHECKS=1
+Environment=PYTHONUNBUFFERED=1 {BYTECODE_CACHE} NUMBA_CACHE_DIR={state}/numba CELERY_SKIP_CHECKS=1
 ExecStart={command}
 Restart=always
 RestartSec=1

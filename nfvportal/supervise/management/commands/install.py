@@ -21,6 +21,7 @@ from nfvportal.conf.configuration import read_settings_file
 from nfvportal.conf.layout import IMPORT_ROOT, SERVER_STATE_DIR
 from nfvportal.plugins.registry import registry
 from nfvportal.supervise.installation import (
+    BYTECODE_CACHE,
     CONNECTIONS,
     CONNECTIONS_MAX,
     NGINX,
@@ -167,7 +168,8 @@ class Command(BaseCommand):
     def _prepare(self) -> str | None:
         """Bring the tables up to date; return the first administrator's password if there was none."""
         prepare = sys.executable, "-m", "nfvportal.supervise.prepare", "--progress"
-        report = self._run_with_progress("runuser", "-u", USER, "--", *prepare)
+        # It fills the services' cache of bytecode. Otherwise each of them would compile the same modules.
+        report = self._run_with_progress("runuser", "-u", USER, "--", "env", BYTECODE_CACHE, *prepare)
         password: str | None = json.loads(report)["password"]
         return password
 
