@@ -199,7 +199,9 @@ def test_the_service_has_its_limits_and_only_the_agent_is_real_time(life):
         )
 
 
-ROUTING = "ip rule; ip route show table all | grep -v -e 'proto dhcp' -e 'proto kernel' | sort; ip nexthop"
+# A network manager may release its leases when it restarts. The kernel then removes the routes with those addresses,
+# and the agent adds them again with the new lease.
+ROUTING = "ip rule; ip route show table all | grep -v -e 'proto kernel' -e ' src 192.168.' | sort; ip nexthop"
 
 
 TO_NETWORK_MANAGER = """
@@ -224,7 +226,7 @@ def lost_by(gateway, command):
         gateway.run("systemctl start nfvportal-agent")
 
 
-def test_restarting_systemd_networkd_removes_nothing(life):
+def test_restarting_systemd_networkd_removes_only_its_leases(life):
     life.wait_working()
     gateway = life.gateway
     assert lost_by(gateway, "systemctl restart systemd-networkd") == set()
