@@ -20,6 +20,10 @@ from tests.vm.waiting import PATIENCE_S, wait_for_value
 
 RELEASE = "645a898"
 DEVICE = "hq-gw"
+# The workers' periodic tasks take most of an emulated CPU.
+WEB_FIRST = "[Service]\nCPUWeight=1000\n"
+# Otherwise each service of that release compiles all modules, and its installer does not wait so long.
+SHARE_BYTECODE = "export PYTHONPYCACHEPREFIX=/var/lib/nfvportal/pycache"
 
 
 def commands_of(page: str, heading: str) -> list[str]:
@@ -56,7 +60,7 @@ class Server:
         self.network = network
         self.machine = network.add_machine("server", image)
 
-    def install(self, wheel: Path) -> None:
+    def install(self, wheel: Path, *before: str) -> None:
         """Start the machine and follow the manual. Its first step, which installs Debian's packages, is cached."""
 
         def install_packages() -> None:
@@ -66,6 +70,7 @@ class Server:
         first, *others = commands_of("install.md", "Install")
         self.machine.resume("server", (first, self.machine.image.packages.name), install_packages)
         self.machine.skip_byte_compiling()
+        self.machine.write("/etc/systemd/system/nfvportal-web@.service.d/emulated.conf", WEB_FIRST)
         make_certificates(self.network.folder, has_key_usage=False)
         for name, path in (
             ("portal.crt", "fullchain.pem"),
@@ -73,7 +78,7 @@ class Server:
             ("ca.crt", "ca.crt"),
         ):
             self.machine.write(f"/root/{path}", (self.network.folder / name).read_bytes())
-        said = self.follow(others, SOURCE=self.upload(wheel))
+        said = self.follow([*before, *others], SOURCE=self.upload(wheel))
         self.machine.write("/root/password", PASSWORD.search(said)[1])
         self.wait_ready()
 
@@ -131,7 +136,11 @@ def test_a_server_is_installed_backed_up_and_restored(server: Server, new_wheel:
 
 def test_a_server_of_645a898_is_upgraded(server: Server, old_wheel: Path, new_wheel: Path):
     machine = server.machine
-    machine.resume("released-server", (RELEASE, machine.image.wheels.name), lambda: server.install(old_wheel))
+    machine.resume(
+        "released-server",
+        (RELEASE, machine.image.wheels.name),
+        lambda: server.install(old_wheel, SHARE_BYTECODE),
+    )
     server.enrol_headquarters()
     assert __version__ not in machine.run("nfvportal version")
     server.follow(commands_of("upgrade.md", "Upgrade"), WHEEL_OR_GIT_URL=server.upload(new_wheel))
