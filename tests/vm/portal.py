@@ -127,8 +127,9 @@ class Administrator(PortalClient):
         # For our environment's Python and etcd.
         path = shlex.quote(f"{Path(sys.executable).parent}:{os.environ['PATH']}")
         trust = f"SSL_CERT_FILE={self.authority} CURL_CA_BUNDLE={self.authority}"
+        # In the checkout, Python would import that instead of the archive.
         agent = space.start(
-            f"env PATH={path} {trust} NFV_AGENT_FOLDER={folder} sh -c {shlex.quote(command)}", "agent"
+            f"env -C / PATH={path} {trust} NFV_AGENT_FOLDER={folder} sh -c {shlex.quote(command)}", "agent"
         )
         log = space.log_path("agent")
         wait_for(lambda: "is enrolled" in log.read_text() or agent.poll() is not None, f"{space.name} enrols")
