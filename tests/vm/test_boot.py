@@ -106,6 +106,12 @@ def _probe(space, kind, address, port):
         sender.send(b"probe")
 
 
+def settled_state(gateway):
+    gateway.run("/lib/systemd/systemd-networkd-wait-online -4 -i lan0 -i wan1 -i wan2")
+    wait_for(lambda: not gateway.run("ip address show tentative"), "the addresses are assigned")
+    return set(gateway.run(STATE).splitlines())
+
+
 @pytest.fixture(scope="module")
 def life(image):
     """A gateway whose administrator has turned forwarding on at boot, which is the worst case.
@@ -120,8 +126,7 @@ def life(image):
             provider.run(f"ip neighbour replace {address} lladdr {mac} dev inner nud permanent")
         network.host.run("ip neighbour replace 10.11.1.1 lladdr 52:54:00:00:00:00 dev eth0 nud permanent")
         gateway.skip_byte_compiling()
-        wait_for(lambda: not gateway.run("ip address show tentative"), "the addresses are assigned")
-        branch.before = gateway.run(STATE)
+        branch.before = settled_state(gateway)
         branch.probes = Probes(network)
         with branch.probes.running():
             gateway.run("sysctl -qw net.ipv4.ip_forward=1")
@@ -297,7 +302,5 @@ def test_uninstall_restores_the_machine(life):
         gateway.run("systemctl is-system-running --wait || true")
         assert gateway.run("sysctl -n net.ipv4.ip_forward; nft list ruleset") == "0\n"
 
-    def differences():
-        return set(life.before.splitlines()) ^ set(gateway.run(STATE).splitlines())
-
-    wait_for_value(differences, set(), "the state is as before, once addresses are assigned")
+    after = settled_state(gateway)
+    assert after == life.before, f"missing: {life.before - after}\nnew: {after - life.before}"

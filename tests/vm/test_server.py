@@ -21,7 +21,7 @@ from tests.vm.waiting import PATIENCE_S, wait_for_value
 RELEASE = "645a898"
 DEVICE = "hq-gw"
 # The workers' periodic tasks take most of an emulated CPU.
-WEB_FIRST = "[Service]\nCPUWeight=1000\n"
+WEB_FIRST = "[Service]\nSlice=system.slice\nCPUWeight=1000\n"
 # Otherwise each service of that release compiles all modules, and its installer does not wait so long.
 SHARE_BYTECODE = "export PYTHONPYCACHEPREFIX=/var/lib/nfvportal/pycache"
 
