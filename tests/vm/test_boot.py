@@ -30,7 +30,7 @@ FORWARDING = "/etc/sysctl.d/forwarding.conf"
 DELETE_ATTACHMENT = "nft 'delete table inet nfvportal_attachment; delete table netdev nfvportal_attachment'"
 STATE = """
 systemctl list-units --no-legend --plain --type=service,socket --state=running,listening,failed | cut -d' ' -f1 |
-    grep -v -e polkit -e hostnamed  # D-Bus starts these on demand
+    grep -v -e polkit -e hostnamed -e fsckd -e getty  # these come and go by themselves
 find /etc /opt /root /usr/local /var/lib/systemd -xdev -not -path '/var/lib/systemd/[tdr]*' -printf '%p %y %m\n' | sort
 find /etc -type f -not -name ld.so.cache | sort | xargs sha256sum
 sysctl net | grep -v -e conntrack -e netfilter -e _key -e _secret -e _mem -e _time_ms
