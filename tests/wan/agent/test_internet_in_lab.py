@@ -1,6 +1,7 @@
 """Internet access with real agents, tunnels and packets."""
 
 import os
+import re
 import select
 import shutil
 import socket
@@ -66,6 +67,21 @@ def test_break_out_fails_over_without_the_headquarters_and_moves_open_flows(bed:
             wait_until(lambda: bed.source_seen() == LTE, "new connections move")
             wait_until(lambda: datagram_source(client, server) == LTE, "the open flow moves")
             bed.wait_providers(fiber="down", lte="up")
+
+
+def test_replies_between_sites_ignore_a_providers_mark(bed: InternetBed) -> None:
+    """A packet sets such a mark if it finds the sets empty, in the moment in which a failover replaces the table."""
+    bed.configure("local")
+    bed.wait_providers(fiber="up", lte="up")
+    mark = re.search(r'iifname "eth1" .*ct mark set (\w+)', bed.run("a", f"nft list table ip {TABLE}"))[1]
+    rule = f"type filter hook forward priority 9; meta l4proto udp ct mark set {mark}"
+    bed.run("a", f"nft table ip race {{ chain wrong {{ {rule}; }}; }}")
+    try:
+        with bed.open("host") as branch, bed.open("b") as headquarters:
+            source = wait_until(lambda: datagram_source(headquarters, branch, HOST), "the request arrives")
+            wait_until(lambda: datagram_source(branch, headquarters, source) == HOST, "the reply arrives")
+    finally:
+        bed.run("a", "nft delete table ip race")
 
 
 def test_break_out_follows_the_tunnels_if_no_target_replies(bed: InternetBed) -> None:

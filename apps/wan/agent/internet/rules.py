@@ -132,6 +132,9 @@ def _steering(policy: InternetPolicy, networks: Networks, marks: Collection[int]
         "steer",
         INTERNET_STEERING,
         "iifname @uplinks goto from_uplink",
+        # A connection between sites can have a provider's mark: while the kernel replaces this table, as in every
+        # failover, a packet may find the sets empty. Its replies must stay in the tunnels.
+        "ct direction reply ct status & dnat == 0 ip daddr @internal accept",
         "ct direction reply goto reply",
         f"ip daddr @internal iifname {links} ip saddr != @internal ct mark 0 ct mark set {FROM_TUNNEL_MARK:#x}"
         if not networks.has_default_route
