@@ -42,6 +42,7 @@ class Classifier(PlaneRole):
         self._links: dict[str, Link | None] = {}
         self._propagation: LinkPropagation | None = None
         self._error = ""
+        self._is_closing = False
         self._reported_status: dict[str, object] | None = None
         self._lock = asyncio.Lock()
         self._has_reported = asyncio.Event()
@@ -58,7 +59,7 @@ class Classifier(PlaneRole):
     def state(self, report: dict[str, Any]) -> None:
         self._report = report
         # A forwarder that has just started reports before it has its paths.
-        if report and (report.get("epochs") or not self._wanted.get("paths")):
+        if report and not self._is_closing and (report.get("epochs") or not self._wanted.get("paths")):
             self._kernel.lease_until_s = time.monotonic() + LEASE_S
             self._has_reported.set()
 
@@ -111,7 +112,7 @@ class Classifier(PlaneRole):
         """End the forwarder. The kernel's rules stay: they now block traffic, or bypass the chain."""
         await self._tasks_end()
         self._propagation_end()
-        self._kernel.lease_until_s = 0.0
+        self._is_closing, self._kernel.lease_until_s = True, 0.0
         await self._lease_write()
         await super().close()
         await asyncio.to_thread(remove_leftovers)

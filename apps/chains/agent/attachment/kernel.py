@@ -5,6 +5,7 @@ installed and the settings that interfaces had before, so that a later run of th
 """
 
 import contextlib
+import threading
 import time
 from pathlib import Path
 from typing import Any, Final
@@ -40,6 +41,8 @@ class AttachmentKernel:
         self.lease_until_s = 0.0
         self.is_bypass_armed = False
         self._path = record_path
+        # The thread of a cancelled renewal goes on, and must not overtake the write that ends the lease.
+        self._leasing = threading.Lock()
         self._table = NftTable(rules.TABLE)
         self._guard = Guard(record_path.parent, "chain")
         # What the tables were last made from.
@@ -111,7 +114,8 @@ class AttachmentKernel:
 
     def lease_write(self, attachment: Attachment) -> None:
         """Keep the bypass off until ``lease_until_s``."""
-        run("nft", "-f", "-", text=self._lease(attachment))
+        with self._leasing:
+            run("nft", "-f", "-", text=self._lease(attachment))
 
     def _guard_ensure(self, attachment: Attachment | None) -> None:
         is_guarded = attachment is not None and attachment.is_guarded
