@@ -61,7 +61,7 @@ class Branch:
         self.change(internet_targets=[WEB], **PATIENT_PROBING)
         for space in (network.host, network.hqhost, network.internet):
             space.start(f"{sys.executable} {TRAFFIC} mirror", "mirror")
-        self.gateway: Machine = network.boot("gateway", image, packages)
+        self.gateway: Machine = network.boot("gateway", image.with_packages(packages))
         self.gateway.write("/usr/local/share/ca-certificates/portal.crt", admin.authority.read_bytes())
         # The effect of update-ca-certificates, which takes an emulated minute.
         self.gateway.run(

@@ -1,4 +1,4 @@
-"""Fixtures of ``make test-vm``. Every test here runs once for each release, and each release has one worker."""
+"""Fixtures of ``make test-vm``. A test runs once for each release, and each release has one worker."""
 
 import os
 from collections.abc import Generator, Iterator
@@ -6,7 +6,7 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from tests.vm.branch import Branch, new_branch
-from tests.vm.images import RELEASES, Image, image_of
+from tests.vm.images import RELEASES, Image, Release, image_of
 from tests.vm.machine import KERNELS, Machine
 from tests.vm.network import RUNNING, Network, new_network
 
@@ -18,15 +18,25 @@ def pytest_itemcollected(item):
     item.add_marker(pytest.mark.timeout(LIMIT_S))
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items):
-    """Run the users of the shared branch last: its machine lives to the end, and takes CPU time even when idle."""
-    items.sort(key=lambda item: "shared_branch" in getattr(item, "fixturenames", ()))
+    """Run the servers first, which take longest, and the users of the shared branch last.
+
+    That branch's machine lives to the end, and takes CPU time even when idle.
+    """
+    uses = {item: getattr(item, "fixturenames", ()) for item in items}
+    items.sort(key=lambda item: ("shared_branch" in uses[item], "server" not in uses[item]))
 
 
-@pytest.fixture(
-    scope="session",
-    params=[pytest.param(one, id=one.name, marks=pytest.mark.xdist_group(one.name)) for one in RELEASES],
-)
+def _on(release: Release):
+    return pytest.param(release, id=release.name, marks=pytest.mark.xdist_group(release.name))
+
+
+def only_on(release: Release) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("image", [_on(release)], indirect=True)
+
+
+@pytest.fixture(scope="session", params=[_on(release) for release in RELEASES])
 def image(request: pytest.FixtureRequest) -> Image:
     if os.geteuid() != 0:
         pytest.fail("The tests in virtual machines need root.", pytrace=False)
@@ -76,6 +86,12 @@ def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.T
     if report.failed:
         report.sections += [(f"logs in {network.folder}", network.log_ends()) for network in RUNNING]
     return report
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Show a failure at once, because the run may go on for an hour."""
+    if report.failed and "vm" in report.keywords and "PYTEST_XDIST_WORKER" not in os.environ:
+        print(f"\n{report.longreprtext}", *(text for _, text in report.sections), sep="\n", flush=True)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -10,7 +10,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -41,7 +41,9 @@ class Release:
     python_version: str
 
 
-RELEASES: Final = (Release("debian12", "bookworm", "3.11.2"), Release("debian13", "trixie", "3.13.5"))
+DEBIAN_12: Final = Release("debian12", "bookworm", "3.11.2")
+DEBIAN_13: Final = Release("debian13", "trixie", "3.13.5")
+RELEASES: Final = (DEBIAN_12, DEBIAN_13)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +51,23 @@ class Image:
     """The cached files of one release."""
 
     release: Release
-    system: Path  # holds disk.img, vmlinuz, initrd.img, and the disk's content as root/
+    system: Path  # holds vmlinuz, initrd.img, and the stock system's files as root/
+    disk: Path
     packages: Path
     wheels: Path
+
+    def after(self, script: str) -> "Image":
+        """Return the image on whose disk a script has run. It runs natively, and starts no service."""
+        folder = cached(
+            f"{self.release.name}-disk",
+            (self.packages.name, script),
+            lambda to: _run_on_disk(self, script, to),
+        )
+        return replace(self, disk=folder / "disk.img")
+
+    def with_packages(self, packages: tuple[str, ...]) -> "Image":
+        """Return the image with some of ``OFFERED`` installed, and their services disabled."""
+        return self.after(INSTALL_DISABLED.format(" ".join(packages))) if packages else self
 
 
 def mac_address(card: str) -> str:
@@ -96,6 +112,23 @@ systemctl mask apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer e2sc
 systemd-machine-id-setup
 touch /etc/.updated /var/.updated
 """
+INSTALL_DISABLED: Final = """
+before=$(ls /etc/systemd/system/multi-user.target.wants)
+apt-get update -q
+apt-get install -qy --no-install-recommends {}
+ls /etc/systemd/system/multi-user.target.wants | grep -vxF "$before" | xargs -r systemctl disable
+"""
+# Arguments: the root, the packages, and the script.
+IN_ROOT: Final = """
+mount -t proc proc "$0/proc"
+mount --rbind /dev "$0/dev"
+mount -t tmpfs tmpfs "$0/run"
+mount --bind -o ro "$1" "$0/srv/packages"
+printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin "$0/usr/sbin/policy-rc.d"
+chroot "$0" env -i PATH=/usr/sbin:/usr/bin LANG=C.UTF-8 DEBIAN_FRONTEND=noninteractive sh -ec "$2"
+rm "$0/usr/sbin/policy-rc.d"
+touch "$0/etc/.updated" "$0/var/.updated"
+"""
 
 
 def image_of(release: Release) -> Image:
@@ -115,7 +148,7 @@ def image_of(release: Release) -> Image:
         (release.python_version, (CHECKOUT / "requirements/base.txt").read_text()),
         lambda folder: _download_wheels(release, folder),
     )
-    return Image(release, system, packages, wheels)
+    return Image(release, system, system / "disk.img", packages, wheels)
 
 
 def cached(name: str, recipe: object, build: Callable[[Path], None]) -> Path:
@@ -185,6 +218,14 @@ def _build_system(release: Release, folder: Path) -> None:
     for name in ("vmlinuz", "initrd.img"):
         shutil.copy(root / name, folder)
     run("mke2fs", "-q", "-t", "ext4", "-d", root, folder / "disk.img", DISK_SIZE)
+
+
+def _run_on_disk(image: Image, script: str, folder: Path) -> None:
+    root = folder / "root"
+    run("cp", "-a", image.system / "root", root)
+    run("unshare", "--mount", "--net", "--pid", "--fork", "sh", "-ec", IN_ROOT, root, image.packages, script)
+    run("mke2fs", "-q", "-t", "ext4", "-d", root, folder / "disk.img", DISK_SIZE)
+    shutil.rmtree(root)
 
 
 def _download_packages(release: Release, system: Path, folder: Path) -> None:

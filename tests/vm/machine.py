@@ -8,7 +8,6 @@ import subprocess
 import sysconfig
 import time
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -45,16 +44,9 @@ class Machine:
         self._disk = folder / "disk.qcow2"
         folder.mkdir()
 
-    def start_new(self, packages: tuple[str, ...] = ()) -> None:
-        """Start as a new installation whose boot has finished. That state is saved once, and resumed in seconds.
-
-        Args:
-            packages: are installed already, with their services disabled.
-        """
-        if packages:
-            self.resume("prepared", packages, partial(self._start_and_install, packages))
-        else:
-            self.resume("booted", None, self._start_first)
+    def start_new(self) -> None:
+        """Start as a new installation whose boot has finished. That state is saved once, and resumed in seconds."""
+        self.resume("booted", None, self._start_first)
 
     def resume(self, name: str, recipe: object, prepare: Callable[[], None]) -> None:
         """Start in the state in which ``prepare``, which starts the machine, has left it. It runs once for a recipe."""
@@ -63,7 +55,7 @@ class Machine:
             prepare()
             self._save(folder)
 
-        machine = (self.image.system.name, self._hardware(), run("qemu-system-x86_64", "--version"))
+        machine = (self.image.disk, self._hardware(), run("qemu-system-x86_64", "--version"))
         saved = cached(f"{self.image.release.name}-{name}", (machine, recipe) if recipe else machine, build)
         shutil.copy(saved / self._disk.name, self._disk)
         self._power_on("-incoming", f"exec:cat {shlex.quote(str(saved))}/memory")
@@ -158,25 +150,13 @@ class Machine:
         KERNELS[self.image.release.name] = self.run("uname -r").strip()
 
     def _start_first(self) -> None:
-        run(
-            "qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", self.image.system / "disk.img", self._disk
-        )
+        run("qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", self.image.disk, self._disk)
         self._power_on()
         cards = " ".join(f"--interface={card}" for card in self._taps)
         self.run(f"""
             systemctl is-system-running --wait || {{ systemctl --failed; false; }}
             /lib/systemd/systemd-networkd-wait-online --ipv4 {cards}
         """)
-
-    def _start_and_install(self, packages: tuple[str, ...]) -> None:
-        self.start_new()
-        enabled = "ls /etc/systemd/system/multi-user.target.wants"
-        before = set(self.run(enabled).split())
-        self.run("printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d")
-        self.install(*packages)
-        if added := set(self.run(enabled).split()) - before:
-            self.run(f"systemctl disable {' '.join(added)}")
-        self.run("rm /usr/sbin/policy-rc.d")
 
     def _save(self, folder: Path) -> None:
         # QEMU cannot save a mounted share.

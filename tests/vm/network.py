@@ -75,10 +75,10 @@ class Network:
                 self.plug(space, interface, address, bridge)
             yield space
 
-    def boot(self, name: str, image: Image, packages: tuple[str, ...] = ()) -> Machine:
+    def boot(self, name: str, image: Image) -> Machine:
         """Start ``gateway`` or ``server`` as a new installation; it ends with the network."""
         machine = self.add_machine(name, image)
-        machine.start_new(packages)
+        machine.start_new()
         return machine
 
     def add_machine(self, name: str, image: Image) -> Machine:

@@ -1,4 +1,7 @@
-"""A production server. The commands are read from the manual, so it is tested as written."""
+"""A production server. The commands are read from the manual, so it is tested as written.
+
+Each scenario takes an emulated CPU half an hour, so each runs on one release. An upgrade repeats the installer.
+"""
 
 import re
 import sys
@@ -13,7 +16,8 @@ from nfvportal.supervise.setup import CHECKOUT
 from tests.compatibility.history import release_extract
 from tests.package.installation import uv
 from tests.support.whole_portal import PASSWORD
-from tests.vm.images import Image, cached
+from tests.vm.conftest import only_on
+from tests.vm.images import DEBIAN_12, DEBIAN_13, Image, cached
 from tests.vm.network import SERVER, Network, new_network
 from tests.vm.portal import Administrator, make_certificates
 from tests.vm.waiting import PATIENCE_S, wait_for_value
@@ -58,17 +62,12 @@ class Server:
 
     def __init__(self, network: Network, image: Image) -> None:
         self.network = network
-        self.machine = network.add_machine("server", image)
+        install_packages, *self._other_steps = commands_of("install.md", "Install")
+        self.machine = network.add_machine("server", image.after(install_packages))
 
     def install(self, wheel: Path, *before: str) -> None:
-        """Start the machine and follow the manual. Its first step, which installs Debian's packages, is cached."""
-
-        def install_packages() -> None:
-            self.machine.start_new()
-            self.follow([first])
-
-        first, *others = commands_of("install.md", "Install")
-        self.machine.resume("server", (first, self.machine.image.packages.name), install_packages)
+        """Start the machine and follow the manual."""
+        self.machine.start_new()
         self.machine.skip_byte_compiling()
         self.machine.write("/etc/systemd/system/nfvportal-web@.service.d/emulated.conf", WEB_FIRST)
         make_certificates(self.network.folder, has_key_usage=False)
@@ -78,7 +77,7 @@ class Server:
             ("ca.crt", "ca.crt"),
         ):
             self.machine.write(f"/root/{path}", (self.network.folder / name).read_bytes())
-        said = self.follow([*before, *others], SOURCE=self.upload(wheel))
+        said = self.follow([*before, *self._other_steps], SOURCE=self.upload(wheel))
         self.machine.write("/root/password", PASSWORD.search(said)[1])
         self.wait_ready()
 
@@ -119,6 +118,7 @@ def server(image: Image) -> Iterator[Server]:
         yield Server(network, image)
 
 
+@only_on(DEBIAN_13)
 def test_a_server_is_installed_backed_up_and_restored(server: Server, new_wheel: Path):
     server.install(new_wheel)
     server.enrol_headquarters()
@@ -134,6 +134,7 @@ def test_a_server_is_installed_backed_up_and_restored(server: Server, new_wheel:
     server.wait_connected()
 
 
+@only_on(DEBIAN_12)
 def test_a_server_of_645a898_is_upgraded(server: Server, old_wheel: Path, new_wheel: Path):
     machine = server.machine
     machine.resume(
