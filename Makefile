@@ -34,7 +34,7 @@ test-long: ## test and test-scenarios, with full repetition counts and a random 
 test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power and debian12' selects some)
 	$(SETUP) test
 	$(SETUP) vm
-	@exec $(PYTHON) -m pytest -m vm -v -n 2 --dist loadgroup -k '$(ONLY)' tests/vm
+	@exec $(PYTHON) -m pytest -m vm -v -n 2 --dist loadgroup --no-loadscope-reorder -k '$(ONLY)' tests/vm
 
 lint: ## ruff, mypy and import-linter only
 	$(SETUP) test
