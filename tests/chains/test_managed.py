@@ -166,6 +166,15 @@ def test_status_measures_latency_and_loss(box, django_assert_num_queries):
     assert status()["fault"] == "The agent of box is offline."
 
 
+def test_loss_includes_the_frames_that_the_attachment_point_could_not_read(box):
+    ensure()
+    live, now_s = deployed(Chain.objects.get(name="c1")), time.time()
+    for age_s, count, unread in ((2, 100, 5), (1, 196, 9)):
+        columns = classifier_columns(live, now_s - age_s, count, out=[count], unread=[unread])
+        classifier_samples_ingest(columns=columns)
+    assert status()["loss_ratio"] == 0.04
+
+
 @pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_concurrent_requests_do_not_overbook(box):

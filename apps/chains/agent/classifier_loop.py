@@ -11,7 +11,7 @@ from apps.chains.agent.classifying import EGRESS, INGRESS, KNOWN_MAX, PathFlow, 
 from apps.chains.agent.fast.classifier import ClassifierPlane
 from apps.chains.agent.fast.exits import TRACED
 from apps.chains.agent.offload.flows import FlowOffload
-from apps.chains.agent.plane_reports import percentile
+from apps.chains.agent.plane_reports import OverflowShares, percentile
 from apps.chains.agent.resolver import Resolver
 from apps.chains.agent.runs import Device, Emit
 from apps.chains.agent.specs import PlaneSpec, Trace
@@ -52,6 +52,7 @@ class ClassifierLoop:
         self._trace: Trace | None = None
         self._trace_left = 0
         self._overflows, self._ring_waits_until_s = 0, 0.0
+        self._overflow_shares = OverflowShares()
         self._plane = ClassifierPlane(device, self._flows, emit, self._hand_on)
         self.offload = FlowOffload(self._plane, self._flows, waiter.time_us)
         self._resolver = Resolver(self._plane.segments, self._send)
@@ -264,6 +265,8 @@ class ClassifierLoop:
         columns: dict[str, list[object]] = {}
         self._plane.count()
         lost, offloaded_flows = self._lost(), self.offload.flow_counts()
+        processed = {path: sum(one.next_id - 1 for one in flow.routes) for path, flow in self._flows.items()}
+        unread = self._overflow_shares.update(self._overflows, {None: self._plane.untouched} | processed)
         for path, flow in self._flows.items():
             latencies = sorted(flow.latencies_us)
             flow.latencies_us = []
@@ -279,7 +282,8 @@ class ClassifierLoop:
                 "in_flight": flow.in_flight,
                 "held": len(flow.held),
                 "lost": lost,
-                "processed": sum(route.next_id - 1 for route in flow.routes),
+                "unread": unread[path],
+                "processed": processed[path],
                 "offloaded": flow.counters["offloaded"],
                 "offloaded_bytes": flow.counters["offloaded_bytes"],
                 "offloaded_flows": offloaded_flows[path],

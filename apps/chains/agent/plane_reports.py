@@ -34,6 +34,32 @@ def bins_of(latencies_us: Sequence[float]) -> list[int] | None:
     return bins
 
 
+class OverflowShares:
+    """Divides the frames that found the receive rings full among the paths, in proportion to their traffic.
+
+    The kernel counts those frames without showing them, so a path's share is an estimate.
+    """
+
+    def __init__(self) -> None:
+        self._shares: dict[int, float] = {}
+        self._read: Mapping[int | None, int] = {}
+        self._overflows = 0
+
+    def update(self, overflows: int, read: Mapping[int | None, int]) -> dict[int, int]:
+        """Return each path's share so far. Both arguments are totals; ``None`` stands for frames without a path."""
+        grown = {path: max(0, count - self._read.get(path, 0)) for path, count in read.items()}
+        each = 0.0
+        if total := sum(grown.values()):
+            each, self._overflows = (overflows - self._overflows) / total, overflows
+        self._read = read
+        self._shares = {
+            path: self._shares.get(path, 0) + each * count
+            for path, count in grown.items()
+            if path is not None
+        }
+        return {path: round(share) for path, share in self._shares.items()}
+
+
 def server_columns(device: Device, instances: Iterable[Instance]) -> dict[str, list[object]]:
     """Return counters since each epoch was installed, and the last second's latencies, which start anew."""
     places = {place: one for one in instances for place in one.spec.places}

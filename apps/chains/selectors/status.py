@@ -100,7 +100,7 @@ def _measurements(samples: Sequence[LatencySample]) -> dict[str, float | None]:
     def values(column: str) -> list[float]:
         return [value for sample in samples if (value := getattr(sample, column)) is not None]
 
-    lost, rates = growth("timed_out"), values("rate_pps")
+    lost, rates = growth("timed_out") + growth("unread"), values("rate_pps")
     total = lost + growth("out") + growth("dropped")
     latencies_us = {name: values(f"latency_us_{name}") for name in ("p50", "p95", "p99")}
     return {

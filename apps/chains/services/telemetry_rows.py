@@ -67,6 +67,7 @@ CLASSIFIER_COUNTS: Final = (
     "in_flight",
     "held",
     "lost",
+    "unread",
     "processed",
     "offloaded",
     "offloaded_bytes",
