@@ -67,8 +67,8 @@ class EtcdBackend:
         checked_s, behind_at = time.monotonic(), None
         with closing(self._gateway.stream("watch", request, CONFIRM_S)) as stream:
             for messages in stream:
-                if events := [event for message in messages for event in _events(message)]:
-                    revision = max(revision, int(events[-1]["kv"]["mod_revision"]))
+                if events := [event for message in messages for event in _events(message, after=revision)]:
+                    revision = int(events[-1]["kv"]["mod_revision"])
                     update = Update(dict(map(_change, events)))
                     update.apply(known)
                     yield update
@@ -105,11 +105,12 @@ def _key_range(prefix: str) -> dict[str, str]:
     return {"key": _encoded(prefix or "\0"), "range_end": b64encode(end).decode()}
 
 
-def _events(message: Any) -> list[Any]:
+def _events(message: Any, after: int) -> list[Any]:
+    """Return the events after a revision. A member that is catching up may send older ones (etcd issue 20221)."""
     result = message.get("result")
     if result is None or result.get("canceled"):  # no leader, or compacted history
         raise StoreUnavailableError(f"the member ended the watch: {str(message)[:200]}")
-    return list(result.get("events", ()))
+    return [event for event in result.get("events", ()) if int(event["kv"]["mod_revision"]) > after]
 
 
 def _change(event: Any) -> tuple[str, Entry | None]:
