@@ -31,12 +31,13 @@ from nfvportal.agent.roles import MAKING, ROLLING_BACK
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.wire import Frame
-from nfvportal.linux.capabilities import kernel_capabilities
+from nfvportal.linux.capabilities import kernel_capabilities, retry_mptcp
 
 logger = logging.getLogger(__name__)
 RECONNECT_CAP_S = 5.0
 KEEP_EVENTS_EVERY_S = 5.0
 GUARD_EVERY_S = 2.0
+RETRY_MPTCP_EVERY_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +96,7 @@ class Agent:
                 )
             self.reload()
             talks = (
-                [self._talk(options.portal), self._keep_events(), self._prove_update()]
+                [self._talk(options.portal), self._keep_events(), self._prove_update(), self._watch_kernel()]
                 if options.portal
                 else []
             )
@@ -201,6 +202,12 @@ class Agent:
         while True:
             await asyncio.sleep(KEEP_EVENTS_EVERY_S)
             self._save_events()
+
+    async def _watch_kernel(self) -> None:
+        while True:
+            await asyncio.sleep(RETRY_MPTCP_EVERY_S)
+            if retry_mptcp():
+                _report_kernel(self._outbox)
 
     def _save_events(self) -> None:
         events = self._outbox.pending()
@@ -347,6 +354,11 @@ def _cause(error: BaseException) -> BaseException:
     return error
 
 
+def _report_kernel(outbox: Outbox) -> None:
+    found = kernel_capabilities().result()
+    outbox.add_samples(wire.KERNEL_SUPPORT, {"name": list(found), "is_available": list(found.values())})
+
+
 def _capabilities(outbox: Outbox) -> dict[str, Any]:
     """Return what this device can do, and what was lost while the portal was away."""
     system = os.uname()
@@ -354,12 +366,7 @@ def _capabilities(outbox: Outbox) -> dict[str, Any]:
     tried = kernel_capabilities()
     support = {wire.KERNEL_SUPPORT: tried.result()} if tried.done() else {}
     if not support:  # the first hello does not wait for it
-        tried.add_done_callback(
-            lambda _: outbox.add_samples(
-                wire.KERNEL_SUPPORT,
-                {"name": list(tried.result()), "is_available": list(tried.result().values())},
-            )
-        )
+        tried.add_done_callback(lambda _: _report_kernel(outbox))
     return {
         **support,
         "kernel": system.release,

@@ -104,7 +104,10 @@ ManageForeignNextHops=no
 """
 _COMMAND: Final = """\
 #!/bin/sh
-{notice}PYTHONPATH={archive} exec {python} -P -m nfvportal.agent.command --folder {folder} "$@"
+{notice}export PYTHONPATH={archive}
+{python} -P -c 'import nfvportal.agent.command' && exec {python} -P -m nfvportal.agent.command --folder {folder} "$@"
+echo "The agent is damaged. Enrol the device again, or uninstall with the portal's copy of agent.zip." >&2
+exit 1
 """
 
 

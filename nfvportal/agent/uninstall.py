@@ -55,7 +55,8 @@ def uninstall(service: Service, *, deletes_data: bool) -> None:
         kept = _files_delete(service, deletes_data=deletes_data)
     except (InvalidInputError, OSError) as error:
         raise SystemExit(f"The agent could not be uninstalled: {error}") from error
-    print("The agent is uninstalled. System packages stay. Delete the device in the portal, if you have not.")
+    print("The agent is uninstalled, with any firewall rules that it made. System packages stay.")
+    print("Delete the device in the portal, if you have not: until then, it only appears offline there.")
     for folder in kept:
         print(f"Kept the data in {folder}. Delete it when you no longer need it.")
     if recorded is None:

@@ -122,6 +122,15 @@ def kernel_capabilities() -> "Future[dict[str, bool]]":
     return _in_thread(_try_all)
 
 
+def retry_mptcp() -> bool:
+    """Update ``kernel_capabilities`` for Multipath TCP, which a sysctl switches; return whether it has changed."""
+    if not (tried := kernel_capabilities()).done():
+        return False
+    found = tried.result()
+    before, found["mptcp"] = found["mptcp"], bool(_works(CAPABILITIES["mptcp"]))
+    return found["mptcp"] != before
+
+
 @functools.cache
 def adds_send_buffers() -> bool:
     """Whether an MPTCP connection holds ``tcp_wmem``'s first number on top of its subflows' buffers; yes in doubt."""

@@ -316,7 +316,7 @@ class Session:
 
     def token_rotated(self) -> tuple[Action, ...]:
         """End the session: its token is no longer good."""
-        return self._refuse("bad_token", "the token was rotated")
+        return self._refuse("bad_token", "the token was rotated, or the device was deleted")
 
     def closed(self) -> None:
         """Note that the connection is gone."""

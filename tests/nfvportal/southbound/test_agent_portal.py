@@ -32,7 +32,7 @@ from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Site
 from nfvportal.inventory.services import device_change_retry, device_token_rotate, entity_delete
 from nfvportal.lib import wire
-from nfvportal.linux.capabilities import kernel_capabilities
+from nfvportal.linux.capabilities import CAPABILITIES, kernel_capabilities
 from nfvportal.plugins import AgentRole
 from nfvportal.southbound.refusals import RefusalBrake
 from tests.nfvportal.agent.echo import ECHO
@@ -184,6 +184,23 @@ async def test_what_the_kernel_supports_arrives_after_the_first_hello_and_in_lat
         await _status("offline")
         device = await in_database(_device)
         assert device.capabilities[wire.KERNEL_SUPPORT] == kernel_capabilities().result() != {}
+
+
+async def test_the_portal_learns_that_multipath_tcp_was_switched_on(server, token, tmp_path, monkeypatch):
+    def reported():
+        return _device().capabilities.get(wire.KERNEL_SUPPORT, {}).get("mptcp")
+
+    monkeypatch.setattr("nfvportal.agent.runner.RETRY_MPTCP_EVERY_S", 0.05)
+    switched = CAPABILITIES["mptcp"]._replace(attempt=(tmp_path / "enabled").stat)
+    monkeypatch.setitem(CAPABILITIES, "mptcp", switched)
+    try:
+        async with running_agent(server, tmp_path):
+            await eventually(lambda: in_database(lambda: reported() is False))
+            (tmp_path / "enabled").touch()
+            await eventually(lambda: in_database(reported))
+    finally:
+        kernel_capabilities.cache_clear()
+    await _status("offline")
 
 
 async def test_interface_reports_and_retries(server: WebServer, token: str) -> None:
