@@ -26,6 +26,7 @@ RELEASE = "645a898"
 DEVICE = "hq-gw"
 # The workers' periodic tasks take most of an emulated CPU.
 WEB_FIRST = "[Service]\nSlice=system.slice\nCPUWeight=1000\n"
+COMMANDS_FIRST = "systemctl set-property --runtime qemu-guest-agent CPUWeight=1000"
 # Otherwise each service of that release compiles all modules, and its installer does not wait so long.
 SHARE_BYTECODE = "export PYTHONPYCACHEPREFIX=/var/lib/nfvportal/pycache"
 
@@ -95,7 +96,7 @@ class Server:
 
     def follow(self, commands: list[str], **placeholders: str) -> str:
         """Run commands of the manual in root's home, and return their output."""
-        script = "\n".join(["cd /root", *commands])
+        script = "\n".join([COMMANDS_FIRST, "cd /root", *commands])
         for name, value in placeholders.items():
             script = script.replace(name, value)
         return self.machine.run(script, timeout_s=4 * PATIENCE_S)
