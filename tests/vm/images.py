@@ -11,6 +11,7 @@ import shutil
 import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
@@ -259,9 +260,24 @@ def _download_wheels(release: Release, folder: Path) -> None:
         VENV / "bin/uv", "pip", "compile", "--quiet", "--python-version", release.python_version, "--no-header",
         "--constraints", CHECKOUT / "requirements/base.txt", CHECKOUT / "pyproject.toml", "-o", wanted,
     )  # fmt: skip
+    _pip_download(release, folder, "-r", wanted)
+
+
+def wheel_of(release: Release, package: str) -> Path:
+    """Return a compiled package of our environment, built for the release's Python."""
+    wanted = f"{package}=={version(package)}"
+    folder = cached(
+        f"{release.name}-{package}",
+        (release.python_version, wanted),
+        lambda to: _pip_download(release, to, wanted),
+    )
+    return next(folder.glob("*.whl"))
+
+
+def _pip_download(release: Release, folder: Path, *wanted: str | Path) -> None:
     platforms = ["manylinux1", "manylinux2014", *(f"manylinux_2_{minor}" for minor in range(17, 37))]
     run(
         VENV / "bin/python", "-I", str(pip_script()), "download", "--quiet", "--no-deps", "--only-binary", ":all:",
         "--python-version", release.python_version, *(f"--platform={name}_x86_64" for name in platforms),
-        "-r", wanted, "--dest", folder,
+        *wanted, "--dest", folder,
     )  # fmt: skip

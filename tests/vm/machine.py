@@ -13,7 +13,7 @@ from typing import Final
 
 from nfvportal.supervise.setup import CHECKOUT
 from tests.vm.guest_agent import SOCKET_NAME, GuestAgent
-from tests.vm.images import Image, cached, mac_address, run
+from tests.vm.images import Image, cached, mac_address, run, wheel_of
 from tests.vm.namespaces import Namespace
 from tests.vm.waiting import PATIENCE_S, wait_for
 
@@ -122,11 +122,13 @@ class Machine:
 
         Compiled packages such as numpy load only if both have the same version of Python.
         """
-        path = "PYTHONPATH=/srv/checkout:/srv/site-packages"
+        path = "PYTHONPATH=/srv/checkout:/tmp/compiled:/srv/site-packages"
         return self.run(f"cd /srv/checkout; {path} python3 {shlex.join(arguments)}", timeout_s)
 
     def pytest(self, *arguments: str, timeout_s: float = PATIENCE_S) -> str:
         """Run tests that need no database and no ``conftest.py`` on this kernel; none may be skipped."""
+        self.write("/tmp/hypothesis.whl", wheel_of(self.image.release, "hypothesis").read_bytes())
+        self.run("test -d /tmp/compiled || python3 -m zipfile -e /tmp/hypothesis.whl /tmp/compiled")
         said = self.python(
             "-m", "pytest", "--disable-plugin-autoload", "-p", "pytest_asyncio.plugin", "-p", "no:cacheprovider",
             "--noconftest", "--assert=plain", "-o", "addopts=", "-W", "ignore", "-q", "-rs", *arguments,
