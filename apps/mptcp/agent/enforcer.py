@@ -109,11 +109,10 @@ def _rules(verdict: EnforcedVerdict) -> list[str]:
         if ends:
             key = f"{family} saddr . tcp sport . {family} daddr . tcp dport"
             rules.append(f"{key} {{ {', '.join(dict.fromkeys(ends))} }} counter drop")
-    if verdict.tokens:
-        tokens = ", ".join(f"0x{token:08x}" for token in dict.fromkeys(verdict.tokens))
-        # MP_JOIN of a SYN: kind 30, length 12, subtype 1 in the upper half of the third byte, token from the fifth on.
-        join = "tcp flags & (syn | ack) == syn tcp option @30,16,4 1 tcp option @30,32,32"
-        rules.append(f"{join} {{ {tokens} }} counter drop")
+    # MP_JOIN of a SYN: kind 30, length 12, subtype 1 in the upper half of the third byte, token from the fifth on.
+    join = "tcp flags & (syn | ack) == syn tcp option @30,16,4 1 tcp option @30,32,32"
+    # One rule each: nft 1.1.3 (Debian 13) crashes when it reads a rule that looks this field up in a set.
+    rules += [f"{join} 0x{token:08x} counter drop" for token in dict.fromkeys(verdict.tokens)]
     return rules
 
 
