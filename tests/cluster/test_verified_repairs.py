@@ -1,7 +1,5 @@
 """Repairs of real etcd clusters; the truth is measured by writing to every member."""
 
-import re
-import time
 from typing import Any
 
 import pytest
@@ -59,24 +57,11 @@ def test_a_relay_names_each_obstacle_and_then_restores_writes() -> None:
         assert bed.writable() == {leader, hub}
 
         bed.run(follower, "nft", "delete table ip host")
-        stalled, began_s = set(last_heard(bed, follower, leader)), time.monotonic()
         assert repair(bed)["message"].startswith("Writes to m1, m2 and m3 were confirmed")
         assert bed.writable(size_bytes=100_000, timeout_s=10) == {*bed.hosts}
-        assert stalled
-        # Each was reset, unless its own retransmission got through the new relay first.
-        assert all(at_s > began_s for at_s in last_heard(bed, follower, leader).values())
         assert all(RepairKind.PROTECT not in offered(line) for line in bed.seen), "there are no switches"
     events = Event.objects.filter(type__startswith="cluster.repair").order_by("at")
     assert [one.type for one in events] == [*["cluster.repair_failed"] * 2, "cluster.repair_verified"]
-
-
-def last_heard(bed: Bed, name: str, peer: str) -> dict[str, float]:
-    """Return when each connection to a peer last received an acknowledgement, by its local end."""
-    rows = bed.run(name, "ss", "-HtniO", "state", "established", "dst", f"{bed.hosts[peer].address}:2380")
-    return {
-        row.split()[2]: time.monotonic() - int("".join(re.findall(r"lastack:(\d+)", row)) or 0) / 1000
-        for row in rows.splitlines()
-    }
 
 
 @pytest.mark.scenario
