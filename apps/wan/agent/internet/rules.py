@@ -34,6 +34,11 @@ UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
 FROM_TUNNEL_MARK: Final = INTERNET_CONNECTIONS[3]
 _DROP_UNTRANSLATED: Final = f"ct status & snat == 0 ct mark set {UNTRANSLATED_MARK:#x} drop"
 _DROP_UNSOLICITED: Final = 'drop comment "unsolicited traffic from a provider"'
+# The kernel removes an uplink's address before its routes, and masquerades with another interface's address meanwhile.
+_DROP_BORROWED: Final = (
+    "oifname @uplinks ct direction original ct status snat ip saddr @internal ip saddr @private "
+    'fib saddr . oif type != local drop comment "the uplink has no address"'
+)
 _FROM_BRANCH: Final = "ip saddr @branches ip daddr != @internal"
 _CLAMP_MSS: Final = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
 _LINK_PROTOCOLS: Final = {
@@ -81,7 +86,9 @@ def branch_rules(policy: InternetPolicy, networks: Networks, marks: Collection[i
 def headquarters_rules(pairs: Iterable[PairSpec], networks: Networks) -> str:
     """Return the table that translates the addresses of these pairs' branches, also for the TCP proxy."""
     nat = chain("hub_nat", SOURCE_NAT, f"{_FROM_BRANCH} ip daddr != @private masquerade")
-    return _table(4, networks, [*_hub_firewall(pairs), nat])
+    return _table(
+        4, networks, [*_hub_firewall(pairs), nat, chain("hub_borrowed", AFTER_SNAT, _DROP_BORROWED)]
+    )
 
 
 def branch_guard(table: str, policy: InternetPolicy, networks: Networks) -> str:
@@ -184,7 +191,10 @@ def _branch_nat() -> Iterator[str]:
     )
     marked = f"meta mark {PROVIDER_MARKS} ct mark {PROVIDER_MARKS}"
     yield chain(
-        "leak_guard", AFTER_SNAT, f"{marked} ct direction original ct state != related {_DROP_UNTRANSLATED}"
+        "leak_guard",
+        AFTER_SNAT,
+        f"{marked} ct direction original ct state != related {_DROP_UNTRANSLATED}",
+        _DROP_BORROWED,
     )
 
 
