@@ -2,6 +2,7 @@
 
 from nfvportal.linux.trace_records import PROTOCOLS
 from nfvportal.plugins import (
+    PORTAL,
     AlarmKind,
     AppManifest,
     Benchmark,
@@ -125,26 +126,37 @@ MANIFEST = AppManifest(
         "auth.Group": "the three roles are built in, and the portal's own permissions do not use other groups",
     },
     events={
-        "alarms.opened": EventType("Alarm opened", "Alarm for {subject}: {words}", data=ALARM_DATA),
-        "alarms.closed": EventType("Alarm closed", "The alarm for {subject} closed.", data=ALARM_DATA),
-        "inventory.device_online": EventType("Device online", "{device} is online."),
+        "alarms.opened": EventType(
+            "Alarm opened", "Alarm for {subject}: {words}", data=ALARM_DATA, owner=PORTAL
+        ),
+        "alarms.closed": EventType(
+            "Alarm closed", "The alarm for {subject} closed.", data=ALARM_DATA, owner=PORTAL
+        ),
+        "inventory.device_online": EventType("Device online", "{device} is online.", owner=PORTAL),
         "inventory.device_offline": EventType(
             "Device offline",
             "{device} is offline: {reason}.",
             severity="warning",
             timeline="unknown",
             data=REASON_DATA,
+            owner=PORTAL,
         ),
         "inventory.agent_refused": EventType(
             "Agent rejected",
             "An agent that identified itself as {device} was rejected: {reason}.",
             data=REASON_DATA,
             severity="warning",
+            owner=PORTAL,
         ),
         "lab.fault_started": EventType(
-            "Lab fault injected", "{actor} injected a fault on {subject}: {kind}.", timeline="info"
+            "Lab fault injected",
+            "{actor} injected a fault on {subject}: {kind}.",
+            timeline="info",
+            owner=PORTAL,
         ),
-        "lab.fault_cleared": EventType("Lab fault cleared", "{actor} cleared the fault on {subject}."),
+        "lab.fault_cleared": EventType(
+            "Lab fault cleared", "{actor} cleared the fault on {subject}.", owner=PORTAL
+        ),
     },
     alarms={
         "inventory.device_offline": AlarmKind(

@@ -1,9 +1,10 @@
 """Everything that the app chains adds to the portal and to agents."""
 
 from apps.chains import declarations
-from apps.chains.declarations import managed
+from apps.chains.declarations import managed, owners
 from nfvportal.plugins import (
     FLOW,
+    PORTAL,
     AgentRole,
     AlarmKind,
     AppManifest,
@@ -80,6 +81,7 @@ MANIFEST = AppManifest(
             python_packages={"numba": "python3-numba"},
             pypi_packages={"numba": "0.61"},
             samples_task="chains.ingest_classifier_samples",
+            samples_owner=owners.PATH,
             has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
         ),
@@ -92,6 +94,7 @@ MANIFEST = AppManifest(
             python_packages={"numba": "python3-numba"},
             pypi_packages={"numba": "0.61", "hyperscan": "0.9"},
             samples_task="chains.ingest_server_samples",
+            samples_owner=owners.PATH,
             has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
         ),
@@ -118,6 +121,7 @@ MANIFEST = AppManifest(
         ),
         "chains.offload": KernelNeed("Flow offload", ["tc_bpf"]),
     },
+    site_networks="apps.chains.selectors.ownership:site_networks",
     agent_modules=[
         "apps.chains.agent",
         "apps.chains.declarations",
@@ -131,37 +135,45 @@ MANIFEST = AppManifest(
     events={
         **declarations.EVENTS,
         **managed.EVENTS,
-        "chains.plan_ready": EventType("Chain planned", "A plan for chain {subject} is ready."),
+        "chains.plan_ready": EventType("Chain planned", "A plan for chain {subject} is ready.", owner=PORTAL),
         "chains.plan_refused": EventType(
-            "Chain cannot be planned", "Chain {subject} has no feasible plan: {witness}"
+            "Chain cannot be planned", "Chain {subject} has no feasible plan: {witness}", owner=PORTAL
         ),
         "chains.plan_proposed": EventType(
             "Better plan proposed",
             "A better plan for chain {subject} is ready to apply: {reason}.",
+            owner=PORTAL,
         ),
         "chains.placement_ready": EventType(
-            "Placement ready", "A placement is ready: {admitted} chains admitted, {refused} rejected."
+            "Placement ready",
+            "A placement is ready: {admitted} chains admitted, {refused} rejected.",
+            owner=PORTAL,
         ),
-        "chains.deployment_live": EventType("Chain live", "The new plan of chain {subject} is live."),
+        "chains.deployment_live": EventType(
+            "Chain live", "The new plan of chain {subject} is live.", owner=PORTAL
+        ),
         "chains.deployment_failed": EventType(
-            "Chain deployment failed", "Chain {subject} could not be deployed: {error}."
+            "Chain deployment failed", "Chain {subject} could not be deployed: {error}.", owner=PORTAL
         ),
         "chains.deployment_removed": EventType(
-            "Chain undeployed", "Chain {subject} was removed from its devices."
+            "Chain undeployed", "Chain {subject} was removed from its devices.", owner=PORTAL
         ),
         "chains.epoch_active": EventType(
             "Classifier switched",
             "{device} switched a chain to its new plan after {waited_ms} ms; {lost} packets were lost.",
+            owner=owners.CLASSIFIER,
         ),
         "chains.undeclared_write": EventType(
             "Undeclared write",
             "A network function on {device} changed {field}, which its action profile does not declare.",
             severity="alarm",
+            owner=owners.WRITE,
         ),
         "chains.nf_restarted": EventType(
             "Network function restarted",
             "{instance} on {device} was restarted: {reason}; {lost} packets were lost.",
             severity="warning",
+            owner=owners.NF,
         ),
         "chains.nf_alert": EventType(
             "NF alert",
@@ -179,20 +191,25 @@ MANIFEST = AppManifest(
                 "dst_port": Field("integer", "Destination port.", is_optional=True),
                 "is_blocked": Field("boolean", "Whether the NF dropped the packet."),
             },
+            owner=owners.NF,
         ),
         "chains.connection_blocked": EventType(
             "Connection blocked",
             "{instance} on {device} blocked all subflows of the connection {flow}.",
             severity="warning",
             data=_CONNECTION,
+            owner=owners.NF,
         ),
         "chains.block_not_spread": EventType(
-            "Block is not network-wide", "A connection is blocked in chain {subject} only: {reason}."
+            "Block is not network-wide",
+            "A connection is blocked in chain {subject} only: {reason}.",
+            owner=PORTAL,
         ),
         "chains.nf_alerts_suppressed": EventType(
             "NF alerts suppressed",
             "{instance} on {device} exceeded its alert rate limit; alerts suppressed: {count}.",
             severity="warning",
+            owner=owners.NF,
         ),
         "chains.nf_failed": EventType(
             "Network function failed",
@@ -207,6 +224,7 @@ MANIFEST = AppManifest(
                 ),
                 "reason": Field("string", "The cause, and its effect on packets."),
             },
+            owner=owners.NF,
         ),
         "chains.nf_event": EventType(
             "NF event",
@@ -216,17 +234,25 @@ MANIFEST = AppManifest(
                 "name": Field("string", "The name that the NF gave the event."),
                 "details": Field("object", "The values that the NF added."),
             },
+            owner=owners.NF,
         ),
         "chains.nf_state": EventType(
             "Network function state reported",
             "{instance} on {device} reported its state after {packets} packets.",
+            owner=owners.NF,
         ),
         "chains.forwarder_restarted": EventType(
-            "Forwarder restarted", "The {kind} forwarder on {device} exited and is being restarted."
+            "Forwarder restarted",
+            "The {kind} forwarder on {device} exited and is being restarted.",
+            owner=owners.FORWARDER,
         ),
-        "chains.trace": EventType("Packet traced", "A traced packet was {fate} after {latency_us} µs."),
+        "chains.trace": EventType(
+            "Packet traced", "A traced packet was {fate} after {latency_us} µs.", owner=owners.CLASSIFIER
+        ),
         "chains.trace_hop": EventType(
-            "Packet traced at a hop", "Traced packet at {kind} on {device}: {fate} in {took_us} µs."
+            "Packet traced at a hop",
+            "Traced packet at {kind} on {device}: {fate} in {took_us} µs.",
+            owner=owners.FORWARDER,
         ),
     },
     alarms={

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from nfvportal.plugins import EventType, Field, Query
+from nfvportal.plugins import PORTAL, EventType, Field, Query
 
 CLUSTER = Field("string", "Name of the cluster.", suggestions="apps.cluster.interfaces:cluster_names")
 PREVIOUS = Field("string", "The leader until now; empty if there was none.")
@@ -28,10 +28,14 @@ REPAIR = {
 
 EVENTS = {
     "cluster.repair_verified": EventType(
-        "Cluster repair verified", "{cluster} is repaired. {message}", data=REPAIR
+        "Cluster repair verified", "{cluster} is repaired. {message}", data=REPAIR, owner=PORTAL
     ),
     "cluster.repair_failed": EventType(
-        "Cluster repair failed", "A repair of {cluster} failed. {message}", severity="warning", data=REPAIR
+        "Cluster repair failed",
+        "A repair of {cluster} failed. {message}",
+        severity="warning",
+        data=REPAIR,
+        owner=PORTAL,
     ),
     "cluster.leader_changed": EventType(
         "Cluster leader changed",
@@ -42,6 +46,7 @@ EVENTS = {
             "previous": PREVIOUS,
             "term": TERM,
         },
+        owner=PORTAL,
     ),
     "cluster.leader_lost": EventType(
         "Cluster leader lost",
@@ -54,6 +59,7 @@ EVENTS = {
                 "integer", "How many members respond. With 0, the cluster may only be unreachable."
             ),
         },
+        owner=PORTAL,
     ),
 }
 QUERIES = {

@@ -2,6 +2,7 @@
 
 from apps.cluster import declarations
 from nfvportal.plugins import (
+    PORTAL,
     AgentRole,
     AlarmKind,
     AppManifest,
@@ -9,11 +10,14 @@ from nfvportal.plugins import (
     EventType,
     JobKind,
     NavItem,
+    Owner,
     Periodic,
     Topic,
 )
 
 PAGE = "/cluster/{cluster}/"
+SWITCH = Owner(["cluster.switch"], {"link": "apps.cluster.ownership:own_links"})
+OWN_CLUSTERS = {"cluster": "apps.cluster.ownership:own_clusters"}
 
 MANIFEST = AppManifest(
     name="cluster",
@@ -40,6 +44,7 @@ MANIFEST = AppManifest(
             spec="apps.cluster.specs:member_spec",
             summary="apps.cluster.specs:member_words",
             samples_task="cluster.ingest_member_samples",
+            samples_owner=OWN_CLUSTERS,
             has_urgent_samples=True,
             description="Polls the cluster member on this host, probes the paths to the other members, "
             "and relays their traffic as a repair.",
@@ -50,6 +55,7 @@ MANIFEST = AppManifest(
             spec="apps.cluster.deployment_specs:server_spec",
             summary="apps.cluster.deployment_specs:server_summary",
             samples_task="cluster.ingest_server_samples",
+            samples_owner={"token": "apps.cluster.ownership:own_deployments"},
             programs={"etcd": "etcd-server"},
             keeps_data=True,
             description="Runs and supervises the members of clusters that the portal deploys.",
@@ -60,6 +66,7 @@ MANIFEST = AppManifest(
             spec="apps.cluster.specs:switch_spec",
             summary="apps.cluster.specs:switch_words",
             samples_task="cluster.ingest_switch_samples",
+            samples_owner=OWN_CLUSTERS,
             description="Installs fast-failover routes between cluster members, bypasses failed links, "
             "and finds detours with its neighbours.",
             requires="A Linux router with policy routing. Its neighbours must reply to ICMP echo requests "
@@ -79,12 +86,18 @@ MANIFEST = AppManifest(
     events={
         **declarations.EVENTS,
         "cluster.link_avoided": EventType(
-            "Control link bypassed", "{device} reroutes around {link}, which {why}.", severity="warning"
+            "Control link bypassed",
+            "{device} reroutes around {link}, which {why}.",
+            severity="warning",
+            owner=SWITCH,
         ),
-        "cluster.link_readmitted": EventType("Control link restored", "{device} uses {link} again."),
+        "cluster.link_readmitted": EventType(
+            "Control link restored", "{device} uses {link} again.", owner=SWITCH
+        ),
         "cluster.protection_failed": EventType(
             "Route protection failed",
             "The configured route protection of {subject} was not applied: {error}.",
+            owner=PORTAL,
         ),
     },
     alarms={

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from nfvportal.plugins import FLOW, Action, EventType, Field, Query
+from nfvportal.plugins import FLOW, PORTAL, Action, EventType, Field, Query
 
 _SITE: Final = Field("string", "Site whose sensors observe the connection.")
 _TOKENS: Final = Field("integer", "MPTCP tokens of the connection, if known.", is_list=True)
@@ -19,10 +19,10 @@ _RULE_EVENT: Final = {
 
 EVENTS: Final = {
     "mptcp.verdict_create": EventType(
-        "Connection blocked", "{by} blocked {subject}: {reason}.", data=_RULE_EVENT
+        "Connection blocked", "{by} blocked {subject}: {reason}.", data=_RULE_EVENT, owner=PORTAL
     ),
     "mptcp.verdict_undo": EventType(
-        "Connection unblocked", "The block rule on {subject} ended: {reason}.", data=_RULE_EVENT
+        "Connection unblocked", "The block rule on {subject} ended: {reason}.", data=_RULE_EVENT, owner=PORTAL
     ),
     "mptcp.subflow_joined": EventType(
         "Subflow joined",
@@ -36,6 +36,7 @@ EVENTS: Final = {
             "is_blockable": Field("boolean", "Whether the evidence for every subflow is strong."),
             "is_limit_reached": Field("boolean", "Whether the rate limit suppresses the next events."),
         },
+        owner=PORTAL,
     ),
 }
 

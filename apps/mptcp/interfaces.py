@@ -51,6 +51,7 @@ def block_connection(
             duration_s=duration_s,
             reason=reason,
             actor=caller.name or caller.via or "portal",
+            reporter_id=caller.reporter_id,
         )
     except VerdictRefusedError as error:
         raise StateConflictError(str(error)) from error

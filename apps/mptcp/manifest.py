@@ -11,11 +11,14 @@ from nfvportal.plugins import (
     JobKind,
     KernelNeed,
     NavItem,
+    Owner,
     Periodic,
     Retention,
     Setting,
     Topic,
 )
+
+SENSOR = Owner(["mptcp.sensor"])
 
 MANIFEST = AppManifest(
     name="mptcp",
@@ -54,6 +57,7 @@ MANIFEST = AppManifest(
             description="Samples the TCP packets on one interface and sends their header fields to the portal.",
             requires="NumPy 2.2 and Numba 0.61 or newer for the system Python; enrolment does not install them.",
             samples_task="mptcp.ingest_samples",
+            samples_owner={},
         ),
         "mptcp.collector": AgentRole(
             "apps.mptcp.agent.collector:Collector",
@@ -62,6 +66,7 @@ MANIFEST = AppManifest(
             description="Receives sFlow and IPFIX packet samples from routers and switches.",
             requires="NumPy 2.2 and Numba 0.61 or newer for the system Python; enrolment does not install them.",
             samples_task="mptcp.ingest_samples",
+            samples_owner={},
         ),
         "mptcp.enforcer": AgentRole(
             "apps.mptcp.agent.enforcer:Enforcer",
@@ -87,10 +92,16 @@ MANIFEST = AppManifest(
     events={
         **EVENTS,
         "mptcp.enforcer_failed": EventType(
-            "Block rules not enforced", "{device} cannot block connections: {error}."
+            "Block rules not enforced",
+            "{device} cannot block connections: {error}.",
+            owner=Owner(["mptcp.enforcer"]),
         ),
-        "mptcp.sensor_failed": EventType("Sensor failed", "{device} cannot sample {interface}: {reason}."),
-        "mptcp.sensor_recovered": EventType("Sensor recovered", "{device} resumed sampling {interface}."),
+        "mptcp.sensor_failed": EventType(
+            "Sensor failed", "{device} cannot sample {interface}: {reason}.", owner=SENSOR
+        ),
+        "mptcp.sensor_recovered": EventType(
+            "Sensor recovered", "{device} resumed sampling {interface}.", owner=SENSOR
+        ),
     },
     queries=QUERIES,
     actions=ACTIONS,
@@ -189,7 +200,13 @@ MANIFEST = AppManifest(
     demo_seeds=["apps.mptcp.seeds:seed_demo"],
     demo=Demo("apps.mptcp.seeds:demo_setup", traffic_roles=["lab.traffic", "mptcp.traffic"]),
     settings={
-        "MAX_CAPTURE_BYTES": Setting(2 * 1024**3, "maximum size of an uploaded capture file, in bytes")
+        "MAX_CAPTURE_BYTES": Setting(2 * 1024**3, "maximum size of an uploaded capture file, in bytes"),
+        "BLOCKS_PER_DEVICE": Setting(
+            64, "maximum number of active network-wide block rules that one device causes"
+        ),
+        "BLOCK_ANYWHERE_DEVICES": Setting(
+            "", "devices, separated by commas, that may have other sites' connections blocked"
+        ),
     },
     commands={"associate": "apps.mptcp.formats.command_line:main"},
     checks=["apps.mptcp.checks:steps"],

@@ -284,7 +284,7 @@ class Verdict(models.Model):
     ``gateways`` were told of it at first, by the names that they had then.
 
     A network-wide rule has its own ``flows`` (source, port, destination, port) and ``tokens``, and a ``connection``
-    only if a sensor observed it.
+    only if a sensor observed it. ``reporter`` is the device whose report caused it.
     """
 
     connection = models.ForeignKey(
@@ -292,6 +292,7 @@ class Verdict(models.Model):
     )
     flows = models.JSONField(default=list, db_default=[], blank=True)
     tokens = ArrayField(models.BigIntegerField(), default=list, db_default=[], blank=True)
+    reporter = models.ForeignKey(Device, null=True, blank=True, on_delete=models.SET_NULL, related_name="+")
     reason = models.CharField(max_length=500)
     is_forced = models.BooleanField(default=False)
     gateways = ArrayField(models.CharField(max_length=64), default=list)

@@ -1,6 +1,6 @@
 """The events, queries and actions of ``slices``; ``interfaces.py`` implements them."""
 
-from nfvportal.plugins import Action, EventType, Field, Query
+from nfvportal.plugins import PORTAL, Action, EventType, Field, Query
 
 _SLICE = {"slice": Field("string", "Name of the slice.")}
 _DATA = {**_SLICE, "reason": Field("string", "The cause or the chosen path; may be empty.")}
@@ -18,20 +18,29 @@ _ROW = {
 }
 
 EVENTS = {
-    "slices.admitted": EventType("Slice admitted", "Slice {subject} was admitted on {reason}.", data=_DATA),
-    "slices.active": EventType("Slice active", "All devices enforce slice {subject}.", data=_DATA),
-    "slices.suspended": EventType("Slice window closed", "The window of slice {subject} closed.", data=_DATA),
+    "slices.admitted": EventType(
+        "Slice admitted", "Slice {subject} was admitted on {reason}.", data=_DATA, owner=PORTAL
+    ),
+    "slices.active": EventType(
+        "Slice active", "All devices enforce slice {subject}.", data=_DATA, owner=PORTAL
+    ),
+    "slices.suspended": EventType(
+        "Slice window closed", "The window of slice {subject} closed.", data=_DATA, owner=PORTAL
+    ),
     "slices.failed": EventType(
-        "Slice failed", "Slice {subject} could not be built: {reason}", "warning", data=_DATA
+        "Slice failed", "Slice {subject} could not be built: {reason}", "warning", data=_DATA, owner=PORTAL
     ),
     "slices.rolled_back": EventType(
         "Slice change rolled back",
         "A change of slice {subject} was rolled back: {reason}",
         "warning",
         data=_DATA,
+        owner=PORTAL,
     ),
-    "slices.replanned": EventType("Slice re-planned", "Slice {subject} was re-planned: {reason}", data=_DATA),
-    "slices.deleted": EventType("Slice deleted", "Slice {subject} was deleted.", data=_DATA),
+    "slices.replanned": EventType(
+        "Slice re-planned", "Slice {subject} was re-planned: {reason}", data=_DATA, owner=PORTAL
+    ),
+    "slices.deleted": EventType("Slice deleted", "Slice {subject} was deleted.", data=_DATA, owner=PORTAL),
 }
 QUERIES = {
     "slices.plan": Query(

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from nfvportal.plugins import FLOW, Action, EventType, Field, KernelNeed, Query, UserRole
+from nfvportal.plugins import FLOW, PORTAL, Action, EventType, Field, KernelNeed, Owner, Query, UserRole
 
 _LINK: Final = Field("string", "Name of the WAN link.", suggestions="apps.wan.interfaces:link_names")
 _PAIR: Final = Field("string", "Name of the site pair.", suggestions="apps.wan.interfaces:pair_names")
@@ -20,6 +20,16 @@ _DRAIN_OUTPUT: Final = {
 }
 
 # The earliest agents serve one site pair and do not name it.
+_OWN_LINKS: Final = "apps.wan.selectors.ownership:own_links"
+_GATEWAY: Final = Owner(
+    ["wan.gateway"], {"link": _OWN_LINKS, "pair": "apps.wan.selectors.ownership:own_pairs"}
+)
+GATEWAY_SAMPLES: Final = {
+    **_GATEWAY.fields,
+    "wan_link": _OWN_LINKS,
+    "reservation": "apps.wan.selectors.ownership:own_reservations",
+}
+
 EVENTS: Final = {
     "wan.link_failed": EventType(
         "Link failed",
@@ -34,35 +44,44 @@ EVENTS: Final = {
             "action_ms": Field("number", "From the decision until traffic was rerouted."),
             "flap_count": Field("integer", "Failures of the link in the last 5 minutes, including this one."),
         },
+        owner=_GATEWAY,
     ),
     "wan.link_restored": EventType(
         "Link restored",
         "{link} was restored after {down_s} s, reported by {device}.",
         data={"link": _LINK, "pair": _OPTIONAL_PAIR, "down_s": Field("number", "Duration of the failure.")},
+        owner=_GATEWAY,
     ),
     "wan.link_drained": EventType(
         "Link drained",
         "{by} drained {link}: {reason}.",
         data={"link": _LINK, "pair": _PAIR, "by": _BY, "reason": Field("string", "Why it was drained.")},
+        owner=PORTAL,
     ),
     "wan.link_undrained": EventType(
         "Link returned to service",
         "{by} returned {link} to service.",
         data={"link": _LINK, "pair": _PAIR, "by": _BY},
+        owner=PORTAL,
     ),
     "wan.all_silent": EventType(
         "Peer unreachable",
         "{device} receives no probes on any link of {pair}.",
         severity="alarm",
         data={"pair": _OPTIONAL_PAIR, "direction": _DIRECTION},
+        owner=_GATEWAY,
     ),
     "wan.hearing_again": EventType(
-        "Peer reachable", "{device} receives probes for {pair} again.", data={"pair": _OPTIONAL_PAIR}
+        "Peer reachable",
+        "{device} receives probes for {pair} again.",
+        data={"pair": _OPTIONAL_PAIR},
+        owner=_GATEWAY,
     ),
     "wan.gateway_took_over": EventType(
         "Gateway takeover",
         "{subject} took over from {former}.",
         data={"former": Field("string", "The gateway that was active before.")},
+        owner=PORTAL,
     ),
     "wan.state_repaired": EventType(
         "Network state repaired",
@@ -74,6 +93,7 @@ EVENTS: Final = {
                 "string", "The part of it that was restored 3 times in 10 minutes; often empty."
             ),
         },
+        owner=Owner(["wan.gateway", "wan.host"]),
     ),
     "wan.map_changed": EventType(
         "Subnet map changed",
@@ -82,6 +102,7 @@ EVENTS: Final = {
             "mapping": Field("object", "Link of each virtual subnet, by index."),
             "reason": Field("string", "Why the map changed."),
         },
+        owner=PORTAL,
     ),
 }
 

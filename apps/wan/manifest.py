@@ -1,6 +1,6 @@
 """Everything that the app wan adds to the portal and to agents."""
 
-from apps.wan.declarations import ACTIONS, EVENTS, KERNEL_NEEDS, QUERIES, RULES
+from apps.wan.declarations import ACTIONS, EVENTS, GATEWAY_SAMPLES, KERNEL_NEEDS, QUERIES, RULES
 from apps.wan.reservation_declarations import RESERVATION_ACTIONS, RESERVATION_QUERIES
 from nfvportal.plugins import (
     AgentRole,
@@ -59,6 +59,7 @@ MANIFEST = AppManifest(
             summary="apps.wan.specs:gateway_words",
             bulk_spec="apps.wan.specs:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
+            samples_owner=GATEWAY_SAMPLES,
             rolls_back=True,
             shared_addresses="apps.wan.selectors.shared_addresses:shared_addresses",
             programs={
@@ -81,6 +82,7 @@ MANIFEST = AppManifest(
             spec="apps.wan.host_specs:host_spec",
             summary="apps.wan.host_specs:host_words",
             samples_task="wan.ingest_host_samples",
+            samples_owner={},
             description="Configures an address and an MPTCP endpoint per virtual subnet, and reports subflows.",
             requires="Kernel MPTCP. At a branch, an address in one of the virtual subnets.",
         ),
@@ -89,6 +91,7 @@ MANIFEST = AppManifest(
             spec="apps.wan.host_specs:traffic_spec",
             summary="apps.wan.host_specs:traffic_words",
             samples_task="wan.ingest_traffic_samples",
+            samples_owner={},
             has_mergeable_samples=True,
             description="Sends and receives the demo's WAN traffic.",
             requires="Demo only.",
@@ -102,6 +105,7 @@ MANIFEST = AppManifest(
         "apps.wan.reservation_declarations",
     ],
     kernel_needs=KERNEL_NEEDS,
+    site_networks="apps.wan.selectors.ownership:site_networks",
     events=EVENTS,
     queries=QUERIES | RESERVATION_QUERIES,
     actions=ACTIONS | RESERVATION_ACTIONS,

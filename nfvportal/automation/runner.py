@@ -62,8 +62,11 @@ def _run(rule: Rule, match: Match, event: Event) -> tuple[Outcome, str]:
     if problem := rule_problem(rule):
         return Outcome.FAILED, problem[:500]
     arguments = filled_arguments(rule.arguments, action_named(rule.action).input, event_values(event))
+    caller = Caller(
+        rule.owner, via=f"rule {rule.name}", reporter_id=event.device_id if event.source_key else None
+    )
     try:
-        match.run = action_run(rule.action, arguments, Caller(rule.owner, via=f"rule {rule.name}"))
+        match.run = action_run(rule.action, arguments, caller)
     except Exception as error:  # an app's bug must not stop the other rules
         return Outcome.FAILED, failure_message(error)
     return Outcome.SUCCEEDED, ""

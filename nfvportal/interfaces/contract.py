@@ -17,12 +17,14 @@ class Caller:
         via: the app or rule that makes the call, for the audit trail.
         is_read_only: whether actions are denied, as for an API token without write access.
         request: gives the audit log the client's address.
+        reporter_id: the device whose event led to the call. An action must not let it affect other sites.
     """
 
     user: User | None
     via: str = ""
     is_read_only: bool = False
     request: HttpRequest | None = None
+    reporter_id: int | None = None
 
     @classmethod
     def system(cls, via: str) -> "Caller":

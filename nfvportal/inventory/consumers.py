@@ -22,6 +22,7 @@ from nfvportal.inventory import sessions
 from nfvportal.inventory.agent_messages import agent_group, answer_deliver
 from nfvportal.inventory.desired_states import desired_frames, desired_state_applied
 from nfvportal.inventory.kernel_needs import kernel_report
+from nfvportal.inventory.ownership import rejection_record
 from nfvportal.inventory.reported_interfaces import interfaces_report
 from nfvportal.inventory.samples import DROPPED, samples_forward
 from nfvportal.lib import wire
@@ -39,6 +40,7 @@ from nfvportal.southbound.session import (
     Ignore,
     LoadDesired,
     Refuse,
+    RejectEvent,
     Seen,
     Send,
     Session,
@@ -340,6 +342,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
                     await self._send_frame(frame)
                 case StoreEvent(frame):
                     await self._store_event(frame)
+                case RejectEvent():
+                    await self._reject_event(action)
                 case ForwardSamples(role, columns):
                     self._forward(role, columns)
                 case StoreApplied(frame):
@@ -414,6 +418,14 @@ class AgentConsumer(AsyncWebsocketConsumer):
         self._events.append(frame)
         if len(self._events) == 1:
             await self.store_events()
+        await self._throttle()
+
+    async def _reject_event(self, rejected: RejectEvent) -> None:
+        IGNORED.inc()
+        await _in_database(
+            rejection_record,
+            device_id=self.device_id, device_name=self._name, event=rejected.event, reason=rejected.reason,
+        )  # fmt: skip
         await self._throttle()
 
     async def _store_report(self, store: Callable[..., object], columns: dict[str, list[Any]]) -> None:

@@ -14,6 +14,7 @@ from prometheus_client import Counter
 from nfvportal.celery import app
 from nfvportal.desired import SPECS
 from nfvportal.health.heartbeats import waiting_counts
+from nfvportal.inventory.ownership import owned_rows
 from nfvportal.live.publish import followed_kinds
 
 logger = logging.getLogger(__name__)
@@ -118,6 +119,7 @@ def samples_ingest(batches: Sequence[Batch]) -> None:
     """Give each batch to the task of its role; what fails costs nobody else's."""
     for role, device_id, columns in _merged(batches):
         try:
-            app.tasks[SPECS[role].samples_task].run(device_id=device_id, columns=columns)
+            if (own := owned_rows(role=role, device_id=device_id, columns=columns)) is not None:
+                app.tasks[SPECS[role].samples_task].run(device_id=device_id, columns=own)
         except Exception:
             logger.exception("samples of %s from device %d", role, device_id)

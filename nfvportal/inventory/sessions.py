@@ -15,6 +15,7 @@ from nfvportal.events.services import event_publish
 from nfvportal.events.words import severity_of
 from nfvportal.inventory.desired_states import device_announce, held_roles_note
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
+from nfvportal.inventory.ownership import event_problem, event_subject, rejection_record
 from nfvportal.inventory.services import device_authenticate, token_hash
 from nfvportal.jobs.each import for_each
 from nfvportal.southbound.clocks import in_portal_time
@@ -188,15 +189,17 @@ def clock_note(device_id: int, offset_s: float) -> None:
 
 
 def agent_event_store(*, device_id: int, device_name: str, frame: Mapping[str, Any], offset_s: float) -> None:
-    """Commit what an agent reports, in the portal's time; told twice, it is stored once."""
+    """Commit what an agent reports, in the portal's time, unless it is not its owner. A repetition is stored once."""
+    if reason := event_problem(device_id=device_id, device_name=device_name, frame=frame):
+        rejection_record(device_id=device_id, device_name=device_name, event=frame["event"], reason=reason)
+        return
     frame = in_portal_time(frame, offset_s)
     data = frame["data"]
-    subject = data.get("link") or data.get("subject") or device_name
     event_publish(
         type=frame["event"],
         at_s=float(frame["at_s"]),
         severity=severity_of(frame["event"]),
-        subject=str(subject),
+        subject=event_subject(data, device_name),
         data=data,
         device_id=device_id,
         device_name=device_name,

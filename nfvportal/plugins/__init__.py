@@ -7,6 +7,7 @@ from nfvportal.linux.allocation import KernelNumbers
 from nfvportal.plugins.explain import Explanation, Inspection, Step
 from nfvportal.plugins.kernel_numbers import numbers_of
 from nfvportal.plugins.manifest import (
+    PORTAL,
     Action,
     AgentRole,
     AlarmKind,
@@ -18,6 +19,7 @@ from nfvportal.plugins.manifest import (
     JobKind,
     KernelNeed,
     NavItem,
+    Owner,
     Periodic,
     Query,
     Retention,
@@ -31,6 +33,7 @@ from nfvportal.plugins.site_removal import Blocker, Consequence, Deletion, Remov
 
 __all__ = [
     "FLOW",
+    "PORTAL",
     "Action",
     "AgentRole",
     "AlarmKind",
@@ -53,6 +56,7 @@ __all__ = [
     "MapLink",
     "Metric",
     "NavItem",
+    "Owner",
     "Periodic",
     "Query",
     "RemovalStep",

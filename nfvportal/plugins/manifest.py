@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from enum import StrEnum
 from math import inf
-from typing import Any, Literal
+from typing import Any, Final, Literal
 
 from nfvportal.linux.allocation import KernelNumbers
 from nfvportal.plugins.schema import Fields
@@ -51,6 +51,8 @@ class AgentRole:
             The inventory ignores their coming and going.
         rolls_back: whether the agent returns to the previous spec when a new one cuts it off from the portal.
         keeps_data: whether its state directory holds users' data, which uninstalling the agent deletes only on request.
+        samples_owner: like ``Owner.fields``, for the columns of its samples; rows about others' objects are dropped.
+            Empty: the samples concern only the sender. ``None``: unchecked.
     """
 
     implementation: str
@@ -69,6 +71,7 @@ class AgentRole:
     shared_addresses: str = ""
     rolls_back: bool = False
     keeps_data: bool = False
+    samples_owner: Mapping[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +117,23 @@ class AlarmKind:
 
 
 @dataclass(frozen=True, slots=True)
+class Owner:
+    """Who may send an event, and what about. Any other event of the type is rejected and audited.
+
+    Args:
+        roles: the agent roles that send it. Without any, only the portal publishes it.
+        fields: a field of its data -> ``(device ID, values) -> those values that belong to the device``. The values are
+            strings or integers, as the device sent them. The event's subject must be one of them, or the device.
+    """
+
+    roles: Sequence[str] = ()
+    fields: Mapping[str, str] = field(default_factory=dict)
+
+
+PORTAL: Final = Owner()
+
+
+@dataclass(frozen=True, slots=True)
 class EventType:
     """One type of event: its data, and how the event log shows it.
 
@@ -122,6 +142,7 @@ class EventType:
         severity: of the event when an agent reports it.
         timeline: its colour on the overview's timeline; empty: not shown there.
         data: the fields of its data that subscribers and automation rules can rely on.
+        owner: who may send it. ``None``: unchecked; every device with a role of the app may.
     """
 
     title: str
@@ -129,6 +150,7 @@ class EventType:
     severity: EventSeverity = "info"
     timeline: Literal["", "info", "unknown", "warning", "down"] = ""
     data: Fields = field(default_factory=dict)
+    owner: Owner | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,6 +358,7 @@ class AppManifest:
     kernels: Sequence[str] = ()
     kernel_numbers: Mapping[str, KernelNumbers] = field(default_factory=dict)
     kernel_needs: Mapping[str, KernelNeed] = field(default_factory=dict)
+    site_networks: str = ""
 
     # Explain a packet; the functions use the types of ``explain.py``
     explain_roles: Sequence[str] = ()
@@ -376,3 +399,11 @@ class AppManifest:
     commands: Mapping[str, str] = field(default_factory=dict)
     checks: Sequence[str] = ()
     benchmarks: Mapping[str, Benchmark] = field(default_factory=dict)
+
+    @property
+    def unchecked(self) -> list[str]:
+        """Return the events, and the roles with samples, that declare no owner."""
+        roles = [
+            name for name, role in self.roles.items() if role.samples_task and role.samples_owner is None
+        ]
+        return [name for name, event in self.events.items() if event.owner is None] + roles

@@ -49,6 +49,7 @@ class Registry:
         self.roles = self._merged("role", lambda app: app.roles)
         self.kernels = self._joined(lambda app: app.kernels)
         self.kernel_needs = self._merged("kernel need", lambda app: app.kernel_needs)
+        self.site_networks = [app.site_networks for app in apps if app.site_networks]
         self.explain_roles = self._joined(lambda app: app.explain_roles)
         self.explain_inspections = [app.explain_inspection for app in apps if app.explain_inspection]
         # An app without a role on the path builds on the steps of the others, so it comes last.
@@ -131,6 +132,9 @@ def _validate(app: AppManifest) -> None:
     ):
         if isinstance(getattr(app, field), str):
             raise AppError(f"In the manifest of app {app.name!r}, {field} must be a list, not a string.")
+    for name, event in app.events.items():
+        if event.owner and not set(event.owner.roles) <= app.roles.keys():
+            raise AppError(f"The owner of the event {name!r} must list roles of the app {app.name!r}.")
     for name, need in app.kernel_needs.items():
         if unknown := sorted(set(need.capabilities) - CAPABILITIES.keys()):
             raise AppError(f"The kernel need {name!r} names {unknown[0]!r}; use {', '.join(CAPABILITIES)}.")

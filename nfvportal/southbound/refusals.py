@@ -15,14 +15,15 @@ class RefusalBrake:
     [0, None, 1]
     """
 
-    def __init__(self) -> None:
+    def __init__(self, period_s: float = PERIOD_S) -> None:
+        self._period_s = period_s
         self._told: OrderedDict[tuple[str, str], tuple[float, int]] = OrderedDict()
 
     def admit(self, source: str, code: str, now_s: float) -> int | None:
         """Return how many refusals were held back since the last told one; ``None`` to hold this one back too."""
         key = (source, code)
         told_at_s, held_count = self._told.get(key, (float("-inf"), 0))
-        if now_s - told_at_s < PERIOD_S:
+        if now_s - told_at_s < self._period_s:
             self._told[key] = (told_at_s, held_count + 1)
             return None
         self._told.pop(key, None)

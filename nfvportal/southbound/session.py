@@ -190,6 +190,14 @@ class Ignore:
 
 
 @dataclass(frozen=True, slots=True)
+class RejectEvent:
+    """Audit an event that the device's roles do not allow."""
+
+    event: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
 class Seen:
     """The device lives; at most once per heartbeat."""
 
@@ -201,6 +209,7 @@ Action = (
     | GoOnline
     | LoadDesired
     | StoreEvent
+    | RejectEvent
     | StoreApplied
     | ForwardSamples
     | StoreInterfaces
@@ -380,14 +389,23 @@ class Session:
             return (StoreInterfaces(frame["columns"]),)
         if kind == "samples" and role == wire.KERNEL_SUPPORT:
             return (StoreKernelSupport(frame["columns"]),)
-        if not self._may_speak(role, frame["event"] if kind == "event" else role):
-            ignored = Ignore(
-                f"{kind} {frame.get('event', '')} of role {role} is not allowed from this device"
-            )
-            return (ignored, Send({"type": "ack", "id": frame["id"]})) if kind == "event" else (ignored,)
+        assert self._identity is not None
         if kind == "event":
-            return (StoreEvent(frame),)
+            return self._event(frame, self._identity.roles)
+        if role not in self._identity.roles:
+            return (Ignore(f"samples of role {role} are not allowed from this device"),)
         return (ForwardSamples(role, frame["columns"]),)
+
+    def _event(self, frame: Frame, roles: frozenset[str]) -> tuple[Action, ...]:
+        """Pass on an event of one of the device's roles, within that role's app. Its owner is checked when stored."""
+        role, event = frame["role"], frame["event"]
+        if role not in roles:
+            reason = f"the device does not have the role {role}"
+        elif not event.startswith(role.partition(".")[0] + "."):
+            reason = f"the role {role} sends only events of its own app"
+        else:
+            return (StoreEvent(frame),)
+        return (RejectEvent(event, reason), Send({"type": "ack", "id": frame["id"]}))
 
     def _answer(self, frame: Frame) -> tuple[Action, ...]:
         if frame["id"] not in self._questions:
@@ -402,12 +420,6 @@ class Session:
         if self._undoing:
             return ()
         return self._refuse("unknown_device", f"{DELETED}; its configuration has been removed")
-
-    def _may_speak(self, role: str, event: str) -> bool:
-        """A device speaks for the roles the inventory gives it, and only within the role's own area."""
-        assert self._identity is not None
-        area = role.partition(".")[0]
-        return role in self._identity.roles and event.startswith(area + ".")
 
     def _seen(self, now_s: float) -> tuple[Action, ...]:
         if now_s - self._seen_at_s < HEARTBEAT_S:

@@ -4,11 +4,14 @@ import pytest
 
 from apps.chains.services import split_demo
 from apps.chains.services.detections import SIGNATURE_MATCHED, alert_alarm, block_spread
+from apps.mptcp.models import Verdict
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device
 from nfvportal.linux.commands import find_program
-from tests.chains.test_alerts import FLOW, MATCH, report
-from tests.support.chains import chain_make
+from tests.chains.test_alerts import FLOW, MATCH, SOURCE, report
+from tests.support.automation import agent_reports
+from tests.support.chains import box_make, chain_make, deployed
 from tests.support.people import token_client
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("catalogue")]
@@ -55,6 +58,27 @@ def test_alerts_of_one_rule_share_an_alarm_that_names_the_latest_subflows():
 def test_a_block_without_an_enforcer_is_reported_as_local():
     block_spread(report("chains.connection_blocked", subflows=SUBFLOWS, tokens=[1]))
     assert "enforcer" in Event.objects.get(type="chains.block_not_spread").data["reason"]
+
+
+def test_a_block_spreads_only_from_a_server_that_runs_the_chain():
+    box, other = (
+        box_make("box", server_prefixes=["10.0.0.0/16"]),
+        box_make("other", server_prefixes=["10.0.1.0/30"]),
+    )
+    Device.objects.create(name="enforcer", site=box.site, roles=["mptcp.enforcer"])
+    deployed(chain_make("edge", ("monitor",), attachment="box"))
+
+    def blocks_after(device, **data):
+        agent_reports(device.name, "chains.connection_blocked", **data)
+        for event in Event.objects.filter(type="chains.connection_blocked"):
+            block_spread(event)
+        return Verdict.objects.count()
+
+    assert blocks_after(other, subflows=SUBFLOWS[1:], **SOURCE) == 0
+    assert blocks_after(other, subflows=SUBFLOWS[1:]) == 0
+    assert blocks_after(box, subflows=SUBFLOWS, **SOURCE) == 0
+    assert "10.0.1.1" in Event.objects.get(type="chains.block_not_spread").data["reason"]
+    assert blocks_after(box, subflows=SUBFLOWS[:1], **SOURCE) == 1
 
 
 def test_the_demo_uses_the_built_in_ips_without_suricata(monkeypatch):

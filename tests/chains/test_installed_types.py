@@ -20,7 +20,7 @@ from apps.chains.services.plans import plan_make
 from apps.chains.specs import server_spec
 from nfvportal.events.models import Event
 from nfvportal.lib.errors import InvalidInputError
-from tests.support.chains import chain_make, deployed, nf_type, type_body
+from tests.support.chains import box_make, chain_make, deployed, nf_type, type_body
 from tests.support.faulty_nfs import Filter, Passive
 
 
@@ -77,6 +77,17 @@ def test_an_upgrade_keeps_edits_and_excludes_servers_with_another_profile(fabric
     report(fabric["dc-server-1"], guard=Passive)  # its agent restarts
     assert (nf_type("guard").title, nf_type("guard").profile["drops"]) == ("Ours", True)
     assert servers_lacking()["guard"] == {"dc-server-1", "dc-server-3"}
+
+
+def test_one_site_does_not_redefine_a_type_that_another_site_has(fabric):
+    near, far = fabric["dc-server-1"], box_make("far")
+    for server in (near, far):
+        report(server, guard=Passive)
+    report(far, guard=Filter)
+    assert not nf_type("guard").profile["drops"]
+    assert "far" in servers_lacking()["guard"]
+    report(near, guard=Filter)
+    assert nf_type("guard").profile["drops"]
 
 
 def test_invalid_declarations_change_nothing_and_are_shown(fabric):

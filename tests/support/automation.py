@@ -11,6 +11,7 @@ from nfvportal.events.models import Event
 from nfvportal.events.services import event_publish, reaction_finish
 from nfvportal.inventory.models import Device
 from nfvportal.inventory.sessions import agent_event_store
+from nfvportal.plugins.registry import registry
 from tests.support.web import user_make
 
 RULE = {
@@ -40,7 +41,15 @@ def publish(subject="gw", type=RULE["event"], age_s=0, **data):
 
 
 def agent_reports(device, type, **data):
-    frame = {"event": type, "at_s": time.time(), "data": data, "boot_id": uuid.uuid4().hex, "id": 1}
+    role = registry().events[type].owner.roles[0]
+    frame = {
+        "role": role,
+        "event": type,
+        "at_s": time.time(),
+        "data": data,
+        "boot_id": uuid.uuid4().hex,
+        "id": 1,
+    }
     agent_event_store(
         device_id=Device.objects.get(name=device).pk, device_name=device, frame=frame, offset_s=0
     )

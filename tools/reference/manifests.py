@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from math import isfinite
 from typing import Final
 
-from nfvportal.plugins import AlarmKind, AppManifest
+from nfvportal.plugins import AlarmKind, AppManifest, EventType
 from nfvportal.plugins.registry import registry
 from tools.reference.markdown import UndocumentedError, codes, table
 
@@ -60,12 +60,16 @@ def events_page() -> Iterator[str]:
     kept = registry().retention["events.Event"]
     yield from ("# Events", EVENTS.format(days=kept.days, rows=kept.rows, rows_per=kept.rows_per))
     yield from _sections(
-        ("Type", "Title", "Message"),
+        ("Type", "Title", "Message", "Sent by"),
         lambda app: [
-            (f"`{name}`", event.title, re.sub(r"\{\w+\}", r"`\g<0>`", event.message))
+            (f"`{name}`", event.title, re.sub(r"\{\w+\}", r"`\g<0>`", event.message), _senders(event))
             for name, event in app.events.items()
         ],
     )
+
+
+def _senders(event: EventType) -> str:
+    return "unchecked" if event.owner is None else codes(event.owner.roles) or "portal"
 
 
 def _require(undescribed: Sequence[str]) -> None:

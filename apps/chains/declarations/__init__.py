@@ -1,6 +1,6 @@
 """The queries, actions and rules that ``chains`` offers. ``interfaces`` implements them."""
 
-from nfvportal.plugins import Action, EventType, Field, Query
+from nfvportal.plugins import PORTAL, Action, EventType, Field, Query
 
 CHAIN = Field("string", "Name of the chain.", suggestions="apps.chains.interfaces:chain_names")
 INSTANCES = Field("integer", "Number of instances of each NF.", minimum=1, maximum=8)
@@ -30,6 +30,7 @@ EVENTS = {
             "current_instances": Field("integer", "The live number of instances."),
             "instances": Field("integer", "The recommended number."),
         },
+        owner=PORTAL,
     ),
 }
 QUERIES = {

@@ -1,7 +1,7 @@
 """The interfaces with which another app or a script gets a chain on demand; see ``interfaces/managed.py``."""
 
 from apps.chains.declarations import CHAIN, DEPLOYMENT_EVENTS
-from nfvportal.plugins import Action, EventType, Field, Query
+from nfvportal.plugins import PORTAL, Action, EventType, Field, Query
 
 _OWNER = Field("string", "The app or script that manages the chain.", max_length=64)
 _STATE = Field("string", "One of deploying, live, failed, removing, undeployed and absent.")
@@ -69,6 +69,7 @@ EVENTS = {
         "Managed chain deleted",
         "Chain {chain} was released by {owner} and is deleted.",
         data={"chain": CHAIN, "owner": _OWNER},
+        owner=PORTAL,
     )
 }
 QUERIES = {

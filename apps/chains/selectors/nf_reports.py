@@ -39,7 +39,7 @@ def _shown(row: Mapping[str, str], profiles: Mapping[str, object]) -> dict[str, 
     planned = profiles.get(row["name"])
     if row["declaration"] and planned and json.loads(row["declaration"])["profile"] != planned:
         shown["error"] = (
-            "its action profile differs from the version installed last; install the same version"
+            "its action profile differs from the catalogue's; install the same version on all servers"
         )
     return shown
 

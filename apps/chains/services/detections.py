@@ -2,6 +2,7 @@
 
 import contextlib
 import hashlib
+from dataclasses import replace
 from typing import Any, Final
 
 from apps.chains.engine.nfs.alerts import flow_text
@@ -50,8 +51,11 @@ def block_spread(event: Event) -> None:
     """Block on every enforcer a connection that an NF has blocked on its own device."""
     reason = f"Dropped by {event.data.get('instance')} on {event.device_name}"[:200]
     arguments = {"subflows": event.data.get("subflows"), "tokens": event.data.get("tokens"), "reason": reason}
+    if not event.data.get("chain"):  # ``owners.NF`` has checked a chain that is named
+        return
+    caller = replace(_CALLER, reporter_id=event.device_id)
     try:
-        action_run("mptcp.block_connection", arguments, _CALLER, idempotency_key=f"chains.block:{event.pk}")
+        action_run("mptcp.block_connection", arguments, caller, idempotency_key=f"chains.block:{event.pk}")
     except (NotProvidedError, StateConflictError, InvalidInputError) as error:
         data = {"reason": str(error).rstrip(".")}
         event_publish(

@@ -26,7 +26,7 @@ _LENGTHS: Final = {"name": 100, "kind": 16, "source": 200, "error": 1000, "decla
 
 @transaction.atomic
 def installed_types_record(*, event: Event) -> None:
-    """Store a server's newest list of types. The catalogue follows the declaration that changed last."""
+    """Store a server's newest list of types, and update the catalogue."""
     device = Device.objects.filter(pk=event.device_id or 0, roles__contains=[SERVER_ROLE]).first()
     if device is None:
         return
@@ -39,11 +39,23 @@ def installed_types_record(*, event: Event) -> None:
     before = {row["name"]: row["declaration"] for row in report.types or () if not row["error"]}
     report.types = [_row(item) for item in items[:TYPES_MAX] if isinstance(item, dict)]
     report.save(update_fields=["types"])
-    known = set(NfType.objects.exclude(declaration="").values_list("slug", flat=True))
     for row in report.types:
-        is_news = row["declaration"] != before.get(row["name"]) or row["name"] not in known
-        if row["declaration"] and is_news:
+        if row["declaration"] and _may_define(
+            device, row, is_new=row["declaration"] != before.get(row["name"])
+        ):
             _follow(row["name"], row["declaration"])
+
+
+def _may_define(device: Device, row: Mapping[str, str], *, is_new: bool) -> bool:
+    """Whether the catalogue takes a server's version of a type. One site must not redefine it for the others."""
+    current = NfType.objects.filter(implementation=row["name"]).values_list("declaration", flat=True).first()
+    if not current or current == row["declaration"]:
+        return not current
+    holders = ServerReport.objects.filter(
+        device__roles__contains=[SERVER_ROLE], types__contains=[{"name": row["name"], "declaration": current}]
+    )
+    sites = set(holders.values_list("device__site", flat=True))
+    return not sites or (is_new and sites == {device.site_id})
 
 
 def _row(item: Mapping[str, Any]) -> dict[str, str]:

@@ -14,9 +14,11 @@ from apps.mptcp.engine.packets.records import address_halves, address_text
 from apps.mptcp.mapping import Ends, subflow_ends
 from apps.mptcp.models import Connection, ConnectionState, Subflow, Verdict
 from apps.mptcp.services.announcements import announce_verdict
+from apps.mptcp.services.block_limits import flows_allowed, flows_check, quota_check
 from apps.mptcp.services.leases import block_rules_lock
-from apps.mptcp.services.verdicts import enforcers_mark, verdict_start
+from apps.mptcp.services.verdicts import VerdictRefusedError, enforcers_mark, verdict_start
 from apps.mptcp.specs import FLOWS_MAX, TOKENS_MAX
+from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
 
 # An older connection with the same ports or token is probably a different one.
@@ -25,28 +27,44 @@ RECENT_S: Final = 180
 
 @transaction.atomic
 def network_block(
-    *, flows: Sequence[Ends], tokens: Sequence[int], duration_s: float, reason: str, actor: str
+    *,
+    flows: Sequence[Ends],
+    tokens: Sequence[int],
+    duration_s: float,
+    reason: str,
+    actor: str,
+    reporter_id: int | None = None,
 ) -> tuple[Verdict, bool]:
     """Block a connection on every enforcer, or extend the rule that already does.
+
+    Args:
+        reporter_id: the device whose report asks for it; see ``block_limits.py``.
 
     Returns:
         The rule, and whether it is new.
 
     Raises:
         InvalidInputError: there is no flow, or one mixes IP versions.
-        VerdictRefusedError: no device is an enforcer, or too many rules are in force.
+        VerdictRefusedError: no device is an enforcer, too many rules are in force, or the reporter may not.
     """
     if not flows:
         raise InvalidInputError("subflows", "must list at least one subflow")
     flows = [_normalised(f"subflows[{at}]", flow) for at, flow in enumerate(flows)]
     expires_at = timezone.now() + timedelta(seconds=duration_s)
+    reporter = Device.objects.filter(pk=reporter_id or 0).first()
+    if reporter is not None:
+        flows_check(reporter, flows)
+    elif reporter_id is not None:
+        raise VerdictRefusedError("the reporting device has been deleted")
     block_rules_lock()
     wanted = _identifiers(flows, tokens)
     same = [row.pk for row in _in_force() if wanted & _identifiers(row.flows, row.tokens)]
     rule = _in_force().select_for_update().filter(pk__in=same).first() or Verdict(
-        reason=reason.strip()[:500], created_by=actor[:150], expires_at=expires_at
+        reason=reason.strip()[:500], created_by=actor[:150], expires_at=expires_at, reporter=reporter
     )
     is_new = rule.pk is None
+    if is_new and reporter is not None:
+        quota_check(reporter)
     rule.expires_at = max(rule.expires_at, expires_at)
     _add(rule, flows, tokens)
     _add_observed(rule, _observed([rule], Connection.objects.all())[0])
@@ -133,11 +151,20 @@ def _add_observed(rule: Verdict, connections: Iterable[Connection]) -> bool:
     """Add the subflows and tokens of connections, and link the rule to one of them; return whether it changed."""
     before = rule.flows, rule.tokens, rule.connection_id
     for row in connections:
-        _add(rule, map(subflow_ends, row.subflows.all()), row.tokens)
+        flows = list(map(subflow_ends, row.subflows.all()))
+        if rule.reporter_id is not None:  # its own sensor could otherwise add any flow
+            flows = _new_and_allowed(rule, flows)
+        _add(rule, flows, row.tokens)
         locked = Connection.objects.select_for_update(skip_locked=True).filter(pk=row.pk)
         if rule.connection_id is None and locked.exists() and not row.verdicts.filter(ended_at=None).exists():
             rule.connection = row
     return before != (rule.flows, rule.tokens, rule.connection_id)
+
+
+def _new_and_allowed(rule: Verdict, flows: Iterable[Ends]) -> list[Ends]:
+    listed = set(map(_undirected, rule.flows))
+    new = [flow for flow in flows if _undirected(flow) not in listed]
+    return flows_allowed(rule.reporter, new) if new and rule.reporter else []
 
 
 def _save(rule: Verdict) -> None:

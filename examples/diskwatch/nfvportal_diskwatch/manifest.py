@@ -23,6 +23,7 @@ MANIFEST = AppManifest(
             spec="nfvportal_diskwatch.specs:probe_spec",
             summary="nfvportal_diskwatch.specs:probe_summary",
             samples_task="diskwatch.ingest",
+            samples_owner={},
         )
     },
     agent_modules=["nfvportal_diskwatch.agent"],

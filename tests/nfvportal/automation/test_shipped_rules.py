@@ -25,7 +25,7 @@ def spec_text(device, role):
 def test_high_severity_alert_blocks_all_subflows(pair):
     Device.objects.create(name="edge", site=pair.gateway_a.site, roles=["mptcp.enforcer"])
     shipped_rule_enable("block-on-high-severity-alert")
-    sources = ["192.0.2.1", "192.0.2.2"]
+    sources = ["10.1.1.10", "10.1.2.10"]
     subflows = [
         {"proto": 6, "src": src, "src_port": 4000, "dst": "192.0.2.9", "dst_port": 80} for src in sources
     ]

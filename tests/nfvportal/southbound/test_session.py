@@ -21,9 +21,9 @@ from nfvportal.southbound.session import (
     ForwardSamples,
     GoOnline,
     Identity,
-    Ignore,
     LoadDesired,
     Refuse,
+    RejectEvent,
     Seen,
     Send,
     Session,
@@ -82,7 +82,7 @@ def test_the_agent_of_a_deleted_device_undoes_all_before_it_is_refused() -> None
         for role in ("wan.gateway", "wan.host")
     ]
     event, _ = session.received(json.dumps(EVENT), 0.0)
-    assert isinstance(event, Ignore)
+    assert isinstance(event, RejectEvent)
 
     def applied(role: str, ok: bool, revision: int = 0) -> tuple[Any, ...]:
         answer = {"type": "applied", "role": role, "revision": revision, "ok": ok, "error": None}
@@ -137,8 +137,8 @@ def test_event_is_acknowledged_only_after_its_commit() -> None:
     [{"role": "wan.host"}, {"event": "inventory.device_offline"}, {"event": "wan"}, {"event": "wanton.x"}],
 )
 def test_a_device_cannot_speak_for_others(change: dict[str, str]) -> None:
-    ignored, ack = _open().received(json.dumps({**EVENT, **change}), 1.0)
-    assert isinstance(ignored, Ignore)
+    rejected, ack = _open().received(json.dumps({**EVENT, **change}), 1.0)
+    assert isinstance(rejected, RejectEvent)
     assert ack == Send({"type": "ack", "id": 17})
 
 

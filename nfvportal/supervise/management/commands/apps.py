@@ -53,6 +53,8 @@ def _listing(app: AppManifest) -> str:
         names = _names(getattr(app, field.name))
         if names and field.name not in {"name", "title"}:
             lines.append(f"  {field.name:<16} {', '.join(names)}")
+    if app.unchecked:
+        lines.append(f"  {'unchecked':<16} {', '.join(app.unchecked)}")
     return "\n".join(lines) + "\n\n"
 
 

@@ -1,0 +1,37 @@
+"""Which links, site pairs and reservations a gateway may report about, and the networks of sites."""
+
+from collections.abc import Collection, Iterable, Iterator
+
+from django.db.models import Q, QuerySet
+
+from apps.wan.models import Reservation, SitePair, VirtualSubnet, WanLink
+from apps.wan.selectors import gateway_id_of
+
+
+def own_pairs(device_id: int, names: Collection[str | int]) -> Iterable[str]:
+    """Return those of some site pairs that end at a gateway."""
+    return _pairs_at(device_id).filter(name__in=names).values_list("name", flat=True)
+
+
+def own_links(device_id: int, names: Collection[str | int]) -> Iterable[str]:
+    """Return those of some links that end at a gateway."""
+    rows = WanLink.objects.order_by().filter(pair__in=_pairs_at(device_id), link__name__in=names)
+    return rows.values_list("link__name", flat=True)
+
+
+def own_reservations(device_id: int, numbers: Collection[str | int]) -> Iterable[int]:
+    """Return those of some reservations that a gateway enforces."""
+    rows = Reservation.objects.order_by().filter(pair__in=_pairs_at(device_id))
+    return rows.filter(pk__in=[one for one in numbers if isinstance(one, int)]).values_list("pk", flat=True)
+
+
+def site_networks() -> Iterator[tuple[int, str]]:
+    """Yield the virtual subnets of branches and the remote prefixes of headquarters."""
+    yield from VirtualSubnet.objects.order_by().values_list("pair__gateway_a__site", "prefix")
+    remote = SitePair.objects.order_by().values_list("gateway_b__site", "remote_prefixes").distinct()
+    yield from ((site, prefix) for site, prefixes in remote for prefix in prefixes)
+
+
+def _pairs_at(device_id: int) -> QuerySet[SitePair]:
+    gateway = gateway_id_of(device_id)
+    return SitePair.objects.order_by().filter(Q(gateway_a=gateway) | Q(gateway_b=gateway))

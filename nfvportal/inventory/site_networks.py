@@ -1,0 +1,60 @@
+"""Finds the site of an address, from the inventory's interfaces and the networks that apps know."""
+
+from collections.abc import Collection, Iterator
+from functools import lru_cache
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from pkgutil import resolve_name
+from typing import NamedTuple
+
+from nfvportal.inventory.models import Interface
+from nfvportal.plugins.registry import registry
+
+
+class Location(NamedTuple):
+    """Where an address is.
+
+    Args:
+        sites: IDs; none if the address is unknown, several if their networks overlap.
+        is_configured: whether a user entered the network. Otherwise a device reported it, perhaps falsely.
+    """
+
+    sites: frozenset[int]
+    is_configured: bool
+
+
+class _Network(NamedTuple):
+    site: int
+    network: IPv4Network | IPv6Network
+    is_configured: bool
+
+
+def locations_of(addresses: Collection[str]) -> dict[str, Location]:
+    """Return where each address is. Among configured networks the longest prefix decides; reported ones come after.
+
+    Complexity: the number of addresses times the number of networks.
+    """
+    networks = [
+        one for one in _networks() if one.network.prefixlen
+    ]  # a default route is not a site's network
+    locations = {}
+    for text in addresses:
+        address = ip_address(text)
+        around = [one for one in networks if address in one.network]
+        if configured := [one for one in around if one.is_configured]:
+            longest = max(one.network.prefixlen for one in configured)
+            around = [one for one in configured if one.network.prefixlen == longest]
+        locations[text] = Location(frozenset(one.site for one in around), bool(configured))
+    return locations
+
+
+def _networks() -> Iterator[_Network]:
+    rows = Interface.objects.order_by().exclude(addresses=[])
+    for site, addresses, is_learned in rows.values_list("device__site", "addresses", "is_learned"):
+        yield from (_Network(site, _parsed(address), not is_learned) for address in addresses)
+    for function in registry().site_networks:
+        yield from (_Network(site, _parsed(prefix), True) for site, prefix in resolve_name(function)())
+
+
+@lru_cache(maxsize=65_536)
+def _parsed(prefix: str) -> IPv4Network | IPv6Network:
+    return ip_network(prefix, strict=False)
