@@ -134,6 +134,11 @@ class Chains(Section):
         """NF settings are secret by their name, as in the database."""
         return len(path) > 3 and path[2] == "params" and SECRET.search(str(path[-1])) is not None
 
+    def may_keep_secret(self, path: FieldPath, data: Data, stored: Data) -> bool:
+        """Another type of NF could reveal it."""
+        nf = data["nfs"][path[1]]
+        return any((old["name"], old["type"]) == (nf.get("name"), nf.get("type")) for old in stored["nfs"])
+
     def expand(self, row: Chain | None, data: Data) -> Data:
         """Read ``deployed``, and warn if the document matches a chain that is not live yet."""
         if "deployed" not in data:

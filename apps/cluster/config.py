@@ -58,6 +58,7 @@ class Clusters(Section):
 
     serializer = ClusterConfigSerializer
     secrets = SECRETS
+    bound_secrets = ("password",)
     unordered = ("automatic_repairs",)
 
     def rows(self) -> QuerySet[Cluster]:
@@ -76,7 +77,6 @@ class Clusters(Section):
 
     def save(self, row: Cluster | None, fields: Data) -> Cluster:
         """Save the cluster, then its port and its automatic repairs."""
-        stored = self.represent(row) if row else {}
         cluster = row or Cluster()
         if row is None:
             # The default follows from the row's ID, which differs between a diff and the apply.
@@ -85,7 +85,7 @@ class Clusters(Section):
             )
         for name in fields.keys() & EDITABLE:
             setattr(cluster, name, fields[name])
-        secrets = {name: fields[name] for name in fields.keys() & SECRETS if fields[name] != stored.get(name)}
+        secrets = {name: fields[name] for name in fields.keys() & SECRETS}
         for name, needed in NEEDED_FOR.items():
             if secrets.get(name) and not getattr(cluster, needed):
                 raise InvalidInputError(name, f"needs {needed}")

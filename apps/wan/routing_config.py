@@ -38,7 +38,7 @@ class BgpNeighbours(_RoutingSection):
 
     serializer = BgpNeighbourSerializer
     key = ("gateway", "address")
-    secrets = ("password",)
+    secrets = bound_secrets = ("password",)
 
     def rows(self) -> QuerySet[BgpNeighbour]:
         """Return all neighbours."""

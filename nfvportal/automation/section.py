@@ -4,14 +4,16 @@ from django.db.models import QuerySet
 
 from nfvportal.automation.api.serializers import AutomationRuleSerializer
 from nfvportal.automation.models import Rule
+from nfvportal.automation.secrets import is_same_destination, is_secret_argument
 from nfvportal.automation.services import is_available, rule_delete, rule_save
-from nfvportal.config.section import Data, Section
+from nfvportal.config.section import Data, FieldPath, Section
 
 
 class Rules(Section):
     """Automation rules: when an event matches, run an action."""
 
     serializer = AutomationRuleSerializer
+    takes_plain_secrets = True
     unordered = ("group_by",)
 
     def rows(self) -> QuerySet[Rule]:
@@ -25,6 +27,19 @@ class Rules(Section):
     def delete(self, row: Rule) -> None:
         """Delete a rule."""
         rule_delete(rule=row, actor=self.actor)
+
+    def represent(self, row: Rule) -> Data:
+        """Add the secrets, which the serializer hides."""
+        return {**super().represent(row), "arguments": row.arguments}
+
+    def is_secret(self, path: FieldPath) -> bool:
+        """Arguments are secret by their name."""
+        return path[0] == "arguments" and is_secret_argument(path[1:])
+
+    def may_keep_secret(self, path: FieldPath, data: Data, stored: Data) -> bool:
+        """See ``secrets.py``."""
+        before = Rule(action=stored["action"], arguments=stored["arguments"])
+        return is_same_destination(data.get("action", before.action), data["arguments"], before)
 
     def is_exported(self, row: Rule) -> bool:
         """Leave out the rules of disabled apps, like their other data."""

@@ -10,6 +10,7 @@ from nfvportal.accounts.access import AnyUser
 from nfvportal.alarms.services import alarms_clear_where
 from nfvportal.audit.services import audit_record
 from nfvportal.automation.models import Rule
+from nfvportal.automation.secrets import arguments_with_secrets, shown_arguments
 from nfvportal.automation.validation import rule_validate
 from nfvportal.config.section import SystemActor
 from nfvportal.interfaces.catalogue import check_permission, is_provided
@@ -36,6 +37,12 @@ def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
     """
     before = _definition(rule) if rule.pk else None
     _check_actor(rule, actor)
+    if before is not None:
+        given = fields.get("arguments", shown_arguments(rule.arguments))
+        fields = {
+            **fields,
+            "arguments": arguments_with_secrets(fields.get("action", rule.action), given, rule),
+        }
     for name, value in fields.items():
         setattr(rule, name, value)
     if before is None or _definition(rule) != {**before, "is_enabled": False}:

@@ -64,24 +64,36 @@ class Resolver:
         """Return an entry's data with its secrets in clear.
 
         An unset variable keeps the stored secret only if an export would name it so. Any other is probably a typo.
+        A kept one of ``bound_secrets`` is left out, so that its service can tell it from one that was given again.
 
         Raises:
             InvalidInputError: a secret is written in the document, or its reference has no value.
         """
 
+        kept_paths: set[FieldPath] = set()
+
         def value_of(path: FieldPath, steps: Key, reference: Any, old: Any) -> Any:
+            if section.takes_plain_secrets and not _is_reference(reference):
+                return reference
             field = field_name(path)
             kind, name = _parsed(field, reference)
             value = self._bundle.secrets.get(name) or self._from_host(field, kind, name, entry)
             if not value and old and (kind, name) == ("env", variable_name(section.name, entry.key, steps)):
+                if stored is not None and not section.may_keep_secret(path, entry.data, stored):
+                    raise InvalidInputError(
+                        field, f"must be given again, because its use changes; set {name}"
+                    )
                 self.kept.add(name)
+                kept_paths.add(path)
                 value = old
             if not value:
                 raise InvalidInputError(field, self._missing(kind, printable(name)))
             self._values.add(str(value))
             return value
 
-        return _replaced(section, entry.data, stored, value_of)
+        data = _replaced(section, entry.data, stored, value_of)
+        omitted = {name for name in section.bound_secrets if (name,) in kept_paths}
+        return {name: value for name, value in data.items() if name not in omitted}
 
     def scrubbed(self, message: str) -> str:
         """Return a message without any secret of this run."""
@@ -112,10 +124,14 @@ class Resolver:
         )
 
 
+def _is_reference(value: Any) -> bool:
+    return isinstance(value, dict) and list(value) in (["env"], ["file"])
+
+
 def _parsed(field: str, reference: Any) -> tuple[str, str]:
-    if isinstance(reference, dict) and len(reference) == 1:
+    if _is_reference(reference):
         ((kind, name),) = reference.items()
-        if kind in ("env", "file") and isinstance(name, str) and name and name.isprintable():
+        if isinstance(name, str) and name and name.isprintable():
             return kind, name
     raise InvalidInputError(field, "is a secret and must be a reference: {env: VARIABLE} or {file: PATH}")
 

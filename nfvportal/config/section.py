@@ -46,6 +46,8 @@ class Section:
         key: the fields that identify an object.
         key_lookup: the ORM lookup of the first key field, if it is not the field's name.
         secrets: the fields that hold secrets; override ``is_secret`` for nested ones.
+        bound_secrets: those of them that ``save`` gets only if the document gives their value again.
+        takes_plain_secrets: whether a document may hold a secret itself, as earlier releases allowed.
         unordered: the list fields whose order has no meaning.
         excluded: writable fields of the serializer that are not configuration.
         covers: labels of other models that this section configures, such as the rows of a nested list.
@@ -55,6 +57,8 @@ class Section:
     key: ClassVar[tuple[str, ...]] = ("name",)
     key_lookup: ClassVar[str] = ""
     secrets: ClassVar[tuple[str, ...]] = ()
+    bound_secrets: ClassVar[tuple[str, ...]] = ()
+    takes_plain_secrets: ClassVar[bool] = False
     unordered: ClassVar[tuple[str, ...]] = ()
     excluded: ClassVar[tuple[str, ...]] = ()
     covers: ClassVar[tuple[str, ...]] = ()
@@ -111,6 +115,10 @@ class Section:
     def is_secret(self, path: FieldPath) -> bool:
         """Whether the value at a path within an object, such as ``("nfs", 0, "params", "key")``, is a secret."""
         return len(path) == 1 and path[0] in self.secrets
+
+    def may_keep_secret(self, path: FieldPath, data: Data, stored: Data) -> bool:
+        """Whether a stored secret may stay although the object changes to ``data``; not if it would go elsewhere."""
+        return True
 
     def is_exported(self, row: Any) -> bool:
         """Whether an export lists an object; an unchanged built-in one need not be listed."""

@@ -24,6 +24,10 @@ _NO_BREAK_INDENT: Final = (
     "is indented with no-break spaces, as text copied from a web page can be; use spaces"
 )
 
+# Reading takes microseconds per value. A network of 2,000 branches stays far below both limits.
+ITEMS_MAX: Final = 200_000
+VALUES_MAX: Final = 2_000_000
+
 FieldPath = tuple[str | int, ...]
 
 
@@ -66,6 +70,7 @@ class _Parser:
         self._text = text
         self._source = source
         self._max_depth = max_depth
+        self._value_count = 0
 
     def _fail(self, line: int, path: FieldPath, cause: str) -> NoReturn:
         raise DocumentError(self._source, line, field_name(path), cause) from None
@@ -73,6 +78,14 @@ class _Parser:
     def _check_depth(self, line: int, path: FieldPath) -> None:
         if len(path) >= self._max_depth:
             self._fail(line, (), f"must be nested at most {self._max_depth} levels deep")
+
+    def _count(self, line: int, path: FieldPath) -> None:
+        """Count the value at a path."""
+        self._value_count += 1
+        if path and path[-1] == ITEMS_MAX:
+            self._fail(line, path[:-1], f"must have at most {ITEMS_MAX:,} items")
+        if self._value_count > VALUES_MAX:
+            self._fail(line, (), f"must have at most {VALUES_MAX:,} values; split it into several files")
 
     def _fail_duplicate(self, first: Node, line: int, path: FieldPath) -> NoReturn:
         where = f"line {line}" if first.line == line else f"lines {first.line} and {line}"
@@ -106,6 +119,7 @@ class JsonParser(_Parser):
                 yield token, line
 
     def _node(self, token: str, line: int, path: FieldPath) -> Node:
+        self._count(line, path)
         if token[0] == '"':
             return Node(line, _json_string(token), QUOTED)
         if token not in ("[", "{"):
@@ -193,7 +207,7 @@ class YamlParser(_Parser):
         loader: Any = _LOADER(text)
         self._next = loader.get_event
         self._anchors: dict[str, Node] = {}
-        self._merged_count = 0
+        self._merged_count = self._value_count = 0
         root = None
         try:
             while not isinstance(event := self._next(), yaml.StreamEndEvent):
@@ -212,6 +226,7 @@ class YamlParser(_Parser):
 
     def _node(self, event: Any, path: FieldPath) -> Node:
         line = _line_of(event)
+        self._count(line, path)
         if type(event) is yaml.AliasEvent:
             if (target := self._anchors.get(event.anchor or "")) is None:
                 self._fail(

@@ -14,6 +14,7 @@ from ipaddress import ip_address, ip_network
 from typing import Any, Final, NamedTuple, TypeVar, get_type_hints
 
 from nfvportal.lib.checks import choice_of, list_of, number_of, object_of, whole_of
+from nfvportal.lib.config_text import name_of
 from nfvportal.lib.errors import InvalidInputError
 
 T = TypeVar("T")
@@ -140,15 +141,7 @@ def pattern(expression: re.Pattern[str], what: str) -> Reader:
 
 def word(most: int) -> Reader:
     """Return the reader of a name."""
-
-    def read(path: str, value: object) -> str:
-        if isinstance(value, str) and value.isprintable() and re.fullmatch(f"[^ /]{{1,{most}}}", value):
-            return value
-        raise InvalidInputError(
-            path, f"must be text of 1 to {most} printable characters without spaces and /"
-        )
-
-    return read
+    return partial(name_of, most=most)
 
 
 def address(*versions: int) -> Reader:

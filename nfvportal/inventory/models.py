@@ -9,6 +9,7 @@ from nfvportal.accounts.fields import SealedJSONField
 from nfvportal.desired import SPECS
 from nfvportal.inventory.validators import (
     validate_addresses,
+    validate_interface_name,
     validate_mac,
     validate_name,
     validate_new_roles,
@@ -137,7 +138,11 @@ class Interface(models.Model):
     """A network interface of a device; ``addresses`` are CIDR texts."""
 
     device = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="interfaces")
-    name = models.CharField(max_length=15, help_text="Name on the device, at most 15 characters.")
+    name = models.CharField(
+        max_length=15,
+        validators=[validate_interface_name],
+        help_text="Name on the device, at most 15 characters.",
+    )
     mac = models.CharField(max_length=17, blank=True, default="", validators=[validate_mac])
     addresses = models.JSONField(default=list, blank=True, validators=[validate_addresses])
     router = models.CharField(

@@ -18,6 +18,7 @@ from nfvportal.accounts.read_only import WholeAdmin
 from nfvportal.inputs.values import split_list
 from nfvportal.inventory.csv_exchange import columns_of, table_import, table_read, table_rows, table_values
 from nfvportal.inventory.import_job import import_start
+from nfvportal.lib.checks import nested_at_most
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.fields import MacField, PortField, RateField, TableForm, value_kind
 from nfvportal.rest.table_export import table_response
@@ -46,8 +47,8 @@ class WordsField(forms.JSONField):
         if not text.startswith("["):
             return split_list(text)
         try:
-            return list(json.loads(text))
-        except (ValueError, TypeError) as error:
+            return nested_at_most("", list(json.loads(text)), 1)
+        except (ValueError, TypeError, RecursionError) as error:
             raise forms.ValidationError(
                 'must be values separated by spaces, or a JSON list like ["a", "b"]'
             ) from error

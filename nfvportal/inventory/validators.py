@@ -27,13 +27,19 @@ def validate_mac(value: str) -> None:
         raise ValidationError("must look like 02:00:5e:10:00:01")
 
 
+def validate_interface_name(value: str) -> None:
+    """Accept a label such as ``Gi0/1``. Where a role uses the interface, ``lib.config_text`` is stricter."""
+    if not value.isprintable() or re.search(r"[\"'`\\$;]", value):
+        raise ValidationError("must not contain quotes, control characters or any of \\ $ ;")
+
+
 def validate_addresses(value: object) -> None:
     """Accept a list of addresses with prefix length."""
     if not isinstance(value, list) or len(value) > MAX_ADDRESSES:
         raise ValidationError(f"must be a list of at most {MAX_ADDRESSES} addresses")
     for address in value:
         try:
-            if not isinstance(address, str) or "/" not in address:
+            if not isinstance(address, str) or "/" not in address or "%" in address:
                 raise ValueError
             ipaddress.ip_interface(address)
         except ValueError as error:

@@ -6,10 +6,11 @@ its type. NaN is in no range, and true is no number.
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from nfvportal.lib.errors import InvalidInputError
 
+T = TypeVar("T")
 # What Postgres cannot store.
 _UNSTORABLE: Final = re.compile("[\x00\ud800-\udfff]")
 
@@ -63,6 +64,22 @@ def object_of(field: str, value: object) -> Mapping[str, Any]:
     if not isinstance(value, Mapping):
         raise InvalidInputError(field, "must be an object")
     return value
+
+
+def nested_at_most(field: str, value: T, most: int) -> T:
+    """Return a JSON value with at most ``most`` levels of lists and objects. It does not recurse."""
+    level: list[Any] = [value]
+    for _ in range(most):
+        level = [
+            child
+            for parent in level
+            if isinstance(parent, dict | list)
+            for child in (parent.values() if isinstance(parent, dict) else parent)
+            if isinstance(child, dict | list)
+        ]
+        if not level:
+            return value
+    raise InvalidInputError(field, f"must be nested at most {most} levels deep")
 
 
 def fields_of(

@@ -12,7 +12,7 @@ class Sources(Section):
     """NetBox servers to import from, each with its filters and schedule."""
 
     serializer = NetBoxSourceSerializer
-    secrets = ("token",)
+    secrets = bound_secrets = ("token",)
     unordered = ("tags", "sites", "tenants", "statuses")
 
     def rows(self) -> QuerySet[Source]:
@@ -23,12 +23,6 @@ class Sources(Section):
         """Add the write-only token."""
         data = {**super().represent(row), "token": row.token}
         return {name: data[name] for name in self.fields}
-
-    def expand(self, row: Source | None, data: Data) -> Data:
-        """Omit a token that was kept instead of given, because a new host needs a given one."""
-        # A reference without a value resolves to the stored object itself.
-        is_kept = row is not None and data.get("token") is row.token
-        return {name: value for name, value in data.items() if name != "token" or not is_kept}
 
     def save(self, row: Source | None, fields: Data) -> Source:
         """Create or update a source."""

@@ -11,6 +11,8 @@ from nfvportal.lib.errors import InvalidInputError
 
 FieldType = Literal["string", "integer", "number", "boolean", "address", "object"]
 _MAX_INTEGER: Final = 2**63 - 1
+# Half of a document's limit, so that a stored object can be exported and applied again.
+_MAX_DEPTH: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +106,9 @@ def _checked_item(spec: Field, value: object, path: str) -> Any:
             return checks.flag_of(path, value)
         case "address":
             return _address(path, value)
-    return checked_fields(spec.fields, value, path) if spec.fields else dict(checks.object_of(path, value))
+    if spec.fields:
+        return checked_fields(spec.fields, value, path)
+    return checks.nested_at_most(path, dict(checks.object_of(path, value)), _MAX_DEPTH)
 
 
 def _address(path: str, value: object) -> str:

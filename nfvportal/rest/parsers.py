@@ -7,8 +7,9 @@ from typing import IO, Any, NoReturn
 from rest_framework.exceptions import ParseError
 from rest_framework.parsers import JSONParser
 
-from nfvportal.inputs.documents import read_document
+from nfvportal.inputs.documents import DEPTH_MAX, read_document
 from nfvportal.inputs.text import decode
+from nfvportal.lib.checks import nested_at_most
 
 
 class BoundedJSONParser(JSONParser):
@@ -32,10 +33,11 @@ class BoundedJSONParser(JSONParser):
         except (UnicodeError, LookupError):
             text = decode(data, "body", len(data))
         try:
-            return json.loads(text, object_pairs_hook=_unique, parse_constant=_reject)
+            value = json.loads(text, object_pairs_hook=_unique, parse_constant=_reject)
         except (ValueError, RecursionError) as error:
             read_document(text, "body", syntax="json")  # slower, but names the line, field and cause
             raise ParseError("the body is not valid JSON") from error
+        return nested_at_most("body", value, DEPTH_MAX)
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -42,6 +42,18 @@ def test_a_cluster_is_changed_and_pruned():
     assert apply({CLUSTERS: []}, prune=True) == [f"delete {CLUSTERS} core-etcd"]
 
 
+def test_the_stored_password_is_not_sent_to_a_new_endpoint():
+    apply(example("cluster"))
+    given = {"user": "monitor", "password": {"env": "SECRET_ETCD"}}
+    secrets = {"secrets": {"SECRET_ETCD": "word"}}
+    apply(etcd(**given) | secrets)
+    moved, (kept,) = {"endpoints": ["https://192.0.2.99:2379"]}, exported(CLUSTERS)
+    for document in (etcd(**moved), {CLUSTERS: [kept | moved]}):
+        assert rejected(document).startswith("password: must be given again")
+    assert apply(etcd(**given, **moved) | secrets) == [f"update {CLUSTERS} core-etcd"]
+    assert access_of(Cluster.objects.get()).password == "word"
+
+
 def test_new_endpoints_keep_the_automatic_repairs_that_the_file_lists():
     document = example("cluster")
     apply(document)

@@ -177,6 +177,7 @@ def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(adm
         b"has host bits set"
         in admin.post(f"{path}change/", form | {"allowed_prefixes": "10.1.1.1/8"}).content
     )
+    assert b"must be given again" in admin.post(f"{path}change/", form | {"address": "10.100.1.99"}).content
     admin.post(f"{path}change/", form | {"remove_password": "on"})
     assert BgpNeighbour.objects.get(pk=row.pk).password == ""
     admin.post(f"{path}change/", form | {"action": "delete"})

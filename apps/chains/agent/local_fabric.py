@@ -11,8 +11,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from apps.chains.agent.specs import FABRIC_MTU, INTERFACE_NAME, MAC_ADDRESS
+from apps.chains.agent.specs import FABRIC_MTU, MAC_ADDRESS
 from nfvportal.lib.checks import object_of
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import CommandError, run_command
 from nfvportal.plane.packet_socket import mtu_ensure, mtu_of
@@ -100,11 +101,11 @@ def local_fabric_of(spec: Mapping[str, Any]) -> LocalFabric | None:
         return None
     fields = object_of("local_fabric", spec["local_fabric"])
     parent, ends = fields.get("parent", ""), object_of("local_fabric.ends", fields.get("ends"))
-    if parent != "" and not (isinstance(parent, str) and INTERFACE_NAME.fullmatch(parent)):
-        raise InvalidInputError("local_fabric.parent", "must be the name of an interface, or empty")
+    if parent != "":
+        interface_of("local_fabric.parent", parent)
     # The prefix keeps a spec from replacing one of the machine's own interfaces.
     if len(ends) != 2 or not all(
-        name.startswith(PREFIX) and INTERFACE_NAME.fullmatch(name) and MAC_ADDRESS.fullmatch(str(mac))
+        interface_of("local_fabric.ends", name).startswith(PREFIX) and MAC_ADDRESS.fullmatch(str(mac))
         for name, mac in ends.items()
     ):
         raise InvalidInputError(

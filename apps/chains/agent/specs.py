@@ -19,6 +19,7 @@ from apps.chains.engine.plane.operators import (
 )
 from apps.chains.engine.plane.shim import EPOCH_MAX, PATH_MAX
 from nfvportal.lib.checks import choice_of, flag_of, list_of, object_of, text_of, whole_of
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 FABRIC_MTU: Final = 1600
@@ -28,7 +29,6 @@ RULES_MAX: Final = 4096
 BUCKETS_MAX: Final = 4096
 SPLIT_BY: Final = ("src", "dst", "src_port", "dst_port")
 MAC_ADDRESS = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
-INTERFACE_NAME = re.compile(r"[^\s/]{1,15}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +175,7 @@ def parse_server_spec(spec: Mapping[str, Any]) -> PlaneSpec:
     if len(set(keys)) != len(keys):
         raise InvalidInputError("nfs", "must list each instance once with the same params")
     return PlaneSpec(
-        fabric=_interface("fabric", spec.get("fabric")),
+        fabric=interface_of("fabric", spec.get("fabric")),
         paths=_paths(spec),
         nfs=nfs,
         state_nonce=_state_nonce(spec.get("state")),
@@ -204,10 +204,10 @@ def parse_classifier_spec(spec: Mapping[str, Any]) -> PlaneSpec:
     if missing := active.items() - known:
         raise InvalidInputError("active", f"must name installed epochs, not {sorted(missing)}")
     return PlaneSpec(
-        fabric=_interface("fabric", spec.get("fabric")),
+        fabric=interface_of("fabric", spec.get("fabric")),
         paths=paths,
-        ingress=_interface("ingress", spec.get("ingress")),
-        egress=_interface("egress", spec.get("egress")),
+        ingress=interface_of("ingress", spec.get("ingress")),
+        egress=interface_of("egress", spec.get("egress")),
         rules=_rules("rules", spec),
         return_rules=_rules("return_rules", spec),
         active=active,
@@ -348,12 +348,6 @@ def _stepped(value: object) -> Stepped | None:
 
 def _list(at: str, value: object, limit: int) -> list[Any]:
     return [] if value is None else list_of(at, value, 0, limit)
-
-
-def _interface(at: str, value: object) -> str:
-    if not isinstance(value, str) or not INTERFACE_NAME.fullmatch(value):
-        raise InvalidInputError(at, "must be the name of an interface, at most 15 characters")
-    return value
 
 
 def _mac(at: str, value: object) -> bytes:

@@ -13,12 +13,12 @@ from typing import Any, Final
 from apps.chains.agent.switch_drivers import DRIVERS, SwitchDriver, choose_driver
 from apps.chains.agent.switch_openflow import OpenFlow, check_connection
 from nfvportal.agent.role import RoleContext
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 GROUPS_MAX: Final = 1024
 PORTS_MAX: Final = 64
 _GROUP_MAC = re.compile(r"[0-9a-f][13579bdf](:[0-9a-f]{2}){5}")
-_PORT = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 Groups = dict[str, frozenset[str]]
 
 
@@ -46,10 +46,7 @@ def parse_switch_spec(spec: Mapping[str, Any]) -> SwitchSpec:
             raise InvalidInputError(f"groups.{mac}", "must be a group MAC address, e.g. 03:00:00:07:01:02")
         if not isinstance(ports, list) or not 0 < len(ports) <= PORTS_MAX:
             raise InvalidInputError(f"groups.{mac}", f"must be a list of 1 to {PORTS_MAX} ports")
-        for port in ports:
-            if not _PORT.fullmatch(str(port)):
-                raise InvalidInputError(f"groups.{mac}", "must name interfaces")
-        groups[str(mac)] = frozenset(str(port) for port in ports)
+        groups[str(mac)] = frozenset(interface_of(f"groups.{mac}", str(port)) for port in ports)
     driver = spec.get("driver", "")
     if driver not in ("", *DRIVERS):
         raise InvalidInputError("driver", f"must be one of {', '.join(DRIVERS)}")

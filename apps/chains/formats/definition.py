@@ -27,7 +27,7 @@ from apps.chains.formats.user_values import (
     ports_of,
 )
 from nfvportal.inputs.values import parse_choice
-from nfvportal.lib.checks import fields_of, list_of, number_of, text_of, whole_of
+from nfvportal.lib.checks import fields_of, list_of, nested_at_most, number_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk.nf_parameters import Schema, checked_params
 
@@ -235,21 +235,13 @@ def params_parse(field: str, value: object) -> dict[str, Any]:
         raise InvalidInputError(
             field, "must hold only text, finite numbers, true, false, null, lists, objects"
         ) from error
-    if len(text) > PARAMS_MAX_BYTES or _depth(value) > PARAMS_MAX_DEPTH:
-        limit = f"must be at most {PARAMS_MAX_BYTES} characters of JSON, {PARAMS_MAX_DEPTH} levels deep"
-        raise InvalidInputError(field, limit)
+    if len(text) > PARAMS_MAX_BYTES:
+        raise InvalidInputError(field, f"must be at most {PARAMS_MAX_BYTES} characters of JSON")
+    nested_at_most(field, value, PARAMS_MAX_DEPTH)
     if "\\u0000" in text or _UNSTORABLE.search(text):
         raise InvalidInputError(field, "must not contain NUL characters")
     parsed: dict[str, Any] = json.loads(text)
     return parsed
-
-
-def _depth(value: object) -> int:
-    if isinstance(value, dict):
-        return 1 + max(map(_depth, value.values()), default=0)
-    if isinstance(value, list):
-        return 1 + max(map(_depth, value), default=0)
-    return 0
 
 
 def _unique_names(field: str, rows: list[Any]) -> list[Any]:

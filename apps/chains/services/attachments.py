@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from django.db import transaction
 
-from apps.chains.agent.specs import INTERFACE_NAME, MAC_ADDRESS
+from apps.chains.agent.specs import MAC_ADDRESS
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import prefix_parse
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, FailurePolicy
@@ -17,6 +17,7 @@ from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.services import Actor, entity_save, fields_clean, validation_reported
 from nfvportal.lib.checks import list_of, text_of
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 EDITABLE: Final = (
@@ -131,8 +132,8 @@ def _check(point: AttachmentPoint) -> None:
     for field in ("lan_interface", "wan_interface"):
         name = getattr(point, field)
         is_optional = is_routed and field == "wan_interface" and not name
-        if not is_optional and not INTERFACE_NAME.fullmatch(name):
-            raise InvalidInputError(field, "must be the name of an interface, such as eth1")
+        if not is_optional:
+            interface_of(field, name)
         if name == FABRIC:
             raise InvalidInputError(field, f"must not be {FABRIC}, which leads to the chain servers")
     if point.lan_interface == point.wan_interface:

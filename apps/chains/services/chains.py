@@ -142,10 +142,11 @@ def definition_check(definition: Definition) -> None:
 
 
 def _with_known_secrets(definition: Definition, before: Definition) -> Definition:
-    """Return a chain with the secrets that its editor never saw; a function with a new name needs them anew."""
-    known = {nf["name"]: nf["params"] for nf in before["nfs"]}
+    """Return a chain with the secrets that its editor never saw; a new name or type needs them again."""
+    known = {(nf["name"], nf["type"]): nf["params"] for nf in before["nfs"]}
     nfs = [
-        {**nf, "params": with_kept_secrets(nf["params"], known.get(nf["name"]))} for nf in definition["nfs"]
+        {**nf, "params": with_kept_secrets(nf["params"], known.get((nf["name"], nf["type"])))}
+        for nf in definition["nfs"]
     ]
     return cast(Definition, {**definition, "nfs": nfs})
 

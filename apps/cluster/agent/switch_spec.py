@@ -17,6 +17,7 @@ from apps.cluster.engine.routes.fallback import COST_MAX_US
 from apps.cluster.engine.routes.values import FROM_MEMBER, LINKS_MAX, SWITCHES_MAX, RoutedPort, SwitchTable
 from apps.cluster.engine.values import MAX_MEMBERS
 from nfvportal.lib.checks import choice_of, fields_of, list_of, object_of, text_of, whole_of
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 CLUSTERS_MAX: Final = 100
@@ -134,9 +135,7 @@ def _named(field: str, value: object, most: int) -> Mapping[str, Any]:
 
 def _port_of(field: str, value: object) -> RoutedPort:
     row = fields_of(field, value, required=("interface", "next_hop"))
-    interface = text_of(f"{field}.interface", row["interface"], 15, 1)
-    if "/" in interface or interface.startswith("."):
-        raise InvalidInputError(f"{field}.interface", "must be the name of an interface")
+    interface = interface_of(f"{field}.interface", row["interface"])
     return RoutedPort(interface, _address_of(f"{field}.next_hop", row["next_hop"]))
 
 

@@ -78,6 +78,8 @@ def cluster_check(*, cluster: Cluster, secrets: Mapping[str, str]) -> None:
         raise InvalidInputError("tries_writes", "must be off: the write probe supports only etcd")
     key = (secrets.get("client_key") or known.client_key) if cluster.client_certificate else ""
     password = (secrets.get("password") or known.password) if cluster.user else ""
+    if password and stored and not secrets.get("password") and _has_new_destination(cluster, stored):
+        raise InvalidInputError("password", "must be given again when an endpoint is added or the CA changes")
     cluster.secrets_sealed = seal(json.dumps({"client_key": key, "password": password}))
     try:
         cluster.full_clean()
@@ -88,6 +90,14 @@ def cluster_check(*, cluster: Cluster, secrets: Mapping[str, str]) -> None:
     except ValueError as error:
         field = "ca_certificate" if "CA" in str(error) else "client_certificate"
         raise InvalidInputError(field, str(error)) from error
+
+
+def _has_new_destination(cluster: Cluster, stored: Cluster) -> bool:
+    """Whether the stored password would be sent to a server that was not trusted with it."""
+    return (
+        not set(cluster.endpoints) <= set(stored.endpoints)
+        or cluster.ca_certificate.split() != stored.ca_certificate.split()
+    )
 
 
 def probe_port_set(*, cluster: Cluster, port: int, actor: Actor | str | None) -> None:

@@ -17,6 +17,7 @@ from apps.mptcp.agent.sensor_worker import SensorSpec, SensorWorker, open_ring
 from apps.mptcp.engine.packets.capture import CaptureDecoder
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.checks import flag_of, number_of, whole_of
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plane.jit.builds import is_ready
 
@@ -43,11 +44,8 @@ def parse_sensor_spec(spec: Mapping[str, Any]) -> SensorSpec | None:
         return None
     if unknown := sorted(spec.keys() - {field.name for field in fields(SensorSpec)}):
         raise InvalidInputError(str(unknown[0])[:64], "is not a field of a sensor")
-    interface = spec.get("interface")
-    if not isinstance(interface, str) or not 1 <= len(interface) <= 15 or not interface.isprintable():
-        raise InvalidInputError("interface", "must be an interface name of 1 to 15 printable characters")
     return SensorSpec(
-        interface,
+        interface_of("interface", spec.get("interface")),
         number_of("sampling_ratio", spec.get("sampling_ratio", 0.01), SAMPLING_RATIO_MIN, 1),
         flag_of("mptcp_only", spec.get("mptcp_only", True)),
         whole_of("snaplen", spec.get("snaplen", 128), SNAPLEN_MIN, SNAPLEN_MAX),

@@ -27,6 +27,7 @@ from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import HOST_SWITCHES, SINGLE_BUFFER_SWITCHES
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.checks import list_of, object_of, whole_of
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import netlink
 from nfvportal.linux.capabilities import adds_send_buffers
@@ -76,9 +77,9 @@ def parse_host_spec(spec: Mapping[str, Any]) -> HostSpec:
         InvalidInputError: naming the field and its limit.
     """
     # A host without addresses, as at a headquarters, is sent no interface.
-    interface = spec.get("interface", "lo" if spec.get("addresses") == [] else None)
-    if not isinstance(interface, str) or not 1 <= len(interface) <= 15 or not interface.isprintable():
-        raise InvalidInputError("interface", "must be an interface name of 1 to 15 printable characters")
+    interface = interface_of(
+        "interface", spec.get("interface", "lo" if spec.get("addresses") == [] else None)
+    )
     items = list_of("addresses", spec.get("addresses"), 0, MAX_SUBFLOWS, "addresses")
     addresses = tuple(_address(item, f"addresses[{at}]") for at, item in enumerate(items))
     if len({address.index for address in addresses}) != len(addresses):

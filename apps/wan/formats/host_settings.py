@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.engine.multipath_switches import HOST_SWITCHES
+from nfvportal.lib.config_text import interface_of
 from nfvportal.linux.numbers import HOST_TABLES
 
 # NetworkManager's flags "enabled" and "subflow", since 1.40: it makes the endpoints itself.
@@ -42,7 +43,7 @@ def host_settings(spec: Mapping[str, Any], name_servers: Sequence[str] = ()) -> 
             SettingsFile("systemd", unit, _unit(kernel)),
             _script(kernel),
         ]
-    name, addresses = spec["interface"], spec["addresses"]
+    name, addresses = interface_of("interface", spec["interface"]), spec["addresses"]
     endpoints = [f"ip mptcp endpoint add {_ip(one)} dev {name} subflow" for one in addresses]
     return [
         SettingsFile(

@@ -31,6 +31,7 @@ from nfvportal.inputs.records import (
     word,
 )
 from nfvportal.lib.checks import choice_of, flag_of, object_of
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_codec import KEY_BYTES, MAX_LINKS
 
@@ -46,7 +47,7 @@ MAX_NAME_SERVERS: Final = 6
 TUNNEL_NAME: Final = re.compile(r"(?:wg|vx)[0-9]{5}[ab]")
 WIREGUARD_KEY: Final = re.compile("[A-Za-z0-9+/]{43}=|")
 _PROBE_KEY: Final = pattern(re.compile("[0-9a-fA-F]{2}" * KEY_BYTES), f"{KEY_BYTES} bytes in hexadecimal")
-_NAME, _INTERFACE, _RATE = word(64), word(15), whole(1, MAX_RATE_BPS)
+_NAME, _INTERFACE, _RATE = word(64), interface_of, whole(1, MAX_RATE_BPS)
 _ANY_ADDRESS, _ANY_PREFIX = or_empty(address(4, 6)), prefix(4, 6)
 _QUEUE_MS: Final = number(1, MAX_QUEUE_MS)
 _DETECTOR: Final = DetectorConfig()

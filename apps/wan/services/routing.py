@@ -58,6 +58,10 @@ def neighbour_save(*, neighbour: BgpNeighbour, fields: Mapping[str, Any], actor:
             raise InvalidInputError("address", f"is already a neighbour of {neighbour.gateway}")
         if len(others) >= MAX_NEIGHBOURS:
             raise InvalidInputError("gateway", f"can have at most {MAX_NEIGHBOURS} BGP neighbours")
+        stored = BgpNeighbour.objects.filter(pk=neighbour.pk).exclude(password_sealed="")
+        # Another peer could guess the password offline, from the signatures that it receives.
+        if "password" not in fields and stored.exclude(address=neighbour.address).exists():
+            raise InvalidInputError("password", "must be given again when the address changes")
         after = _audited(neighbour)
         if "password" in fields and parse_password("password", fields["password"]) != neighbour.password:
             neighbour.password_sealed = seal(fields["password"]) if fields["password"] else ""

@@ -7,6 +7,7 @@ from rest_framework import serializers
 from nfvportal.automation.conditions import OPERATORS
 from nfvportal.automation.dry_run import DEFAULT_HOURS, MAX_EVENTS, MAX_HOURS, MAX_LISTED
 from nfvportal.automation.models import Match, Outcome, Rule
+from nfvportal.automation.secrets import shown_arguments
 from nfvportal.automation.services import EDITABLE
 from nfvportal.interfaces.api.serializers import ActionRunSerializer
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
@@ -18,6 +19,14 @@ class AutomationConditionSerializer(StrictSerializer):
     field = serializers.CharField(max_length=64)
     operator = serializers.ChoiceField(choices=list(OPERATORS), required=False, help_text="Default: equals.")
     value = serializers.JSONField(error_messages={"null": "is required"})
+
+
+class ArgumentsField(serializers.DictField):
+    """The input of an action. Secrets go in and never come out."""
+
+    def to_representation(self, value: Any) -> Any:
+        """Return the arguments without their secrets."""
+        return shown_arguments(super().to_representation(value))
 
 
 class AutomationRuleSerializer(StrictModelSerializer):
@@ -32,7 +41,7 @@ class AutomationRuleSerializer(StrictModelSerializer):
         max_length=20,
         help_text="Events with equal values in these fields form a group. Default: subject.",
     )
-    arguments = serializers.DictField(
+    arguments = ArgumentsField(
         required=False, help_text='The action\'s input. "{name}" is replaced with that field of the event.'
     )
     owner = serializers.CharField(read_only=True, allow_null=True)
@@ -63,7 +72,7 @@ class DryRunMatchSerializer(serializers.Serializer[Any]):
     received_at = serializers.DateTimeField(source="match.received_at")
     outcome = serializers.ChoiceField(source="match.outcome", choices=Outcome.choices)
     detail = serializers.CharField(source="match.detail")
-    input = serializers.DictField(allow_null=True)
+    input = ArgumentsField(allow_null=True)
 
 
 class DryRunResultSerializer(serializers.Serializer[Any]):

@@ -163,3 +163,9 @@ def test_what_is_written_reads_back_identically(value):
 def test_any_input_is_read_or_rejected(data):
     with contextlib.suppress(DocumentError):
         json.dumps(read_document(data).value, allow_nan=False)
+
+
+@pytest.mark.parametrize("start", ["", "a: "])
+def test_a_huge_list_is_rejected_before_it_is_read_whole(start):
+    with pytest.raises(DocumentError, match="must have at most 200,000 items"):
+        read_document(f"{start}[{'1,' * 4_500_000}1]")

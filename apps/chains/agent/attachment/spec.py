@@ -1,6 +1,5 @@
 """The fields of the classifier's spec that describe its attachment point."""
 
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -8,13 +7,11 @@ from typing import Any, Final
 
 from apps.chains.engine.plane.addresses import addresses_from_json
 from nfvportal.lib.checks import choice_of, flag_of
+from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 FIELDS: Final = frozenset({"mode", "on_failure", "propagates_link_state"})
 OWN_PREFIX: Final = "nfvc-"
-# nftables cannot quote the last three characters.
-_NAME: Final = re.compile(r'[^\s/:\0"\\*]+')
-_NAME_MAX_BYTES: Final = 15
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,15 +92,10 @@ def parse_attachment(spec: Mapping[str, Any]) -> Attachment | None:
 
 
 def _name(field: str, value: object) -> str:
-    if not (isinstance(value, str) and _NAME.fullmatch(value) and value.isprintable()):
-        raise InvalidInputError(
-            field, 'must be the name of an interface, without spaces or any of / : " \\ *'
-        )
-    if len(value.encode()) > _NAME_MAX_BYTES:
-        raise InvalidInputError(field, f"must be the name of an interface, at most {_NAME_MAX_BYTES} bytes")
-    if value.startswith(OWN_PREFIX):
-        raise InvalidInputError(field, f"{value} is reserved: the agent creates the interfaces {OWN_PREFIX}*")
-    return value
+    name = interface_of(field, value)
+    if name.startswith(OWN_PREFIX):
+        raise InvalidInputError(field, f"{name} is reserved: the agent creates the interfaces {OWN_PREFIX}*")
+    return name
 
 
 def _texts(addresses: Iterable[bytes]) -> tuple[str, ...]:
