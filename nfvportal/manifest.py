@@ -13,6 +13,7 @@ from nfvportal.plugins import (
     Periodic,
     Query,
     Retention,
+    Setting,
     Topic,
     UserRole,
 )
@@ -346,6 +347,7 @@ MANIFEST = AppManifest(
         "admin.LogEntry": "grows only with users' actions in the admin",
         "alarms.Alarm": "the task alarms.retention",
         "audit.AuditEntry": "grows only with users' actions; the database rejects deletes",
+        "inventory.AgentSignature": "one row per signed version of the agent",
         "inventory.DeviceMark": "deleted when the device has been computed",
         "inventory.SeedRecord": "one row per object of the lab's topologies",
         "servers.KeyFingerprint": "one row per key",
@@ -357,6 +359,11 @@ MANIFEST = AppManifest(
     },
     # A restored portal may run on other servers, and a backup never contains uploaded files.
     backup_excludes=["servers_server", "storage_filechunk", "storage_storedfile"],
+    settings={
+        "AGENT_SIGNING_KEYS": Setting(
+            "", "OpenSSH public keys that enrolment pins; such a device needs signed updates"
+        )
+    },
     benchmarks={
         "lab": Benchmark("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),
         "demo": Benchmark("tests.benchmarks.demo", "Start-up time and idle CPU of the demo"),

@@ -5,7 +5,7 @@ from django.urls import include, path
 from django.views.generic import RedirectView
 
 from nfvportal.accounts.views import admin_login
-from nfvportal.inventory.views import agent_archive_file, join_script
+from nfvportal.inventory.views import agent_archive_file, agent_signature_file, join_script
 from nfvportal.plugins.registry import registry
 
 api_v1 = [
@@ -41,6 +41,7 @@ urlpatterns = [
     path("config/netbox/", include("nfvportal.netbox.urls")),
     path("devices/", include("nfvportal.inventory.urls")),
     path("join/agent.zip", agent_archive_file),
+    path("join/agent.zip.sig", agent_signature_file),
     path("join/<str:code>", join_script),
     path("jobs/", include("nfvportal.jobs.urls")),
     path("manual/", include("nfvportal.manual.urls")),

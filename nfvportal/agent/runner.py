@@ -375,6 +375,7 @@ def _capabilities(outbox: Outbox) -> dict[str, Any]:
         "nexthop_objects": Path("/proc/sys/net/ipv4/nexthop_compat_mode").exists(),
         "realtime": can_schedule_realtime(),
         "archive": updates.running_sha256(),
+        "needs_signature": updates.pinned_keys_file() is not None,
         wire.EXPLAIN_PACKET: True,
         "cores": len(os.sched_getaffinity(0)),
         "dropped_event_count": drops.event_count,

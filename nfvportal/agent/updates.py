@@ -18,6 +18,7 @@ import nfvportal
 from nfvportal.agent.portal import Portal
 from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.agent.service import Service
+from nfvportal.agent.signatures import KEYS_FILE, SIGNATURE_MAX_BYTES, keys_in, signature_check, version_check
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import at_normal_priority
 
@@ -39,6 +40,12 @@ def running_sha256() -> str:
     return hashlib.sha256(archive.read_bytes()).hexdigest() if archive else ""
 
 
+def pinned_keys_file() -> Path | None:
+    """Return the file of the keys that must sign an update; ``None``: updates need no signature."""
+    archive = running_archive()
+    return path if archive and os.path.lexists(path := archive.with_name(KEYS_FILE)) else None
+
+
 async def fetch(portal: Portal, path: NetworkPath | None, sha256: str) -> Path:
     """Load an archive from the portal; it lies beside the running one until ``start_again``.
 
@@ -46,7 +53,7 @@ async def fetch(portal: Portal, path: NetworkPath | None, sha256: str) -> Path:
         path: that of the agent's connection, which is known to work.
 
     Raises:
-        InvalidInputError: this agent has no archive, or another one came than was promised.
+        InvalidInputError: this agent has no archive, another one came than was promised, or it lacks a signature.
         OSError: the portal does not answer, or the disk is full.
     """
     archive = running_archive()
@@ -55,6 +62,11 @@ async def fetch(portal: Portal, path: NetworkPath | None, sha256: str) -> Path:
     content = await portal.download(path, "/join/agent.zip", MAX_BYTES)
     if hashlib.sha256(content).hexdigest() != sha256:
         raise InvalidInputError("update", "does not match the checksum that the portal sent")
+    if keys_file := pinned_keys_file():
+        keys = keys_in(str(keys_file), keys_file.read_text(errors="replace"))
+        signature = await portal.download(path, "/join/agent.zip.sig", SIGNATURE_MAX_BYTES)
+        await asyncio.to_thread(signature_check, content, signature, keys)
+        version_check(content)
     new = _fetched(archive)
     await asyncio.to_thread(_write, new, content)
     return new

@@ -134,6 +134,16 @@ class FormerDevice(models.Model):
         return self.name
 
 
+class AgentSignature(models.Model):
+    """An administrator's signature of the agent archive with this digest."""
+
+    sha256 = models.CharField(max_length=64, primary_key=True)
+    text = models.TextField()
+
+    def __str__(self) -> str:
+        return self.sha256
+
+
 class Interface(models.Model):
     """A network interface of a device; ``addresses`` are CIDR texts."""
 

@@ -8,6 +8,7 @@ from django.db.models import QuerySet
 
 from nfvportal.inventory.agent_archive import agent_sha256
 from nfvportal.inventory.agent_messages import agent_tell
+from nfvportal.inventory.agent_signatures import current_signature
 from nfvportal.inventory.models import Device, DeviceStatus
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.lib.errors import InvalidInputError
@@ -26,6 +27,13 @@ def outdated_agents() -> QuerySet[Device]:
 
 def run(job: JobHandle) -> dict[str, Any]:
     """Update all outdated agents; running it twice updates nobody twice."""
+    if not current_signature() and (
+        pinned := outdated_agents().filter(capabilities__needs_signature=True).first()
+    ):
+        raise InvalidInputError(
+            f"the agent of {pinned.name}",
+            "needs a signed update: sign it and run `nfvportal agent add-signature`",
+        )
     total, updated = outdated_agents().count(), 0
     # In any order: one that cannot update would else go first each time, and nobody would ever follow.
     while wave := list(outdated_agents().order_by("?")[: updated + 1]):

@@ -1,5 +1,6 @@
 """The device list, the device page, and what an enrolment command downloads."""
 
+import shlex
 from collections import Counter
 from operator import attrgetter
 from typing import Final
@@ -12,6 +13,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.desired import SPECS
 from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
+from nfvportal.inventory.agent_signatures import current_signature, signing_keys
 from nfvportal.inventory.device_status import CONDITIONS, device_lines, role_lines, wires_of
 from nfvportal.inventory.enrolment import (
     enrolment_commands,
@@ -27,6 +29,7 @@ from nfvportal.inventory.kernel_needs import capability_lines, kernel_warnings
 from nfvportal.inventory.models import Device, DeviceKind
 from nfvportal.inventory.selectors import device_list
 from nfvportal.inventory.update_job import outdated_agents
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.listing import Choice, Column, listing_of
 from nfvportal.rest.table_export import table_response
 
@@ -135,19 +138,36 @@ def join_script(request: HttpRequest, code: str) -> HttpResponse:
     """Return the shell script that makes a machine a device; it says so where the code is good no more."""
     device = enrolment_find(code)
     if device is None:
-        words = "This enrolment command is expired, used or revoked. Generate a new one in the portal."
-        return HttpResponse(f"echo '{words}' >&2; exit 1\n", content_type="text/x-shellscript")
+        return _failing_script(
+            "This enrolment command is expired, used or revoked. Generate a new one in the portal."
+        )
+    try:
+        keys = signing_keys()
+    except InvalidInputError as error:
+        return _failing_script(f"Correct the portal's setting {error}")
     roles = [SPECS[role] for role in device.roles if role in SPECS]
     shown = {
         "device": device.name,
         "portal": portal_url(request),
         "code": code,
         "sha256": agent_sha256(),
+        "signing_keys": keys,
         "programs": dict(item for role in roles for item in role.programs.items()),
         "python_packages": dict(item for role in roles for item in role.python_packages.items()),
         "pypi_packages": dict(item for role in roles for item in role.pypi_packages.items()),
     }
     return render(request, "inventory/join.sh", shown, content_type="text/x-shellscript")
+
+
+def _failing_script(message: str) -> HttpResponse:
+    return HttpResponse(f"echo {shlex.quote(message)} >&2; exit 1\n", content_type="text/x-shellscript")
+
+
+@require_safe
+def agent_signature_file(request: HttpRequest) -> HttpResponse:
+    """Return the agent's signature, for devices with a pinned key."""
+    signature = current_signature()
+    return HttpResponse(signature, content_type="text/plain", status=200 if signature else 404)
 
 
 @require_safe

@@ -20,6 +20,7 @@ SYSTEM_DIRECTORIES: Final = ("/usr/sbin", "/sbin", str(Path(sys.executable).pare
 PACKAGES: Final = {
     **dict.fromkeys(("ip", "tc", "bridge"), "iproute2"),
     "nft": "nftables",
+    "ssh-keygen": "openssh-client",
     "wg": "wireguard-tools",
     "dnsmasq": "dnsmasq-base",
 }

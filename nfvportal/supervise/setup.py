@@ -41,6 +41,7 @@ SYSTEM_TOOLS = {
 TEST_TOOLS: dict[str, tuple[str, str]] = {
     "iperf3": ("iperf3", "bulk throughput is not measured"),
     "tshark": ("tshark", "capture analysis is not compared with tshark"),
+    "ssh-keygen": ("openssh-client", "signed agent updates are not tested"),
     "tcpdump": ("tcpdump", "the example program manifest is not tested"),
     "ovs-vswitchd": ("openvswitch-switch", "steering over OpenFlow is not tested against a real switch"),
     "nginx": ("nginx-light", "the TLS proxy of an installed portal is not tested"),

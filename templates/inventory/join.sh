@@ -55,7 +55,9 @@ program() {
 {% for name, package in programs.items %}program {{ name }} {{ package }}
 {% endfor %}{% for name, version in pypi_packages.items %}from_pypi {{ name }} {{ version }}
 {% endfor %}{% for module, package in python_packages.items %}need {{ module }} {{ package }}
-{% endfor %}curl -fsS "{{ portal }}/join/agent.zip" -o "$folder/agent.new"
+{% endfor %}{% if signing_keys %}command -v ssh-keygen >/dev/null || apt_install openssh-client
+printf '%s\n'{% for key in signing_keys %} '{{ key }}'{% endfor %} >"$folder/signing_keys"
+{% endif %}curl -fsS "{{ portal }}/join/agent.zip" -o "$folder/agent.new"
 echo "{{ sha256 }}  $folder/agent.new" | sha256sum --check --status || fail "The downloaded agent failed its checksum. Try again."
 mv "$folder/agent.new" "$folder/agent.zip"
 PYTHONPATH="$folder/agent.zip" exec "$python" -m nfvportal.agent.join "{{ portal }}" "{{ code }}" --folder "$folder" "$@"

@@ -263,6 +263,7 @@ REST: dict[str, dict[str, Rule]] = {
 PAGES: dict[str, dict[str, Rule]] = {
     "/join/{code}": {"GET": Rule(None)},
     "/join/agent.zip": {"GET": Rule(None)},
+    "/join/agent.zip.sig": {"GET": Rule(None, 404)},  # until it is signed
     "/metrics": {"GET": Rule(VIEWER)},
     "/health/kernel-builds/": READ,
     "/": READ,
