@@ -1,6 +1,7 @@
 """Which clusters, members and control links a device may report about."""
 
 from collections.abc import Collection, Iterable
+from typing import Any
 
 from apps.cluster.models import DeploymentMember, Protection
 from nfvportal.inventory.models import DesiredState
@@ -9,7 +10,7 @@ from nfvportal.inventory.models import DesiredState
 def own_clusters(device_id: int, numbers: Collection[str | int]) -> set[str | int]:
     """Return those of some clusters that a device polls a member of, or routes for."""
     states = DesiredState.objects.filter(device=device_id, role__in=("cluster.member", "cluster.switch"))
-    specs = [spec for spec in states.values_list("spec", flat=True) if spec]
+    specs: list[Any] = [spec for spec in states.values_list("spec", flat=True) if spec]
     return {cluster["number"] for spec in specs for cluster in spec["clusters"]}.intersection(numbers)
 
 

@@ -5,6 +5,7 @@ title: Port watch (tcpdump)
 description: Reports IPv4 connection attempts to a TCP port.
 version: "1.0"
 attachment: passive
+needs: {memory_mb: 256}
 profile:
   reads: [ip_src, ip_dst, ip_proto, src_port, dst_port, tcp_flags]
 

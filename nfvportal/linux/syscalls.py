@@ -36,6 +36,14 @@ def _check(result: int, what: str) -> None:
         raise OSError(number, f"{what}: {os.strerror(number)}")
 
 
+def libc_call(name: str, *arguments: object) -> int:
+    """Call a function of the C library that returns -1 for an error, which is raised as ``OSError``."""
+    words = (ctypes.c_long(one) if isinstance(one, int) else one for one in arguments)
+    result = int(getattr(_libc, name)(*words))
+    _check(min(result, 0), name)
+    return result
+
+
 def unshare(flags: int) -> None:
     """Leave the given namespaces for new ones of our own.
 

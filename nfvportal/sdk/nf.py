@@ -21,7 +21,8 @@ from nfvportal.sdk.store.contract import KEY_MAX
 from nfvportal.sdk.store.view import StoreView
 
 __all__ = [
-    "ALL_FIELDS", "FIVE_TUPLE", "InvalidInputError", "NetworkFunction", "Packet", "Profile", "Verdict", "View",
+    "ALL_FIELDS", "FIVE_TUPLE", "InvalidInputError", "Needs", "NetworkFunction", "Packet", "Profile", "Verdict",
+    "View",
 ]  # fmt: skip
 
 FIVE_TUPLE: Final = ("ip_src", "ip_dst", "ip_proto", "src_port", "dst_port")
@@ -58,6 +59,21 @@ class Profile:
     drops: bool = False
     state: Literal["none", "flow", "shared"] = "none"
     flags: Collection[str] = ()
+
+
+@dataclass(frozen=True, kw_only=True)
+class Needs:
+    """What an NF needs of its server. One that declares this runs confined, and gets nothing else.
+
+    Args:
+        memory_mb: the most that it may allocate, in MiB.
+        reads: absolute paths of files and folders, other than its package and the system's libraries.
+        network: whether it opens TCP or UDP connections itself. Views and stores do not need this.
+    """
+
+    memory_mb: int = 512
+    reads: Collection[str] = ()
+    network: bool = False
 
 
 @dataclass(kw_only=True, slots=True)
@@ -176,6 +192,7 @@ class NetworkFunction:
 
     Attributes:
         title: shown in the editor, with the first paragraph of the class's docstring.
+        needs: without them, it runs unconfined, as root.
         parameters: JSON Schema of ``params``.
         queries: names of the queries that ``view`` may use.
         service_us: estimated time per packet, for the first plan.
@@ -188,6 +205,7 @@ class NetworkFunction:
 
     title: ClassVar[str] = ""
     profile: ClassVar[Profile]
+    needs: ClassVar[Needs | None] = None
     parameters: ClassVar[Schema] = {}
     queries: ClassVar[Collection[str]] = ()
     service_us: ClassVar[float] = 20.0

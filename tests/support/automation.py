@@ -3,6 +3,8 @@
 import time
 import uuid
 
+from django.contrib.auth import get_user_model
+
 from nfvportal.automation.models import Match, Rule
 from nfvportal.automation.services import rule_save, rules_seed
 from nfvportal.automation.tasks import process_event
@@ -32,7 +34,8 @@ def shipped_rule_enable(name, **fields):
     rules_seed()
     rule = Rule.objects.get(name=name)
     assert not rule.is_enabled
-    return rule_save(rule=rule, fields={**fields, "is_enabled": True}, actor=user_make("olga", "operator"))
+    actor = get_user_model().objects.filter(username="olga").first() or user_make("olga", "operator")
+    return rule_save(rule=rule, fields={**fields, "is_enabled": True}, actor=actor)
 
 
 def publish(subject="gw", type=RULE["event"], age_s=0, **data):

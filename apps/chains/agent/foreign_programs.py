@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache
 from typing import Any, Final, Protocol
 
+from apps.chains.agent.confinement import NFTABLES
 from apps.chains.agent.programs.installed import device_manifests
 from apps.chains.agent.programs.launch import require_programs, validate
 from apps.chains.agent.specs import NfSpec
@@ -18,6 +19,7 @@ from nfvportal.linux.commands import (
     CommandError,
     CommandTimeoutError,
     ProgramMissingError,
+    find_program,
     run_command,
 )
 from nfvportal.linux.syscalls import inside_network, new_network
@@ -55,7 +57,8 @@ class Nftables:
 
     def start(self) -> None:
         """Load the rules."""
-        run_command(["nft", "-f", "-"], self._ruleset)
+        # ``include`` reads files, and errors quote them.
+        run_command(NFTABLES.command(find_program("nft"), "-f", "-"), self._ruleset)
 
     def figures(self) -> Figures:
         """Return packets and bytes of every counter in the rules."""

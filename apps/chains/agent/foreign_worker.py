@@ -21,6 +21,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
+from apps.chains.agent.confinement import NFTABLES, program_confinement
 from apps.chains.agent.fast.crossing import put_in, take_out
 from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
 from apps.chains.agent.fast.host import SLOT, FunctionHost, Instance, say
@@ -47,10 +48,12 @@ from apps.chains.agent.programs.installed import device_manifests
 from apps.chains.agent.programs.supervisor import Supervisor, Workspace
 from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.worker_process import confine
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.merging import undeclared_writes
 from nfvportal.linux.descriptors import readable
+from nfvportal.linux.realtime import PRECEDENCE
 from nfvportal.plane.fifo_identity import (
     FIRST,
     INSIDE_MAX,
@@ -127,6 +130,16 @@ class ForeignHost(FunctionHost):
         if error:
             self.instances[0].figures = {"program_error": error}
 
+    def _hear(self, kind: bytes, told: bytes, address: int) -> None:
+        """Also give a program precedence once it takes packets; a confined process cannot do that itself."""
+        was_ready = self.is_ready
+        super()._hear(kind, told, address)
+        if self._workspace and self.is_ready and not was_ready:
+            with contextlib.suppress(
+                OSError
+            ):  # the group is this NF's process, and the program with all its threads
+                os.setpriority(os.PRIO_PGRP, self.pid, PRECEDENCE)
+
     def _drop_oldest(self) -> None:
         """Drop the packets on which the program failed twice, or one of them could stop the chain for good."""
         first = self.word(DONE)
@@ -143,6 +156,9 @@ class ForeignHost(FunctionHost):
         if self._workspace:
             self._workspace.remove()
 
+    def _confine_at_start(self) -> None:
+        """Wait until the namespace exists. The program then inherits this process's confinement."""
+
     def run(self, end: socket.socket) -> None:
         """Start the program in a new namespace, and serve until the socket closes."""
         space = Space(is_inline=self._is_inline)
@@ -152,6 +168,7 @@ class ForeignHost(FunctionHost):
             program = PROGRAMS[self._spec.type][0](self._spec.params)
             program.start()
             space.markers_probe()
+            confine(NFTABLES)
             known = {"drops_known_by": space.drops_known_by}
             threading.Thread(target=_tell_figures, args=(end, program, self, known), daemon=True).start()
         self.serve(end, space)
@@ -165,6 +182,7 @@ class ForeignHost(FunctionHost):
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # the new group may still log to a terminal
         if not self._is_inline:
             space.markers_probe()
+        confine(program_confinement(workspace.manifest, workspace.directory))
         supervisor = Supervisor(
             workspace,
             space,

@@ -10,13 +10,16 @@ from importlib.metadata import EntryPoint
 from pathlib import Path
 from typing import Final
 
+from apps.chains.agent.confinement import confinement_status, needs_for
 from apps.chains.agent.packages import probe
 from apps.chains.agent.programs.installed import device_manifests, manifest_errors, missing_program
 from apps.chains.engine.nfs.declaration import DECLARATION_MAX, declaration_of
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.packages.loading import package_entry_points
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import ProgramMissingError, find_program
+from nfvportal.sdk.nf import Needs
 
 TYPE_NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 # All declarations travel in one frame.
@@ -33,6 +36,7 @@ class InstalledType:
         source: the package or manifest, with its version.
         declaration: see ``declaration_of``; empty for shipped types, which the portal knows.
         error: why it cannot run.
+        confinement: see ``confinement_status``.
     """
 
     name: str
@@ -40,27 +44,32 @@ class InstalledType:
     source: str = ""
     declaration: str = ""
     error: str = ""
+    confinement: str = ""
 
 
 class TypeScanner:
     """Lists the types. Packages are inspected again when one is installed or removed, and while one is broken."""
 
     def __init__(self) -> None:
-        self._packages: list[InstalledType] = []
+        self._packages: list[tuple[InstalledType, bool]] = []  # with whether it declares its needs
         self._stamp: list[int] | None = None
         self._retry_at_s = 0.0
 
     def scan(self) -> list[InstalledType]:
         """Return all types; blocks while packages are imported in child processes."""
         stamp = list(_path_stamps())
-        is_retry = any(one.error for one in self._packages) and time.monotonic() > self._retry_at_s
+        is_retry = any(one.error for one, _ in self._packages) and time.monotonic() > self._retry_at_s
         if stamp != self._stamp or is_retry:
             self._packages = [_package(point) for _, point in sorted(package_entry_points().items())]
             self._stamp, self._retry_at_s = stamp, time.monotonic() + RETRY_S
-        packages = [replace(one, error=name_error(one.name) or one.error) for one in self._packages]
-        return list(
-            _within_limits([*(InstalledType(name, "built-in") for name in MAKERS), *_programs(), *packages])
-        )
+        built_in = [
+            InstalledType(name, "built-in", confinement=confinement_status(Needs())) for name in MAKERS
+        ]
+        packages = [
+            _with_confinement(replace(one, error=name_error(one.name) or one.error), has_needs=has_needs)
+            for one, has_needs in self._packages
+        ]
+        return list(_within_limits([*built_in, *_programs(), *packages]))
 
 
 def name_error(name: str) -> str:
@@ -78,22 +87,31 @@ def _path_stamps() -> Iterator[int]:
             yield Path(folder).stat().st_mtime_ns
 
 
-def _package(point: EntryPoint) -> InstalledType:
+def _with_confinement(found: InstalledType, *, has_needs: bool) -> InstalledType:
+    try:
+        needs = needs_for(found.name, Needs() if has_needs else None)
+    except InvalidInputError as error:
+        return replace(found, error=str(error)[:1000])
+    return replace(found, confinement=confinement_status(needs))
+
+
+def _package(point: EntryPoint) -> tuple[InstalledType, bool]:
     source = f"{point.dist.name} {point.dist.version}" if point.dist else ""
-    return InstalledType(
-        point.name, "package", source, **probe.run_probe(probe.__name__, point.name, is_quiet=True)
-    )
+    result = probe.run_probe(probe.__name__, point.name, is_quiet=True)
+    has_needs = result.pop("has_needs", False)
+    return InstalledType(point.name, "package", source, **result), has_needs
 
 
 def _programs() -> Iterator[InstalledType]:
     try:
         find_program("nft")
-        yield InstalledType("nftables", "program")
+        yield InstalledType("nftables", "program", confinement=confinement_status(Needs()))
     except ProgramMissingError as error:
         yield InstalledType("nftables", "program", error=error.reason)
     for name, manifest in device_manifests().items():
         missing = missing_program(manifest)
         found = InstalledType(name, "program", error=f"{missing} is not installed" if missing else "")
+        found = _with_confinement(found, has_needs=manifest.needs is not None)
         source = f"{manifest.source} {manifest.version}".strip()
         is_shipped = name in shipped_types()
         yield (

@@ -24,6 +24,9 @@ class InstalledTypeSerializer(serializers.Serializer[Any]):
                 help_text="Package or manifest with its version; empty if shipped."
             ),
             "error": serializers.CharField(help_text="Why it cannot run on this server; usually empty."),
+            "confinement": serializers.CharField(
+                help_text="confined, unconfined, or partly confined with the reason."
+            ),
         }
 
 

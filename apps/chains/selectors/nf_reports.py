@@ -36,6 +36,7 @@ def installed_types(types: Iterable[NfType] | None = None) -> list[dict[str, Any
 
 def _shown(row: Mapping[str, str], profiles: Mapping[str, object]) -> dict[str, str]:
     shown = {name: row[name] for name in ("name", "kind", "source", "error")}
+    shown["confinement"] = row.get("confinement") or "unconfined"  # older agents confine nothing
     planned = profiles.get(row["name"])
     if row["declaration"] and planned and json.loads(row["declaration"])["profile"] != planned:
         shown["error"] = (

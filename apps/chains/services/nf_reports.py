@@ -21,7 +21,14 @@ from nfvportal.sdk.nf_parameters import checked_schema
 
 TYPES_MAX: Final = 256
 NF_FAILED: Final = "chains.nf_failed"
-_LENGTHS: Final = {"name": 100, "kind": 16, "source": 200, "error": 1000, "declaration": DECLARATION_MAX}
+_LENGTHS: Final = {
+    "name": 100,
+    "kind": 16,
+    "source": 200,
+    "error": 1000,
+    "confinement": 500,
+    "declaration": DECLARATION_MAX,
+}
 
 
 @transaction.atomic

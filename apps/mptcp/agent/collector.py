@@ -5,18 +5,19 @@ Spec: ``{"address": "0.0.0.0", "sflow_port": 6343, "ipfix_port": 4739, "datagram
 first that fits counts; what comes from others is dropped. A port that is ``null`` is not listened at.
 """
 
-import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from ipaddress import ip_address, ip_network
 from typing import Any, Final
 
 from apps.mptcp.agent.collector_worker import CollectorSpec, CollectorWorker, Exporter, open_listener
-from apps.mptcp.agent.sensor import OBSERVER_MAX, loops_wait
+from apps.mptcp.agent.sensor import OBSERVER_MAX
+from apps.mptcp.agent.source_process import SourceRole, serve_source
 from apps.mptcp.engine.packets.ipfix import IpfixDecoder
 from apps.mptcp.engine.packets.sflow import SflowDecoder
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.checks import list_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.confinement import Confinement
 
 SFLOW_PORT, IPFIX_PORT = 6343, 4739
 EXPORTERS_MAX: Final = 256
@@ -68,66 +69,28 @@ def _exporter(item: object, field: str) -> Exporter:
     return Exporter(network, whole_of(f"{field}.observer", item.get("observer"), 0, OBSERVER_MAX))
 
 
-class Collector:
-    """The role; see nfvportal.agent.role.Role."""
+class Collector(SourceRole):
+    """The role."""
 
     def __init__(self, context: RoleContext) -> None:
-        self._context = context
-        self._worker: CollectorWorker | None = None
+        super().__init__(context, parse_collector_spec, {"ports": {}})
 
-    async def apply(self, spec: Mapping[str, Any]) -> None:
-        """Listen as the spec says.
 
-        Raises:
-            InvalidInputError: a field breaks its limit, or a port cannot be listened at.
-        """
-        wanted = parse_collector_spec(spec)
-        if self._worker is not None:
-            if self._worker.spec == wanted:
-                return
-            await asyncio.to_thread(self._worker.stop)
-            self._worker = None
-        if wanted is not None:
-            await loops_wait()
-            self._worker = await asyncio.to_thread(self._start, wanted)
-
-    def snapshot(self) -> Mapping[str, object]:
-        """Return where it listens and what was counted so far."""
-        worker = self._worker
-        if worker is None:
-            return {"ports": {}}
-        return {
-            "ports": worker.ports,
-            "exporter_count": len(worker.spec.exporters),
-            "datagram_count": worker.collected.datagram_count,
-            "dropped": dict(worker.collected.dropped),
-            "packet_count": worker.counts.packet_count,
-            "kernel_drop_count": worker.counts.kernel_drop_count,
-            "record_count": worker.outlet.record_count,
-            "own_drop_count": worker.outlet.own_drop_count,
-            "malformed_count": worker.malformed_count,
-        }
-
-    async def close(self) -> None:
-        """Stop."""
-        if self._worker is not None:
-            await asyncio.to_thread(self._worker.stop)
-            self._worker = None
-
-    def _start(self, spec: CollectorSpec) -> CollectorWorker:
-        # Loaded before datagrams wait, see the sensor.
-        SflowDecoder().feed(b"", 0)
-        IpfixDecoder().feed(b"", "", 0)
-        listeners = []
-        for name, port in (("sflow_port", spec.sflow_port), ("ipfix_port", spec.ipfix_port)):
-            if port is None:
-                continue
-            try:
+def _open(given: Mapping[str, Any]) -> Callable[[RoleContext], CollectorWorker]:
+    spec = parse_collector_spec(given)
+    assert spec is not None
+    # Loaded before datagrams wait, see the sensor.
+    SflowDecoder().feed(b"", 0)
+    IpfixDecoder().feed(b"", "", 0)
+    listeners = []
+    for name, port in (("sflow_port", spec.sflow_port), ("ipfix_port", spec.ipfix_port)):
+        try:
+            if port is not None:
                 listeners.append(open_listener(spec.address, port, is_sflow=name == "sflow_port"))
-            except OSError as error:
-                for listener in listeners:
-                    listener.socket.close()
-                raise InvalidInputError(
-                    name, f"cannot listen on {spec.address} port {port}: {error}"
-                ) from error
-        return CollectorWorker(self._context, spec, listeners)
+        except OSError as error:
+            raise InvalidInputError(name, f"cannot listen on {spec.address} port {port}: {error}") from error
+    return lambda context: CollectorWorker(context, spec, listeners)
+
+
+if __name__ == "__main__":
+    serve_source(_open, Confinement("mptcp.collector", 1024))

@@ -168,6 +168,25 @@ class CollectorWorker:
             "sflow" if one.is_sflow else "ipfix": int(one.socket.getsockname()[1]) for one in self._listeners
         }
 
+    @property
+    def is_alive(self) -> bool:
+        """Whether the thread still runs."""
+        return self._thread.is_alive()
+
+    def state(self) -> dict[str, object]:
+        """Return where it listens and what was counted so far."""
+        return {
+            "ports": self.ports,
+            "exporter_count": len(self.spec.exporters),
+            "datagram_count": self.collected.datagram_count,
+            "dropped": dict(self.collected.dropped),
+            "packet_count": self.counts.packet_count,
+            "kernel_drop_count": self.counts.kernel_drop_count,
+            "record_count": self.outlet.record_count,
+            "own_drop_count": self.outlet.own_drop_count,
+            "malformed_count": self.malformed_count,
+        }
+
     def stop(self) -> None:
         """End the thread and close the sockets."""
         self._stop.set()

@@ -5,7 +5,7 @@ import select
 import socket
 import threading
 import time
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Final
 
 from apps.mptcp.agent.packet_filter import sampling_program
@@ -64,6 +64,23 @@ class SensorWorker:
     def malformed_count(self) -> int:
         """Broken packets and options so far."""
         return self._decoder.report.malformed_count
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the thread still runs."""
+        return self._thread.is_alive()
+
+    def state(self) -> dict[str, object]:
+        """Return what is sampled and what was counted so far."""
+        return {
+            **asdict(self.spec),
+            "is_up": self.counts.is_up,
+            "packet_count": self.counts.packet_count,
+            "kernel_drop_count": self.counts.kernel_drop_count,
+            "record_count": self.outlet.record_count,
+            "own_drop_count": self.outlet.own_drop_count,
+            "malformed_count": self.malformed_count,
+        }
 
     def stop(self) -> None:
         """End the thread and give the ring back."""

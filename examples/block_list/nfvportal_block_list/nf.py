@@ -2,7 +2,7 @@
 
 from ipaddress import IPv4Address, IPv6Address, ip_network
 
-from nfvportal.sdk.nf import NetworkFunction, Packet, Profile, Verdict
+from nfvportal.sdk.nf import Needs, NetworkFunction, Packet, Profile, Verdict
 
 PREFIX = "blocklist/"
 
@@ -12,6 +12,7 @@ class BlockList(NetworkFunction):
 
     title = "Shared block list"
     profile = Profile(reads=["ip_src", "ip_dst"], drops=True)
+    needs = Needs()
     parameters = {
         "required": ["store"],
         "properties": {

@@ -1,6 +1,6 @@
 """An NF that uses a query of another app: ``wan.link_state``."""
 
-from nfvportal.sdk.nf import FIVE_TUPLE, NetworkFunction, Packet, Profile, Verdict
+from nfvportal.sdk.nf import FIVE_TUPLE, Needs, NetworkFunction, Packet, Profile, Verdict
 
 ALERT_EVERY_US = 600_000_000
 
@@ -10,6 +10,7 @@ class LinkGuard(NetworkFunction):
 
     title = "Link guard"
     profile = Profile(reads=FIVE_TUPLE, drops=True, state="flow")
+    needs = Needs()
     queries = ["wan.link_state"]
     service_us = 10
     parameters = {

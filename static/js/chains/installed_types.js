@@ -12,17 +12,29 @@ function causeOf(type, server) {
   return server.types.find((entry) => entry.name === type.implementation)?.error ?? "not installed";
 }
 
+const line = (...children) => make("div", { class: "small soft" }, ...children);
+
+/** One line for each way in which servers run a type with less than full confinement. */
+function confinementOf(type, servers) {
+  const usable = usableOf(type, servers).filter((entry) => entry.server.is_reported);
+  const statuses = new Set(usable.map((entry) => entry.confinement).filter((status) => status !== "confined"));
+  return [...statuses].map((status) => {
+    const [first, ...others] = usable.filter((entry) => entry.confinement === status);
+    return line(linkOf(first.server), others.length ? ` and ${others.length} more` : "", `: ${status}`);
+  });
+}
+
 /** The content of a type's status cell. */
 export function statusOf(type, servers) {
   if (!type.can_run) return [stateChip("idle", "model only")];
   const ids = new Set(usableOf(type, servers).map((entry) => entry.server.id));
   const lacking = servers.filter((server) => !ids.has(server.id));
-  if (!lacking.length) return [stateChip("ok", "runs")];
-  const line = (...children) => make("div", { class: "small soft" }, ...children);
+  if (!lacking.length) return [stateChip("ok", "runs"), ...confinementOf(type, servers)];
   return [
     ids.size ? stateChip("ok", `${ids.size} of ${servers.length} servers`) : stateChip("warning", "not installed"),
     ...lacking.slice(0, SHOWN_MAX).map((server) => line(linkOf(server), `: ${causeOf(type, server)}`)),
     lacking.length > SHOWN_MAX ? line(`and ${lacking.length - SHOWN_MAX} more`) : "",
+    ...confinementOf(type, servers),
   ];
 }
 

@@ -1,6 +1,7 @@
 """The collector role on loopback: samples of allowed exporters become records, all else is counted."""
 
 import asyncio
+import signal
 import socket
 from collections.abc import Iterable
 from typing import Any
@@ -63,7 +64,7 @@ def test_both_protocols_become_records_of_their_exporters() -> None:
         assert collector.snapshot()["ports"] == {"sflow": 6343, "ipfix": 4739}
         send("127.0.0.2", 6343, [sflow(seq) for seq in range(20)])
         send("127.0.1.9", 4739, [ipfix(seq) for seq in range(100, 110)])
-        await until(lambda: len(context.records()) == 30)
+        await until(lambda: len(context.records()) == collector.snapshot()["record_count"] == 30)
         state = collector.snapshot()
         assert (state["datagram_count"], state["dropped"], state["malformed_count"]) == (30, {}, 0)
         await collector.apply({})
@@ -138,17 +139,12 @@ def test_a_slow_collector_counts_what_the_kernel_drops() -> None:
     async def watch() -> None:
         collector = Collector(context)
         await collector.apply({**SPEC, "datagram_rate_max": 100_000})
-        worker = collector._worker
-        assert worker is not None
-        # The smallest buffer there is: a burst does not fit.
-        worker._listeners[0].socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
+        collector._process.send_signal(signal.SIGSTOP)
         count = 4000
-        await asyncio.to_thread(send, "127.0.0.2", 6343, [sflow(seq) for seq in range(count)])
-        await asyncio.sleep(0)
-        send("127.0.0.2", 6343, [sflow(count)])
+        send("127.0.0.2", 6343, [bytes(DATAGRAM_BYTES_MAX)] * count)  # more than its buffer holds
+        collector._process.send_signal(signal.SIGCONT)
         await until(lambda: count in context.records().seq.tolist() or resend(count))
-        state: Any = collector.snapshot()
-        assert state["kernel_drop_count"] > 0
+        await until(lambda: collector.snapshot()["kernel_drop_count"] > 0)
         await collector.close()
 
     def resend(seq: int) -> bool:

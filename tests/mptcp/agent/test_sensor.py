@@ -16,6 +16,7 @@ from nfvportal.lib.errors import InvalidInputError
 from tests.mptcp.agent.test_packet_filter import DATA, make_wire, send
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support import mptcp_packets as packets
+from tests.support.confined import assert_confined
 from tests.support.waiting import PATIENCE_S
 
 SPEC: dict[str, Any] = {"interface": "right", "sampling_ratio": 1, "observer": 3}
@@ -60,7 +61,7 @@ def test_it_tells_every_packet_once_with_its_observer() -> None:
         await sensor.apply(SPEC)  # twice changes nothing
         send([packets.frame(DATA.but(seq=number)) for number in range(3000)])
         await until(lambda: len(context.records()) >= 3000)
-        await until(lambda: sensor.snapshot()["packet_count"] == 3000)
+        await until(lambda: sensor.snapshot()["packet_count"] == sensor.snapshot()["record_count"] == 3000)
         state = sensor.snapshot()
         assert (state["record_count"], state["kernel_drop_count"], state["own_drop_count"]) == (3000, 0, 0)
         await sensor.apply({})
@@ -87,7 +88,7 @@ def test_an_interface_that_goes_and_comes_back_is_sampled_again() -> None:
         await until(lambda: len(context.records()) == 1)
         ip("link delete left")
         await until(lambda: [name for name, _ in context.events] == ["mptcp.sensor_failed"])
-        assert sensor.snapshot()["is_up"] is False
+        await until(lambda: sensor.snapshot()["is_up"] is False)
         await until(lambda: context.samples[-1]["is_up"] == [False])
         make_wire()
         await until(lambda: [name for name, _ in context.events][1:] == ["mptcp.sensor_recovered"])
@@ -134,6 +135,25 @@ def test_silence_is_told_too() -> None:
 
     asyncio.run(watch())
     assert [columns["count"] for columns in context.samples[:2]] == [[0], [0]]
+
+
+@in_namespace
+def test_its_process_is_confined_and_replaced_when_it_dies() -> None:
+    make_wire()
+    context = Context()
+
+    async def watch() -> None:
+        sensor = Sensor(context)
+        await sensor.apply(SPEC)
+        first = sensor._process
+        assert_confined(first.pid, "net_raw")
+        first.kill()
+        await until(lambda: sensor._process not in (first, None) and sensor.snapshot().get("is_up"))
+        send([packets.frame(DATA)])
+        await until(lambda: len(context.records()) == 1)
+        await sensor.close()
+
+    asyncio.run(watch())
 
 
 def test_an_interface_that_does_not_exist_is_named() -> None:

@@ -38,9 +38,13 @@ def test_nothing_shows_a_secret_of_a_rule(operator):
 def test_a_secret_stays_only_while_its_destination_does(operator):
     made = operator.post(URL, CALL, JSON).json()
     path, shown = f"{URL}{made['id']}/", made["arguments"]
-    assert operator.patch(path, {"arguments": shown, "cooldown_s": 5}, JSON).status_code == 200
+
+    def patch(**fields):
+        return operator.patch(path, fields, JSON, headers={"If-Match": operator.get(path)["ETag"]})
+
+    assert patch(arguments=shown, cooldown_s=5).status_code == 200
     assert operator.post(f"{path}disable/").status_code == 200
-    moved = operator.patch(path, {"arguments": shown | {"url": "https://b.test"}}, JSON)
+    moved = patch(arguments=shown | {"url": "https://b.test"})
     assert (moved.status_code, moved.json()["errors"][0]["field"]) == (400, "arguments.password")
 
     document = {"automation_rules": exported("automation_rules")}

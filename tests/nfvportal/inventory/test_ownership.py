@@ -6,8 +6,10 @@ from dataclasses import replace
 
 import pytest
 from django.apps import apps
+from django.utils import timezone
 
 from apps.chains.models import HopLatest, LatencySample
+from apps.chains.seeds import catalogue_seed
 from apps.cluster.models import Cluster, Protection
 from apps.wan.models import LinkLatest, Standby, WanLink
 from nfvportal.audit.models import AuditEntry
@@ -24,25 +26,27 @@ from tests.support.automation import agent_reports, deliver, shipped_rule_enable
 from tests.support.chains import classifier_columns, deployed, fabric_make, runnable, server_columns
 from tests.wan.test_alarms import _say
 
-pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("catalogue")]
+pytestmark = pytest.mark.django_db
 FLOW = {"proto": 6, "src": "10.1.1.10", "src_port": 4000, "dst": "192.0.2.9", "dst_port": 80}
 
 
 @pytest.fixture
 def network(pair):
     """Return what names the victims' objects."""
+    app.loader.import_default_modules()
     _say("up")
+    catalogue_seed()
     fabric = fabric_make()
     live = deployed(runnable())
-    cluster = Cluster.objects.create(name="control")
-    specs = {str(fabric["dc-classifier"].pk): {"ports": {"s1-s2": {}}}}
-    Protection.objects.create(cluster=cluster, failures=1, network={}, specs=specs)
+    cluster = Cluster.objects.create(name="control", endpoints=[])
     Device.objects.create(name="enforcer", site=pair.gateway_a.site, roles=["mptcp.enforcer"])
     Device.objects.create(name="stolen", site=Site.objects.create(name="far"), roles=list(registry().roles))
     for name in registry().rules:
         if name.startswith(("block-", "drain-", "scale-")):
             shipped_rule_enable(name)
     marked_reconcile()
+    specs = {str(fabric["dc-classifier"].pk): {"ports": {"s1-s2": {}}}}
+    Protection.objects.create(cluster=cluster, failures=1, network={}, specs=specs, applied_at=timezone.now())
     return live, [
         {"link": "fiber"},
         {"link": "s1-s2"},
@@ -128,7 +132,7 @@ def test_the_same_events_take_effect_from_their_owners(network):
     send("gw-a", "wan.gateway", "wan.link_failed", plausible() | {"link": "fiber"})
     send(live.servers[0], "chains.server", "chains.nf_failed", plausible() | {"chain": "web-vpn"})
     react()
-    assert WanLink.objects.get(link__name="fiber").drained_at
+    assert WanLink.objects.get(link__name="fiber").drain
     assert apps.get_model("alarms.Alarm").objects.filter(kind="chains.nf_failed").exists()
 
 
@@ -155,7 +159,7 @@ def test_no_samples_of_another_site_change_anything(network):
 
 def test_a_batch_keeps_the_senders_own_rows_and_a_standby_reports_for_its_gateway(pair):
     second = Device.objects.create(name="gw-a2", site=pair.gateway_a.site, roles=["wan.gateway"])
-    Standby.objects.create(gateway=pair.gateway_a, device=second)
+    Standby.objects.create(gateway=pair.gateway_a, device=second, addresses=[])
     columns = {"link": ["fiber", "gone", None, {}], "rtt_ms": [1, 2, 3, 4]}
     for device in (pair.gateway_a, pair.gateway_b, second):
         kept = owned_rows(role="wan.gateway", device_id=device.pk, columns=columns)

@@ -18,6 +18,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from apps.chains.agent.alert_reports import AlertReports
+from apps.chains.agent.confinement import BUILT_IN
 from apps.chains.agent.fast.arrivals import depart
 from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
 from apps.chains.agent.fast.functions import NUMBERS, HostedFunction
@@ -45,7 +46,7 @@ from apps.chains.agent.fast.slots import (
 )
 from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
-from apps.chains.agent.worker_process import fork_worker
+from apps.chains.agent.worker_process import confine, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.nfs.network_function import BaseFunction, state_digest
 from apps.chains.engine.packets.packet import Packet, parse
@@ -181,7 +182,7 @@ class FunctionHost:
         self.restart_at_s = None
         self._moved_s = time.monotonic()
         self._starts_s.append(self._moved_s)
-        self.pid, self.end = fork_worker(self.run)
+        self.pid, self.end = fork_worker(self._run_confined)
 
     def reap(self) -> None:
         """End the process, if there is one; it may be ended anywhere."""
@@ -308,6 +309,14 @@ class FunctionHost:
             instance.alerts.summarise(time.monotonic(), is_last=True)
         for instance, nonce in self.questions:
             self._emit("nf_state", instance.tell_state(b"", nonce))
+
+    def _run_confined(self, end: socket.socket) -> None:
+        self._confine_at_start()
+        self.run(end)
+
+    def _confine_at_start(self) -> None:
+        """Give up the forwarder's privileges. A subclass that needs them first calls ``confine`` later."""
+        confine(BUILT_IN)
 
     def run(self, end: socket.socket) -> None:
         """Serve until the socket closes, in the process."""

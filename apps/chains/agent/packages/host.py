@@ -16,19 +16,21 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any, Final, cast
 
+from apps.chains.agent.confinement import needs_for, package_confinement
 from apps.chains.agent.fast.exits import Desk
 from apps.chains.agent.fast.functions import HostedFunction
 from apps.chains.agent.fast.host import RESTARTS_MAX, RESTARTS_WITHIN_S, FunctionHost, Instance, say
 from apps.chains.agent.fast.lanes import Lane
 from apps.chains.agent.fast.slots import DONE, JOURNAL, TAIL
 from apps.chains.agent.packages.shared import SharedCounters, StateTable
+from apps.chains.agent.packages.store_folders import STORE_VIEW
 from apps.chains.agent.packages.views import EXPIRE_S, DeviceViews, ViewBoard
 from apps.chains.agent.runs import Emit
-from apps.chains.agent.worker_process import exit_reason
+from apps.chains.agent.worker_process import confine, exit_reason
 from apps.chains.engine.fields import WRITABLE
 from apps.chains.engine.nfs.alerts import AlertLimiter
 from apps.chains.engine.packages.function import PackagedFunction, fault_message
-from apps.chains.engine.packages.loading import HANG_S, START_WITHIN_S, error_text
+from apps.chains.engine.packages.loading import HANG_S, START_WITHIN_S, class_needs, error_text, load_class
 from apps.chains.engine.packets.packet import Packet
 
 logger = logging.getLogger(__name__)
@@ -189,6 +191,24 @@ class PackageHost(FunctionHost):
 
     # The rest runs in the NF's process.
 
+    def _confine_at_start(self) -> None:
+        """Wait for the import, which tells what the NF needs. A suspended NF is not imported."""
+        if self._resume_at_s is not None:
+            super()._confine_at_start()
+
+    def _start_package(self) -> None:
+        nf_class = load_class(self._nf.name)
+        if needs := needs_for(self._nf.name, class_needs(nf_class)):
+            stores = (
+                view.value or {} for key, view in self.board.read().items() if key.startswith(STORE_VIEW)
+            )
+            confine(
+                package_confinement(
+                    nf_class, needs, [store["folder"] for store in stores if "folder" in store]
+                )
+            )
+        self._nf.start(nf_class)
+
     def _prepare(self, function: HostedFunction, end: socket.socket) -> None:
         if self._resume_at_s is not None:
             return
@@ -201,7 +221,7 @@ class PackageHost(FunctionHost):
         )
         self._nf.views = views
         try:
-            self._nf.prepare()
+            self._start_package()
         except BaseException as error:
             say(end, b"S", error_text(error))
             raise

@@ -13,7 +13,7 @@ from typing import Any
 
 from apps.chains.agent.worker_process import exit_reason
 from apps.chains.engine.nfs.declaration import class_declaration
-from apps.chains.engine.packages.loading import START_WITHIN_S, error_text, load_class
+from apps.chains.engine.packages.loading import START_WITHIN_S, class_needs, error_text, load_class
 from nfvportal.linux.commands import at_normal_priority
 from nfvportal.linux.syscalls import die_with_parent
 from nfvportal.plane.sources import child_environment
@@ -60,5 +60,10 @@ def serve_probe(inspect: Callable[[Any], dict[str, Any]]) -> None:
     os._exit(0)
 
 
+def _inspect(name: str) -> dict[str, Any]:
+    nf_class = load_class(name)
+    return {"declaration": class_declaration(name, nf_class), "has_needs": class_needs(nf_class) is not None}
+
+
 if __name__ == "__main__":
-    serve_probe(lambda name: {"declaration": class_declaration(name, load_class(name))})
+    serve_probe(_inspect)

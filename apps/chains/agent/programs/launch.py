@@ -4,23 +4,29 @@ import os
 import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from apps.chains.agent.confinement import program_confinement
 from apps.chains.agent.programs.installed import missing_program, programs_folder
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
 from apps.chains.engine.programs.templates import render_file
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import SYSTEM_DIRECTORIES, at_normal_priority, find_program
+from nfvportal.linux.confinement import Confinement
 from nfvportal.linux.syscalls import die_with_parent
 
 
 def write_atomically(path: Path, text: str) -> None:
     """Replace a file so that a reader sees the old or the new content."""
-    draft = path.with_name(f".{path.name}.new")
-    draft.write_text(text, encoding="utf-8")
-    draft.replace(path)
+    # A new, random name: the folder's owner could have prepared a known one as a link.
+    descriptor, draft = tempfile.mkstemp(dir=path.parent, prefix=".")
+    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+        os.fchmod(descriptor, 0o644)
+        file.write(text)
+    Path(draft).replace(path)
 
 
 def write_files(manifest: Manifest, params: Mapping[str, Any], directory: Path) -> None:
@@ -34,7 +40,11 @@ def write_files(manifest: Manifest, params: Mapping[str, Any], directory: Path) 
 
 
 def launch(
-    manifest: Manifest, command: Sequence[Argument], params: Mapping[str, Any], directory: Path
+    manifest: Manifest,
+    command: Sequence[Argument],
+    params: Mapping[str, Any],
+    directory: Path,
+    confinement: Confinement | None = None,
 ) -> subprocess.Popen[bytes]:
     """Start a command without a shell or the agent's environment, at normal priority. It ends with the calling thread.
 
@@ -44,10 +54,11 @@ def launch(
     program, *arguments = render_command(command, _values(params))
     folders = [str(Path(find_program(name)).parent) for name in manifest.requires]
     path = os.pathsep.join([*folders, os.environ.get("PATH", os.defpath), *SYSTEM_DIRECTORIES])
+    argv = [find_program(program), *arguments]
     return subprocess.Popen(
-        at_normal_priority(find_program(program), *arguments),
+        at_normal_priority(*(confinement.command(*argv) if confinement else argv)),
         cwd=directory,
-        env={"PATH": path, "HOME": str(directory), "LC_ALL": "C.UTF-8"},
+        env={"PATH": path, "HOME": str(directory), "TMPDIR": str(directory), "LC_ALL": "C.UTF-8"},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -63,8 +74,11 @@ def require_programs(manifest: Manifest) -> None:
         )
 
 
-def validate(manifest: Manifest, params: Mapping[str, Any]) -> None:
+def validate(manifest: Manifest, params: Mapping[str, Any], inside: Path | None = None) -> None:
     """Run the manifest's ``check`` in a temporary directory. ``params`` have passed ``Manifest.checked``.
+
+    Args:
+        inside: the program's working directory, if this process is already confined to it.
 
     Raises:
         InvalidInputError: the program rejects the configuration; the limit is its own message.
@@ -73,7 +87,7 @@ def validate(manifest: Manifest, params: Mapping[str, Any]) -> None:
         return
     field = f"params.{check.parameter}" if check.parameter else "params"
     try:
-        code, output = _run(manifest, check.command, params)
+        code, output = _run(manifest, check.command, params, inside)
     except subprocess.TimeoutExpired as error:
         limit = f"timed out after {manifest.timeout_s:g} s while {manifest.program} validated it"
         raise InvalidInputError(field, limit) from error
@@ -84,13 +98,18 @@ def validate(manifest: Manifest, params: Mapping[str, Any]) -> None:
         raise InvalidInputError(field, f"{message} ({manifest.program})")
 
 
-def _run(manifest: Manifest, command: Sequence[Argument], params: Mapping[str, Any]) -> tuple[int, str]:
-    with tempfile.TemporaryDirectory(prefix="nfv-check-") as name:
+def _run(
+    manifest: Manifest, command: Sequence[Argument], params: Mapping[str, Any], inside: Path | None
+) -> tuple[int, str]:
+    with tempfile.TemporaryDirectory(prefix="nfv-check-", dir=inside) as name:
         directory = Path(name)
         write_files(manifest, params, directory)
         with (directory / EMPTY_CAPTURE).open("wb") as file:
             write_pcap(file, ())
-        with launch(manifest, command, params, directory) as process:
+        confinement = None if inside else program_confinement(manifest, directory)
+        if confinement:  # a check runs in the host's network namespace
+            confinement = replace(confinement, capabilities=(), sockets=())
+        with launch(manifest, command, params, directory, confinement) as process:
             try:
                 output, _ = process.communicate(timeout=manifest.timeout_s)
             finally:

@@ -25,7 +25,6 @@ from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.programs.manifest import Manifest
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.realtime import PRECEDENCE
 
 logger = logging.getLogger(__name__)
 TICK_S: Final = 0.25
@@ -102,10 +101,6 @@ class Supervisor(threading.Thread):
         checked = self._manifest.checked(params)
         process = ProgramProcess(self._manifest, checked, self._workspace.directory, self._on_alert)
         process.wait_until(process.is_ready, "start")
-        with contextlib.suppress(
-            OSError
-        ):  # the group is this NF's process, and the program with all its threads
-            os.setpriority(os.PRIO_PGRP, os.getpid(), PRECEDENCE)
         if self._manifest.is_inline:
             process.wait_until(
                 self._space.markers_probe, "forward a frame of EtherType 0x88b5 from in to out"
@@ -135,7 +130,7 @@ class Supervisor(threading.Thread):
         self._attempted = digest, files
         try:
             checked = self._manifest.checked(params)
-            validate(self._manifest, checked)
+            validate(self._manifest, checked, self._workspace.directory)
         except InvalidInputError as error:
             logger.warning("%s keeps its previous configuration: %s", self._manifest.program, error.limit)
             self._figures["program_error"] = error.limit

@@ -3,15 +3,17 @@
 import inspect
 import traceback
 from collections.abc import Collection, Iterable
+from dataclasses import asdict
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 from typing import Final
 
 from apps.chains.engine.fields import WRITABLE, Field
+from apps.chains.engine.nfs.needs import needs_of
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
 from nfvportal.lib.checks import choice_of, flag_of, number_of, text_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.sdk.nf import NetworkFunction, Profile
+from nfvportal.sdk.nf import Needs, NetworkFunction, Profile
 from nfvportal.sdk.nf_parameters import checked_schema
 
 GROUP: Final = "nfvportal.nfs"
@@ -53,11 +55,17 @@ def checked_class(found: object) -> type[NetworkFunction]:
     if found.__init__ is not NetworkFunction.__init__:
         raise InvalidInputError("__init__", "must not be overridden; implement setup instead")
     action_profile(getattr(found, "profile", None))
+    class_needs(found)
     checked_schema("parameters", found.parameters)
     text_of("title", found.title, 100)
     number_of("service_us", found.service_us, 0.001, 1e6)
     _names("queries", found.queries)
     return found
+
+
+def class_needs(nf_class: type[NetworkFunction]) -> Needs | None:
+    """Return the needs that a class declares. An older class may use that attribute for something else."""
+    return needs_of("needs", asdict(nf_class.needs)) if isinstance(nf_class.needs, Needs) else None
 
 
 def action_profile(profile: object) -> ActionProfile:

@@ -56,7 +56,7 @@ def _extended(value: object) -> Mapping[str, Any]:
         return row
     base = _shipped(choice_of("extends", row["extends"], SHIPPED))
     return {
-        **base,
+        **{key: value for key, value in base.items() if key != "needs"},  # the derived one may need more
         **row,
         **{key: {**base.get(key, {}), **object_of(key, row.get(key, {}))} for key in _MERGED},
     }

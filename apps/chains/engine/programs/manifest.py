@@ -9,6 +9,7 @@ from apps.chains.engine.catalogue import NfType
 from apps.chains.engine.programs.output import OutputRule
 from apps.chains.engine.programs.templates import as_text, placeholders, render_text
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.sdk.nf import Needs
 from nfvportal.sdk.nf_parameters import checked_params
 
 # The agent creates these in a program's working directory.
@@ -70,6 +71,7 @@ class Manifest:
     reload: Reload | None
     deduplicate_s: float
     output: Sequence[OutputRule]
+    needs: Needs | None
 
     @property
     def program(self) -> str:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from apps.chains.engine.catalogue import NfType
 from apps.chains.engine.chain import ServiceTime
 from apps.chains.engine.fields import WRITABLE, Field
+from apps.chains.engine.nfs.needs import needs_of
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
 from apps.chains.engine.programs.manifest import (
     EMPTY_CAPTURE,
@@ -28,6 +29,7 @@ _REQUIRED: Final = ("type", "title", "attachment", "command")
 _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
     "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
+    "needs",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
@@ -60,6 +62,7 @@ def manifest_of(value: object, source: str) -> Manifest:
         },
         links={name: _paths(f"links.{name}", paths) for name, paths in _files(row, "links")},
         command=command,
+        needs=needs_of("needs", row["needs"] or {}) if "needs" in row else None,
         check=_check(row["check"], names) if "check" in row else None,
         ready=regex_of("ready", row["ready"]) if "ready" in row else None,
         errors=regex_of("errors", row["errors"]) if "errors" in row else None,

@@ -17,6 +17,7 @@ from apps.cluster.agent.server.process import RestartNeededError
 from apps.cluster.agent.server.spec import PEER_NAME, ServerSpec, Status
 from apps.cluster.agent.values import RefusedError
 from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
+from nfvportal.linux.confinement import NETWORK_FILES, Confinement, program_paths
 
 RECONCILE_EVERY_S: Final = 60.0
 # The leader's agent applies changes. The others step in after this time, in case it is down.
@@ -25,6 +26,7 @@ MISSING: Final = (
     "etcd is not installed: enrol the device again, or run "
     "apt-get install etcd-server && systemctl disable --now etcd"
 )
+MEMORY_MB: Final = 8192
 
 
 class EtcdBackend:
@@ -93,7 +95,15 @@ class EtcdBackend:
             "logger": "zap",
             "log-level": "warn",
         }
-        return [program, *(f"--{name}={value}" for name, value in options.items())]
+        confinement = Confinement(
+            f"cluster.etcd {folder}",
+            MEMORY_MB,
+            capabilities=("net_bind_service",),
+            sockets=("inet", "route"),
+            reads=(str(folder), *program_paths(program), *NETWORK_FILES),
+            writes=(str(folder / "data"),),
+        )
+        return confinement.command(program, *(f"--{name}={value}" for name, value in options.items()))
 
     def check(self, spec: ServerSpec) -> Status:
         """Return the member's status, after reconciling the cluster if that is due."""

@@ -40,6 +40,7 @@ from apps.wan.agent.proxy.relay import (
     open_socket,
     read_exactly,
 )
+from nfvportal.linux.confinement import Confinement
 
 NONCE_BYTES: Final = 16
 READY_COUNT: Final = 4
@@ -50,6 +51,8 @@ ANSWER_WITHIN_S: Final = 3.0
 NEXT_WAY_WITHIN_S: Final = 0.2
 CALL_WITHIN_S: Final = 2 * SPARE_S
 MAX_LINE_BYTES: Final = 1 << 24
+# It speaks with the addresses and ports of hosts.
+CONFINEMENT: Final = Confinement("wan.proxy", 2048, ("net_raw", "net_bind_service"), ("inet",))
 _PROOF: Final = struct.Struct("!I?16s")
 _CALL: Final = struct.Struct("!4sH4sH")
 
@@ -380,6 +383,7 @@ async def main() -> None:
     """Follow standard input until it ends."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    CONFINEMENT.apply()
     proxy, told, is_needed, line_count = Proxy(), None, True, 0
     reader = asyncio.StreamReader(limit=MAX_LINE_BYTES)
     loop = asyncio.get_running_loop()

@@ -2,6 +2,7 @@
 
 import os
 import signal
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from apps.chains.agent.foreign_programs import foreign_nfs_check
 from apps.chains.agent.foreign_space import Space
 from apps.chains.agent.foreign_verdicts import VerdictError, Verdicts
+from apps.chains.agent.programs.launch import validate
 from apps.chains.agent.programs.live import is_running
 from apps.chains.agent.programs.process import ProgramProcess
 from apps.chains.agent.specs import NfSpec
@@ -131,6 +133,25 @@ def test_bad_rules_are_rejected_with_suricatas_message() -> None:
     ):
         with pytest.raises(InvalidInputError, match=rf"nfs\[0\].params.rules: {message}.*, in c/ips"):
             foreign_nfs_check([NfSpec("c/ips", "suricata_ips", params, 1, {})])
+
+
+@with_tool("suricata")
+def test_a_rule_that_gets_past_the_keyword_filter_reads_no_file(tmp_path: Path) -> None:
+    (tmp_path / "token").write_text("the-agents-token\n")
+    (tmp_path / "token").chmod(0o644)
+    params = {
+        "rules": rule("a", options="dataset:isset,x,type md5,load ../token;").replace(
+            "content", "http.host; content"
+        )
+    }
+    params["rules"] = (
+        params["rules"].replace("../token", f"{'../' * 12}{tmp_path}/token").replace(" ip ", " http ")
+    )
+    manifest = replace(shipped_manifests()["suricata_ips"], forbidden=())
+    for needs, is_quoted in ((None, True), (manifest.needs, False)):
+        with pytest.raises(InvalidInputError) as caught:
+            validate(replace(manifest, needs=needs), manifest.checked(params))
+        assert ("the-agents-token" in str(caught.value)) == is_quoted, caught.value
 
 
 @with_tool("suricata")

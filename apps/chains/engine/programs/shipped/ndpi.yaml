@@ -8,6 +8,7 @@ profile:
   flags: [both_ways]
   state: flow
 service_us: 10
+needs: {memory_mb: 2048}
 
 parameters:
   properties:

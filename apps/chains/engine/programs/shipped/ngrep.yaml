@@ -5,6 +5,7 @@ attachment: passive
 profile:
   reads: [ip_src, ip_dst, ip_proto, ip_id, src_port, dst_port, tcp_flags, payload]
 service_us: 26
+needs: {memory_mb: 256}
 
 parameters:
   required: [pattern]

@@ -4,6 +4,7 @@ title: Suricata IPS
 description: Passes traffic through Suricata, which drops what your drop rules match. Requires Suricata 7 on the server.
 attachment: inline
 service_us: 15
+needs: {memory_mb: 4096, reads: [/etc/suricata, /var/lib/suricata]}
 # It rewrites a TCP retransmission that differs from the original.
 normalises: true
 

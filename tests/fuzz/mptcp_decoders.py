@@ -1,18 +1,10 @@
-"""Targets of the coverage-guided fuzzer: bytes in, an exception if a decoder breaks a promise.
+"""Targets for the MPTCP decoders: bytes in, an exception if a decoder breaks a promise.
 
 Promises: nothing raises, nothing loops (the fuzzer's time limit), memory is bounded (its memory limit), chunk
 boundaries change nothing, rows are those of the dumb twin.
-
-``python -m tests.mptcp.engine.fuzz_decoders TARGET [libFuzzer options] CORPUS`` runs one target; with
-``NUMBA_DISABLE_JIT=1`` the bodies of the compiled functions run as Python, and are measured for coverage.
-``replay`` for TARGET runs all files of a corpus, compiled, against the target of its directory's name.
 """
 
-import sys
 from collections.abc import Callable, Iterable
-from pathlib import Path
-
-import numpy as np
 
 Target = Callable[[bytes], None]
 TIMESTAMP = b"\1\1\x08\x0a" + bytes(8)
@@ -140,32 +132,3 @@ def seeds(name: str) -> Iterable[bytes]:
             many + make.simple(seen[0]) + make.packet(seen[1])
         ]
     return [make.pcap(seen, order, modified=modified) for order in "<>" for modified in (False, True)]
-
-
-def fuzz(name: str, arguments: list[str]) -> None:
-    """Run the fuzzer; does not return."""
-    import atheris
-
-    with atheris.instrument_imports(include=["apps.mptcp.engine"]):
-        from apps.mptcp.engine.packets import capture, frames, ipfix, sflow  # noqa: F401  # to be instrumented
-    # Python reaches a record's fields by dot only in arrays of this type.
-    frames.RECORD = np.dtype((np.record, frames.RECORD))  # type: ignore[misc]
-    atheris.Setup([name, *arguments], TARGETS[name])
-    atheris.Fuzz()
-
-
-def replay(corpus: Path) -> int:
-    """Run the compiled decoders over a corpus of several targets; return how many inputs there were."""
-    count = 0
-    for name, target in TARGETS.items():
-        for path in sorted((corpus / name).iterdir()):
-            target(path.read_bytes())
-            count += 1
-    return count
-
-
-if __name__ == "__main__":
-    if sys.argv[1] == "replay":
-        print(replay(Path(sys.argv[2])))
-    else:
-        fuzz(sys.argv[1], sys.argv[2:])

@@ -1,6 +1,6 @@
-"""Fuzz all decoders: ``python -m tests.mptcp.fuzz --inputs 1000000``.
+"""Fuzz all parsers, ten minutes each: ``python -m tests.fuzz.run``.
 
-Runs every target of ``engine.fuzz_decoders`` in a process of its own with limits of time and memory, then the compiled
+Runs every target of ``targets`` in a process of its own with limits of time and memory, then the compiled
 decoders over all inputs that the fuzzer found interesting. Prints inputs, seconds and findings; exit code 1 with any.
 """
 
@@ -15,14 +15,14 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.mptcp.engine.fuzz_decoders import TARGETS, seeds
+from tests.fuzz.targets import TARGETS, seeds
 
 ROOT = Path(__file__).resolve().parents[2]
-INPUT_BYTES_MAX = 600
+INPUT_BYTES_MAX = 1600
 INPUT_SECONDS_MAX = 10
 MEMORY_MB_MAX = 1024
 START_SECONDS_MAX = 300
-MODULE = "tests.mptcp.engine.fuzz_decoders"
+MODULE = "tests.fuzz.targets"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ def run_target(name: str, inputs: int, seed: int, seconds: int, corpus: Path) ->
     for index, data in enumerate(seeds(name)):
         (directory / f"seed-{index}").write_bytes(data)
     command = [
-        sys.executable, "-m", MODULE, name, f"-runs={inputs}", f"-seed={seed}", f"-max_len={INPUT_BYTES_MAX}",
+        sys.executable, "-m", MODULE, name, f"-runs={inputs or -1}", f"-seed={seed}", f"-max_len={INPUT_BYTES_MAX}",
         f"-timeout={INPUT_SECONDS_MAX}", f"-rss_limit_mb={MEMORY_MB_MAX}", "-print_final_stats=1",
         f"-max_total_time={seconds}",
         f"-artifact_prefix={corpus}/{name}-", str(directory),
@@ -82,9 +82,11 @@ def replay(corpus: Path) -> str:
 def main(arguments: list[str] | None = None) -> int:
     """Fuzz; return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--inputs", type=int, default=1_000_000, help="of all targets together")
+    parser.add_argument(
+        "--inputs", type=int, default=0, help="of all targets together; 0: as many as time allows"
+    )
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--seconds", type=int, default=1200, help="of each target at most")
+    parser.add_argument("--seconds", type=int, default=600, help="of each target at most")
     parser.add_argument("--target", choices=TARGETS, action="append", help="only this one; may be repeated")
     options = parser.parse_args(arguments)
     if not is_available():
@@ -92,7 +94,7 @@ def main(arguments: list[str] | None = None) -> int:
         return 0
     names = options.target or list(TARGETS)
     each = -(-options.inputs // len(names))
-    with tempfile.TemporaryDirectory(prefix="mptcp-fuzz-") as place:
+    with tempfile.TemporaryDirectory(prefix="nfv-fuzz-") as place:
         corpus = Path(place)
         outcomes = []
         for name in names:

@@ -1,0 +1,118 @@
+"""What NFs and programs can do to their server. The unconfined ones show that each attempt would work."""
+
+import json
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from apps.chains.agent.installed_types import TypeScanner
+from apps.chains.agent.specs import NfSpec
+from nfvportal.linux.commands import find_program
+from nfvportal.linux.confinement import confinement_gaps
+from nfvportal.linux.nftables import has_table
+from tests.chains.agent.foreign_bed import OPEN, Bed, with_tool
+from tests.chains.agent.packages.test_host import GOOD, Bench
+from tests.support import prying_nfs
+from tests.support.confined import assert_confined
+from tests.support.nf_packages import write_distribution
+from tests.support.slots import SlotBench
+
+ALL = ["read", "write", "nftables", "memory", "unix"]
+
+
+@pytest.fixture
+def agent(tmp_path, monkeypatch):
+    """Return the agent's folder. Its permissions allow everything, so that they are not what stops an attempt."""
+    for name in ("agent/open", "site", "programs/needs"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "agent/open").chmod(0o777)
+    for name in ("token", "list"):
+        (tmp_path / "agent" / name).write_text(name)
+    write_distribution(tmp_path / "site", {"legacy": "prying_nfs:Legacy", "declared": "prying_nfs:Declared"})
+    shutil.copy(prying_nfs.__file__, tmp_path / "site")
+    monkeypatch.syspath_prepend(tmp_path / "site")
+    monkeypatch.setenv("NFV_PROGRAMS_FOLDER", str(tmp_path / "programs"))
+    return tmp_path / "agent"
+
+
+def administrator_confines(agent, nf_type, text="memory_mb: 64"):
+    (agent.parent / "programs/needs" / f"{nf_type}.yaml").write_text(text)
+
+
+@with_tool("nft")
+def test_an_nf_gets_only_what_it_declares_and_other_traffic_continues(agent):
+    other = SlotBench(NfSpec("other/monitor", "monitor", {}, 2, {1: 0}))
+
+    def succeeded(nf_type):
+        bench = Bench(
+            NfSpec("web/nf", nf_type, {"folder": str(agent), "nft": find_program("nft")}, 1, {1: 0})
+        )
+        assert bench.run(GOOD) == [GOOD]
+        other.submit([(0, GOOD)])
+        assert other.finish()[-1] == GOOD
+        (event,) = bench.until(lambda: bench.told("nf_event"))
+        bench.host.close()
+        return event["details"]["succeeded"]
+
+    assert succeeded("declared") == []
+    assert not has_table("pried")
+    assert_confined(other.host.pid)
+    assert succeeded("legacy") == ALL
+    administrator_confines(agent, "legacy")
+    assert succeeded("legacy") == []
+    other.host.close()
+
+
+def program_install(agent, **fields):
+    manifest = {
+        "type": "prying", "title": "Prying", "attachment": "passive", "ready": "^succeeded", "timeout_s": 300,
+        "files": {"prying.py": Path(prying_nfs.__file__).read_text()},
+        "command": [sys.executable, "-S", "prying.py", str(agent), find_program("nft")],
+        "output": [{"regex": r"^succeeded (?P<count>\d+)", "set": {"succeeded": "{{ count }}"}}],
+    }  # fmt: skip
+    (agent.parent / "programs/prying.yaml").write_text(json.dumps(manifest | fields))
+
+
+@with_tool("nft")
+def test_a_program_gets_only_what_it_declares_and_traffic_passes_it(agent):
+    for fields, count in (({"needs": {"memory_mb": 64, "reads": [str(agent / "list")]}}, 0), ({}, len(ALL))):
+        program_install(agent, **fields)
+        bed = Bed("prying", {})
+        bed.wait_for(succeeded=count)
+        assert bed.passed([GOOD]) == [GOOD]
+        if fields:
+            assert_confined(bed.host.pid, "net_raw")
+            assert_confined(bed.program_pid(), "net_raw")
+        bed.close()
+
+
+@with_tool("nft")
+def test_the_proxy_of_nftables_is_confined():
+    bed = Bed("nftables", {"ruleset": OPEN.replace("accept;", 'accept; iif "in" counter;')})
+    assert bed.passed([GOOD]) == [GOOD]
+    bed.until(lambda: bed.nf.figures.get("counters"), "its counters are read")
+    assert_confined(bed.host.pid, "net_admin")
+    bed.close()
+
+
+def test_the_server_reports_which_types_are_confined(agent, monkeypatch):
+    monkeypatch.setattr("apps.chains.agent.packages.probe.child_environment", lambda: environment(agent))
+    program_install(agent)
+    scanner = TypeScanner()
+    confined = (
+        "confined" if not confinement_gaps() else f"partly confined: it {' and '.join(confinement_gaps())}"
+    )
+    found = {one.name: one.confinement for one in scanner.scan()}
+    assert {name for name, status in found.items() if status != confined} == {"legacy", "prying"}
+    assert found["legacy"] == found["prying"] == "unconfined"
+    administrator_confines(agent, "legacy", "")
+    administrator_confines(agent, "prying", "reads: [relative]")
+    found = {one.name: one for one in scanner.scan()}
+    assert found["legacy"].confinement == confined
+    assert "needs/prying.yaml: line 1: reads[0]: must be an absolute path" in found["prying"].error
+
+
+def environment(agent):
+    return {"PYTHONPATH": f"{Path(__file__).parents[3]}:{agent.parent / 'site'}"}
