@@ -59,7 +59,7 @@ class PartsJoiner:
         text, self._texts = "".join(self._texts), []
         try:
             frame = json.loads(text)
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise InvalidInputError("text", "must be a frame in parts") from error
         if not isinstance(frame, dict):
             raise InvalidInputError("text", "must be a frame in parts")

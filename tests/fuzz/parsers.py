@@ -11,10 +11,11 @@ SEPARATOR = b"\xfe\xfd\xfc"
 MODULES = (
     "apps.chains.engine.openflow.codec", "apps.chains.engine.packets.resolution", "apps.chains.engine.plane.shim",
     "apps.chains.engine.streams.reassembler", "apps.cluster.agent.raft_codec", "apps.cluster.engine.routes.adjacency",
+    "apps.cluster.agent.raft_wire", "apps.cluster.engine.map_server", "nfvportal.agent.portal_names",
     "apps.wan.engine.name_book", "apps.wan.engine.packet_repair", "apps.wan.engine.subflow_packets",
     "nfvportal.lib.probe_codec", "nfvportal.live.frames", "nfvportal.plane.bundles", "nfvportal.southbound.session",
 )  # fmt: skip
-KEY = bytes(32)
+KEY, PEER = bytes(32), "127.0.0.1:1"
 
 
 def chain_frames(data):
@@ -40,8 +41,11 @@ def wan_packets(data):
     """What a gateway reads of the packets that it forwards, of DNS replies, and of authentic probes."""
     from apps.wan.engine import packet_repair, subflow_packets, unacknowledged
     from apps.wan.engine.name_book import NameBook
+    from nfvportal.agent import portal_names
     from nfvportal.lib import probe_codec
 
+    with contextlib.suppress(IndexError, ValueError, struct.error):
+        portal_names._addresses(data, 19, 1)
     subflow_packets.parse_packet(data)
     NameBook().hear(data, 0.0)
     for probe in (data, data + probe_codec._tag(KEY, data)):
@@ -61,11 +65,38 @@ def control_messages(data):
 
     with contextlib.suppress(InvalidInputError):
         codec.decode(data[:2] + len(data).to_bytes(2) + data[4:])
-    with contextlib.suppress(ValueError, struct.error, IndexError):
+    with contextlib.suppress(ValueError, struct.error, IndexError, RecursionError):
         decode_message("peer", data)
+    _raft_datagram(data), _map_request(data)
     link = adjacency.Adjacency(KEY, "10.0.0.1", "10.0.0.2", 1)
     link.receive(data + adjacency._tag(link._receive_key, data), 0.0)
     link.messages(0.0)
+
+
+def _raft_datagram(data):
+    from apps.cluster.agent.raft_wire import Wire
+
+    with contextlib.closing(Wire("127.0.0.1:0", KEY, 1)) as wire:
+        wire.send = lambda *_: None
+        for datagram in (data, data + wire._tag(int.from_bytes(data[3:4]), data, PEER, wire.name)):
+            wire.take(datagram, PEER)
+
+
+def _map_request(data):
+    """A request that the leader accepts must be one that every member can apply."""
+    from apps.cluster.engine.map_server import MapServer
+    from apps.cluster.engine.raft.protocol import Entry, LogSnapshot, Propose
+    from nfvportal.lib.checks import object_of
+
+    server = MapServer(LogSnapshot(0, 0, (PEER,), b""))
+    list(server.apply([Entry(1, 1, b'"session"', None)], 0.0))
+    try:
+        wish = server.ask((PEER, 1), object_of("", json.loads(data)), 0.0)
+    except (ValueError, RecursionError):
+        return
+    if isinstance(wish, Propose):
+        list(server.apply([Entry(2, 1, wish.commands[0], None)], 0.0))
+    list(server.readable([1])), server.ended(1e9), server.map.snapshot()
 
 
 def websocket_frames(data):
@@ -139,6 +170,10 @@ def _control_messages():
         *(encode(reply, 1) for reply in replies),
         *map(encode_message, raft),
         struct.pack("!QdQd", 2, 0, 1, 0),
+        struct.pack("!HBBQQQQHH", 0x4E52, 1, 1, 1, 1, 1, 1, 0, 1),
+        b'{"id": 1, "write": [1, 1, "key", "text", null, 1.5]}',
+        b'{"id": 1, "read": "key", "unlike": 0}',
+        b'{"id": 1, "prefix": "k", "known": "", "members": ["a"]}',
     ]
 
 

@@ -55,7 +55,7 @@ def decode_message(source: str, data: bytes) -> Message:
     """Return the message that ``encode_message`` made.
 
     Raises:
-        ValueError, struct.error, IndexError: these bytes are none; whoever holds the key sent something else.
+        ValueError, struct.error, IndexError, RecursionError: whoever holds the key sent something else.
     """
     kind, flags, term, first, second, third, *stamp_parts = _HEAD.unpack_from(data)
     stamp, is_first, is_second = (stamp_parts[0], stamp_parts[1]), bool(flags & 1), bool(flags & 2)
@@ -115,7 +115,7 @@ def _decode_entries(data: bytes) -> tuple[Entry, ...]:
         if at > len(data):
             raise ValueError("An entry is truncated.")
         body = data[at - size : at]
-        members = tuple(json.loads(body)) if what == _MEMBERS else None
+        members = _decode_members(body) if what == _MEMBERS else None
         entries.append(Entry(index, term, body if what == _COMMAND else None, members))
     return tuple(entries)
 
@@ -128,7 +128,14 @@ def _encode_snapshot(snapshot: LogSnapshot) -> bytes:
 def _decode_snapshot(data: bytes) -> LogSnapshot:
     index, term, size = _SNAPSHOT.unpack_from(data)
     state_at = _SNAPSHOT.size + size
-    return LogSnapshot(index, term, tuple(json.loads(data[_SNAPSHOT.size : state_at])), data[state_at:])
+    return LogSnapshot(index, term, _decode_members(data[_SNAPSHOT.size : state_at]), data[state_at:])
+
+
+def _decode_members(data: bytes) -> tuple[str, ...]:
+    names = json.loads(data)
+    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
+        raise ValueError("The members must be a list of names.")
+    return tuple(names)
 
 
 KINDS: Final[tuple[type[Message], ...]] = (

@@ -121,7 +121,7 @@ class RaftNode:
         for received in arrived:
             try:
                 event = self._event_of(received, now_s)
-            except (ValueError, struct.error, IndexError):
+            except (ValueError, struct.error, IndexError, RecursionError):
                 self.wire.refused["content"] += 1
                 continue
             if isinstance(event, Propose):

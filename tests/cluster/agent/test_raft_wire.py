@@ -42,6 +42,13 @@ def test_each_message_arrives_as_it_was(message: Message) -> None:
     assert decode_message("a", encode_message(message)) == message
 
 
+@pytest.mark.parametrize("members", [6, None, [1], {"a": 1}])
+def test_members_must_be_a_list_of_names(members) -> None:
+    message = InstallSnapshot("a", 4, LogSnapshot(7, 3, members, b""), (0.1, 5))
+    with pytest.raises(ValueError, match="list of names"):
+        decode_message("a", encode_message(message))
+
+
 class Pair:
     """Two members on the loopback, and all datagrams that reached the second."""
 
