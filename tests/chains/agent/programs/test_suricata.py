@@ -136,17 +136,14 @@ def test_bad_rules_are_rejected_with_suricatas_message() -> None:
 
 
 @with_tool("suricata")
-def test_a_rule_that_gets_past_the_keyword_filter_reads_no_file(tmp_path: Path) -> None:
+def test_a_rule_reads_no_file_with_or_without_the_keyword_filter(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("the-agents-token\n")
     (tmp_path / "token").chmod(0o644)
-    params = {
-        "rules": rule("a", options="dataset:isset,x,type md5,load ../token;").replace(
-            "content", "http.host; content"
-        )
-    }
-    params["rules"] = (
-        params["rules"].replace("../token", f"{'../' * 12}{tmp_path}/token").replace(" ip ", " http ")
-    )
+    # Suricata reads 8,191 bytes at a time, and joins the keyword.
+    start = "alert http any any -> any any (sid:1; http.host; data\\".ljust(8191)
+    params = {"rules": f"{start}set:isset,x,type md5,load {'../' * 12}{tmp_path}/token;)\n"}
+    with pytest.raises(InvalidInputError, match="backslash"):
+        foreign_nfs_check([NfSpec("c/ips", "suricata_ips", params, 1, {})])
     manifest = replace(shipped_manifests()["suricata_ips"], forbidden=())
     for needs, is_quoted in ((None, True), (manifest.needs, False)):
         with pytest.raises(InvalidInputError) as caught:

@@ -41,9 +41,10 @@ forbidden:
   - parameter: rules
     regex: '(?i)[;(][\s\\]*(?P<keyword>lua\w*|dataset|datarep|file[._]?(store|md5|sha1|sha256)|tls[._]store)[\s\\]*[:;]'
     reason: the keyword {{ keyword }} is not allowed, because it runs code or uses files on the server
-  # Suricata joins continued lines, which could hide a keyword from the expression above.
+  # Suricata joins continued lines, which could hide a keyword from the expression above. Spaces that fill its
+  # buffer end a line too.
   - parameter: rules
-    regex: '[\w.]\\[ \t\r\\]*$'
+    regex: '[\w.]\\[ \t\r\v\f\\]*($|[ \t\r\v\f]{3})'
     reason: put a space before the backslash that continues a line
   - parameter: rules
     regex: '(?i)[;(][\s\\]*replace[\s\\]*:'
