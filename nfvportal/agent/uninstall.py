@@ -13,12 +13,13 @@ from nfvportal.agent.role import LastingRole
 from nfvportal.agent.role_host import HostedContext
 from nfvportal.agent.roles import KEEPING_DATA, ROLES, load_role
 from nfvportal.agent.service import Service
+from nfvportal.agent.signatures import KEYS_FILE
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.sysctls import FORWARDING, MANAGED, managed_sysctls, read_sysctl, restore_sysctls
 
 RECORD: Final = "before.json"
 # What enrolment and updates put into the folder, which may hold other things too.
-OWN_FILES: Final = ("venv", "token", RECORD, "agent.previous", "agent.new", "agent.zip")
+OWN_FILES: Final = ("venv", "token", KEYS_FILE, RECORD, "agent.previous", "agent.new", "agent.zip")
 
 
 def settings_record(service: Service) -> None:

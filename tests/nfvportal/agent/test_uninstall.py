@@ -43,7 +43,7 @@ def test_uninstalling_restores_the_machine_and_keeps_other_files(tmp_path, monke
     settings_record(Service(tmp_path))
     with running_systemd(tmp_path) as systemd:
         service = systemd.service
-        for name in ("agent.zip", "token", "notes.txt"):
+        for name in ("agent.zip", "token", "signing_keys", "notes.txt"):
             (tmp_path / name).touch()
         spec = spec_of("a", PEER_KEY) | {"internet": {"mode": "local", "targets": ["192.0.2.6"]}}
         replace_json(service.state_dir / "desired.json", {"wan.gateway": {"revision": 1, "spec": spec}})
