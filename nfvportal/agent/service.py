@@ -50,6 +50,9 @@ After={guard}
 
 [Service]
 LimitNOFILE={open_files}
+# The agent limits the memory of NFs, and keeps running when the kernel ends one.
+Delegate=memory
+OOMPolicy=continue
 # An agent from before the guard would leave it closed.
 ExecStartPre=-/bin/sh -c "{release}"
 """

@@ -33,9 +33,8 @@ def locations_of(addresses: Collection[str]) -> dict[str, Location]:
 
     Complexity: the number of addresses times the number of networks.
     """
-    networks = [
-        one for one in _networks() if one.network.prefixlen
-    ]  # a default route is not a site's network
+    # A default route is not a site's network.
+    networks = [one for one in _networks() if one.network.prefixlen]
     locations = {}
     for text in addresses:
         address = ip_address(text)

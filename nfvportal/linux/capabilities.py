@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from nfvportal.linux import bpf
 from nfvportal.linux.commands import CommandTimeoutError, ProgramMissingError, run_command
+from nfvportal.linux.confinement import confinement_gaps
 from nfvportal.linux.mptcp import require_mptcp
 from nfvportal.linux.syscalls import CLONE_NEWNET, set_interface_up, unshare
 
@@ -70,6 +71,11 @@ def _attach_bpf() -> None:
         os.close(program)
 
 
+def _confine() -> None:
+    if gaps := confinement_gaps():
+        raise OSError(*gaps)
+
+
 CAPABILITIES: Final = {
     "nexthops": Capability("nexthop objects", "Linux 5.3", _command("ip nexthop add id 1 blackhole")),
     "mptcp": Capability("Multipath TCP", "CONFIG_MPTCP, net.mptcp.enabled=1", require_mptcp),
@@ -110,6 +116,7 @@ CAPABILITIES: Final = {
     "fq_codel": Capability("fq_codel", "sch_fq_codel", _command("tc qdisc replace dev lo root fq_codel")),
     "ifb": Capability("IFB devices", "ifb", _add_ifb),
     "tc_bpf": Capability("BPF on interfaces", "tcx, or cls_bpf and sch_ingress", _attach_bpf),
+    "confinement": Capability("full confinement", "Landlock, seccomp, a memory control group", _confine),
 }
 
 

@@ -1,8 +1,10 @@
-"""Checks from outside that a process is confined."""
+"""Helpers for tests of confinement."""
 
+import json
 from pathlib import Path
 
 from nfvportal.linux.confinement.credentials import CAPABILITIES, user_for
+from tests.support import prying_nfs
 
 
 def assert_confined(pid, *capabilities):
@@ -14,3 +16,14 @@ def assert_confined(pid, *capabilities):
         assert (status["NoNewPrivs"], status["Seccomp"]) == ("1", "2")
         assert int(status["CapPrm"], 16) & ~kept == 0
         assert "0" not in status["Uid"].split() or user_for("") is None
+
+
+def prying_manifest(python, folder, nft, **fields):
+    """Return the text of the manifest that runs ``prying_nfs.py``."""
+    fixed = {
+        "type": "prying", "title": "Prying", "attachment": "passive", "ready": "^succeeded", "timeout_s": 300,
+        "files": {"prying.py": Path(prying_nfs.__file__).read_text()},
+        "command": [python, "-S", "prying.py", str(folder), nft],
+        "output": [{"regex": r"^succeeded (?P<count>\d+)", "set": {"succeeded": "{{ count }}"}}],
+    }  # fmt: skip
+    return json.dumps(fixed | fields)

@@ -5,7 +5,3 @@ from tests.vm.machine import Machine
 
 def test_flows_and_udp_are_offloaded(machine: Machine) -> None:
     machine.pytest("tests/nfvportal/agent/test_bpf_ingress.py", "tests/chains/agent/test_kernel_flows.py")
-
-
-def test_nfs_and_programs_are_confined(machine: Machine) -> None:
-    machine.pytest("tests/chains/agent/test_confinement.py")

@@ -3,6 +3,7 @@
 import contextlib
 import json
 
+from nfvportal.linux.confinement.credentials import USERS
 from nfvportal.sdk import Store
 from tests.support.store_bed import succeeds
 from tests.vm.branch import GATEWAY, Branch
@@ -41,6 +42,9 @@ def test_a_cluster_keeps_its_quorum_with_the_gateways_member(branch: Branch, tmp
         )
         admin.wait_applied(GATEWAY)
         assert branch.gateway.run("ps -C etcd -o cls=,ni=").split() == ["TS", "0"]
+        assert int(branch.gateway.run("ps -C etcd -o uid:12=")) in USERS
+        limit = branch.gateway.run("cat /sys/fs/cgroup/$(cut -d: -f3 /proc/$(pidof etcd)/cgroup)/memory.max")
+        assert int(limit) >> 30 == 8
 
         connection = tmp_path / "connection.json"
         connection.write_bytes(admin.post(f"/api/v1/cluster/clients/{client['id']}/connection/", {})[1])

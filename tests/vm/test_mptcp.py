@@ -24,6 +24,7 @@ def watched(branch: Branch):
     for host in (network.host, network.hqhost):
         host.run("ip mptcp limits set subflows 2")
     install_kernels(branch, "apps.mptcp.engine.warming")
+    install_kernels(branch, "apps.chains.agent.fast.warming")  # of the role that installs numba
     branch.install_numba()
     with branch.roles_restored():
         fields = {"interface": "lan0", "sampling_ratio": "1", "is_enforcer": "on"}

@@ -5,6 +5,7 @@ from tests.compatibility.stored.test_agents import archive_build
 from tests.vm.branch import GATEWAY, new_branch
 from tests.vm.images import Image
 from tests.vm.network import PORTAL_NAME
+from tests.vm.waiting import wait_for
 
 RELEASE = "645a898"
 FOLDER = "/opt/nfvportal-agent"
@@ -26,3 +27,8 @@ def test_an_agent_of_645a898_is_updated(image: Image, tmp_path):
 
         admin.update_agent(GATEWAY)
         branch.wait_working()
+        support = wait_for(
+            lambda: admin.row("inventory/devices", GATEWAY)["capabilities"].get("kernel_support"),
+            "the agent reports its kernel",
+        )
+        assert support["confinement"], "the update must not need a restart of the service"

@@ -135,9 +135,8 @@ class ForeignHost(FunctionHost):
         was_ready = self.is_ready
         super()._hear(kind, told, address)
         if self._workspace and self.is_ready and not was_ready:
-            with contextlib.suppress(
-                OSError
-            ):  # the group is this NF's process, and the program with all its threads
+            # The group is this NF's process, and the program with all its threads.
+            with contextlib.suppress(OSError):
                 os.setpriority(os.PRIO_PGRP, self.pid, PRECEDENCE)
 
     def _drop_oldest(self) -> None:

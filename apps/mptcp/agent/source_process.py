@@ -161,10 +161,8 @@ class _Output:
         self.write(samples=columns)
 
     def write(self, **message: object) -> None:
-        with (
-            self._lock,
-            contextlib.suppress(BrokenPipeError),
-        ):  # the agent is gone, so the input has ended too
+        # If the agent is gone, the input has ended too.
+        with self._lock, contextlib.suppress(BrokenPipeError):
             print(json.dumps(message), flush=True)
 
 

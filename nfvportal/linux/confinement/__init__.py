@@ -1,7 +1,8 @@
 """Confines a process that parses traffic, with the kernel's own mechanisms.
 
-The process gets a user of its own, resource limits, a seccomp filter and a Landlock rule set. Landlock alone decides
-what it can read: it keeps ``CAP_DAC_READ_SEARCH``, because its code and data lie in folders that only root may enter.
+The process gets a user of its own, a control group, resource limits, a seccomp filter and a Landlock rule set.
+It keeps ``CAP_DAC_READ_SEARCH``, because its code lies in folders that only root may enter. So Landlock alone decides
+what it can read.
 """
 
 import contextlib
@@ -16,10 +17,10 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal.linux.commands import run_command
-from nfvportal.linux.confinement import credentials, landlock, seccomp
+from nfvportal.linux.confinement import cgroup, credentials, landlock, seccomp
 
 TASKS_MAX: Final = 1024
-# The limit on memory is per process. If many together exhaust it, the kernel ends these before the agent.
+# The limits may add up to more than the machine has. The kernel then ends these processes before the agent.
 OOM_SCORE: Final = 500
 START_WITHIN_S: Final = 60.0
 _ROOT: Final = Path(__file__).absolute().parents[3]  # of a checkout, an installation or an agent's archive
@@ -42,7 +43,7 @@ class Confinement:
 
     Args:
         name: processes with the same name get the same user.
-        memory_mb: what each process may allocate beyond its size at the start, in MiB.
+        memory_mb: what it and its descendants may use beyond its size at the start, in MiB.
         capabilities: keys of ``credentials.CAPABILITIES``.
         sockets: keys of ``seccomp.SOCKETS``. It keeps the sockets that it already has.
         reads: files and folders. One that does not exist yet stays unreadable.
@@ -70,10 +71,13 @@ class Confinement:
             Path(folder).mkdir(mode=0o700, parents=True, exist_ok=True)
             if user is not None:
                 credentials.hand_over(folder, user)
-        _limit(self.memory_mb, has_own_user=user is not None)
+        resident_bytes, data_bytes = _sizes_bytes()
+        has_group = cgroup.restrict(resident_bytes + (self.memory_mb << 20))
+        _limit(data_bytes + (self.memory_mb << 20), has_own_user=user is not None)
         credentials.drop(user, ("dac_read_search", *self.capabilities))
         is_enforced = {
             "has no user of its own": user is not None,
+            "has no control group to limit its shared memory": has_group,
             "can read all files, because the kernel lacks Landlock": landlock.restrict(
                 (*_SYSTEM, *_python_paths(), *self.reads), (os.devnull, *self.writes)
             ),
@@ -116,9 +120,15 @@ def main() -> None:
     print(json.dumps(gaps))
 
 
-def _limit(memory_mb: int, *, has_own_user: bool) -> None:
-    data_bytes = int(Path("/proc/self/statm").read_text().split()[5]) * resource.getpagesize()
-    limits = {resource.RLIMIT_DATA: data_bytes + (memory_mb << 20), resource.RLIMIT_CORE: 0}
+def _sizes_bytes() -> tuple[int, int]:
+    """Return this process's resident and private writable memory."""
+    pages = Path("/proc/self/statm").read_text().split()
+    return int(pages[1]) * resource.getpagesize(), int(pages[5]) * resource.getpagesize()
+
+
+def _limit(data_bytes: int, *, has_own_user: bool) -> None:
+    """An allocation beyond this limit fails, which a program can report. At the control group's limit it is killed."""
+    limits = {resource.RLIMIT_DATA: data_bytes, resource.RLIMIT_CORE: 0}
     if has_own_user:
         limits[resource.RLIMIT_NPROC] = TASKS_MAX
     for kind, limit in limits.items():

@@ -17,14 +17,8 @@ USERS: Final = range(1_900_000_000, 2_000_000_000)
 NOBODY: Final = 65_534
 _CHANGES_USER: Final = 1 << 0 | 1 << 6 | 1 << 7 | 1 << 8  # chown, setgid, setuid, setpcap
 _HEADER: Final = struct.pack("=Ii", 0x20080522, 0)
-_GET_PDEATHSIG, _SET_DUMPABLE, _CAPBSET_DROP, _SET_SECUREBITS, _SET_NO_NEW_PRIVS, _CAP_AMBIENT = (
-    2,
-    4,
-    24,
-    28,
-    38,
-    47,
-)
+_GET_PDEATHSIG, _SET_DUMPABLE, _CAPBSET_DROP = 2, 4, 24
+_SET_SECUREBITS, _SET_NO_NEW_PRIVS, _CAP_AMBIENT = 28, 38, 47
 _AMBIENT_RAISE: Final = 2
 # NOROOT and NO_SETUID_FIXUP, both locked: user 0 gains nothing at exec, and access(2) respects the capabilities.
 _SECUREBITS: Final = 0b1111

@@ -1,6 +1,5 @@
 """What NFs and programs can do to their server. The unconfined ones show that each attempt would work."""
 
-import json
 import shutil
 import sys
 from pathlib import Path
@@ -15,11 +14,16 @@ from nfvportal.linux.nftables import has_table
 from tests.chains.agent.foreign_bed import OPEN, Bed, with_tool
 from tests.chains.agent.packages.test_host import GOOD, Bench
 from tests.support import prying_nfs
-from tests.support.confined import assert_confined
+from tests.support.confined import assert_confined, prying_manifest
 from tests.support.nf_packages import write_distribution
 from tests.support.slots import SlotBench
 
-ALL = ["read", "write", "nftables", "memory", "unix"]
+ALL = ["read", "write", "nftables", "memory", "shared memory", "unix"]
+
+
+def not_preventable():
+    """Without root, the agent has no control group."""
+    return ["shared memory"] if any("control group" in gap for gap in confinement_gaps()) else []
 
 
 @pytest.fixture
@@ -49,38 +53,38 @@ def test_an_nf_gets_only_what_it_declares_and_other_traffic_continues(agent):
         bench = Bench(
             NfSpec("web/nf", nf_type, {"folder": str(agent), "nft": find_program("nft")}, 1, {1: 0})
         )
-        assert bench.run(GOOD) == [GOOD]
-        other.submit([(0, GOOD)])
-        assert other.finish()[-1] == GOOD
-        (event,) = bench.until(lambda: bench.told("nf_event"))
+
+        def reports():
+            assert bench.run(GOOD) == [GOOD]
+            other.submit([(0, GOOD)])
+            assert other.finish()[-1] == GOOD
+            return bench.told("nf_event")
+
+        (event,) = bench.until(reports)
         bench.host.close()
         return event["details"]["succeeded"]
 
-    assert succeeded("declared") == []
+    assert succeeded("declared") == not_preventable()
     assert not has_table("pried")
     assert_confined(other.host.pid)
     assert succeeded("legacy") == ALL
     administrator_confines(agent, "legacy")
-    assert succeeded("legacy") == []
+    assert succeeded("legacy") == not_preventable()
     other.host.close()
 
 
 def program_install(agent, **fields):
-    manifest = {
-        "type": "prying", "title": "Prying", "attachment": "passive", "ready": "^succeeded", "timeout_s": 300,
-        "files": {"prying.py": Path(prying_nfs.__file__).read_text()},
-        "command": [sys.executable, "-S", "prying.py", str(agent), find_program("nft")],
-        "output": [{"regex": r"^succeeded (?P<count>\d+)", "set": {"succeeded": "{{ count }}"}}],
-    }  # fmt: skip
-    (agent.parent / "programs/prying.yaml").write_text(json.dumps(manifest | fields))
+    text = prying_manifest(sys.executable, agent, find_program("nft"), **fields)
+    (agent.parent / "programs/prying.yaml").write_text(text)
 
 
 @with_tool("nft")
 def test_a_program_gets_only_what_it_declares_and_traffic_passes_it(agent):
-    for fields, count in (({"needs": {"memory_mb": 64, "reads": [str(agent / "list")]}}, 0), ({}, len(ALL))):
+    needs = {"memory_mb": 64, "reads": [str(agent / "list")]}
+    for fields, names in (({"needs": needs}, not_preventable()), ({}, ALL)):
         program_install(agent, **fields)
         bed = Bed("prying", {})
-        bed.wait_for(succeeded=count)
+        bed.wait_for(succeeded=len(names))
         assert bed.passed([GOOD]) == [GOOD]
         if fields:
             assert_confined(bed.host.pid, "net_raw")

@@ -88,7 +88,7 @@ def _own_scope() -> list[str]:
     if not SYSTEMD.exists():
         return []
     try:
-        scope = [find_program("systemd-run"), "--quiet", "--scope", "--collect"]
+        scope = [find_program("systemd-run"), "--quiet", "--scope", "--collect", "--property=Delegate=memory"]
         run_command([*scope, "true"])
     except CommandError as error:
         logger.warning("the server will stop when the agent stops: %s", error)
