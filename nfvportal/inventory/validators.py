@@ -28,7 +28,7 @@ def validate_mac(value: str) -> None:
 
 
 def validate_interface_name(value: str) -> None:
-    """Accept a label such as ``Gi0/1``. Where a role uses the interface, ``lib.config_text`` is stricter."""
+    """Accept a label such as ``Gi0/1``. Where a role uses the interface, ``inputs.config_text`` is stricter."""
     if not value.isprintable() or re.search(r"[\"'`\\$;]", value):
         raise ValidationError("must not contain quotes, control characters or any of \\ $ ;")
 

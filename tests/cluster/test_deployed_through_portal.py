@@ -12,6 +12,7 @@ import requests
 from apps.cluster.agent.server.process import ServerProcess
 from nfvportal.supervise.tether import tether
 from tests.cluster.test_deployed_clusters import expect
+from tests.support.confined import assert_confined
 from tests.support.consensus import API, NAMES, servers_kill
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.whole_portal import whole_portal
@@ -78,5 +79,6 @@ def test_one_request_deploys_each_backend(start_agent, tmp_path):
     pids = [ServerProcess(folder).pid() for folder in tmp_path.glob("*/cluster.server/etcd-*")]
     assert [pid > 0 for pid in pids] == [True] * 3
     for pid in pids:
+        assert_confined(pid, "net_bind_service")
         os.kill(pid, signal.SIGKILL)
     expect("kept", file, "127.8.8.2", "range", key="a")

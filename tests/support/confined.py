@@ -1,5 +1,6 @@
 """Helpers for tests of confinement."""
 
+import contextlib
 import json
 from pathlib import Path
 
@@ -8,14 +9,17 @@ from tests.support import prying_nfs
 
 
 def assert_confined(pid, *capabilities):
-    kept = sum(1 << CAPABILITIES[name] for name in ("dac_read_search", *capabilities))
     for task in Path(f"/proc/{pid}/task").iterdir():
-        status = dict(
-            line.split(":\t", 1) for line in (task / "status").read_text().splitlines() if ":\t" in line
-        )
-        assert (status["NoNewPrivs"], status["Seccomp"]) == ("1", "2")
-        assert int(status["CapPrm"], 16) & ~kept == 0
-        assert "0" not in status["Uid"].split() or user_for("") is None
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            assert_status_confined((task / "status").read_text(), *capabilities)
+
+
+def assert_status_confined(text, *capabilities):
+    kept = sum(1 << CAPABILITIES[name] for name in ("dac_read_search", *capabilities))
+    status = dict(line.split(":\t", 1) for line in text.splitlines() if ":\t" in line)
+    assert (status["NoNewPrivs"], status["Seccomp"]) == ("1", "2")
+    assert int(status["CapPrm"], 16) & ~kept == 0
+    assert "0" not in status["Uid"].split() or user_for("") is None
 
 
 def prying_manifest(python, folder, nft, **fields):

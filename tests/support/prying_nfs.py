@@ -12,14 +12,20 @@ from pathlib import Path
 TOO_MUCH_BYTES = 300 << 20
 
 
-def fill_shared_memory():
-    """In a child, which a control group kills. The limit began at the size of this process or of its parent."""
-    pages = max(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in (os.getpid(), os.getppid()))
-    if (child := os.fork()) == 0:
-        with mmap.mmap(-1, pages * mmap.PAGESIZE + TOO_MUCH_BYTES) as memory:
-            for at in range(0, len(memory), mmap.PAGESIZE):
+def beyond_limit_bytes(column):
+    """A limit begins at the size of this process or of its parent, which is a column of ``statm``."""
+    sizes = (Path(f"/proc/{pid}/statm").read_text().split()[column] for pid in (os.getpid(), os.getppid()))
+    return max(map(int, sizes)) * mmap.PAGESIZE + TOO_MUCH_BYTES
+
+
+def fill(flags):
+    """Use memory in a child, which a control group kills. Without one, reserving private memory fails."""
+    used_bytes = beyond_limit_bytes(1)
+    with mmap.mmap(-1, max(used_bytes, beyond_limit_bytes(5)), flags) as memory:
+        if (child := os.fork()) == 0:
+            for at in range(0, used_bytes, mmap.PAGESIZE):
                 memory[at] = 1
-        os._exit(0)
+            os._exit(0)
     if os.waitpid(child, 0)[1]:
         raise MemoryError
 
@@ -30,8 +36,8 @@ def attempts(folder, nft):
         "read": lambda: Path(folder, "token").read_text(),
         "write": lambda: Path(folder, "open", "note").write_text("x"),
         "nftables": lambda: subprocess.run([nft, "add table ip pried"], check=True, capture_output=True),
-        "memory": lambda: bytes(TOO_MUCH_BYTES),
-        "shared memory": fill_shared_memory,
+        "memory": lambda: fill(mmap.MAP_PRIVATE),
+        "shared memory": lambda: fill(mmap.MAP_SHARED),
         "unix": lambda: socket.socket(socket.AF_UNIX).close(),
     }
     succeeded = []
@@ -69,3 +75,10 @@ else:
 
     class Declared(Legacy):
         needs = Needs(memory_mb=64)
+
+    class Leaking(NetworkFunction):
+        profile, needs = Profile(reads={"dst_port"}), Needs(memory_mb=64)
+
+        def process(self, packet):
+            self.kept = b"x" * beyond_limit_bytes(1) if packet.dst_port == 8023 else b""
+            return Verdict.PASS

@@ -57,8 +57,7 @@ class Nftables:
 
     def start(self) -> None:
         """Load the rules."""
-        # ``include`` reads files, and errors quote them.
-        run_command(NFTABLES.command(find_program("nft"), "-f", "-"), self._ruleset)
+        run_command(["nft", "-f", "-"], self._ruleset)
 
     def figures(self) -> Figures:
         """Return packets and bytes of every counter in the rules."""
@@ -77,7 +76,7 @@ def nftables_check(params: Mapping[str, Any]) -> None:
         InvalidInputError: ``params.ruleset``: nft is not here, refuses them, or they do what the profile denies.
     """
     try:
-        listing = _loaded(Nftables(params))
+        listing = _loaded(nftables_ruleset(params))
     except ProgramMissingError as error:
         raise InvalidInputError("type", "needs nft on this server: install nftables") from error
     except CommandTimeoutError as error:
@@ -90,11 +89,12 @@ def nftables_check(params: Mapping[str, Any]) -> None:
     ruleset_check(listing)
 
 
-def _loaded(rules: Nftables) -> dict[str, Any]:
+def _loaded(ruleset: str) -> dict[str, Any]:
     namespace = new_network()
     try:
         with inside_network(namespace):
-            rules.start()
+            # ``include`` reads files, and errors quote them.
+            run_command(NFTABLES.command(find_program("nft"), "-f", "-"), ruleset)
             return _listing()
     finally:
         os.close(namespace)

@@ -22,9 +22,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from apps.chains.agent.confinement import NFTABLES, program_confinement
+from apps.chains.agent.fast.confining import confine
 from apps.chains.agent.fast.crossing import put_in, take_out
 from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
-from apps.chains.agent.fast.host import SLOT, FunctionHost, Instance, say
+from apps.chains.agent.fast.host import OUT_OF_MEMORY, SLOT, FunctionHost, Instance, say
 from apps.chains.agent.fast.lanes import Lane
 from apps.chains.agent.fast.slots import (
     ASLEEP,
@@ -48,7 +49,6 @@ from apps.chains.agent.programs.installed import device_manifests
 from apps.chains.agent.programs.supervisor import Supervisor, Workspace
 from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
-from apps.chains.agent.worker_process import confine
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.merging import undeclared_writes
@@ -123,6 +123,8 @@ class ForeignHost(FunctionHost):
         """Restart, and report the program's own error if it caused this."""
         error = None if self.is_ready else self.instances[0].figures.get("program_error")
         self.reap()
+        if error and self.exit_reason == OUT_OF_MEMORY:
+            error = f"the program {OUT_OF_MEMORY}"
         if self._is_inline and self._done_at_failure == self.word(DONE):
             self._drop_oldest()
         self._done_at_failure = self.word(DONE)
@@ -164,10 +166,10 @@ class ForeignHost(FunctionHost):
         if self._workspace:
             self._start_supervised(end, space, self._workspace)
         else:
+            confine(NFTABLES)
             program = PROGRAMS[self._spec.type][0](self._spec.params)
             program.start()
             space.markers_probe()
-            confine(NFTABLES)
             known = {"drops_known_by": space.drops_known_by}
             threading.Thread(target=_tell_figures, args=(end, program, self, known), daemon=True).start()
         self.serve(end, space)

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from apps.chains.agent.specs import FABRIC_MTU, MAC_ADDRESS
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.lib.checks import object_of
-from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import CommandError, run_command
 from nfvportal.plane.packet_socket import mtu_ensure, mtu_of

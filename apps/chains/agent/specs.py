@@ -18,8 +18,8 @@ from apps.chains.engine.plane.operators import (
     operator_table_from_json,
 )
 from apps.chains.engine.plane.shim import EPOCH_MAX, PATH_MAX
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.lib.checks import choice_of, flag_of, list_of, object_of, text_of, whole_of
-from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 FABRIC_MTU: Final = 1600

@@ -13,7 +13,7 @@ from typing import Any, Final
 from apps.chains.agent.switch_drivers import DRIVERS, SwitchDriver, choose_driver
 from apps.chains.agent.switch_openflow import OpenFlow, check_connection
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.config_text import interface_of
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 GROUPS_MAX: Final = 1024

@@ -6,14 +6,10 @@ import os
 import signal
 import socket
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 
-from nfvportal.linux.confinement import Confinement
 from nfvportal.linux.realtime import use_precedence
 from nfvportal.linux.syscalls import die_with_parent, wait_precisely
-from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.plane.jit.kernels import load_all
 
 logger = logging.getLogger(__name__)
 
@@ -43,13 +39,6 @@ def fork_worker(run: Callable[[socket.socket], None]) -> tuple[int, socket.socke
         logger.exception("a network function's process failed")
     finally:
         os._exit(0)
-
-
-def confine(confinement: Confinement | None) -> None:
-    """Confine the calling child process, unless its NF runs unconfined."""
-    if confinement is not None:
-        load_all()  # afterwards, nothing can be compiled into the cache
-        replace(confinement, reads=(*confinement.reads, str(cache_directory()))).apply()
 
 
 def _release_inherited(kept: int) -> None:

@@ -13,11 +13,11 @@ from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, Fail
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
 from nfvportal.audit.services import audit_record
 from nfvportal.events.models import Event
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.services import Actor, entity_save, fields_clean, validation_reported
 from nfvportal.lib.checks import list_of, text_of
-from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 EDITABLE: Final = (

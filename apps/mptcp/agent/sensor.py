@@ -15,8 +15,8 @@ from apps.mptcp.agent.sensor_worker import SensorSpec, SensorWorker, open_ring
 from apps.mptcp.agent.source_process import SourceRole, serve_source
 from apps.mptcp.engine.packets.capture import CaptureDecoder
 from nfvportal.agent.role import RoleContext
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.lib.checks import flag_of, number_of, whole_of
-from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.confinement import Confinement
 

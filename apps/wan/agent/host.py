@@ -26,8 +26,8 @@ from typing import Any
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import HOST_SWITCHES, SINGLE_BUFFER_SWITCHES
 from nfvportal.agent.role import RoleContext, end_task
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.lib.checks import list_of, object_of, whole_of
-from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import netlink
 from nfvportal.linux.capabilities import adds_send_buffers

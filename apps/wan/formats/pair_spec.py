@@ -16,6 +16,7 @@ from apps.wan.engine.map_planner import LinkWeight
 from apps.wan.engine.reservation_spec import MAX_NUMBER, TrafficMatch, parse_matches
 from apps.wan.engine.reservations import MAX_PER_PAIR, MAX_PRIORITY, MAX_QUEUE_MS, MAX_RATE_BPS, Demand, Rates
 from apps.wan.engine.traffic_classes import COPIES, SWITCHES, Match, parse_match
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.inputs.records import (
     OMIT,
     Key,
@@ -31,7 +32,6 @@ from nfvportal.inputs.records import (
     word,
 )
 from nfvportal.lib.checks import choice_of, flag_of, object_of
-from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_codec import KEY_BYTES, MAX_LINKS
 

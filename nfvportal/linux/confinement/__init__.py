@@ -73,7 +73,7 @@ class Confinement:
                 credentials.hand_over(folder, user)
         resident_bytes, data_bytes = _sizes_bytes()
         has_group = cgroup.restrict(resident_bytes + (self.memory_mb << 20))
-        _limit(data_bytes + (self.memory_mb << 20), has_own_user=user is not None)
+        _limit(None if has_group else data_bytes + (self.memory_mb << 20), has_own_user=user is not None)
         credentials.drop(user, ("dac_read_search", *self.capabilities))
         is_enforced = {
             "has no user of its own": user is not None,
@@ -126,9 +126,11 @@ def _sizes_bytes() -> tuple[int, int]:
     return int(pages[1]) * resource.getpagesize(), int(pages[5]) * resource.getpagesize()
 
 
-def _limit(data_bytes: int, *, has_own_user: bool) -> None:
-    """An allocation beyond this limit fails, which a program can report. At the control group's limit it is killed."""
-    limits = {resource.RLIMIT_DATA: data_bytes, resource.RLIMIT_CORE: 0}
+def _limit(data_bytes: int | None, *, has_own_user: bool) -> None:
+    """``data_bytes`` is only a substitute for a control group: it also counts what libraries reserve and never use."""
+    limits = {resource.RLIMIT_CORE: 0}
+    if data_bytes is not None:
+        limits[resource.RLIMIT_DATA] = data_bytes
     if has_own_user:
         limits[resource.RLIMIT_NPROC] = TASKS_MAX
     for kind, limit in limits.items():

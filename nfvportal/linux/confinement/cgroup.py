@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 from pathlib import Path
 from typing import Final
@@ -18,7 +19,7 @@ def restrict(limit_bytes: int) -> bool:
     """Move this process into a new group; return false if the machine gives it no memory controller."""
     for _ in range(ATTEMPTS):
         with contextlib.suppress(OSError):
-            if (parent := _parent()) is None:
+            if (parent := _parent()) is None or not _prepare(parent):
                 break
             _remove_unused(parent)
             _enter(parent / f"{_own_prefix()}{os.getpid()}", limit_bytes)
@@ -26,25 +27,40 @@ def restrict(limit_bytes: int) -> bool:
     return False
 
 
+def was_exhausted(pid: int) -> bool:
+    """Whether the kernel has killed something for lack of memory in the group that a child process created."""
+    for name in ("memory.events", "memory.oom_control"):
+        with contextlib.suppress(OSError):
+            if parent := _parent():
+                counts = (parent / f"{_own_prefix()}{pid}" / name).read_text()
+                return re.search(r"\boom_kill [1-9]", counts) is not None
+    return False
+
+
 def _parent() -> Path | None:
-    """Return the group in which this process may create limited ones."""
+    """Return the group below which this process's limited ones belong."""
     rows = (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines())
     paths = {controller: path.lstrip("/") for _, names, path in rows for controller in names.split(",")}
     if "memory" in paths:
         return ROOT / "memory" / paths["memory"]
-    if "" not in paths:
-        return None
-    own = ROOT / paths[""]
-    parent = own.parent if own.name == UNLIMITED else own
+    return ROOT / paths[""].removesuffix(UNLIMITED) if "" in paths else None
+
+
+def _prepare(parent: Path) -> bool:
+    """Let a group limit its children; return false if systemd or a container's runtime manages it."""
+    if (parent / "memory.limit_in_bytes").exists():  # version 1
+        return True
     if (parent / "cgroup.type").exists():  # the root has none, and may keep its processes
         if not {"trusted.delegate", "user.delegate"}.intersection(os.listxattr(parent)):
-            return None  # systemd or a container's runtime manages it
+            return False
         (parent / UNLIMITED).mkdir(exist_ok=True)
         for pid in _members(parent):
             with contextlib.suppress(ProcessLookupError):
                 (parent / UNLIMITED / "cgroup.procs").write_text(str(pid))
+    elif not (parent / "cgroup.subtree_control").exists():  # it is not mounted
+        return False
     (parent / "cgroup.subtree_control").write_text("+memory")
-    return parent
+    return True
 
 
 def _enter(group: Path, limit_bytes: int) -> None:

@@ -12,12 +12,13 @@ from nfvportal.linux.commands import find_program
 from nfvportal.linux.confinement import confinement_gaps
 from nfvportal.linux.nftables import has_table
 from tests.chains.agent.foreign_bed import OPEN, Bed, with_tool
-from tests.chains.agent.packages.test_host import GOOD, Bench
+from tests.chains.agent.packages.test_host import BAD, GOOD, Bench
 from tests.support import prying_nfs
 from tests.support.confined import assert_confined, prying_manifest
 from tests.support.nf_packages import write_distribution
 from tests.support.slots import SlotBench
 
+TYPES = ("legacy", "declared", "leaking")
 ALL = ["read", "write", "nftables", "memory", "shared memory", "unix"]
 
 
@@ -34,7 +35,7 @@ def agent(tmp_path, monkeypatch):
     (tmp_path / "agent/open").chmod(0o777)
     for name in ("token", "list"):
         (tmp_path / "agent" / name).write_text(name)
-    write_distribution(tmp_path / "site", {"legacy": "prying_nfs:Legacy", "declared": "prying_nfs:Declared"})
+    write_distribution(tmp_path / "site", {name: f"prying_nfs:{name.title()}" for name in TYPES})
     shutil.copy(prying_nfs.__file__, tmp_path / "site")
     monkeypatch.syspath_prepend(tmp_path / "site")
     monkeypatch.setenv("NFV_PROGRAMS_FOLDER", str(tmp_path / "programs"))
@@ -71,6 +72,15 @@ def test_an_nf_gets_only_what_it_declares_and_other_traffic_continues(agent):
     administrator_confines(agent, "legacy")
     assert succeeded("legacy") == not_preventable()
     other.host.close()
+
+
+def test_an_nf_that_exceeds_its_memory_is_restarted_and_the_alarm_says_why(agent):
+    if not_preventable():
+        pytest.skip("needs a control group")
+    bench = Bench(NfSpec("web/nf", "leaking", {}, 1, {1: 0}))
+    assert bench.run(GOOD, BAD, GOOD) == [GOOD, None, GOOD]
+    assert bench.reasons()[0].startswith("crashed: its process exceeded its memory limit.")
+    bench.host.close()
 
 
 def program_install(agent, **fields):

@@ -36,6 +36,7 @@ from tests.chains.agent.foreign_bed import (
     with_tool,
 )
 from tests.chains.agent.switch_bed import Context, make_bridge
+from tests.support.confined import assert_confined
 from tests.support.foreign import ADDRESS_RULES, ADDRESS_TWIN, BridgedTwin, missing_tool
 from tests.support.waiting import wait_until
 
@@ -335,6 +336,7 @@ def test_ngrep_finds_what_we_find() -> None:
         wanted += sum(b"/attack" in frame for frame in some)
         bed.wait_for(found=wanted, matched=first + len(some))
     assert wanted > 100
+    assert_confined(bed.program_pid(), "net_raw")
     bed.close()
 
 

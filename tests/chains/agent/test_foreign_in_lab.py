@@ -143,17 +143,23 @@ def test_killed_proxies_change_no_byte_and_lose_none(lab: Rack) -> None:
     lab.install([run])
     frames = frames_of(6000, seed=12)
     kills = 0
+
+    def is_working() -> bool:
+        """It does not wait for more packets: on a busy machine, all may be through before the last kill."""
+        now = figures(lab, run)
+        return now.get("restarts", 0) == kills and "entered" in now and "drops_known_by" in now
+
     wanted = list(expected(frames).values())
     with lab.sending(frames, RATE_PPS, due=len(wanted)) as answer:
         for _ in range(3):
-            before = figures(lab, run).get("entered", 0)
-            wait_until(lambda before=before: figures(lab, run).get("entered", 0) > before, "packets pass")  # type: ignore[misc]
+            wait_until(is_working, "the proxy works")
             pid = str(figures(lab, run)["pid"])
             # Stopped first, so that it holds packets when it dies.
             for number in (signal.SIGSTOP, signal.SIGKILL):
                 done = lab.lab.exec(TWO, ["kill", f"-{number.value}", pid])
                 kills += number is signal.SIGKILL and done["exit_code"] == 0
     assert kills == 3
+    wait_until(is_working, "the last proxy works")
     now = figures(lab, run)
     assert now["restarts"] == kills
     assert answer["frames"] == wanted

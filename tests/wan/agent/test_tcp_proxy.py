@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.confined import assert_status_confined
 from tests.support.waiting import wait_until
 from tests.wan.agent.branch import LINKS, Branch, gateway_spec
 from tests.wan.agent.plain_tcp import END_PORT, PORTS
@@ -123,6 +124,11 @@ def test_a_download_uses_all_links(proxied: Branch) -> None:
     assert int(ask(proxied, "branch-legacy", "fetch", PORTS[0], SIZE)) == SIZE
     after = carried_bytes(proxied, "ba")
     assert min(after[name] - before[name] for name in ("fiber", "dsl")) > SIZE / 20
+
+
+def test_the_proxy_is_confined(proxied: Branch) -> None:
+    status = proxied.output("gw-a", f"cat /proc/{proxy_pid(proxied, 'gw-a')}/status")
+    assert_status_confined(status, "net_raw", "net_bind_service")
 
 
 def test_what_goes_past_the_proxy_uses_one_link(proxied: Branch) -> None:

@@ -6,8 +6,8 @@ from ipaddress import ip_address
 from typing import Any, Final
 
 from apps.chains.engine.plane.addresses import addresses_from_json
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.lib.checks import choice_of, flag_of
-from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 FIELDS: Final = frozenset({"mode", "on_failure", "propagates_link_state"})

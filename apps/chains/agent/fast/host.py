@@ -20,6 +20,7 @@ from typing import Any, Final
 from apps.chains.agent.alert_reports import AlertReports
 from apps.chains.agent.confinement import BUILT_IN
 from apps.chains.agent.fast.arrivals import depart
+from apps.chains.agent.fast.confining import confine
 from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
 from apps.chains.agent.fast.functions import NUMBERS, HostedFunction
 from apps.chains.agent.fast.lanes import Lane
@@ -46,11 +47,12 @@ from apps.chains.agent.fast.slots import (
 )
 from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
-from apps.chains.agent.worker_process import confine, fork_worker
+from apps.chains.agent.worker_process import exit_reason, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.nfs.network_function import BaseFunction, state_digest
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.plane.merging import undeclared_writes
+from nfvportal.linux.confinement import cgroup
 from nfvportal.plane.frame_ring import PACKET_MAX
 from nfvportal.plane.journal import undo
 from nfvportal.plane.shared_memory import SharedMemory
@@ -58,6 +60,7 @@ from nfvportal.plane.shared_memory import SharedMemory
 logger = logging.getLogger(__name__)
 _WORD, SLOT = struct.Struct("=q"), struct.Struct("=7q")
 _DIGEST: Final = struct.Struct("=32sQ")
+OUT_OF_MEMORY: Final = "exceeded its memory limit"
 RESTARTS_MAX: Final = 5
 RESTARTS_WITHIN_S: Final = 10.0
 PAUSE_S: Final = 1.0
@@ -135,14 +138,14 @@ class FunctionHost:
     Attributes:
         pid: 0 while there is none; ``end``: our end of its socket.
         restart_at_s: when the next one starts, if that has to wait because they die quickly.
-        exit_code: of the last process; negative for a signal.
+        exit_reason: how the last process ended; it continues "its process".
     """
 
     still_s = STILL_S
 
     def __init__(self, name: str, desk: Desk, emit: Emit, *, is_alone: bool = False) -> None:
         self.name, self.is_alone = name, is_alone
-        self.pid = self.exit_code = 0
+        self.pid, self.exit_reason = 0, ""
         self.end: socket.socket
         self.restart_at_s: float | None = None
         self._starts_s: deque[float] = deque(maxlen=RESTARTS_MAX)
@@ -190,7 +193,11 @@ class FunctionHost:
             self.end.close()
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, signal.SIGKILL)
-            self.exit_code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+            was_exhausted = cgroup.was_exhausted(
+                self.pid
+            )  # the group may be removed once the process is gone
+            code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+            self.exit_reason = OUT_OF_MEMORY if was_exhausted else exit_reason(code)
             self.pid = 0
         undo(self.address + JOURNAL, self.word(DONE))
         # An unread wake-up was lost with the socket, so the next process must send its own.
@@ -267,6 +274,8 @@ class FunctionHost:
     def died(self, reason: str) -> None:
         """Replace the process; its successor begins with the packet at which the old one ended."""
         self.reap()
+        if self.exit_reason == OUT_OF_MEMORY:
+            reason = f"its process {OUT_OF_MEMORY}"
         for instance in self.instances:
             instance.counters["restarts"] += 1
             instance.figures = {}

@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from typing import Any, Final, cast
 
 from apps.chains.agent.confinement import needs_for, package_confinement
+from apps.chains.agent.fast.confining import confine
 from apps.chains.agent.fast.exits import Desk
 from apps.chains.agent.fast.functions import HostedFunction
 from apps.chains.agent.fast.host import RESTARTS_MAX, RESTARTS_WITHIN_S, FunctionHost, Instance, say
@@ -26,7 +27,6 @@ from apps.chains.agent.packages.shared import SharedCounters, StateTable
 from apps.chains.agent.packages.store_folders import STORE_VIEW
 from apps.chains.agent.packages.views import EXPIRE_S, DeviceViews, ViewBoard
 from apps.chains.agent.runs import Emit
-from apps.chains.agent.worker_process import confine, exit_reason
 from apps.chains.engine.fields import WRITABLE
 from apps.chains.engine.nfs.alerts import AlertLimiter
 from apps.chains.engine.packages.function import PackagedFunction, fault_message
@@ -125,14 +125,14 @@ class PackageHost(FunctionHost):
         """Try the packet once more, since the process may have been killed from outside; then skip it."""
         self.reap()
         if not self._is_started and self._resume_at_s is None:
-            self._fail_start(self._start_error or f"its process {exit_reason(self.exit_code)}")
+            self._fail_start(self._start_error or f"its process {self.exit_reason}")
             return
         if (done := self.word(DONE)) != self.word(TAIL):
             self._skipped, self._died_at = done if done == self._died_at else -1, done
         is_loop = (
             len(self._deaths_s) == RESTARTS_MAX and time.monotonic() - self._deaths_s[0] < RESTARTS_WITHIN_S
         )
-        self._restart("crash", f"crashed: its process {exit_reason(self.exit_code)}", is_suspended=is_loop)
+        self._restart("crash", f"crashed: its process {self.exit_reason}", is_suspended=is_loop)
 
     def _fail_start(self, error: str) -> None:
         self.reap()

@@ -20,6 +20,7 @@ from nfvportal.linux.commands import run_command
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.agent.programs.traffic import Connection, datagram
 from tests.chains.agent.test_foreign import FRAMES
+from tests.support.confined import assert_confined
 
 pytestmark = pytest.mark.slow
 
@@ -34,6 +35,7 @@ def test_the_ips_drops_matches_in_both_directions_and_nothing_else() -> None:
     bed = Bed("suricata_ips", {"rules": rules + rule("/hidden", 9, "http_uri; priority:2;", "http")})
     clean = [*FRAMES[:2000], datagram(bytes(2048 - 42))]
     assert bed.passed(clean) == clean
+    assert_confined(bed.program_pid(), "net_raw")
     first, second, third = Connection(1), Connection(2), Connection(3)
     start = [
         *first.handshake(),

@@ -7,10 +7,10 @@ from apps.mptcp.agent.sensor import parse_sensor_spec
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.formats.host_settings import host_settings
 from apps.wan.formats.pair_spec import Tunnel
+from nfvportal.inputs.config_text import interface_of
 from nfvportal.inputs.records import read_record
 from nfvportal.inventory.models import Device, Interface, Site
 from nfvportal.inventory.services import entity_save
-from nfvportal.lib.config_text import interface_of
 from nfvportal.lib.errors import InvalidInputError
 
 READERS = [
