@@ -127,6 +127,12 @@ def test_no_event_of_another_site_changes_anything(network):
     assert set(stored.values_list("subject", flat=True)) == {"stolen"}
 
 
+def test_a_gateway_cannot_drain_another_branchs_link(network):
+    send("stolen", "wan.gateway", "wan.link_failed", plausible() | {"link": "fiber"})
+    react()
+    assert not WanLink.objects.get(link__name="fiber").drain
+
+
 def test_the_same_events_take_effect_from_their_owners(network):
     live, _ = network
     send("gw-a", "wan.gateway", "wan.link_failed", plausible() | {"link": "fiber"})
