@@ -1,7 +1,7 @@
 """Secrets in a rule's arguments: never shown, and kept only while the action and its other arguments stay the same."""
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from nfvportal.accounts.sealing import HIDDEN, SECRET
 from nfvportal.automation.arguments import REFERENCE
@@ -10,9 +10,14 @@ from nfvportal.config.section import FieldPath
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
 
+# Older releases stored arguments of any depth. What lies deeper is hidden, so that nothing recurses into it.
+DEPTH_MAX: Final = 50
+
 
 def is_secret_argument(path: FieldPath) -> bool:
     """Whether an argument is named like a secret. Numbers that an action declares, such as MPTCP tokens, are not."""
+    if len(path) > DEPTH_MAX:
+        return True
     if not path or not SECRET.search(str(path[-1])):
         return False
     inputs = (action.input.get(str(path[0])) for action in registry().actions.values())

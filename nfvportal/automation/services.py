@@ -98,6 +98,9 @@ def _definition(rule: Rule) -> dict[str, Any]:
 def _record(
     verb: str, rule: Rule, actor: AnyUser, before: dict[str, Any] | None, after: dict[str, Any] | None
 ) -> None:
+    before, after = (
+        one and one | {"arguments": shown_arguments(one["arguments"])} for one in (before, after)
+    )
     audit_record(actor=actor, action=f"automation.rule_{verb}", subject=rule.name, before=before, after=after)
     alarms_clear_where(about=f"automation_rule:{rule.pk}")
     announce_change()

@@ -77,3 +77,15 @@ def test_deep_arguments_are_rejected_and_the_export_works(operator, depth, path)
     assert answer.status_code == 400
     assert "nested at most" in answer.text or (depth, path) == (20, "/api/v1/slices/slices/")
     assert exported("automation_rules") == []
+
+
+def test_deep_arguments_that_an_older_release_stored_break_no_list_or_export(operator):
+    number = operator.post(URL, CALL, JSON).json()["id"]
+    Rule.objects.update(arguments=ARGUMENTS | {"more": json.loads('{"a":' * 800 + "1" + "}" * 800)})
+    viewer = session_client("viewer")
+    for path in (URL, "/automation/", f"/automation/rules/{number}/"):
+        assert viewer.get(path).status_code == 200
+    answer = token_client("admin").get("/api/v1/config/export/")
+    assert (answer.status_code, CALL["name"] in answer.text) == (200, True)
+    path = f"{URL}{number}/"
+    assert operator.delete(path, headers={"If-Match": operator.get(path)["ETag"]}).status_code == 204
