@@ -9,7 +9,7 @@ from typing import Final
 from apps.chains.agent.programs.installed import programs_folder
 from apps.chains.engine.nfs.needs import needs_of
 from apps.chains.engine.programs.manifest import Manifest
-from nfvportal.inputs.documents import flag_or_text, read_document
+from nfvportal.inputs.documents import flag_or_text, number_or_text, read_document
 from nfvportal.inputs.text import read_bytes
 from nfvportal.linux.commands import ProgramMissingError, find_program
 from nfvportal.linux.confinement import NETWORK_FILES, Confinement, confinement_gaps, program_paths
@@ -31,7 +31,8 @@ def needs_for(nf_type: str, declared: Needs | None) -> Needs | None:
     if not path.exists():
         return declared
     content = read_bytes(path, NEEDS_FILE_BYTES_MAX)
-    document = read_document(content, f"needs/{path.name}", converters={"network": flag_or_text})
+    converters = {"memory_mb": number_or_text, "network": flag_or_text}
+    document = read_document(content, f"needs/{path.name}", converters=converters)
     with document.locating_errors():
         return needs_of("", {} if document.value is None else document.value)
 

@@ -42,7 +42,7 @@ def agent(tmp_path, monkeypatch):
     return tmp_path / "agent"
 
 
-def administrator_confines(agent, nf_type, text="memory_mb: 64"):
+def administrator_confines(agent, nf_type, text="memory_mb: '64'"):
     (agent.parent / "programs/needs" / f"{nf_type}.yaml").write_text(text)
 
 

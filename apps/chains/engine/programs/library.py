@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from apps.chains.engine.programs.manifest import Manifest
 from apps.chains.engine.programs.parsing import manifest_of
-from nfvportal.inputs.documents import Converter, Document, flag_or_text, read_document
+from nfvportal.inputs.documents import Converter, Document, flag_or_text, number_or_text, read_document
 from nfvportal.lib.checks import choice_of, object_of
 
 MANIFEST_BYTES_MAX: Final = 1 << 20
@@ -39,6 +39,7 @@ def _document(content: bytes | str, source: str) -> Document:
         "command": str,
         "then": str,
         "drops": flag_or_text,
+        "memory_mb": number_or_text,
         "normalises": flag_or_text,
     }
     return read_document(content, source, max_bytes=MANIFEST_BYTES_MAX, converters=converters)
