@@ -121,12 +121,14 @@ def test_a_secret_goes_in_and_never_comes_out(client: Client, fabric: object) ->
             assert cursor.fetchone() == (0,), table
 
 
-def test_another_type_does_not_inherit_a_secret(client: Client) -> None:
+@pytest.mark.parametrize("change", [{"type": "waf"}, {"name": "other"}])
+def test_another_name_or_type_needs_the_secret_again(client: Client, change: dict[str, str]) -> None:
     send(client, "POST", "nf-types/", type_body("waf"), status=201)
     nf = {"name": "vpn", "type": "vpn", "params": {"key": KEY}}
     (shown,) = send(client, "POST", "chains/", chain_body(nfs=[nf]), status=201).json()["nfs"]
-    send(client, "PUT", "chains/web-vpn/", chain_body(nfs=[shown | {"type": "waf"}]), tag='"1"')
-    assert KEY not in str(definition_of(Chain.objects.get()))
+    answer = send(client, "PUT", "chains/web-vpn/", chain_body(nfs=[shown | change]), tag='"1"', status=400)
+    assert "must be given again" in answer.text
+    send(client, "PUT", "chains/web-vpn/", chain_body(nfs=[nf | change]), tag='"1"')
 
 
 def test_what_older_portals_stored_in_plain_text_is_sealed() -> None:

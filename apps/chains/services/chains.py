@@ -142,8 +142,19 @@ def definition_check(definition: Definition) -> None:
 
 
 def _with_known_secrets(definition: Definition, before: Definition) -> Definition:
-    """Return a chain with the secrets that its editor never saw; a new name or type needs them again."""
+    """Return a chain with the secrets that its editor never saw.
+
+    Raises:
+        InvalidInputError: an NF with a new name or type has the placeholder of a removed one's secret.
+    """
     known = {(nf["name"], nf["type"]): nf["params"] for nf in before["nfs"]}
+    removed = known.keys() - {(nf["name"], nf["type"]) for nf in definition["nfs"]}
+    for index, nf in enumerate(definition["nfs"]):
+        restored = (with_kept_secrets(nf["params"], known[key]) for key in removed)
+        if (nf["name"], nf["type"]) not in known and any(params != nf["params"] for params in restored):
+            raise InvalidInputError(
+                f"nfs[{index}].params", "its secrets must be given again when its name or type changes"
+            )
     nfs = [
         {**nf, "params": with_kept_secrets(nf["params"], known.get((nf["name"], nf["type"])))}
         for nf in definition["nfs"]
