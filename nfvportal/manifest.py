@@ -361,7 +361,8 @@ MANIFEST = AppManifest(
     backup_excludes=["servers_server", "storage_filechunk", "storage_storedfile"],
     settings={
         "AGENT_SIGNING_KEYS": Setting(
-            "", "OpenSSH public keys that enrolment pins; such a device needs signed updates"
+            "",
+            "OpenSSH public keys, separated by commas, that enrolment pins; such a device needs signed updates",
         )
     },
     benchmarks={

@@ -240,6 +240,8 @@ class Agent:
             await updates.make_code(archive, modules)
         except (InvalidInputError, OSError) as error:
             logger.error("update failed: %s", error)
+            if isinstance(error, updates.UpdateRejectedError):
+                self._outbox.add_samples(wire.UPDATE_REJECTED, {"reason": [error.limit]})
             return
         self._start_again(archive, "update downloaded")
 

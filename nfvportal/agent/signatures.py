@@ -19,6 +19,14 @@ KEYS_FILE: Final = "signing_keys"
 NAMESPACE: Final = "nfvportal-agent"
 SIGNATURE_MAX_BYTES: Final = 16_384
 _KEY: Final = re.compile(r"(?:ssh|ecdsa|sk)-[a-z0-9@.-]+ AAAA[A-Za-z0-9+/]+=*")
+# The last one decides; the first only tells the causes apart.
+_CHECKS: Final = (
+    (
+        f"check-novalidate -n {NAMESPACE}",
+        f"is not of this version's agent.zip, or was not made with -n {NAMESPACE}",
+    ),
+    (f"verify -f signers -I agent -n {NAMESPACE}", "was not made with a pinned key"),
+)
 _VERSION: Final = re.compile(r'^__version__ = "([0-9.]+)', re.MULTILINE)
 
 
@@ -44,16 +52,14 @@ def signature_check(archive: bytes, signature: bytes, keys: Sequence[str]) -> No
     with tempfile.TemporaryDirectory(prefix="nfv-signature-") as folder:
         Path(folder, "signers").write_text("".join(f"agent {key}\n" for key in keys))
         Path(folder, "signature").write_bytes(signature)
-        options = ["-Y", "verify", "-f", "signers", "-I", "agent", "-n", NAMESPACE, "-s", "signature"]
-        try:
-            subprocess.run(
-                [find_program("ssh-keygen"), *options],
-                input=archive, cwd=folder, capture_output=True, check=True, timeout=COMMAND_TIMEOUT_S,
-            )  # fmt: skip
-        except subprocess.SubprocessError as error:
-            raise InvalidInputError(
-                "signature", f"must be of this agent.zip, by a pinned key, in the namespace {NAMESPACE}"
-            ) from error
+        for options, cause in _CHECKS:
+            try:
+                subprocess.run(
+                    [find_program("ssh-keygen"), "-Y", *options.split(), "-s", "signature"],
+                    input=archive, cwd=folder, capture_output=True, check=True, timeout=COMMAND_TIMEOUT_S,
+                )  # fmt: skip
+            except subprocess.SubprocessError as error:
+                raise InvalidInputError("signature", cause) from error
 
 
 def version_check(archive: bytes) -> None:

@@ -20,11 +20,15 @@ from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.agent.service import Service
 from nfvportal.agent.signatures import KEYS_FILE, SIGNATURE_MAX_BYTES, keys_in, signature_check, version_check
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import at_normal_priority
+from nfvportal.linux.commands import ProgramMissingError, at_normal_priority
 
 PROVE_WITHIN_S: Final = 120.0
 MAKE_WITHIN_S: Final = 150.0
 MAX_BYTES: Final = 50_000_000
+
+
+class UpdateRejectedError(InvalidInputError):
+    """The pinned keys do not vouch for an update, so trying again does not help."""
 
 
 def running_archive() -> Path | None:
@@ -63,10 +67,13 @@ async def fetch(portal: Portal, path: NetworkPath | None, sha256: str) -> Path:
     if hashlib.sha256(content).hexdigest() != sha256:
         raise InvalidInputError("update", "does not match the checksum that the portal sent")
     if keys_file := pinned_keys_file():
-        keys = keys_in(str(keys_file), keys_file.read_text(errors="replace"))
         signature = await portal.download(path, "/join/agent.zip.sig", SIGNATURE_MAX_BYTES)
-        await asyncio.to_thread(signature_check, content, signature, keys)
-        version_check(content)
+        try:
+            keys = keys_in(str(keys_file), keys_file.read_text(errors="replace"))
+            await asyncio.to_thread(signature_check, content, signature, keys)
+            version_check(content)
+        except (InvalidInputError, ProgramMissingError) as error:
+            raise UpdateRejectedError("", str(error)) from error
     new = _fetched(archive)
     await asyncio.to_thread(_write, new, content)
     return new

@@ -25,6 +25,7 @@ from nfvportal.inventory.kernel_needs import kernel_report
 from nfvportal.inventory.ownership import rejection_record
 from nfvportal.inventory.reported_interfaces import interfaces_report
 from nfvportal.inventory.samples import DROPPED, samples_forward
+from nfvportal.inventory.update_job import rejection_report
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.southbound.clocks import DeviceClock, in_portal_time
@@ -49,6 +50,7 @@ from nfvportal.southbound.session import (
     StoreEvent,
     StoreInterfaces,
     StoreKernelSupport,
+    StoreUpdateRejection,
 )
 
 logger = logging.getLogger(__name__)
@@ -352,6 +354,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
                     await self._store_report(interfaces_report, columns)
                 case StoreKernelSupport(columns):
                     await self._store_report(kernel_report, columns)
+                case StoreUpdateRejection(columns):
+                    await self._store_report(rejection_report, columns)
                 case DeliverAnswer(frame):
                     await asyncio.to_thread(answer_deliver, frame)
                 case ClockSeen(at_s):

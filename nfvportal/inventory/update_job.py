@@ -1,9 +1,10 @@
 """The job ``inventory.update_agents``: one device first, then twice as many each time, until one does not come back."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from django.db import transaction
 from django.db.models import QuerySet
 
 from nfvportal.inventory.agent_archive import agent_sha256
@@ -11,6 +12,7 @@ from nfvportal.inventory.agent_messages import agent_tell
 from nfvportal.inventory.agent_signatures import current_signature
 from nfvportal.inventory.models import Device, DeviceStatus
 from nfvportal.jobs.runner import JobHandle
+from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 
 # An agent first makes the new version's machine code, and goes back when that does not connect within two minutes.
@@ -23,6 +25,20 @@ def outdated_agents() -> QuerySet[Device]:
     """Return devices whose agent joined by a line and is not of this portal's version; those that are online."""
     joined = Device.objects.filter(capabilities__has_key="archive").exclude(capabilities__archive="")
     return joined.filter(status=DeviceStatus.ONLINE).exclude(capabilities__archive=agent_sha256())
+
+
+def rejection_report(*, device_id: int, columns: Mapping[str, list[Any]]) -> None:
+    """Store why an agent rejects an update, for the job that waits for it."""
+    _rejection_set(
+        device_id, "".join(filter(str.isprintable, " ".join(map(str, columns.get("reason", ())))[:300]))
+    )
+
+
+@transaction.atomic
+def _rejection_set(device_id: int, reason: str) -> None:
+    if device := Device.objects.select_for_update().only("capabilities").filter(pk=device_id).first():
+        device.capabilities[wire.UPDATE_REJECTED] = reason
+        device.save(update_fields=["capabilities"])
 
 
 def run(job: JobHandle) -> dict[str, Any]:
@@ -41,6 +57,7 @@ def run(job: JobHandle) -> dict[str, Any]:
         job.progress(updated / max(total, updated + 1), f"{updated} updated; next {len(wave)}: {names}")
         _update(job, wave)
         updated += len(wave)
+    job.progress(1.0, f"{updated} updated")
     return {"updated": updated}
 
 
@@ -48,11 +65,12 @@ def _update(job: JobHandle, wave: Sequence[Device]) -> None:
     """Update these at once.
 
     Raises:
-        InvalidInputError: one did not come back; no other is touched then.
+        InvalidInputError: one rejected the update or did not come back; no other is touched then.
     """
     waits_for = {device.pk: device.name for device in wave}
     began_s = told_s = time.monotonic()
     for pk in waits_for:
+        _rejection_set(pk, "")
         agent_tell(pk, "agent.update", sha256=agent_sha256())
     while waits_for:
         job.checkpoint()
@@ -60,6 +78,9 @@ def _update(job: JobHandle, wave: Sequence[Device]) -> None:
         back = Device.objects.filter(pk__in=waits_for, status=DeviceStatus.ONLINE)
         for pk in back.filter(capabilities__archive=agent_sha256()).values_list("pk", flat=True):
             del waits_for[pk]
+        for name, reason in back.values_list("name", f"capabilities__{wire.UPDATE_REJECTED}"):
+            if reason:
+                raise InvalidInputError(f"the agent of {name}", f"rejected the update: {reason}")
         now_s = time.monotonic()
         if waits_for and now_s - began_s > BACK_WITHIN_S:
             raise InvalidInputError(

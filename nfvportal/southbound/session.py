@@ -11,6 +11,7 @@ open       event of a foreign role             open        Ignore, Send ack: it 
 open       samples of an own role              open        ForwardSamples
 open       samples of the device's interfaces  open        StoreInterfaces
 open       samples of what its kernel can do   open        StoreKernelSupport
+open       samples that reject an update       open        StoreUpdateRejection
 open       applied                             open        StoreApplied
 open       answer to a question that is open   open        DeliverAnswer
 open       any other answer                    open        Ignore
@@ -24,7 +25,7 @@ closed     anything                            closed      nothing
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final, Literal
@@ -169,6 +170,13 @@ class StoreInterfaces:
 
 
 @dataclass(frozen=True, slots=True)
+class StoreUpdateRejection:
+    """Note why the agent does not install the portal's version."""
+
+    columns: dict[str, list[Any]]
+
+
+@dataclass(frozen=True, slots=True)
 class StoreKernelSupport:
     """Add to the device's capabilities what its kernel can do."""
 
@@ -214,11 +222,18 @@ Action = (
     | ForwardSamples
     | StoreInterfaces
     | StoreKernelSupport
+    | StoreUpdateRejection
     | DeliverAnswer
     | Ignore
     | Seen
     | ClockSeen
 )
+# Samples that every device may send, about itself.
+_REPORTS: Final[dict[str, Callable[[dict[str, list[Any]]], Action]]] = {
+    wire.INTERFACES: StoreInterfaces,
+    wire.KERNEL_SUPPORT: StoreKernelSupport,
+    wire.UPDATE_REJECTED: StoreUpdateRejection,
+}
 
 
 class Session:
@@ -385,10 +400,8 @@ class Session:
             return self._undone(frame)
         if kind == "applied":  # also of a role that was taken away: that it is withdrawn
             return (StoreApplied(frame),)
-        if kind == "samples" and role == wire.INTERFACES:
-            return (StoreInterfaces(frame["columns"]),)
-        if kind == "samples" and role == wire.KERNEL_SUPPORT:
-            return (StoreKernelSupport(frame["columns"]),)
+        if kind == "samples" and role in _REPORTS:
+            return (_REPORTS[role](frame["columns"]),)
         assert self._identity is not None
         if kind == "event":
             return self._event(frame, self._identity.roles)

@@ -52,13 +52,14 @@ def page() -> Iterator[str]:
     yield from ("# Settings", INTRO)
     for title, section in STORED.items():
         yield from (f"## {title}", _table(section, defaults))
-    for app in registry().apps.values():
+    for app in registry().manifests:
         if app.settings:
             section = {
-                name: Described(sentence(setting.description), f"`{setting.default}`")
+                name: Described(sentence(setting.description), f"`{setting.default}`".replace("``", "none"))
                 for name, setting in app.settings.items()
             }
-            yield from (f"## {app.title}", _table(section, {}))
+            title = app.title if app.name in registry().apps else "Devices"
+            yield from (f"## {title}", _table(section, {}))
     yield from (
         "## Environment only",
         "These cannot be set in `settings.json`.",

@@ -69,9 +69,11 @@ async def test_only_a_newer_agent_with_a_pinned_keys_signature_is_fetched(tmp_pa
         return updates.fetch(Downloads(archive, signature), object(), hashlib.sha256(archive).hexdigest())
 
     new, old = agent_of("0.100.0"), agent_of("0.8.9")
-    for signature in (b"", signed(other, new), signed(own, old), signed(own, new, "git")):
-        with pytest.raises(InvalidInputError, match="by a pinned key"):
+    for signature in (b"", signed(own, old), signed(own, new, "git")):
+        with pytest.raises(InvalidInputError, match="not of this version's"):
             await fetch(new, signature)
+    with pytest.raises(InvalidInputError, match="not made with a pinned key"):
+        await fetch(new, signed(other, new))
     with pytest.raises(InvalidInputError, match="older than"):
         await fetch(old, signed(own, old))
     assert not (tmp_path / "agent.new").exists()
@@ -100,7 +102,7 @@ def test_enrolment_pins_the_configured_key_and_fails_for_an_invalid_one(tmp_path
 async def test_a_pinned_agent_is_updated_once_the_signature_is_added(tmp_path, settings):
     key, signature = tmp_path / "key", tmp_path / "exported.sig"
     settings.AGENT_SIGNING_KEYS = key_make(key)
-    (tmp_path / KEYS_FILE).write_text(settings.AGENT_SIGNING_KEYS)
+    (tmp_path / KEYS_FILE).write_text(key_make(tmp_path / "other"))
     (tmp_path / "agent.zip").write_bytes(other_version())
     token = await in_database(lambda: device_token_rotate(device=gateway_make(), actor=None))
     (tmp_path / "token").write_text(token)
@@ -113,8 +115,10 @@ async def test_a_pinned_agent_is_updated_once_the_signature_is_added(tmp_path, s
     def sign():
         call_command("agent", "export", str(tmp_path / "exported"))
         signature.write_bytes(signed(key, other_version()))
-        with pytest.raises(CommandError, match=r"of this agent\.zip"):
+        with pytest.raises(CommandError, match="not of this version's"):
             call_command("agent", "add-signature", str(signature))
+        with pytest.raises(CommandError, match="is the archive"):
+            call_command("agent", "add-signature", str(tmp_path / "exported"))
         signature.write_bytes(signed(key, (tmp_path / "exported").read_bytes()).replace(b"\n", b"\r\n"))
         call_command("agent", "add-signature", str(signature))
 
@@ -123,5 +127,7 @@ async def test_a_pinned_agent_is_updated_once_the_signature_is_added(tmp_path, s
             await eventually(lambda: in_database(lambda: outdated_agents().exists()))
             assert "add-signature" in (await in_database(update)).error
             await in_database(sign)
+            assert "gw: rejected the update: signature: was not made" in (await in_database(update)).error
+            (tmp_path / KEYS_FILE).write_text(settings.AGENT_SIGNING_KEYS)
             assert (await in_database(update)).result == {"updated": 1}
     assert (tmp_path / "agent.zip").read_bytes() == agent_archive()

@@ -1,5 +1,6 @@
 """``nfvportal agent``: write the agent's archive for signing, or store its signature."""
 
+import zipfile
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,10 @@ class Command(BaseCommand):
             if options["action"] == "export":
                 options["file"].write_bytes(agent_archive())
                 self.stdout.write(f"{agent_sha256()}  {options['file']}")
+            elif zipfile.is_zipfile(options["file"]):
+                raise CommandError(
+                    f"{options['file']} is the archive; give its signature, which ends in .sig"
+                )
             else:
                 signature_store(read_text(options["file"], SIGNATURE_MAX_BYTES).replace("\r\n", "\n"))
                 self.stdout.write("The signature is valid and stored. You can update the agents now.")
