@@ -14,6 +14,8 @@ from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.agent.service import service_prepare
 from nfvportal.agent.updates import running_archive, start_again
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.confinement import cgroup
+from nfvportal.linux.confinement.private import keep_private
 
 
 def _options(arguments: list[str]) -> AgentOptions:
@@ -60,6 +62,9 @@ if __name__ == "__main__":
     )
     logging.getLogger("websockets").setLevel(logging.WARNING)
     given = _options(sys.argv[1:])
+    keep_private(filter(None, (given.token_file, given.state_dir)))
     service_prepare(running_archive())
-    if next_archive := asyncio.run(_main(given)):
+    next_archive = asyncio.run(_main(given))
+    cgroup.remove_unused()
+    if next_archive:
         start_again(next_archive)

@@ -26,7 +26,7 @@ def install_prying(branch: Branch, undo: contextlib.ExitStack) -> None:
     gateway.write("/tmp/info/METADATA", "Metadata-Version: 2.1\nName: prying\nVersion: 1.0\n")
     gateway.write("/tmp/info/entry_points.txt", "[nfvportal.nfs]\ndeclared = prying_nfs:Declared\n")
     gateway.run(f"mv /tmp/info {packages}/prying-1.0.dist-info")
-    needs = {"memory_mb": 64, "reads": [f"{AGENT}/list"]}
+    needs = {"memory_mb": 64, "reads": ["/opt"]}
     gateway.write(MANIFEST, prying_manifest("/usr/bin/python3", AGENT, NFT, needs=needs))
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from apps.chains.agent.programs.installed import programs_folder
+from apps.chains.agent.programs.installed import SUFFIXES, programs_folder, require_protected
 from apps.chains.engine.nfs.needs import needs_of
 from apps.chains.engine.programs.manifest import Manifest
 from nfvportal.inputs.documents import flag_or_text, number_or_text, read_document
@@ -16,9 +16,16 @@ from nfvportal.linux.confinement import NETWORK_FILES, Confinement, confinement_
 from nfvportal.sdk.nf import Needs
 
 NEEDS_FILE_BYTES_MAX: Final = 1 << 16
+UNCONFINED: Final = "unconfined"
 BUILT_IN: Final = Confinement("chains.built-in", memory_mb=2048)
 # It runs in a network namespace of its own.
 NFTABLES: Final = Confinement("chains.nftables", 1024, ("net_admin",), ("netfilter", "route", "inet"))
+
+
+def needs_files() -> dict[str, Path]:
+    """Return the administrator's files of needs, by type."""
+    paths = sorted((programs_folder() / "needs").glob("[!.]*"))
+    return {path.stem: path for path in paths if path.suffix.lower() in SUFFIXES}
 
 
 def needs_for(nf_type: str, declared: Needs | None) -> Needs | None:
@@ -27,9 +34,9 @@ def needs_for(nf_type: str, declared: Needs | None) -> Needs | None:
     Raises:
         InvalidInputError: that file is not valid.
     """
-    path = programs_folder() / "needs" / f"{nf_type}.yaml"
-    if not path.exists():
+    if (path := needs_files().get(nf_type)) is None:
         return declared
+    require_protected(path)
     content = read_bytes(path, NEEDS_FILE_BYTES_MAX)
     converters = {"memory_mb": number_or_text, "network": flag_or_text}
     document = read_document(content, f"needs/{path.name}", converters=converters)
@@ -40,7 +47,7 @@ def needs_for(nf_type: str, declared: Needs | None) -> Needs | None:
 def confinement_status(needs: Needs | None) -> str:
     """Return how a type runs on this machine, as the portal shows it."""
     if needs is None:
-        return "unconfined"
+        return UNCONFINED
     return f"partly confined: it {' and '.join(gaps)}" if (gaps := confinement_gaps()) else "confined"
 
 

@@ -10,7 +10,7 @@ from importlib.metadata import EntryPoint
 from pathlib import Path
 from typing import Final
 
-from apps.chains.agent.confinement import confinement_status, needs_for
+from apps.chains.agent.confinement import UNCONFINED, confinement_status, needs_files, needs_for
 from apps.chains.agent.packages import probe
 from apps.chains.agent.programs.installed import device_manifests, manifest_errors, missing_program
 from apps.chains.engine.nfs.declaration import DECLARATION_MAX, declaration_of
@@ -54,6 +54,7 @@ class TypeScanner:
         self._packages: list[tuple[InstalledType, bool]] = []  # with whether it declares its needs
         self._stamp: list[int] | None = None
         self._retry_at_s = 0.0
+        self._once_unconfined: set[str] = set()
 
     def scan(self) -> list[InstalledType]:
         """Return all types; blocks while packages are imported in child processes."""
@@ -69,7 +70,16 @@ class TypeScanner:
             _with_confinement(replace(one, error=name_error(one.name) or one.error), has_needs=has_needs)
             for one, has_needs in self._packages
         ]
-        return list(_within_limits([*built_in, *_programs(), *packages]))
+        types = [self._as_running(one) for one in (*built_in, *_programs(), *packages)]
+        return list(_within_limits([*types, *_unused_needs(types)]))
+
+    def _as_running(self, found: InstalledType) -> InstalledType:
+        """An NF that runs keeps the privileges with which it started."""
+        if found.confinement == UNCONFINED:
+            self._once_unconfined.add(found.name)
+        elif found.confinement and found.name in self._once_unconfined:
+            return replace(found, confinement=f"{UNCONFINED} until the agent restarts")
+        return found
 
 
 def name_error(name: str) -> str:
@@ -121,6 +131,14 @@ def _programs() -> Iterator[InstalledType]:
         )
     for file, message in manifest_errors().items():
         yield InstalledType(Path(file).stem, "program", file, error=message[:1000])
+
+
+def _unused_needs(types: list[InstalledType]) -> Iterator[InstalledType]:
+    known = {one.name for one in types} - {*MAKERS, "nftables"}
+    for name, path in needs_files().items():
+        if name not in known:
+            source, error = f"needs/{path.name}", "no package or manifest on this server has this type"
+            yield InstalledType(source, "program", source, error=error)
 
 
 def _within_limits(types: list[InstalledType]) -> Iterator[InstalledType]:

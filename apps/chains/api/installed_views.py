@@ -25,7 +25,7 @@ class InstalledTypeSerializer(serializers.Serializer[Any]):
             ),
             "error": serializers.CharField(help_text="Why it cannot run on this server; usually empty."),
             "confinement": serializers.CharField(
-                help_text="confined, unconfined, or partly confined with the reason."
+                help_text="Starts with confined, unconfined or partly confined. A reason may follow."
             ),
         }
 

@@ -18,6 +18,7 @@ from typing import Final
 
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.confinement import cgroup, credentials, landlock, seccomp
+from nfvportal.linux.confinement.private import keep_private, private_paths, without_private
 
 TASKS_MAX: Final = 1024
 # The limits may add up to more than the machine has. The kernel then ends these processes before the agent.
@@ -79,7 +80,7 @@ class Confinement:
             "has no user of its own": user is not None,
             "has no control group to limit its shared memory": has_group,
             "can read all files, because the kernel lacks Landlock": landlock.restrict(
-                (*_SYSTEM, *_python_paths(), *self.reads), (os.devnull, *self.writes)
+                without_private((*_SYSTEM, *_python_paths(), *self.reads)), (os.devnull, *self.writes)
             ),
             "can use all system calls": seccomp.restrict(self.sockets),
         }
@@ -88,7 +89,9 @@ class Confinement:
     def command(self, *argv: str) -> list[str]:
         """Return a command that confines itself and then becomes ``argv``, whose program is an absolute path."""
         start = f"import sys; sys.path.append({str(_ROOT)!r}); import {__name__} as c; c.main()"
-        return [sys.executable, "-I", "-c", start, json.dumps(asdict(self), default=list), *argv]
+        # The command may get another environment, so it carries the private paths itself.
+        settings = json.dumps([asdict(self), private_paths()], default=list)
+        return [sys.executable, "-I", "-c", start, settings, *argv]
 
 
 def program_paths(program: str) -> Iterator[str]:
@@ -110,9 +113,10 @@ def confinement_gaps() -> list[str]:
 
 def main() -> None:
     """Run the command of ``Confinement.command``; without a program, print the gaps."""
-    confinement, *argv = sys.argv[1:]
+    (fields, private), argv = json.loads(sys.argv[1]), sys.argv[2:]
+    keep_private(map(Path, private))
     try:
-        gaps = Confinement(**json.loads(confinement)).apply()
+        gaps = Confinement(**fields).apply()
         if argv:
             os.execv(argv[0], argv)  # noqa: S606  # no shell
     except OSError as error:

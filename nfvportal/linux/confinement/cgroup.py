@@ -21,7 +21,7 @@ def restrict(limit_bytes: int) -> bool:
         with contextlib.suppress(OSError):
             if (parent := _parent()) is None or not _prepare(parent):
                 break
-            _remove_unused(parent)
+            remove_unused()
             _enter(parent / f"{_own_prefix()}{os.getpid()}", limit_bytes)
             return True
     return False
@@ -37,9 +37,23 @@ def was_exhausted(pid: int) -> bool:
     return False
 
 
+def remove_unused() -> None:
+    """Remove empty groups, and end what a dead process left behind: each restart would else add a full limit."""
+    parent = _parent()
+    for group in parent.glob(f"{PREFIX}*") if parent else ():
+        founder = group.name.removeprefix(_own_prefix())
+        with contextlib.suppress(OSError):
+            if founder.isdigit() and not _exists(int(founder)):
+                for pid in _members(group):
+                    os.kill(pid, signal.SIGKILL)
+            group.rmdir()
+
+
 def _parent() -> Path | None:
     """Return the group below which this process's limited ones belong."""
-    rows = (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines())
+    if not (listing := Path("/proc/self/cgroup")).exists():
+        return None
+    rows = (line.split(":", 2) for line in listing.read_text().splitlines())
     paths = {controller: path.lstrip("/") for _, names, path in rows for controller in names.split(",")}
     if "memory" in paths:
         return ROOT / "memory" / paths["memory"]
@@ -73,17 +87,6 @@ def _enter(group: Path, limit_bytes: int) -> None:
     if (group / swap).exists():
         (group / swap).write_text(str(swap_bytes))
     (group / "cgroup.procs").write_text("0")
-
-
-def _remove_unused(parent: Path) -> None:
-    """Remove empty groups, and end what a dead process left behind: each restart would else add a full limit."""
-    for group in parent.glob(f"{PREFIX}*"):
-        founder = group.name.removeprefix(_own_prefix())
-        with contextlib.suppress(OSError):
-            if founder.isdigit() and not _exists(int(founder)):
-                for pid in _members(group):
-                    os.kill(pid, signal.SIGKILL)
-            group.rmdir()
 
 
 def _exists(pid: int) -> bool:

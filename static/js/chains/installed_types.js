@@ -2,6 +2,7 @@
 
 import { find, make, stateChip } from "../dom.js";
 
+const CONFINEMENT_HELP = "/manual/security.md#confinement";
 const SHOWN_MAX = 3;
 const linkOf = (server) => make("a", { href: `/devices/${server.id}/` }, server.name);
 const entriesOf = (servers) => servers.flatMap((server) => server.types.map((entry) => ({ ...entry, server })));
@@ -20,7 +21,7 @@ function confinementOf(type, servers) {
   const statuses = new Set(usable.map((entry) => entry.confinement).filter((status) => status !== "confined"));
   return [...statuses].map((status) => {
     const [first, ...others] = usable.filter((entry) => entry.confinement === status);
-    return line(linkOf(first.server), others.length ? ` and ${others.length} more` : "", `: ${status}`);
+    return line(linkOf(first.server), others.length ? ` and ${others.length} more` : "", ": ", make("a", { href: CONFINEMENT_HELP }, status));
   });
 }
 

@@ -10,6 +10,7 @@ from apps.chains.agent.installed_types import TypeScanner
 from apps.chains.agent.specs import NfSpec
 from nfvportal.linux.commands import find_program
 from nfvportal.linux.confinement import confinement_gaps
+from nfvportal.linux.confinement.private import keep_private
 from nfvportal.linux.nftables import has_table
 from tests.chains.agent.foreign_bed import OPEN, Bed, with_tool
 from tests.chains.agent.packages.test_host import BAD, GOOD, Bench
@@ -90,7 +91,8 @@ def program_install(agent, **fields):
 
 @with_tool("nft")
 def test_a_program_gets_only_what_it_declares_and_traffic_passes_it(agent):
-    needs = {"memory_mb": 64, "reads": [str(agent / "list")]}
+    keep_private([agent / "token"])  # it stays hidden in a folder that the program may read
+    needs = {"memory_mb": 64, "reads": [str(agent.parent)]}
     for fields, names in (({"needs": needs}, not_preventable()), ({}, ALL)):
         program_install(agent, **fields)
         bed = Bed("prying", {})
@@ -123,8 +125,15 @@ def test_the_server_reports_which_types_are_confined(agent, monkeypatch):
     assert found["legacy"] == found["prying"] == "unconfined"
     administrator_confines(agent, "legacy", "")
     administrator_confines(agent, "prying", "reads: [relative]")
+    (agent.parent / "programs/needs/legacy.yaml").rename(agent.parent / "programs/needs/legacy.yml")
+    for name in ("typo", "monitor", "declared"):
+        administrator_confines(agent, name)
+    (agent.parent / "programs/needs/declared.yaml").chmod(0o666)
     found = {one.name: one for one in scanner.scan()}
-    assert found["legacy"].confinement == confined
+    assert found["legacy"].confinement == "unconfined until the agent restarts"
+    assert [one.confinement for one in TypeScanner().scan() if one.name == "legacy"] == [confined]
+    assert "world-writable" in found["declared"].error
+    assert all("has this type" in found[f"needs/{name}.yaml"].error for name in ("typo", "monitor"))
     assert "needs/prying.yaml: line 1: reads[0]: must be an absolute path" in found["prying"].error
 
 

@@ -1,5 +1,6 @@
 """The manifests on this device: the shipped ones, and those that its administrator put into the programs folder."""
 
+import contextlib
 import os
 import stat
 from functools import lru_cache
@@ -14,6 +15,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import ProgramMissingError, find_program
 
 DEFAULT_FOLDER: Final = "/etc/nfvportal/programs"
+SUFFIXES: Final = (".yaml", ".yml")
 _read_once: Final = lru_cache(maxsize=256)(read_manifest)
 
 
@@ -56,6 +58,13 @@ def is_installed(manifest: Manifest) -> bool:
     return missing_program(manifest) is None
 
 
+def require_protected(path: Path) -> None:
+    """Raise ``InvalidInputError`` if every user of the device could change a file."""
+    with contextlib.suppress(FileNotFoundError):  # its reader reports that
+        if (path.stat().st_mode | path.parent.stat().st_mode) & stat.S_IWOTH:
+            raise InvalidInputError(path.name, "the file and its folder must not be world-writable")
+
+
 def _scan() -> tuple[dict[str, Manifest], dict[str, str]]:
     manifests, errors = dict(shipped_manifests()), {}
     try:
@@ -63,11 +72,10 @@ def _scan() -> tuple[dict[str, Manifest], dict[str, str]]:
     except OSError as error:
         return manifests, {programs_folder().name: str(error)}
     for path in paths:
-        if path.suffix.lower() not in (".yaml", ".yml"):
+        if path.suffix.lower() not in SUFFIXES:
             continue
         try:
-            if (path.stat().st_mode | path.parent.stat().st_mode) & stat.S_IWOTH:
-                raise InvalidInputError(path.name, "the file and its folder must not be world-writable")
+            require_protected(path)
             manifest = read_manifest_file(path)
             slug = manifest.nf_type.slug
             if slug in manifests or slug in CATALOGUE:

@@ -17,6 +17,8 @@ from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
+from nfvportal.linux.confinement.private import keep_private
+from nfvportal.sdk.nf import Needs
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.agent.programs.traffic import Connection, datagram
 from tests.chains.agent.test_foreign import FRAMES
@@ -147,7 +149,8 @@ def test_a_rule_reads_no_file_with_or_without_the_keyword_filter(tmp_path: Path)
     with pytest.raises(InvalidInputError, match="backslash"):
         foreign_nfs_check([NfSpec("c/ips", "suricata_ips", params, 1, {})])
     manifest = replace(shipped_manifests()["suricata_ips"], forbidden=())
-    for needs, is_quoted in ((None, True), (manifest.needs, False)):
+    keep_private([tmp_path / "token"])
+    for needs, is_quoted in ((None, True), (manifest.needs, False), (Needs(reads=[str(tmp_path)]), False)):
         with pytest.raises(InvalidInputError) as caught:
             validate(replace(manifest, needs=needs), manifest.checked(params))
         assert ("the-agents-token" in str(caught.value)) == is_quoted, caught.value
