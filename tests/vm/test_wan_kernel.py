@@ -31,7 +31,9 @@ def stock(image: Image) -> Iterator[Machine]:
 
 def test_the_kernel_has_every_capability_and_trying_leaves_no_trace(stock: Machine):
     before = stock.run(STATE)
-    assert json.loads(stock.python("-c", TRY_ALL)) == dict.fromkeys(CAPABILITIES, True)
+    # Only the agent's service has a control group to divide; see test_update.py.
+    wanted = dict.fromkeys(CAPABILITIES, True) | {"confinement": False}
+    assert json.loads(stock.python("-c", TRY_ALL)) == wanted
     assert stock.run(STATE) == before
 
 
