@@ -10,6 +10,7 @@ from nfvportal.plugins import (
     EventType,
     Field,
     JobKind,
+    KernelNeed,
     Periodic,
     Query,
     Retention,
@@ -359,6 +360,11 @@ MANIFEST = AppManifest(
     },
     # A restored portal may run on other servers, and a backup never contains uploaded files.
     backup_excludes=["servers_server", "storage_filechunk", "storage_storedfile"],
+    kernel_needs={
+        "inventory.confinement": KernelNeed(
+            "Code that parses traffic", ["confinement"], "is only partly confined"
+        )
+    },
     settings={
         "AGENT_SIGNING_KEYS": Setting(
             "",

@@ -116,7 +116,9 @@ CAPABILITIES: Final = {
     "fq_codel": Capability("fq_codel", "sch_fq_codel", _command("tc qdisc replace dev lo root fq_codel")),
     "ifb": Capability("IFB devices", "ifb", _add_ifb),
     "tc_bpf": Capability("BPF on interfaces", "tcx, or cls_bpf and sch_ingress", _attach_bpf),
-    "confinement": Capability("full confinement", "Landlock, seccomp, a memory control group", _confine),
+    "confinement": Capability(
+        "full confinement", "Landlock, seccomp, a memory control group, an agent that runs as root", _confine
+    ),
 }
 
 
