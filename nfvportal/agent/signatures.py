@@ -19,7 +19,7 @@ KEYS_FILE: Final = "signing_keys"
 NAMESPACE: Final = "nfvportal-agent"
 SIGNATURE_MAX_BYTES: Final = 16_384
 _KEY: Final = re.compile(r"(?:ssh|ecdsa|sk)-[a-z0-9@.-]+ AAAA[A-Za-z0-9+/]+=*")
-# The last one decides; the first only tells the causes apart.
+# The last one decides; the first only distinguishes the causes.
 _CHECKS: Final = (
     (
         f"check-novalidate -n {NAMESPACE}",

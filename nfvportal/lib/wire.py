@@ -24,7 +24,7 @@ MAX_DEPTH: Final = 32
 INTERFACES: Final = "inventory.interfaces"  # the role of ``samples`` that list the device's interfaces
 # In the hello's capabilities: name -> whether the kernel has it. Also the role of ``samples`` that bring it later.
 KERNEL_SUPPORT: Final = "kernel_support"
-# The role of ``samples`` that say why the agent rejects an update; also their key in the device's capabilities.
+# The role of ``samples`` that report why the agent rejects an update; also their key in the device's capabilities.
 UPDATE_REJECTED: Final = "update_rejected"
 ROLLED_BACK: Final = (
     "A change cut the device off from the portal and was rolled back."  # starts ``applied.error``

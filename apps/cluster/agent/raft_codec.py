@@ -55,7 +55,7 @@ def decode_message(source: str, data: bytes) -> Message:
     """Return the message that ``encode_message`` made.
 
     Raises:
-        ValueError, struct.error, IndexError, RecursionError: whoever holds the key sent something else.
+        ValueError, struct.error, IndexError, RecursionError: the data is not a valid message.
     """
     kind, flags, term, first, second, third, *stamp_parts = _HEAD.unpack_from(data)
     stamp, is_first, is_second = (stamp_parts[0], stamp_parts[1]), bool(flags & 1), bool(flags & 2)

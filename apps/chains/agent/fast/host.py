@@ -193,9 +193,8 @@ class FunctionHost:
             self.end.close()
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, signal.SIGKILL)
-            was_exhausted = cgroup.was_exhausted(
-                self.pid
-            )  # the group may be removed once the process is gone
+            # The control group may be removed once the process is gone.
+            was_exhausted = cgroup.was_exhausted(self.pid)
             code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
             self.exit_reason = OUT_OF_MEMORY if was_exhausted else exit_reason(code)
             self.pid = 0
