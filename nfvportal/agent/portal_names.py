@@ -65,7 +65,7 @@ class PortalNames:
             NetworkPath(server, uplink)
             for version, anywhere in INTERNET.items()
             for uplink in await asyncio.to_thread(all_uplinks, anywhere)
-            for server in (uplink.router, *_name_servers())
+            for server in (uplink.router, *system_name_servers())
             if server and ip_address(server).version == version
         }
         results = await asyncio.gather(*map(self._query, paths))
@@ -110,7 +110,8 @@ def _addresses(response: bytes, at: int, wanted: int) -> list[str]:
     return found
 
 
-def _name_servers() -> list[str]:
+def system_name_servers() -> list[str]:
+    """Return the name servers that this machine uses, apart from local stubs."""
     found = []
     for file in RESOLVER_FILES:
         with contextlib.suppress(OSError):

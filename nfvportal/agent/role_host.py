@@ -176,6 +176,7 @@ class RoleHost:
             logger.exception("role %s failed to apply revision %d", name, desired.revision)
             return Applied(name, desired.revision, ok=False, error=f"{type(error).__name__}: {error}"[:2000])
         self._applied[name] = desired
+        logger.info("role %s applied revision %d", name, desired.revision)
         return Applied(name, desired.revision, ok=True, error=None)
 
     async def _withdraw(self, name: str) -> None:

@@ -81,6 +81,11 @@ CAPABILITIES: Final = {
     "mptcp": Capability("Multipath TCP", "CONFIG_MPTCP, net.mptcp.enabled=1", require_mptcp),
     "wireguard": Capability("WireGuard", "wireguard", _command("ip link add attempt-wg type wireguard")),
     "vxlan": Capability("VXLAN", "vxlan", _command("ip link add attempt-vx type vxlan id 1 dstport 4789")),
+    "vlan": Capability(
+        "VLAN interfaces",
+        "8021q",
+        _command("ip -batch -", "link add attempt-lan type veth\nlink add link attempt-lan type vlan id 1\n"),
+    ),
     "veth": Capability("virtual Ethernet", "veth", _command("ip link add attempt-veth type veth")),
     "packet_sockets": Capability(
         "packet capture", "af_packet", lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW).close()

@@ -81,6 +81,11 @@ class Daemon:
         """What it was last told, in this life of the agent or an earlier one."""
         return self._settings.read_text() if self._settings.exists() else ""
 
+    @property
+    def is_running(self) -> bool:
+        """Whether its process exists."""
+        return bool(self._running())
+
     def reconcile(self, settings: str) -> None:
         """Have it run with these settings; without any, not at all.
 

@@ -1,4 +1,4 @@
-"""Reads the router from a DHCP client's lease. Some clients install no default route for a second interface."""
+"""Reads routers and name servers from a DHCP client's lease. Some clients install neither for a second interface."""
 
 import contextlib
 import json
@@ -10,27 +10,48 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path("/")
-_KEY_VALUE: Final = re.compile(rb"^(?:ROUTER|(?:dhcp4\.)?routers)=([0-9.]+)", re.MULTILINE)
-_DHCLIENT: Final = re.compile(rb'interface "([^"]+)";[^}]*?option routers ([0-9.]+)')
 NETWORKD_TIMEOUT_S: Final = 0.5
-OPTIONS_AT, OPTION_PAD, OPTION_ROUTER, OPTION_END = 240, 0, 3, 255  # RFC 2131 and 2132
+OPTIONS_AT, OPTION_PAD, OPTION_ROUTER, OPTION_DNS, OPTION_END = 240, 0, 3, 6, 255  # RFC 2131 and 2132
+# Option -> its name in the files of systemd-networkd and of dhclient. NetworkManager uses both.
+_NAMES: Final = {OPTION_ROUTER: (b"ROUTER", b"routers"), OPTION_DNS: (b"DNS", b"domain.name.servers")}
 
 
 def leased_routers(interface: str, index: int) -> Iterator[IPv4Address]:
     """Yield the routers that systemd-networkd, NetworkManager, dhclient and dhcpcd have recorded, newest first."""
-    found: list[str | bytes] = [_networkd_router(index)]
+    return (addresses[0] for addresses in _leased(interface, index, OPTION_ROUTER))
+
+
+def leased_name_servers(interface: str, index: int) -> list[IPv4Address]:
+    """Return the name servers of the newest lease that has any."""
+    return next(_leased(interface, index, OPTION_DNS), [])
+
+
+def _leased(interface: str, index: int, option: int) -> Iterator[list[IPv4Address]]:
+    """Yield the addresses that each recorded lease has in an option."""
+    short, long = _NAMES[option]
+    key_value = re.compile(rb"^(?:%s|(?:dhcp4\.)?%s)=([0-9. ]+)" % (short, long), re.MULTILINE)
+    dhclient = re.compile(rb'interface "([^"]+)";[^}]*?option %s ([0-9., ]+)' % long)
+    found = [_unpacked(_networkd_option(index, option))]
     for folder in ("run/systemd/netif/leases", "run/NetworkManager/devices"):
-        found += [router.decode() for router in _KEY_VALUE.findall(_read(ROOT / folder / str(index)))]
+        found += map(_split, key_value.findall(_read(ROOT / folder / str(index))))
     for path in sorted([*ROOT.glob("var/lib/dhcp/dhclient*"), *ROOT.glob("var/lib/dhclient/*")]):
-        leases = reversed(_DHCLIENT.findall(_read(path)))
-        found += [router.decode() for name, router in leases if name == interface.encode()]
-    found.append(_router_option(_read(ROOT / f"var/lib/dhcpcd/{interface}.lease")))
-    for router in found:
+        leases = reversed(dhclient.findall(_read(path)))
+        found += [_split(value) for name, value in leases if name == interface.encode()]
+    found.append(_unpacked(_message_option(_read(ROOT / f"var/lib/dhcpcd/{interface}.lease"), option)))
+    for addresses in filter(None, found):
         with contextlib.suppress(ValueError):
-            yield IPv4Address(router)
+            yield list(map(IPv4Address, addresses))
 
 
-def _networkd_router(index: int) -> bytes:
+def _split(text: bytes) -> list[str | bytes]:
+    return [*text.decode().replace(",", " ").split()]
+
+
+def _unpacked(value: bytes) -> list[str | bytes]:
+    return [value[at : at + 4] for at in range(0, len(value), 4)]
+
+
+def _networkd_option(index: int, wanted: int) -> bytes:
     """Ask systemd-networkd over Varlink, because systemd 262 writes no lease files. Older versions return an error."""
     state = _read(ROOT / f"run/systemd/netif/links/{index}")
     if not state or b"ADMIN_STATE=unmanaged" in state:
@@ -45,16 +66,16 @@ def _networkd_router(index: int) -> bytes:
             reply += received
         lease = json.loads(reply[:-1])["parameters"]["Interface"]["DHCPv4Client"]["Lease"]
         for option in lease["Message"]["options"]:
-            if option["tag"] == OPTION_ROUTER:
-                return bytes.fromhex(option["data"])[:4]
+            if option["tag"] == wanted:
+                return bytes.fromhex(option["data"])
     return b""
 
 
-def _router_option(message: bytes) -> bytes:
+def _message_option(message: bytes, wanted: int) -> bytes:
     at = OPTIONS_AT
     while at + 1 < len(message) and message[at] != OPTION_END:
-        if message[at] == OPTION_ROUTER:
-            return message[at + 2 : at + 6]
+        if message[at] == wanted:
+            return message[at + 2 : at + 2 + message[at + 1]]
         at += 1 if message[at] == OPTION_PAD else 2 + message[at + 1]
     return b""
 

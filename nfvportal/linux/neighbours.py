@@ -1,5 +1,8 @@
-"""The size of the kernel's ARP and NDP tables."""
+"""ARP and NDP tables: the size of the kernel's, and updates for those of neighbours."""
 
+import contextlib
+import socket
+import struct
 from typing import Final
 
 from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
@@ -23,3 +26,12 @@ def make_room_for_neighbours(count: int) -> None:
                 name = f"net/{family}/neigh/default/{limit}"
                 if int(read_sysctl(name) or 0) < default + more:
                     ensure_sysctl(name, str(default + more))
+
+
+def announce_address(interface: str, address: str) -> None:
+    """Send a gratuitous ARP request (RFC 5227), so that neighbours forget an IPv4 address's former holder."""
+    with contextlib.suppress(OSError), socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as opened:
+        opened.bind((interface, 0))
+        mac, packed = opened.getsockname()[4], socket.inet_aton(address)
+        request = struct.pack("!HHBBH6s4s6x4s", 1, 0x0800, 6, 4, 1, mac, packed, packed)
+        opened.sendto(request, (interface, 0x0806, 0, 0, b"\xff" * 6))

@@ -32,6 +32,7 @@ GENERATION_ID, TABLE_FLAGS, CHAIN_NAME, CHAIN_HOOK, CHAIN_POLICY = 1, 2, 3, 4, 5
 RULE_CHAIN, RULE_EXPRESSIONS, EXPRESSION_NAME, SET_FLAGS = 2, 4, 1, 3
 SET_ANONYMOUS, SET_TIMEOUT, SET_DYNAMIC = 0x1, 0x10, 0x20
 TABLE_DORMANT: Final = 0x1
+ELEMENT_KEY, ELEMENT_EXPRESSION, EXPRESSION_DATA, COUNTER_BYTES = 1, 7, 2, 1
 STATEFUL: Final = (b"counter\0", b"quota\0", b"last\0")
 FAMILY_NAMES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 
@@ -39,7 +40,7 @@ FAMILY_NAMES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 1
 def generation() -> int:
     """Return the number that the kernel increments with every nftables transaction; 0 without nftables."""
     with contextlib.suppress(OSError), netfilter_socket() as opened:
-        for _, found in _ask(opened, pack_message(GET_GENERATION, 0, bytes(4))):
+        for _, found in responses(opened, pack_message(GET_GENERATION, 0, bytes(4))):
             return int.from_bytes(found[GENERATION_ID])
     return 0
 
@@ -75,7 +76,7 @@ def table_dormancy() -> dict[tuple[str, str], bool]:
             (FAMILY_NAMES[family], found[TABLE_NAME].rstrip(b"\0").decode(errors="replace")): bool(
                 int.from_bytes(found[TABLE_FLAGS]) & TABLE_DORMANT
             )
-            for family, found in _ask(opened, pack_message(GET_TABLE, NLM_DUMP, bytes(4)))
+            for family, found in responses(opened, pack_message(GET_TABLE, NLM_DUMP, bytes(4)))
         }
 
 
@@ -85,6 +86,20 @@ def element_count(table: str, name: str) -> int:
         return sum(
             len(dump_elements(opened, family, table, name)) for family in (socket.AF_INET, socket.AF_INET6)
         )
+
+
+def counted_bytes(table: str, name: str) -> dict[str, int]:
+    """Return address -> byte counter, of the IPv4 and IPv6 sets of this name."""
+    counted = {}
+    with netfilter_socket() as opened:
+        for family in (socket.AF_INET, socket.AF_INET6):
+            for element in dump_elements(opened, family, table, name):
+                found = dict(iter_attributes(element))
+                ((_, key),) = iter_attributes(found[ELEMENT_KEY])
+                counter = dict(iter_attributes(found[ELEMENT_EXPRESSION]))[EXPRESSION_DATA]
+                size_bytes = int.from_bytes(dict(iter_attributes(counter))[COUNTER_BYTES])
+                counted[socket.inet_ntop(family, key)] = size_bytes
+    return counted
 
 
 def _contents(opened: socket.socket, family: int, table: str, volatile: Collection[str]) -> Iterator[object]:
@@ -118,10 +133,11 @@ def dump_objects(
     """Return family and attributes of a table's objects. The kernel filters only some kinds by table."""
     name = table.encode() + b"\0"
     request = pack_message(kind, NLM_DUMP, bytes([family, 0, 0, 0]) + pack_attribute(TABLE_NAME, name) + more)
-    return [each for each in _ask(opened, request) if each[1].get(TABLE_NAME) == name]
+    return [each for each in responses(opened, request) if each[1].get(TABLE_NAME) == name]
 
 
-def _ask(opened: socket.socket, request: bytes) -> Iterator[tuple[int, dict[int, bytes]]]:
+def responses(opened: socket.socket, request: bytes) -> Iterator[tuple[int, dict[int, bytes]]]:
+    """Send a netfilter request, and yield family and attributes of each response."""
     opened.send(request)
     while True:
         for kind, _, payload in iter_messages(opened.recv(RECEIVE_BYTES)):

@@ -101,6 +101,11 @@ def named_set(name: str, kind: str, elements: Collection[str]) -> str:
     return f"set {name} {{\ntype {kind}\n{listed}}}"
 
 
+def listed(elements: Iterable[str]) -> str:
+    """Return an anonymous set, which must not be empty."""
+    return "{ " + ", ".join(sorted(set(elements))) + " }"
+
+
 def quoted(interfaces: Iterable[str]) -> str:
     """Return an anonymous set of interface names."""
-    return "{ " + ", ".join(f'"{name}"' for name in sorted(set(interfaces))) + " }"
+    return listed(f'"{name}"' for name in interfaces)

@@ -8,7 +8,6 @@ import errno
 import json
 import os
 import socket
-import struct
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.listeners import listeners
 from nfvportal.linux.netlink import ROUTE_LOCAL, ROUTE_UNICAST, ROUTE_UNREACHABLE, family_of
 from nfvportal.linux.nft_expressions import PacketState, UnknownError
 from nfvportal.linux.nft_interpreter import Interpreter, Ruleset
@@ -227,17 +227,12 @@ class _Host:
         return found.interface if found.kind == ROUTE_UNICAST and only in ("", found.interface) else ""
 
     def is_listening(self, protocol: str, address: str, port: int) -> bool:
-        packed = ip_address(address).packed
         wanted = {
-            "".join(f"{word:08X}" for (word,) in struct.iter_unpack("=I", each)) + f":{port:04X}"
-            for each in (packed, bytes(len(packed)), bytes(16))
+            str(ip_address(address)),
+            "::",
+            *(["0.0.0.0"] if family_of(address) == socket.AF_INET else []),
         }
-        unconnected = "0A" if protocol == "tcp" else "07"
-        for name in (protocol, f"{protocol}6"):
-            with contextlib.suppress(FileNotFoundError), (_PROC_NET / name).open() as lines:
-                if any(row[1] in wanted and row[3] == unconnected for row in map(str.split, lines)):
-                    return True
-        return False
+        return any(own in wanted and number == port for own, number in listeners(protocol))
 
     def address_of(self, interface: str, towards: str) -> str:
         held = self.routes.global_addresses(family_of(towards))

@@ -1,0 +1,89 @@
+"""Lists and deletes IPv4 conntrack entries by netlink. Source: linux/netfilter/nfnetlink_conntrack.h."""
+
+import socket
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from nfvportal.linux.netfilter import (
+    CONNECTION_MARK,
+    CONNECTION_MARK_MASK,
+    DELETE_CONNECTION,
+    NESTED,
+    netfilter_socket,
+)
+from nfvportal.linux.netlink import NLM_DUMP, iter_attributes, pack_attribute, pack_message
+from nfvportal.linux.nft_state import responses
+from nfvportal.linux.sysctls import read_sysctl
+
+GET_CONNECTION: Final = 0x101
+ORIGINAL, REPLY, STATUS, PROTOCOL_INFO, TIMEOUT = 1, 2, 3, 4, 7
+SEEN_REPLY, SOURCE_NAT, DESTINATION_NAT = 0x2, 0x10, 0x20
+TCP_ESTABLISHED: Final = 3
+_HEADER: Final = bytes([socket.AF_INET, 0, 0, 0])
+
+
+class Flow(NamedTuple):
+    """One direction of a connection. A protocol without ports has 0."""
+
+    protocol: int
+    source: str
+    destination: str
+    source_port: int
+    destination_port: int
+
+
+class Connection(NamedTuple):
+    """A conntrack entry. ``tcp_state`` is 0 for other protocols; ``key`` identifies it to the kernel."""
+
+    original: Flow
+    reply: Flow
+    status: int
+    tcp_state: int
+    expires_in_s: int
+    key: bytes
+
+
+def connections(mark: int | None = None) -> Iterator[Connection]:
+    """Yield all entries, or those with a mark; none if the kernel lacks ``nf_conntrack_netlink``."""
+    request = _HEADER
+    if mark is not None:
+        request += pack_attribute(CONNECTION_MARK, mark.to_bytes(4))
+        request += pack_attribute(CONNECTION_MARK_MASK, b"\xff" * 4)
+    with netfilter_socket() as opened:
+        for _, found in responses(opened, pack_message(GET_CONNECTION, NLM_DUMP, request)):
+            tcp = dict(iter_attributes(dict(iter_attributes(found.get(PROTOCOL_INFO, b""))).get(1, b"")))
+            yield Connection(
+                _flow(found[ORIGINAL]),
+                _flow(found[REPLY]),
+                int.from_bytes(found[STATUS]),
+                int.from_bytes(tcp.get(1, b"")),
+                int.from_bytes(found.get(TIMEOUT, b"")),
+                found[ORIGINAL],
+            )
+
+
+def forget(entries: Iterable[Connection]) -> None:
+    """Delete entries. One that has expired meanwhile is no error."""
+    with netfilter_socket() as opened:
+        for entry in entries:
+            opened.send(
+                pack_message(DELETE_CONNECTION, 0, _HEADER + pack_attribute(ORIGINAL | NESTED, entry.key))
+            )
+
+
+def table_fill() -> tuple[int, int]:
+    """Return the number of entries and their limit; zeros without connection tracking."""
+    count, most = (int(read_sysctl(f"net/netfilter/nf_conntrack_{name}") or 0) for name in ("count", "max"))
+    return count, most
+
+
+def _flow(attributes: bytes) -> Flow:
+    parts = dict(iter_attributes(attributes))
+    addresses, protocol = dict(iter_attributes(parts[1])), dict(iter_attributes(parts[2]))
+    return Flow(
+        protocol[1][0],
+        socket.inet_ntoa(addresses[1]),
+        socket.inet_ntoa(addresses[2]),
+        int.from_bytes(protocol.get(2, b"")),
+        int.from_bytes(protocol.get(3, b"")),
+    )
