@@ -1,5 +1,6 @@
 """What a site's page shows. A site-restricted user gets no link to a page outside their sites."""
 
+from collections.abc import Iterable, Sequence
 from datetime import timedelta
 from functools import partial
 from typing import Any, Final
@@ -18,7 +19,7 @@ from nfvportal.overview.event_log import event_log, event_rows
 from nfvportal.overview.problems import problem_of
 from nfvportal.overview.site_status import site_statuses
 from nfvportal.pages.listing import Column, listing_of
-from nfvportal.plugins import Cell, SiteSection
+from nfvportal.plugins import Cell, SitePanel, SiteSection, SiteTab
 from nfvportal.plugins.registry import registry
 
 ROWS_SHOWN: Final = 20
@@ -51,7 +52,7 @@ def site_page(request: HttpRequest, site: Site) -> dict[str, Any]:
     shown_alarms = alarms[:ALARMS_SHOWN]
     alarm_sites = Site.objects.filter(pk__in=[alarm.site_id for alarm in shown_alarms])
     labels = {each.pk: str(each) for each in alarm_sites}
-    sections, failed_apps = _app_sections(site, user)
+    sections, tabs, failed_apps = _app_parts(site, user)
     ends = Interface.objects.filter(device__in=device_ids).values("pk")
     links = Link.objects.filter(Q(a__in=ends) | Q(b__in=ends)).prefetch_related(
         "a__device__site", "b__device__site"
@@ -65,6 +66,7 @@ def site_page(request: HttpRequest, site: Site) -> dict[str, Any]:
         "more_alarms": len(alarms) - len(shown_alarms),
         "devices": device_lines(devices)[:ROWS_SHOWN],
         "sections": sections,
+        "tabs": tabs,
         "failed_apps": failed_apps,
         "listing": listing,
         "link_rows": [_link_row(link, site, user) for link in listing.page],
@@ -72,24 +74,38 @@ def site_page(request: HttpRequest, site: Site) -> dict[str, Any]:
     }
 
 
-def _app_sections(site: Site, user: AnyUser) -> tuple[list[dict[str, Any]], list[str]]:
-    """Return the apps' sections that have rows, and the titles of the apps whose function failed."""
-    sections, failed = [], []
+def _app_parts(site: Site, user: AnyUser) -> tuple[list[dict[str, Any]], list[dict[str, Any]], list[str]]:
+    """Return the apps' sections that have rows, their tabs, and the titles of the apps whose function failed."""
+    sections, tabs, failed = [], [], []
     for app in registry().apps.values():
         results = [contribution(function, site, user, read=_section) for function in app.site_sections]
         sections += [result for result in results if result and result["section"].total]
-        if None in results:
+        own_tabs = contribution(app.site_tabs, site, user, read=_tabs) if app.site_tabs else []
+        tabs += own_tabs or []
+        if None in results or own_tabs is None:
             failed.append(app.title)
-    return sections, failed
+    return sections, tabs, failed
 
 
 def _section(result: object) -> dict[str, Any]:
     section = expect(SiteSection, result)
-    rows = [
-        list(zip(section.columns, map(partial(expect, Cell), row), strict=True))
-        for row in section.rows[:ROWS_SHOWN]
+    return {"section": section, "rows": _labelled(section.columns, section.rows[:ROWS_SHOWN])}
+
+
+def _tabs(result: Any) -> list[dict[str, Any]]:
+    return [
+        {
+            "tab": expect(SiteTab, tab),
+            "panels": [
+                (expect(SitePanel, panel), _labelled(panel.columns, panel.rows)) for panel in tab.panels
+            ],
+        }
+        for tab in result
     ]
-    return {"section": section, "rows": rows}
+
+
+def _labelled(columns: Sequence[str], rows: Iterable[Iterable[object]]) -> list[list[tuple[str, Cell]]]:
+    return [list(zip(columns, map(partial(expect, Cell), row), strict=True)) for row in rows]
 
 
 def _link_row(link: Link, site: Site, user: AnyUser) -> list[tuple[str, Cell]]:

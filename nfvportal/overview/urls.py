@@ -8,6 +8,7 @@ urlpatterns = [
     path("", views.index, name="overview"),
     path("sites/", views.sites, name="sites"),
     path("sites/<int:pk>/", views.site, name="site"),
+    path("sites/<int:pk>/edit/", views.site_edit, name="site-edit"),
     path("sites/<int:pk>/remove/", site_removal.remove, name="site-remove"),
     path("search/", views.search, name="search"),
     path("events/", views.events, name="events"),

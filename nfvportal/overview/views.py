@@ -10,6 +10,7 @@ from rest_framework.request import Request
 from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.alarms.selectors import open_alarms
 from nfvportal.inventory.models import Device, Site
+from nfvportal.inventory.services import EDITABLE, fields_save
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.overview.dashboard import dashboard
 from nfvportal.overview.event_log import EventForm, event_log, event_rows
@@ -17,6 +18,7 @@ from nfvportal.overview.search import search_all
 from nfvportal.overview.site_page import site_page
 from nfvportal.overview.site_status import BADGES, RANKS, site_statuses, state_counts
 from nfvportal.pages.listing import MAX_FIND_CHARS, Choice, Column, listing_of
+from nfvportal.pages.row_forms import form_save, row_form
 from nfvportal.rest.pagination import KeysetPagination
 
 SITE_COLUMNS: Final = (
@@ -61,6 +63,20 @@ def site(request: HttpRequest, pk: int) -> HttpResponse:
     """Show a site's state, alarms, devices, links and events, and what each app has there."""
     row = get_object_or_404(within_sites(Site.objects.all(), request.user, "pk"), pk=pk)
     return render(request, "overview/site.html", site_page(request, row))
+
+
+@role_required(Role.ADMIN)
+def site_edit(request: HttpRequest, pk: int) -> HttpResponse:
+    """Change a site's names and position."""
+    row = get_object_or_404(Site, pk=pk)
+    shown = {"title": str(row), "back": row.get_absolute_url()}
+    form = row_form(row, EDITABLE[Site], request.POST if request.method == "POST" else None)
+    if (
+        form_save(form, lambda fields: fields_save(entity=row, fields=fields, actor=request.user))
+        and form.is_bound
+    ):
+        return redirect(shown["back"])
+    return render(request, "overview/site_edit.html", {"form": form, **shown})
 
 
 @role_required(Role.VIEWER, by_site=True)

@@ -27,7 +27,18 @@ from nfvportal.plugins.manifest import (
     Topic,
     UserRole,
 )
-from nfvportal.plugins.overview import Cell, Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
+from nfvportal.plugins.overview import (
+    Cell,
+    Chart,
+    MapLink,
+    Metric,
+    SearchHit,
+    SitePanel,
+    SiteSection,
+    SiteTab,
+    State,
+    Tile,
+)
 from nfvportal.plugins.schema import FLOW, Field
 from nfvportal.plugins.site_removal import Blocker, Consequence, Deletion, RemovalStep
 
@@ -63,7 +74,9 @@ __all__ = [
     "Retention",
     "SearchHit",
     "Setting",
+    "SitePanel",
     "SiteSection",
+    "SiteTab",
     "State",
     "Step",
     "Tile",

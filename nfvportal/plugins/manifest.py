@@ -400,6 +400,9 @@ class AppManifest:
     checks: Sequence[str] = ()
     benchmarks: Mapping[str, Benchmark] = field(default_factory=dict)
 
+    # Like ``site_sections``. New fields come last, because callers may pass arguments by position.
+    site_tabs: str = ""
+
     @property
     def unchecked(self) -> list[str]:
         """Return the events, and the roles with samples, that declare no owner."""

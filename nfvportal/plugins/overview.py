@@ -77,6 +77,35 @@ class SiteSection:
 
 
 @dataclass(frozen=True, slots=True)
+class SitePanel:
+    """A table on a tab of a site's page.
+
+    Args:
+        rows: each has one cell per column.
+        empty: shown if there are none.
+        note, warning: shown above the table.
+        actions: links to forms, shown as buttons.
+    """
+
+    title: str
+    columns: Sequence[str]
+    rows: Sequence[Sequence[Cell]]
+    empty: str = ""
+    note: str = ""
+    warning: str = ""
+    actions: Sequence[Cell] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class SiteTab:
+    """A tab of a site's page. ``name`` opens it as the URL's fragment, so it must be unique on the page."""
+
+    name: str
+    title: str
+    panels: Sequence[SitePanel]
+
+
+@dataclass(frozen=True, slots=True)
 class SearchHit:
     """An object that the search found."""
 
