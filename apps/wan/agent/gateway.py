@@ -14,8 +14,10 @@ from typing import Any
 from apps.wan.agent.diagnostics.part import DiagnosticsPart
 from apps.wan.agent.failover_tests.part import FailoverTestsPart
 from apps.wan.agent.forwarding.part import ForwardingPart
+from apps.wan.agent.forwards.part import ForwardsPart
+from apps.wan.agent.headquarters.part import HeadquartersPart
 from apps.wan.agent.internet.part import InternetPart
-from apps.wan.agent.lan.part import DhcpPart, LanRoutesPart
+from apps.wan.agent.lan.part import DhcpPart, LanRoutesPart, NetworksPart
 from apps.wan.agent.links.part import LinksPart, SiteRoutesPart
 from apps.wan.agent.proxy.part import ProxyPart
 from apps.wan.agent.qos.part import DuplicationPart, NamesPart, QueuesPart, SteeringPart
@@ -25,7 +27,10 @@ from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.standby.part import StandbyPart
 from apps.wan.agent.subflows.part import SubflowsPart
 from apps.wan.agent.tunnels.part import TunnelsPart
+from apps.wan.agent.usage.part import UsagePart
+from apps.wan.agent.zones.part import ZonesPart
 from apps.wan.formats.gateway_spec import UNNUMBERED, GatewaySettings, parse_gateway_spec, parse_settings
+from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.kernel_watch import KernelWatch
@@ -38,6 +43,8 @@ RECONCILE_EVERY_S, SILENT_EVERY_S = 5.0, 1.0
 SWITCH_INTERVAL_S = 0.0005
 MAX_PROBLEMS_NAMED = 5
 MAX_ERROR_LENGTH = 400
+# Stands for the gateway's own site among the numbers of site pairs.
+SITE = MAX_PAIR_NUMBER + 1
 
 
 class Gateway:
@@ -46,14 +53,17 @@ class Gateway:
     def __init__(self, context: RoleContext) -> None:
         self._context = context
         self._state = state = GatewayState()
-        self._standby = StandbyPart(context, state)
+        self._headquarters = HeadquartersPart(context, state)
         self._links = links = LinksPart(context, state, self._report_state)
         self._routes = SiteRoutesPart(links)
         queues = QueuesPart(context, state)
         reservations = ReservationsPart(context, state, queues.queues)
         # In this order: a part may use what those before it have put into the state.
         self._parts: tuple[Part, ...] = (
-            self._standby,
+            StandbyPart(context, state),
+            self._headquarters,
+            ZonesPart(context, state),
+            NetworksPart(context, state),
             TunnelsPart(context, state),
             LanRoutesPart(context, state),
             links,
@@ -61,6 +71,7 @@ class Gateway:
             self._routes,
             InternetPart(context, state),
             ForwardingPart(context, state),  # after all that protects the site, and withdrawn before it
+            ForwardsPart(context, state),
             FailoverTestsPart(context, state),
             ProxyPart(context, state),
             BgpPart(context, state),
@@ -71,9 +82,10 @@ class Gateway:
             queues,
             ReservationReportsPart(reservations),
             SubflowsPart(context, state, links.rerouter.mapping),
+            UsagePart(context, state),
             DiagnosticsPart(context, state),
         )
-        # Part -> site pair -> why that part does not work for it.
+        # Part -> site pair, or SITE -> why that part does not work for it.
         self._failures: dict[Part, dict[int, InvalidInputError]] = {}
         self._repairs = RepairLog("wan.state_repaired", context.emit)
         self._keeper: asyncio.Task[None] | None = None
@@ -87,12 +99,12 @@ class Gateway:
             InvalidInputError: names the pairs that could not follow, the field, and what to do.
         """
         state = self._state
-        asked, settings = parse_gateway_spec(spec, state.asked.values()), parse_settings(spec)
+        asked, settings = parse_gateway_spec(spec, state.described.values()), parse_settings(spec)
         async with self._busy:
             if self._keeper is None:
                 _prepare_process()
                 self._keeper = asyncio.create_task(self._keep(), name="wan-routes")
-            state.asked, state.settings = {item.number: item for item in asked}, settings
+            state.described, state.settings = {item.number: item for item in asked}, settings
             await self._reconcile(is_new=True)
         for part in self._parts:
             await part.settle()
@@ -101,7 +113,8 @@ class Gateway:
     def verify_applied(self) -> None:
         """Raise ``InvalidInputError`` as ``apply`` does, for what is wrong now."""
         if errors := self._errors():
-            raise _all_of([(self._state.asked[number].name, error) for number, error in errors.items()])
+            names = {number: item.name for number, item in self._state.asked.items()}
+            raise _all_of([(names.get(number, ""), error) for number, error in errors.items()])
 
     def snapshot(self) -> Mapping[str, object]:
         """Return links, map, epoch, whether the kernel follows the map and what is wrong, for every pair."""
@@ -137,7 +150,8 @@ class Gateway:
                         await part.withdraw()
                 except OSError as error:
                     errors.append(error)
-            self._state.asked, self._state.settings, self._failures = {}, GatewaySettings(), {}
+            state = self._state
+            state.described, state.asked, state.settings, self._failures = {}, {}, GatewaySettings(), {}
         if errors:
             raise errors[0]
 
@@ -156,7 +170,9 @@ class Gateway:
         with watch.listening():
             while True:
                 period_s = SILENT_EVERY_S if state.silent else RECONCILE_EVERY_S
-                await watch.wait(period_s, is_urgent=lambda: bool(state.silent) or not state.is_active)
+                await watch.wait(
+                    period_s, is_urgent=lambda: state.is_urgent or bool(state.silent) or not state.is_active
+                )
                 try:
                     async with self._busy:
                         await self._reconcile(is_new=False)
@@ -165,11 +181,11 @@ class Gateway:
 
     async def _reconcile(self, *, is_new: bool) -> None:
         state, errors = self._state, _texts(self._errors())
-        state.is_new, state.has_news = is_new, False
+        state.is_new, state.has_news, state.is_urgent = is_new, False, False
         with self._repairs.collecting():
             for part in self._parts:
                 self._failures = {**self._failures, part: await _failures_of(part)}
-                if part is self._standby:
+                if part is self._headquarters:
                     self._links.drop_former()
         if state.has_news or errors != _texts(
             self._errors()
@@ -181,7 +197,9 @@ class Gateway:
         errors: dict[int, InvalidInputError] = {}
         for found in (*self._failures.values(), *(part.problems for part in self._parts)):
             errors = {**found, **errors}
-        return {number: error for number, error in errors.items() if number in self._state.asked}
+        return {
+            number: error for number, error in errors.items() if number in self._state.asked or number == SITE
+        }
 
     def _report_state(self) -> None:
         self._context.emit("wan.gateway.state", self.snapshot(), time.time())
@@ -200,7 +218,7 @@ async def _failures_of(part: Part) -> dict[int, InvalidInputError]:
         )
     else:
         return {}
-    return {pair.number: failure for pair in part.users()}
+    return {pair.number: failure for pair in part.users()} or ({SITE: failure} if part.is_site_wide else {})
 
 
 def _texts(errors: Mapping[int, InvalidInputError]) -> dict[int, str]:
@@ -212,7 +230,7 @@ def _all_of(errors: list[tuple[str, InvalidInputError]]) -> InvalidInputError:
     if len(errors) == 1:
         name, error = errors[0]
         return InvalidInputError(": ".join(filter(None, (name, error.field))), error.limit)
-    words = [f"{name}: {error}" for name, error in errors[:MAX_PROBLEMS_NAMED]]
+    words = [f"{name}: {error}".removeprefix(": ") for name, error in errors[:MAX_PROBLEMS_NAMED]]
     more = len(errors) - len(words)
     return InvalidInputError("", "; ".join(words) + (f"; and {more} more site pairs" if more else ""))
 

@@ -350,6 +350,13 @@ class Detector:
         return frozenset(link.name for link in self._links.values() if link.state == LinkState.UNKNOWN)
 
     @property
+    def is_heard(self) -> bool | None:
+        """Whether probes pass in both directions on any link; ``None`` until that is known."""
+        if self._hearing.direction:
+            return False
+        return None if len(self.unknown) == len(self._links) else True
+
+    @property
     def rx_down(self) -> frozenset[str]:
         """Links that we do not hear, to be told to the peer in every probe."""
         return frozenset(link.name for link in self._links.values() if link.is_rx_down)

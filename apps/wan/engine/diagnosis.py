@@ -17,6 +17,7 @@ CHECKS: Final = {
     "tunnel": "Tunnel",
     "mtu": "MTU",
     "firewall": "Forwarding firewall",
+    "conntrack": "Connection tracking",
     "proxy": "TCP proxy",
     "ping": "Ping",
 }

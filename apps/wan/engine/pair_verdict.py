@@ -10,6 +10,7 @@ PairStateName = Literal["down", "unknown", "degraded", "up"]
 PAIR_STATES: tuple[PairStateName, ...] = get_args(PairStateName)  # worst first
 WORKING = frozenset({"up", "pausing", "lossy"})
 """States of a link that carries traffic, at least of some kind."""
+RECEIVING = WORKING | {"hold_down"}
 
 
 @dataclass(frozen=True, slots=True)

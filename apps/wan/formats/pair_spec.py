@@ -5,13 +5,20 @@ Agents of earlier releases read the same JSON, so keys and their meaning never c
 
 import re
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Annotated, Final, Literal
 
 from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.engine.detector import DetectorConfig
-from apps.wan.engine.internet_policy import MAX_MATCHES, MODES, parse_inbound, parse_targets
+from apps.wan.engine.internet_policy import (
+    HEADQUARTERS,
+    LOCAL,
+    MAX_MATCHES,
+    MODES,
+    parse_inbound,
+    parse_targets,
+)
 from apps.wan.engine.map_planner import LinkWeight
 from apps.wan.engine.reservation_spec import MAX_NUMBER, TrafficMatch, parse_matches
 from apps.wan.engine.reservations import MAX_PER_PAIR, MAX_PRIORITY, MAX_QUEUE_MS, MAX_RATE_BPS, Demand, Rates
@@ -44,6 +51,7 @@ MAX_CLASSES: Final = 8
 MAX_PAIR_NUMBER: Final = 65_535
 MAX_DRILL_S: Final = 600
 MAX_NAME_SERVERS: Final = 6
+MAX_RANK: Final = 4
 TUNNEL_NAME: Final = re.compile(r"(?:wg|vx)[0-9]{5}[ab]")
 WIREGUARD_KEY: Final = re.compile("[A-Za-z0-9+/]{43}=|")
 _PROBE_KEY: Final = pattern(re.compile("[0-9a-fA-F]{2}" * KEY_BYTES), f"{KEY_BYTES} bytes in hexadecimal")
@@ -212,6 +220,7 @@ class InternetPolicy:
         inbound: ports of the gateway, and source prefixes, that are accepted from providers.
         adds_default_route: whether ``0.0.0.0/0`` is routed to the headquarters although it is no remote prefix.
         remote_prefixes: for a headquarters, the destinations that it does not translate.
+        falls_back: whether traffic for the headquarters breaks out locally while no headquarters is reachable.
     """
 
     mode: Annotated[str, choice(*MODES)]
@@ -222,10 +231,17 @@ class InternetPolicy:
     ] = ()
     adds_default_route: Annotated[bool, flag_of, OMIT] = False
     remote_prefixes: Annotated[tuple[str, ...], items(prefix(4), 0, MAX_MATCHES), OMIT] = ()
+    falls_back: Annotated[bool, flag_of, OMIT] = False
 
     def uses(self, mode: str) -> bool:
         """Whether any traffic has this mode."""
         return mode == self.mode or any(each.mode == mode for each in self.classes)
+
+    def without_headquarters(self) -> "InternetPolicy":
+        """Return the policy that applies while no headquarters is reachable."""
+        modes = {HEADQUARTERS: LOCAL} if self.falls_back else {}
+        classes = tuple(replace(each, mode=modes.get(each.mode, each.mode)) for each in self.classes)
+        return replace(self, mode=modes.get(self.mode, self.mode), classes=classes)
 
 
 @dataclass(frozen=True)
@@ -285,6 +301,8 @@ class PairSpec:
         drained: links that carry traffic only while no other link can.
         has_disjoint_paths: whether the subflows of an MPTCP connection are spread over the links.
         released: numbers of former reservations, whose removal the portal awaits.
+        rank: its place among the branch's headquarters, from 1; 0 if it is no alternative to another pair.
+        is_unreachable: set by the agent, on a pair with a rank whose other site is lost.
     """
 
     number: Annotated[int, whole(1, MAX_PAIR_NUMBER)]
@@ -314,6 +332,8 @@ class PairSpec:
     has_disjoint_paths: Annotated[bool, flag_of, Key("disjoint_paths"), OMIT] = False
     reservations: Annotated[tuple[ReservationSpec, ...], _RESERVATIONS, OMIT] = ()
     released: Annotated[tuple[int, ...], items(whole(1, MAX_NUMBER), 0, MAX_RELEASED), OMIT] = ()
+    rank: Annotated[int, whole(0, MAX_RANK), OMIT] = 0
+    is_unreachable: Annotated[bool, flag_of, OMIT] = False
 
     def check(self) -> None:
         """Check what the fields say about each other."""

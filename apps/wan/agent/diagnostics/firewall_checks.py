@@ -14,6 +14,7 @@ from apps.wan.engine.firewall import Packets, Table, range_of, verdicts_of
 from apps.wan.engine.firewall_rules import iptables_tables, nft_table
 from apps.wan.formats.pair_spec import TUNNEL_NAME, GatewayLink, PairSpec
 from nfvportal.linux.commands import CommandError, ProgramMissingError, run_command
+from nfvportal.linux.conntrack import table_fill
 from nfvportal.linux.nftables import FAMILIES
 from nfvportal.linux.numbers import PROXY_MARK
 from nfvportal.linux.uplinks import interface_addresses
@@ -22,6 +23,7 @@ HOOKS: Final = ("input", "forward", "postrouting")
 IPTABLES: Final = {"ip": "iptables", "ip6": "ip6tables"}
 # Bridges of containers and virtual machines, whose own rules accept their traffic.
 NOT_LAN: Final = re.compile("docker|br-[0-9a-f]{12}|virbr|podman|cni|lx[cd]br")
+CONNTRACK_FILL: Final = 0.9
 OTHER_SITE: Final = "the other site"
 PERSIST: Final = "Add the same to the firewall's saved configuration."
 
@@ -235,3 +237,15 @@ def _accept(table: Table, chain: str, nft_match: str, iptables_match: str) -> st
         return shlex.join(["nft", f"insert rule {table.family} {table.name} {chain} {nft_match} accept"])
     option = "" if table.name == "filter" else f" -t {table.name}"
     return f"{table.program}{option} -I {chain} {iptables_match} -j ACCEPT"
+
+
+def check_conntrack() -> Iterator[Result]:
+    """Check that the connection tracking table has space. When it is full, the kernel drops new connections."""
+    count, most = table_fill()
+    if most and count >= CONNTRACK_FILL * most:
+        message = (
+            f"The connection tracking table is over {CONNTRACK_FILL:.0%} full; its limit is {most:,} entries."
+        )
+        command = f"sysctl net.netfilter.nf_conntrack_max={2 * most}"
+        fix = f"Look for a host with unusually many connections, or run `{command}`."
+        yield Result("conntrack", "warning", message, fix)

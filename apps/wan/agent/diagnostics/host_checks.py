@@ -10,6 +10,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
+from apps.wan.agent.shared.echo import HEADER_BYTES, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE
 from apps.wan.engine.addresses import is_within, of_version, version_of
 from apps.wan.engine.diagnosis import Result
 from apps.wan.formats.pair_spec import PairSpec
@@ -22,8 +23,6 @@ MAX_RESOLVERS: Final = 3  # the C library ignores the rest
 SERVFAIL: Final = 2
 PING_COUNT: Final = 3
 TIMEOUT_S = 1.0
-IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3
-HEADER_BYTES: Final = 24  # IPv4, and ICMP up to its checksum
 # IP version -> protocol, and the types of echo request and reply.
 ICMP: Final = {4: (socket.IPPROTO_ICMP, 8, 0), 6: (socket.IPPROTO_ICMPV6, 128, 129)}
 # A recursive query for the root's name servers, without its ID. Every resolver can answer it.

@@ -13,13 +13,12 @@ from apps.wan.agent.shared.part import TunnelFacts
 from apps.wan.agent.shared.uplinks import Uplinks
 from apps.wan.engine.addresses import version_of
 from apps.wan.engine.diagnosis import Result, is_private, private_endpoint
-from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.engine.pair_verdict import RECEIVING
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 from nfvportal.lib.probe_codec import SIZES
 from nfvportal.linux.netlink import Netlink
 from nfvportal.linux.uplinks import find_uplink, interface_addresses
 
-RECEIVING: Final = WORKING | {"hold_down"}
 ARP: Final = Path("/proc/thread-self/net/arp")
 
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from apps.wan.agent.diagnostics import firewall_checks
 from apps.wan.agent.diagnostics.firewall_checks import (
+    check_conntrack,
     check_forwarding,
     check_input,
     check_proxy,
@@ -23,7 +24,6 @@ from apps.wan.agent.diagnostics.firewall_checks import (
 )
 from apps.wan.agent.diagnostics.host_checks import check_dns, check_ping
 from apps.wan.agent.diagnostics.link_checks import (
-    RECEIVING,
     ObservedLink,
     check_addresses,
     check_endpoint_name,
@@ -35,6 +35,7 @@ from apps.wan.agent.diagnostics.link_checks import (
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.engine.diagnosis import MAX_RESULTS, Result
 from apps.wan.engine.firewall import Table
+from apps.wan.engine.pair_verdict import RECEIVING
 from apps.wan.formats.gateway_spec import CheckRequest
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext, end_task
@@ -133,6 +134,7 @@ class DiagnosticsPart(Part):
             found += (result for each in proxied for result in check_proxy(tables, each))
             self._forwarding = (tables, traffic, proxied), found
         yield from self._forwarding[1]
+        yield from check_conntrack()
         yield from (result for pair in pairs for result in check_addresses(pair, self.state.uplinks))
         facts, uplink_of = {each.link: each for each in self.state.tunnels}, cache(check_uplink)
         for pair in pairs:
@@ -156,6 +158,7 @@ class DiagnosticsPart(Part):
             ("dns", iter([NO_DNS]) if request.is_lab else check_dns(pair, request.lan_prefixes, cut_off)),
             ("ping", check_ping(pair, request.host, request.lan_prefixes)),
             ("firewall", self._check_firewall(pair)),
+            ("conntrack", check_conntrack()),
             ("address", check_addresses(pair, self.state.uplinks)),
         ]
         for link in pair.links:
@@ -178,6 +181,9 @@ class DiagnosticsPart(Part):
             results += [*check_nat(seen, outside), *(obstacles or check_tunnel(seen)), *check_mtu(seen)]
         else:
             results.append(Result("tunnel", "skipped", "NAT, tunnel and MTU checks need a working uplink."))
+        if mtu_bytes := self.state.provider_mtus().get(seen.link.name):
+            message = f"The path MTU to the Internet is {mtu_bytes} bytes. Break-out is limited to that."
+            results.append(Result("mtu", "ok", message))
         if seen.path[0] in cut_off and results[0].status != "failed":
             message = f"{seen.path[0]} is up, but its provider does not reach the Internet."
             fix = "Check the modem, the provider, and the health check targets on the Internet tab."

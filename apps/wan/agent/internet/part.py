@@ -7,7 +7,7 @@ from apps.wan.agent.internet.rules import HEADQUARTERS_MARK
 from apps.wan.agent.shared.marks import LEAST_PORT
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.shared.uplinks import Uplinks
-from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL
+from apps.wan.engine.internet_policy import FALLBACK, HEADQUARTERS, LOCAL
 from apps.wan.engine.provider_health import DOWN
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
@@ -24,7 +24,12 @@ class InternetPart(Part):
         super().__init__(context, state)
         self._access = InternetAccess(state, context.state_dir)
         state.down_providers = lambda: {
-            str(row["link"]) for row in self._access.report if row["state"] == DOWN
+            str(row["link"]) for row in self._access.providers.report if row["state"] == DOWN
+        }
+        state.provider_mtus = lambda: {
+            str(row["link"]): size
+            for row in self._access.providers.report
+            if isinstance(size := row.get("mtu_bytes"), int)
         }
 
     async def reconcile(self) -> None:
@@ -40,14 +45,18 @@ class InternetPart(Part):
 
     def report(self) -> Mapping[str, object]:
         """Return the health of the providers."""
-        return {"providers": self._access.report} if self._access.report else {}
+        report = self._access.providers.report
+        return {"providers": report} if report else {}
 
     def explain(self, trace: Trace) -> Mapping[str, object]:
         """Return the Internet access mode that applies to a packet."""
         if trace.ct_mark == HEADQUARTERS_MARK:
             return {"internet_mode": HEADQUARTERS}
         is_local = trace.mark == trace.ct_mark and trace.mark in INTERNET_CONNECTIONS[LEAST_PORT:]
-        return {"internet_mode": LOCAL} if is_local else {}
+        is_fallback = self.state.is_headquarters_lost and any(
+            pair.internet and pair.internet.falls_back for pair in self.users()
+        )
+        return {"internet_mode": FALLBACK if is_fallback else LOCAL} if is_local else {}
 
     async def withdraw(self) -> None:
         """Remove the rules and routes."""

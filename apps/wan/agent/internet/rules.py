@@ -7,17 +7,18 @@ An inbound connection gets the mark of the provider or tunnel that it came by, a
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
-from apps.wan.agent.shared.marks import PROVIDER_MARKS
-from apps.wan.agent.shared.nft import matches_of, prefix_set
+from apps.wan.agent.shared.marks import HAIRPIN_MARK, PROVIDER_MARKS
+from apps.wan.agent.shared.nft import interface_set, matches_of, prefix_set
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
-from nfvportal.linux.nftables import FAMILIES, chain, named_set, quoted
+from nfvportal.linux.nftables import FAMILIES, chain, listed, quoted
 from nfvportal.linux.numbers import (
     AFTER_DNAT,
     AFTER_SNAT,
+    DNS_REDIRECTION,
     FIREWALL_FORWARD,
     FIREWALL_INPUT,
     INTERNET_CONNECTIONS,
@@ -30,8 +31,10 @@ TABLE: Final = "nfvportal_wan_internet"
 HEADQUARTERS_MARK: Final = INTERNET_CONNECTIONS[1]
 # Of connections that began without NAT. It cannot be added later, so the agent deletes their conntrack entries.
 UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
-# Of connections from the Internet that came through the headquarters.
-FROM_TUNNEL_MARK: Final = INTERNET_CONNECTIONS[3]
+# Of connections from the Internet that came through the first headquarters, and through the others.
+FROM_TUNNEL_MARKS: Final = (INTERNET_CONNECTIONS[3], *INTERNET_CONNECTIONS[16:32])
+_DNS: Final = "meta l4proto { tcp, udp } th dport 53"
+_HEADER_BYTES: Final = {4: 40, 6: 60}
 _DROP_UNTRANSLATED: Final = f"ct status & snat == 0 ct mark set {UNTRANSLATED_MARK:#x} drop"
 _DROP_UNSOLICITED: Final = 'drop comment "unsolicited traffic from a provider"'
 # The kernel removes an uplink's address before its routes, and masquerades with another interface's address meanwhile.
@@ -40,7 +43,7 @@ _DROP_BORROWED: Final = (
     'fib saddr . oif type != local drop comment "the uplink has no address"'
 )
 _FROM_BRANCH: Final = "ip saddr @branches ip daddr != @internal"
-_CLAMP_MSS: Final = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
+_SET_MSS: Final = "tcp flags & (syn | rst) == syn tcp option maxseg size set"
 _LINK_PROTOCOLS: Final = {
     4: ("udp sport 67 udp dport 68", "meta l4proto { 2, 112 }"),  # DHCP; IGMP and VRRP
     6: ("udp dport 546", "icmpv6 type { 130-136, 143 }", "meta l4proto 112"),  # DHCP; MLD and ND; VRRP
@@ -57,7 +60,7 @@ class Networks:
         internal: prefixes of this site and the others.
         links: interfaces of all WAN links.
         tunnel_ports: UDP ports on which tunnels listen.
-        has_default_route: whether the branch routes ``0.0.0.0/0`` to its headquarters.
+        returns: mark -> the links of a site pair, for replies that no default route leads back to it.
     """
 
     uplinks: Mapping[str, int]
@@ -65,22 +68,36 @@ class Networks:
     internal: frozenset[str]
     links: frozenset[str]
     tunnel_ports: frozenset[int]
-    has_default_route: bool = False
+    returns: Mapping[int, frozenset[str]] = field(default_factory=dict)
 
 
-def branch_rules(policy: InternetPolicy, networks: Networks, marks: Collection[int]) -> str:
-    """Return the tables of a branch.
+@dataclass(frozen=True, slots=True)
+class Exits:
+    """The state of a branch's providers.
 
     Args:
         marks: of the usable providers, the active one first.
+        kept_hosts: mark of a backup provider -> the hosts whose new connections join their open ones there.
+        mtus: uplink -> its path MTU, if that is below the interface's.
+        lost_resolvers: name servers of failed providers. Their queries go to ``resolver``.
     """
+
+    marks: tuple[int, ...] = ()
+    kept_hosts: Mapping[int, frozenset[str]] = field(default_factory=dict)
+    mtus: Mapping[str, int] = field(default_factory=dict)
+    lost_resolvers: frozenset[str] = frozenset()
+    resolver: str = ""
+
+
+def branch_rules(policy: InternetPolicy, networks: Networks, exits: Exits) -> str:
+    """Return the tables of a branch."""
     ipv4 = [
-        *_firewall(policy, networks, 4),
-        *_steering(policy, networks, marks),
+        *_firewall(policy, networks, 4, _clamps(exits, 4)),
+        *_steering(policy, networks, exits if policy.uses(LOCAL) else Exits()),
         *_return_path(networks),
         *_branch_nat(),
     ]
-    return _table(4, networks, ipv4) + _table(6, networks, _firewall(policy, networks, 6))
+    return _table(4, networks, ipv4) + _table(6, networks, _firewall(policy, networks, 6, _clamps(exits, 6)))
 
 
 def headquarters_rules(pairs: Iterable[PairSpec], networks: Networks) -> str:
@@ -101,8 +118,8 @@ def branch_guard(table: str, policy: InternetPolicy, networks: Networks) -> str:
         "ct direction reply ct status & dnat == 0 accept",  # to a trusted source, or of the TCP proxy
         'ip saddr @internal ip saddr @private drop comment "a LAN address must not leave by a provider"',
     )
-    ipv4 = _table(4, networks, [*_firewall(policy, networks, 4, clamp=""), untranslated], table)
-    return ipv4 + _table(6, networks, _firewall(policy, networks, 6, clamp=""), table)
+    ipv4 = _table(4, networks, [*_firewall(policy, networks, 4), untranslated], table)
+    return ipv4 + _table(6, networks, _firewall(policy, networks, 6), table)
 
 
 def headquarters_guard(table: str, pairs: Iterable[PairSpec], networks: Networks) -> str:
@@ -125,12 +142,35 @@ def _hub_firewall(pairs: Iterable[PairSpec]) -> Iterator[str]:
     )
 
 
-def _steering(policy: InternetPolicy, networks: Networks, marks: Collection[int]) -> Iterator[str]:
-    active = next(iter(marks), 0)
+def _clamps(exits: Exits, version: int) -> list[str]:
+    """Return the rules that make TCP segments fit through the providers."""
+    limits = (
+        f'{side} "{name}" {_SET_MSS} {mtu_bytes - _HEADER_BYTES[version]}'
+        for name, mtu_bytes in exits.mtus.items()
+        for side in ("iifname", "oifname")
+    )
+    return [f"{_SET_MSS} rt mtu", *limits]
+
+
+def _use(mark: int) -> str:
+    return f"ct mark set {mark:#x} meta mark set {mark:#x} accept"
+
+
+def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> Iterator[str]:
+    marks, lost = providers.marks, ""
+    if providers.resolver and policy.mode == LOCAL:
+        lost = f"ip daddr {listed(providers.lost_resolvers)} ip daddr != @internal {_DNS}"
+        yield chain(
+            "lost_resolvers", DNS_REDIRECTION, f"iifname != @uplinks {lost} dnat to {providers.resolver}"
+        )
+    yield chain(
+        "break_out",
+        "",
+        *(f"ip saddr {listed(hosts)} {_use(mark)}" for mark, hosts in providers.kept_hosts.items()),
+        _use(marks[0]) if marks else _reject(4, "no provider is available"),
+    )
     exits = {
-        LOCAL: f"ct mark set {active:#x} meta mark set {active:#x} accept"
-        if active
-        else _reject(4, "no provider is available"),
+        LOCAL: "goto break_out",
         HEADQUARTERS: f"ct mark set {HEADQUARTERS_MARK:#x} accept",
         OFF: _reject(4, "Internet access is off"),
     }
@@ -143,13 +183,16 @@ def _steering(policy: InternetPolicy, networks: Networks, marks: Collection[int]
         # failover, a packet may find the sets empty. Its replies must stay in the tunnels.
         "ct direction reply ct status & dnat == 0 ip daddr @internal accept",
         "ct direction reply goto reply",
-        f"ip daddr @internal iifname {links} ip saddr != @internal ct mark 0 ct mark set {FROM_TUNNEL_MARK:#x}"
-        if not networks.has_default_route
-        else "",
+        *(
+            f"ip daddr @internal iifname {quoted(own)} ip saddr != @internal ct mark 0 ct mark set {mark:#x}"
+            for mark, own in networks.returns.items()
+        ),
         "ip daddr @internal accept",
+        f"meta mark {HAIRPIN_MARK:#x} accept",
         *(f"ct mark {mark:#x} meta mark set {mark:#x} accept" for mark in marks),
         f"ct mark {HEADQUARTERS_MARK:#x} accept" if policy.uses(HEADQUARTERS) else "",
         "fib daddr type { local, broadcast, multicast } accept",
+        f"{lost} {_use(marks[0])}" if lost else "",
         f"ip daddr @private fib daddr oifname {links} {_reject(4, 'a private network that is no remote prefix')}"
         if policy.adds_default_route
         else "",
@@ -174,7 +217,7 @@ def _return_path(networks: Networks) -> Iterator[str]:
         "ip saddr @nearby accept",
         *(f'iifname "{name}" ct mark 0 ct mark set {mark:#x}' for name, mark in networks.uplinks.items()),
     )
-    marks = (f"{FROM_TUNNEL_MARK:#x}", PROVIDER_MARKS)
+    marks = (*(f"{mark:#x}" for mark in networks.returns), PROVIDER_MARKS)
     yield chain("reply", "", *(f"ct mark {each} meta mark set ct mark" for each in marks))
     # ICMP errors about an outbound connection are replies too, but go to the LAN.
     yield chain(
@@ -199,7 +242,7 @@ def _branch_nat() -> Iterator[str]:
 
 
 def _firewall(
-    policy: InternetPolicy, networks: Networks, version: int, clamp: str = _CLAMP_MSS
+    policy: InternetPolicy, networks: Networks, version: int, clamps: Collection[str] = ()
 ) -> Iterator[str]:
     exceptions = list(matches_of(policy.inbound, version))
     trusted = [match for match in exceptions if " saddr " in match]
@@ -224,7 +267,7 @@ def _firewall(
     yield chain(
         "from_provider",
         "",
-        clamp,
+        *clamps,
         "ct state { established, related } accept",
         *(f"{match} accept" for match in (*trusted, "ct status dnat")),
         _DROP_UNSOLICITED,
@@ -240,7 +283,7 @@ def _firewall(
         "to_provider",
         "",
         "ct state { invalid, untracked } drop",  # NAT skips these
-        clamp,
+        *clamps,
         "ct direction reply accept",
         *(
             f"{match} {_reject(6, 'this class may not use IPv6 break-out')}"
@@ -254,7 +297,7 @@ def _firewall(
 
 def _table(version: int, networks: Networks, parts: Iterable[str], table: str = TABLE) -> str:
     sets = (
-        named_set("uplinks", "ifname", [f'"{name}"' for name in networks.uplinks]),
+        interface_set("uplinks", networks.uplinks),
         prefix_set("private", version, PRIVATE),
         prefix_set("nearby", version, networks.nearby),
         prefix_set("internal", version, networks.internal),

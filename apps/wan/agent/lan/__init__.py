@@ -1,1 +1,1 @@
-"""The site's own networks: DHCP, and routes that keep them apart from a modem's."""
+"""The site's own networks: their interfaces, DHCP and DNS, and routes that keep them apart from a modem's."""

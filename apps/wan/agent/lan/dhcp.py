@@ -1,7 +1,7 @@
-"""Gives the hosts of a branch their addresses, by dnsmasq: nothing has to be set on them.
+"""Runs dnsmasq: DHCP and DNS for LAN networks, and DHCP for the site pairs that have only ``name_servers``.
 
-IPv6: every virtual subnet is advertised, so a host has an address in each. IPv4: DHCP gives a host one address, of the
-upper half of the default subnet; the TCP proxy spreads its connections.
+Such a pair advertises every IPv6 subnet, so a host has an address in each. For IPv4 a host gets one address, of the
+upper half of the default subnet.
 """
 
 from collections.abc import Collection, Iterator
@@ -9,29 +9,41 @@ from ipaddress import ip_interface, ip_network
 from pathlib import Path
 from typing import Final
 
+from apps.wan.agent.lan.dnsmasq import Upstream, dhcp_lines, dns_lines
+from apps.wan.agent.lan.leases import LeaseFile
 from apps.wan.engine.addresses import of_version, version_of
+from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import run_program
 from nfvportal.linux.daemons import Daemon
 from nfvportal.linux.uplinks import held_addresses
 
 COMMAND: Final = "dnsmasq --conf-file={}.conf --pid-file={}.pid --dhcp-leasefile={}.leases"
-# No DNS. A lease that it does not know, as one of the site's other gateway, is renewed.
-GENERAL: Final = ("port=0", "bind-dynamic", "dhcp-authoritative", "quiet-ra")
+# A lease that it does not know, as one of the site's other gateway, is renewed.
+GENERAL: Final = ("bind-dynamic", "dhcp-authoritative", "quiet-ra")
 # Seconds between two advertisements, and for how long hosts believe one. Android ignores lifetimes below 180 s.
 ADVERTISED: Final = "60,1800"
 # A gateway and its standby advertise different addresses, so hosts must forget the former router quickly.
 ADVERTISED_WITH_STANDBY: Final = "4,12"
+NO_UPSTREAM: Final = Upstream()
 
 
 class DhcpServer:
-    """Keeps dnsmasq in line with the site pairs. Its calls wait for commands."""
+    """Keeps dnsmasq in line with the spec. Its calls wait for commands."""
 
     def __init__(self, state_dir: Path) -> None:
         self._daemon = Daemon("dnsmasq-base", state_dir, COMMAND)
+        self.leases = LeaseFile(state_dir)
 
-    def reconcile(self, pairs: Collection[PairSpec], shared: Collection[tuple[str, str]] = ()) -> None:
-        """Serve the hosts of those site pairs that ask for it, in all subnets where that can be done.
+    def reconcile(
+        self,
+        pairs: Collection[PairSpec],
+        shared: Collection[tuple[str, str]] = (),
+        lan: LanSpec = NO_LAN,
+        upstream: Upstream = NO_UPSTREAM,
+    ) -> None:
+        """Serve the LAN networks, and the other subnets of the site pairs that ask for it, as far as possible.
 
         Args:
             shared: addresses that move between the site's two gateways: hosts are told these.
@@ -39,11 +51,14 @@ class DhcpServer:
         Raises:
             InvalidInputError: the device lacks something, or another program serves them; says what.
         """
+        networks = {prefix for network in lan.networks for prefix in network.prefixes}
+        timing = ADVERTISED_WITH_STANDBY if shared else ADVERTISED
         served = {
             ip_network(prefix): pair.name_servers
             for pair in pairs
             for index, prefix in pair.subnets.items()
             if pair.name_servers and (version_of(prefix) == 6 or index in pair.single_path)
+            if prefix not in networks
         }
         places = [*sorted(held_addresses(), reverse=True), *shared] if served else []
         own = {ip_interface(address).network: (name, address) for name, address in places}
@@ -51,18 +66,28 @@ class DhcpServer:
             line
             for at, (network, servers) in enumerate(served.items())
             if network in own
-            for line in _lines(
-                f"subnet{at}", *own[network], servers, ADVERTISED_WITH_STANDBY if shared else ADVERTISED
-            )
+            for line in _lines(f"subnet{at}", *own[network], servers, timing)
         ]
+        lines += dhcp_lines(lan, timing)
+        text = "\n".join([*GENERAL, *dict.fromkeys([*dns_lines(lan, upstream), *lines]), ""])
         try:
-            self._daemon.reconcile("\n".join([*GENERAL, *dict.fromkeys(lines), ""]) if lines else "")
+            self._run(text if lines or lan.has_resolver else "", lan)
         except OSError as error:
-            raise InvalidInputError("name_servers", f"DHCP is not running: {error}") from error
+            reason = " ".join(str(getattr(error, "reason", error)).split())
+            raise InvalidInputError(
+                "dhcp" if lan.networks else "name_servers", f"dnsmasq failed: {reason}"
+            ) from error
         if missing := ", ".join(str(network) for network in served if network not in own):
             raise InvalidInputError(
                 "name_servers", f"cannot serve {missing}: this device has no address there"
             )
+
+    def _run(self, text: str, lan: LanSpec) -> None:
+        if text and text != self._daemon.settings:  # a setting that it rejects must not end the running one
+            run_program("dnsmasq", "--test", "--conf-file=-", text=text)
+        if text and lan.leases and not self._daemon.is_running:
+            self.leases.inherit(lan.leases)
+        self._daemon.reconcile(text)
 
 
 def _lines(

@@ -2,38 +2,113 @@
 
 import asyncio
 import socket
+import time
+from collections.abc import Mapping
+from math import inf
+from typing import Final
 
 from apps.wan.agent.lan.dhcp import DhcpServer
+from apps.wan.agent.lan.dnsmasq import Upstream
+from apps.wan.agent.lan.interfaces import LOOPBACK, LanInterfaces
+from apps.wan.agent.lan.leases import parse_leases
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.engine.addresses import EVERYWHERE, version_of
-from apps.wan.engine.site_prefixes import containing
+from apps.wan.engine.site_prefixes import containing, is_default_route
+from apps.wan.engine.zones import TRUSTED
+from apps.wan.formats.lan_spec import NO_LAN
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
+from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Route, Rule
 from nfvportal.linux.numbers import LAN_PROTOCOL, LAN_RULE, LAN_TABLE
 from nfvportal.linux.policy_routes import PolicyRoutes
 
+# Samples are lost while the portal is down, so unchanged leases are sent again.
+LEASES_AGAIN_S: Final = 60.0
+
+
+class NetworksPart(Part):
+    """Creates the LAN networks. Of a site's two gateways, both have the VLANs and the active one the addresses."""
+
+    name = "networks"
+    is_site_wide = True
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._interfaces = LanInterfaces(context.state_dir)
+        self._report: Mapping[str, Mapping[str, object]] = {}
+
+    async def reconcile(self) -> None:
+        """Keep the interfaces and addresses. A restricted network gets none while its zone is not enforced."""
+        state, lan = self.state, self.state.settings.lan
+        closed = [each for each in lan.networks if each.zone != TRUSTED and "zones" in state.unprotected]
+        addresses = [
+            (each.device, one) for each in lan.networks if each not in closed for one in each.addresses
+        ]
+        addresses += [(LOOPBACK, f"{each}/32") for each in lan.proxy_addresses]
+        # keepalived moves the shared ones.
+        own = [each for each in addresses if state.is_active and each not in state.shared_addresses]
+        report = await asyncio.to_thread(self._interfaces.ensure, lan.networks, own, state.shared_addresses)
+        for network in closed:
+            report[network.name]["problem"] = "its zone is not enforced, so it stays closed"
+        state.has_news |= report != self._report
+        self._report = report
+        if problems := [f"{name}: {each['problem']}" for name, each in report.items() if each["problem"]]:
+            raise InvalidInputError(self.name, "; ".join(problems))
+
+    def report(self) -> Mapping[str, object]:
+        """Return the state of each network."""
+        return {"networks": [{"name": name, **each} for name, each in self._report.items()]}
+
+    async def withdraw(self) -> None:
+        """Remove the addresses and VLANs."""
+        self._report = await asyncio.to_thread(self._interfaces.ensure, [], [], [])
+
 
 class DhcpPart(Part):
-    """Serves DHCP and router advertisements."""
+    """Serves DHCP, router advertisements and DNS, and reports the leases."""
 
     name = "name_servers"
+    is_site_wide = True
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
         self._server = DhcpServer(context.state_dir)
+        self._sent, self._sent_s = "", -inf
 
     async def reconcile(self) -> None:
-        """Serve the subnets of the pairs that ask for it."""
-        await asyncio.to_thread(self._server.reconcile, self.users(), self.state.shared_addresses)
+        """Serve the site while this gateway is the active one."""
+        state, server = self.state, self._server
+        lan = state.settings.lan if state.is_active else NO_LAN
+        pairs = state.specs_of(state.described) if lan.has_resolver else ()
+        remote = {each for pair in pairs for each in _other_site(pair) if not is_default_route(each)}
+        upstream = Upstream(state.internet_mode, state.provider_dns, remote)
+        await asyncio.to_thread(server.reconcile, self.users(), state.shared_addresses, lan, upstream)
+        if not state.is_active:  # the other gateway's are newer
+            server.leases.clear()
+        elif self.users() or any(network.dhcp for network in lan.networks):
+            await asyncio.to_thread(self._send_leases)
 
     def users(self) -> list[PairSpec]:
-        """Return the pairs with DHCP."""
+        """Return the pairs with DHCP of their own."""
         return [pair for pair in self.state.running if pair.name_servers]
 
     async def withdraw(self) -> None:
         """End dnsmasq."""
         await asyncio.to_thread(self._server.reconcile, [])
+
+    def _send_leases(self) -> None:
+        text = self._server.leases.text()
+        if text != self._sent or time.monotonic() >= self._sent_s + LEASES_AGAIN_S:
+            self._sent, self._sent_s, now_s = text, time.monotonic(), int(time.time())
+            rows = [
+                [host.mac, host.address, host.name, expiry - now_s] for host, expiry in parse_leases(text)
+            ]
+            self.context.sample({"at_s": [round(time.time(), 3)], "leases": [rows]})
+
+
+def _other_site(pair: PairSpec) -> tuple[str, ...]:
+    return pair.remote_prefixes if pair.side == "a" else pair.branch_prefixes
 
 
 class LanRoutesPart(Part):

@@ -98,6 +98,7 @@ class LinksPart(Part):
             self._report_state,
         )
         self.state.pair_states, self.state.report_soon = prober.states, prober.ask_state
+        self.state.hearing = prober.hearing
         replayer = Replayer()
         prober.start()
         replayer.start()
@@ -108,6 +109,7 @@ class LinksPart(Part):
             return
         (prober, replayer), self.threads = self.threads, None
         self.state.pair_states, self.state.report_soon, self.state.running = dict, lambda: None, ()
+        self.state.hearing = dict
         self._profiles.save(prober.habits)
         for number in prober.pairs:
             prober.remove(number)

@@ -84,6 +84,11 @@ class Prober(threading.Thread):
         with self._lock:
             return {number: pair.state() for number, pair in self._pairs.items()}
 
+    def hearing(self) -> dict[int, bool | None]:
+        """Return ``SitePair.is_heard`` of every pair by number."""
+        with self._lock:
+            return {number: pair.is_heard for number, pair in self._pairs.items()}
+
     def put(self, pair: SitePair, mapping: Mapping[int, str]) -> None:
         """Take over a pair with its open sockets, in place of the one that had its number."""
         number = pair.spec.number
@@ -97,7 +102,7 @@ class Prober(threading.Thread):
     def update(self, spec: PairSpec) -> None:
         """Take over a spec whose pair goes on with its links and probes."""
         with self._lock:
-            self._rerouter.adopt(spec, self._rerouter.mapping(spec.number))
+            self._rerouter.adopt(spec, {**spec.home, **self._rerouter.mapping(spec.number)})
             self._pairs[spec.number].update(spec)
 
     def remove(self, number: int) -> None:

@@ -106,7 +106,8 @@ class Rerouter:
 
     def adopt(self, pair: PairSpec, mapping: Mapping[int, str]) -> None:
         """Follow a new or changed pair, starting from a map; ``reconcile`` sets its routes."""
-        routed = _Routed(pair, dict(mapping), self._around)
+        own = {index: link for index, link in mapping.items() if index in pair.subnets}
+        routed = _Routed(pair, own, self._around)
         with self._lock:
             self._pairs[pair.number] = routed
             self._version += 1

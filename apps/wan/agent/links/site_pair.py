@@ -165,9 +165,18 @@ class SitePair:
         """What the device lacks for some links, in words."""
         return [link.problem for link in self._links.values() if link.problem is not None]
 
+    @property
+    def is_heard(self) -> bool | None:
+        """See ``Detector.is_heard``."""
+        return self._detector.is_heard
+
     def update(self, spec: PairSpec) -> None:
         """Take over a spec with the same links and probes but other maps or routes."""
         self.spec, self._hedges = spec, None
+        self._left = {
+            name: (left_s, tuple(move for move in moves if move.index in spec.subnets))
+            for name, (left_s, moves) in self._left.items()
+        }
         if self._mtu_bytes:
             self._surface.rerouter.limit(spec.number, self._mtu_bytes)
         if self._is_settled and self._replan():

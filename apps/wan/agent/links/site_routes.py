@@ -88,6 +88,8 @@ def routes_of(pair: PairSpec, index: int, connected: frozenset[str], mtu_bytes: 
     table, prefixes = (
         (number, pair.remote_prefixes) if pair.side == "a" else (TABLE_MAIN, pair.prefixes_of(index))
     )
+    if pair.is_unreachable and pair.side == "b":  # another route may lead to the branch's other headquarters
+        return []
     version = version_of(pair.subnets[index])
     peers = tuple(link.peer_of(version) for link in pair.links if link.peer_of(version))
     if version == 6 and mtu_bytes:
@@ -149,9 +151,12 @@ def wanted_routes(
             remote = of_version(version_of(pair.subnets[index]), pair.remote_prefixes)
             shortest = min((int(prefix.rpartition("/")[2]) for prefix in remote), default=32)
             priority, (own, *learned) = SITE_RULES[_LONGEST - shortest], pair.prefixes_of(index)
+            if pair.is_unreachable:  # last, so that it gets only what no other headquarters takes
+                priority = SITE_RULES[-1]
             wanted.rules.add(Rule(own, table, priority, SITE_PROTOCOL))
+            priority = min(priority + 1, SITE_RULES[-1])
             # After the virtual subnets, which a learned prefix may contain.
-            wanted.rules.update(Rule(prefix, table, priority + 1, SITE_PROTOCOL) for prefix in learned)
+            wanted.rules.update(Rule(prefix, table, priority, SITE_PROTOCOL) for prefix in learned)
     return wanted
 
 

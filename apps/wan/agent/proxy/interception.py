@@ -23,7 +23,7 @@ from typing import Any, Final
 
 from apps.wan.agent.proxy.process import MAX_LINE_BYTES, End, Fault, Report
 from apps.wan.agent.shared.marks import IS_RESERVED
-from apps.wan.engine.addresses import EVERYWHERE
+from apps.wan.engine.addresses import EVERYWHERE, of_version
 from apps.wan.engine.multipath_switches import SENDER_SWITCHES
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
@@ -311,7 +311,11 @@ def _takings(pairs: Collection[PairSpec]) -> Iterator[str]:
         if pair.proxy is None:
             continue
         links = ", ".join(f'"{link.interface}"' for link in pair.links)
-        hosts, bypass = _set_of(pair.proxy.hosts), _set_of(pair.proxy.bypass_prefixes)
+        # The headquarters' port forwards translate only what its kernel routes.
+        public = of_version(
+            4, (link.tunnel.endpoint for link in pair.links if link.tunnel and link.tunnel.endpoint)
+        )
+        hosts, bypass = _set_of(pair.proxy.hosts), _set_of([*pair.proxy.bypass_prefixes, *public])
         ports = ", ".join(map(str, pair.proxy.bypass_ports))
         yield " ".join(
             (

@@ -23,6 +23,7 @@ from apps.wan.agent.routing.bird import (
     session_name,
 )
 from apps.wan.engine.addresses import of_version
+from apps.wan.engine.lan_values import is_proxy_subnet
 from apps.wan.formats.gateway_spec import Neighbour
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
@@ -159,14 +160,16 @@ def _peering(neighbour: Neighbour, places: Sequence[tuple[str, str]]) -> Peering
     return None
 
 
-def _announced(pairs: Iterable[PairSpec]) -> set[str]:
+def _announced(pairs: Iterable[PairSpec]) -> dict[str, int]:
+    """Return prefix -> how often to prepend our AS. A backup headquarters does, so that routers prefer the first."""
     return {
-        prefix
-        for pair in pairs
+        prefix: max(pair.rank - 1, 0) if pair.side == "b" else 0
+        for pair in sorted(pairs, key=lambda pair: -pair.rank)
         for prefix in (
             *pair.subnets.values(),
             *(pair.remote_prefixes if pair.side == "a" else pair.lan_prefixes),
         )
+        if not (is_proxy_subnet(prefix) or (pair.side == "b" and pair.is_unreachable))
     }
 
 

@@ -5,7 +5,7 @@ It only speaks BGP. It has no kernel protocol and binds to single addresses, so 
 
 import re
 import socket
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_network
 from pathlib import Path
@@ -41,7 +41,11 @@ protocol bgp {name} {{
     import keep filtered;
     import limit {neighbour.max_prefixes} action restart;
     receive limit {max_received} action restart;
-    export where source = RTS_STATIC{without_default};
+    export filter {{
+      if source != RTS_STATIC{without_default} then reject;
+      {demotions}
+      accept;
+    }};
     next hop self;
   }};
 }}"""
@@ -82,19 +86,23 @@ def session_name(address: str) -> str:
     return "lan_" + re.sub("[.:]", "_", address)
 
 
-def configuration(peerings: Collection[Peering], announced: Collection[str]) -> str:
-    """Return BIRD's configuration; empty without neighbours."""
+def configuration(peerings: Collection[Peering], announced: Mapping[str, int]) -> str:
+    """Return BIRD's configuration; empty without neighbours.
+
+    Args:
+        announced: prefix -> by how many steps it is less preferred, by AS path or, in iBGP, local preference.
+    """
     return "\n".join(_lines(peerings, announced)) + "\n" if peerings else ""
 
 
-def _lines(peerings: Collection[Peering], announced: Collection[str]) -> Iterator[str]:
+def _lines(peerings: Collection[Peering], announced: Mapping[str, int]) -> Iterator[str]:
     yield 'log syslog name "nfvportal-bird" { warning, error, remote, auth, fatal };'
-    yield f"router id {FALLBACK_ROUTER_ID};\nprotocol device {{}}"
+    yield f"router id {FALLBACK_ROUTER_ID};\nprotocol device {{}}\nattribute int demotion;"
     for version, default in EVERYWHERE.items():
         yield f"protocol static announced{version} {{\n  ipv{version};"
-        yield from (
-            f"  route {prefix} blackhole;" for prefix in sorted({default, *of_version(version, announced)})
-        )
+        for prefix in sorted({default, *of_version(version, announced)}):
+            steps = announced.get(prefix)
+            yield f"  route {prefix} blackhole{f' {{ demotion = {steps}; }}' if steps else ''};"
         yield "}"
     for peering in peerings:
         neighbour, version = peering.neighbour, version_of(peering.local)
@@ -105,11 +113,19 @@ def _lines(peerings: Collection[Peering], announced: Collection[str]) -> Iterato
             neighbour=neighbour,
             version=version,
             password=f'password "{neighbour.password}";' if neighbour.password else "",
+            demotions="\n      ".join(_demotions(neighbour, max(announced.values(), default=0))),
             min_length=MIN_LENGTH,
             max_received=MAX_RECEIVED,
             allowed=f"net ~ [ {allowed} ]" if allowed else "false",
-            without_default="" if neighbour.announces_default else " && net.len > 0",
+            without_default="" if neighbour.announces_default else " || net.len = 0",
         )
+
+
+def _demotions(neighbour: Neighbour, most: int) -> Iterator[str]:
+    for step in range(1, most + 1):
+        is_internal = neighbour.local_as == neighbour.remote_as
+        does = f"bgp_local_pref = {100 - step}" if is_internal else f"bgp_path.prepend({neighbour.local_as})"
+        yield f"if defined(demotion) && demotion >= {step} then {does};"
 
 
 class Bird:

@@ -19,6 +19,11 @@ def prefix_set(name: str, version: int, prefixes: Iterable[str]) -> str:
     return named_set(name, f"ipv{version}_addr; flags interval; auto-merge", of_version(version, prefixes))
 
 
+def interface_set(name: str, interfaces: Iterable[str]) -> str:
+    """Return a named set of interfaces."""
+    return named_set(name, "ifname", [f'"{each}"' for each in interfaces])
+
+
 def matches_of(matches: Collection[Match], version: int = 4) -> Iterator[str]:
     """Yield the alternatives of a class. They match a server's replies too."""
     family, address = FAMILIES[version], IPv6Address if version == 6 else IPv4Address

@@ -40,22 +40,33 @@ class LinkHealth(NamedTuple):
     mtu_bytes: int = 0
 
 
+class ProviderDns(NamedTuple):
+    """The uplink of the active provider, and the name servers that work through it."""
+
+    interface: str
+    servers: tuple[str, ...]
+
+
 @dataclass(slots=True)
 class GatewayState:
     """The spec, and what each part offers to the others. The comments name who writes a field."""
 
     # The gateway. ``is_new``: this pass has a new spec, or the gateway has just become active or standby.
-    asked: Mapping[int, AskedPair] = field(default_factory=dict)
+    described: Mapping[int, AskedPair] = field(default_factory=dict)
     settings: GatewaySettings = field(default_factory=GatewaySettings)
     is_new: bool = False
-    # Any part may ask for a report after this pass, or for another pass.
+    # Any part may ask for a report after this pass, or for another pass; an urgent one skips the usual pause.
     has_news: bool = False
+    is_urgent: bool = False
     pass_due: asyncio.Event = field(default_factory=asyncio.Event)
     # Each part with rules that protect the site: its name, for as long as they could not be installed.
     unprotected: set[str] = field(default_factory=set)
     # Standby.
     is_active: bool = True
     key_path: Path = Path()
+    # Headquarters. ``asked`` is ``described`` with each remote prefix at the pair that shall carry it now.
+    asked: Mapping[int, AskedPair] = field(default_factory=dict)
+    is_headquarters_lost: bool = False
     # Tunnels. It also puts the resolved addresses into ``asked``.
     uplinks: Uplinks = field(default_factory=Uplinks)
     tunnels: Sequence[TunnelFacts] = ()
@@ -63,6 +74,7 @@ class GatewayState:
     # Links. ``pair_states`` takes the prober's lock; ``link_states`` is up to 0.25 s old and needs none.
     running: Sequence[PairSpec] = ()
     pair_states: Callable[[], Mapping[int, Mapping[str, Any]]] = dict
+    hearing: Callable[[], Mapping[int, bool | None]] = dict
     link_states: dict[str, str] = field(default_factory=dict)
     round_trips_ms: Mapping[str, float] = field(default_factory=dict)
     report_soon: Callable[[], None] = lambda: None
@@ -71,8 +83,11 @@ class GatewayState:
     # Reservations.
     grants: Callable[[], Mapping[int, Grant]] = dict
     set_health: Callable[[int, LinkHealth], None] = lambda number, health: None
-    # Internet access: the links whose provider fails its health checks.
+    # Internet access: the links whose provider fails its health checks, and the mode in force; empty if unmanaged.
     down_providers: Callable[[], set[str]] = set
+    provider_mtus: Callable[[], Mapping[str, int]] = dict
+    internet_mode: str = ""
+    provider_dns: ProviderDns | None = None
     # The TCP proxy.
     is_proxying: bool = False
     # QoS: the running pairs, with the addresses that their classes' DNS names have so far.
@@ -99,11 +114,13 @@ class Part:
 
     Attributes:
         name: the field of the spec that its errors name.
+        is_site_wide: whether an error counts although it has no ``users``.
         problems: why it does not work for some site pairs, by their number. Any thread may read it, so it is replaced
             and never changed.
     """
 
     name: ClassVar[str]
+    is_site_wide: ClassVar[bool] = False
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         self.context, self.state = context, state

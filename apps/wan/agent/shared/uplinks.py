@@ -87,7 +87,9 @@ def find_uplinks(pairs: Collection[PairSpec]) -> Uplinks:
         if not any(containing(address, unserved) for address in held.get(name, {}).values())
     }
     owners: dict[str, str] = {}
-    for pair, link in sorted(links, key=lambda each: (not each[0].internet, -each[1].rate_bps)):
+    for pair, link in sorted(
+        links, key=lambda each: (not each[0].internet, each[0].number, -each[1].rate_bps)
+    ):
         if pair.side == "a" and link.tunnel and not link.tunnel.source and link.tunnel.underlay in networks:
             owners.setdefault(link.tunnel.underlay, link.name)
     return Uplinks(networks, {link: uplink for uplink, link in owners.items()}, lans)

@@ -22,8 +22,9 @@ class StandbyPart(Part):
     async def reconcile(self) -> None:
         """Offer the result of the election, and the key that tunnels must use."""
         state, before = self.state, self.report()
+        needs_dnsmasq = bool(state.settings.lan.networks)
         try:
-            await asyncio.to_thread(self._vrrp.reconcile, state.settings.standby, self.users())
+            await asyncio.to_thread(self._vrrp.reconcile, state.settings.standby, self.users(), needs_dnsmasq)
         finally:
             state.has_news |= before != self.report()
             state.is_new |= state.is_active != self._vrrp.is_active
@@ -31,7 +32,7 @@ class StandbyPart(Part):
 
     def users(self) -> list[PairSpec]:
         """Return all pairs."""
-        return self.state.specs_of(self.state.asked)
+        return self.state.specs_of(self.state.described)
 
     def report(self) -> Mapping[str, object]:
         """Return whether this gateway is active, and its key for the other one."""

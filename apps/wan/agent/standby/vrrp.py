@@ -70,7 +70,9 @@ class Vrrp:
         self._folder = state_dir
         self._daemon = Daemon("keepalived", state_dir, COMMAND, can_reload=True, is_urgent=True)
 
-    def reconcile(self, spec: StandbySpec | None, pairs: Collection[PairSpec] = ()) -> None:
+    def reconcile(
+        self, spec: StandbySpec | None, pairs: Collection[PairSpec] = (), needs_dnsmasq: bool = False
+    ) -> None:
         """Take part, if this device could carry these site pairs; or leave.
 
         Raises:
@@ -80,18 +82,18 @@ class Vrrp:
             if spec is None:
                 self._leave()
             else:
-                self._take_part(spec, pairs)
+                self._take_part(spec, pairs, needs_dnsmasq)
         except OSError as error:
             raise InvalidInputError("standby", str(error)) from error
 
-    def _take_part(self, spec: StandbySpec, pairs: Collection[PairSpec]) -> None:
+    def _take_part(self, spec: StandbySpec, pairs: Collection[PairSpec], needs_dnsmasq: bool) -> None:
         held, before = held_addresses(), self._daemon.settings
         # Until the first one has told its key it holds the addresses without a word: the second would take them too.
         self.is_active = spec.addresses[0] in held if before or spec.peer_key else spec.is_first
         self.key_path = self._common_key(spec.peer_key) if spec.peer_key else self._alone_path
         ensure_sysctl(PROMOTE, "1")
         try:
-            _check_programs(pairs)
+            _check_programs(pairs, needs_dnsmasq)
             settings = _settings(spec, held - set(spec.addresses))
         except InvalidInputError:
             self._daemon.reconcile(
@@ -135,13 +137,13 @@ class Vrrp:
         return path
 
 
-def _check_programs(pairs: Collection[PairSpec]) -> None:
+def _check_programs(pairs: Collection[PairSpec], needs_dnsmasq: bool) -> None:
     """Find out now what would be missing when it has to take over."""
     needed = {
         "keepalived": True,
         "nft": True,
         "wg": any(not link.has_ethernet for pair in pairs for link in pair.links),
-        "dnsmasq": any(pair.name_servers for pair in pairs),
+        "dnsmasq": needs_dnsmasq or any(pair.name_servers for pair in pairs),
     }
     if missing := [name for name, is_needed in needed.items() if is_needed and not shutil.which(name)]:
         raise InvalidInputError(

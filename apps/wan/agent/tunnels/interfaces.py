@@ -20,6 +20,7 @@ from apps.wan.agent.tunnels import wireguard
 from apps.wan.agent.tunnels.routes import TunnelPath, TunnelRoutes
 from apps.wan.agent.tunnels.wireguard import Peer, Settings
 from apps.wan.engine.addresses import version_of
+from apps.wan.engine.tunnel_retries import TunnelRetries
 from apps.wan.formats.pair_spec import TUNNEL_NAME, GatewayLink, Tunnel
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_program
@@ -71,6 +72,8 @@ class Tunnels:
         self._routes = TunnelRoutes()
         self._clamps = NftTable(FILTER)
         self._to_renew: set[str] = set()
+        self._to_retry: set[str] = set()
+        self._retries = TunnelRetries()
         self._last_endpoints: dict[Tunnel, str] = {}
         self.facts: tuple[TunnelFacts, ...] = ()
 
@@ -123,13 +126,18 @@ class Tunnels:
         if lacking is not None:
             raise lacking
 
-    def renew(self, links: Collection[GatewayLink]) -> None:
-        """Have a branch start a new handshake at the next ``reconcile``.
+    def renew(self, links: Collection[GatewayLink], failed: Collection[str]) -> None:
+        """Select the tunnels that the next ``reconcile`` tries to revive.
 
-        The headquarters' other gateway knows neither the session nor where the branch is. WireGuard itself would wait
-        for 15 s.
+        Args:
+            links: a branch starts a new handshake on these. The headquarters' other gateway knows neither the session
+                nor where the branch is, and WireGuard itself would wait for 15 s.
+            failed: interfaces that carry no probes. Now and then a branch changes their source port, because a
+                carrier's NAT may have stopped passing this one flow. A headquarters forgets the time of the last
+                handshake, because WireGuard ignores a peer whose clock has gone back.
         """
         self._to_renew = {link.interface for link in links if link.tunnel and link.tunnel.endpoint}
+        self._to_retry = self._retries.due(failed, time.monotonic())
 
     def _ensure(self, link: GatewayLink, tunnel: Tunnel, path: TunnelPath, held: _Held) -> None:
         if not (mtu_bytes := held.mtu_bytes(link, tunnel)):
@@ -149,8 +157,18 @@ class Tunnels:
             # A recreated interface calls the branch, which would notice the lost session only after 15 s.
             port, peer = tunnel.port, Peer(tunnel.peer_key, self._last_endpoints[tunnel])
         wanted = Settings(self._public_key, port, path.mark, [peer] if peer.key else [])
+        is_retried = name in self._to_retry and bool(found.peers) and not path.problem
+        if is_retried and tunnel.endpoint:
+            wireguard.change_port(name)
+            logger.info("changed the source port of tunnel %s", name)
+        has_old_handshake = is_retried and not tunnel.endpoint and found.peers[0].handshake_at_s
         # While its route was missing, a branch may have cached another provider's source address.
-        if found != wanted or name in self._to_renew or (path.is_new and tunnel.endpoint):
+        if (
+            found != wanted
+            or name in self._to_renew
+            or has_old_handshake
+            or (path.is_new and tunnel.endpoint)
+        ):
             wireguard.configure(name, found, wanted, self._key_path)
             logger.info("configured tunnel %s over %s", name, tunnel.underlay)
         # WireGuard itself moves the endpoint to the source of any valid packet, so a different one is no damage.

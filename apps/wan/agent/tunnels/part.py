@@ -10,6 +10,7 @@ from apps.wan.agent.shared.uplinks import find_uplinks
 from apps.wan.agent.tunnels.endpoint_names import EndpointNames
 from apps.wan.agent.tunnels.guard import TABLE, guard_text
 from apps.wan.agent.tunnels.interfaces import Tunnels
+from apps.wan.engine.pair_verdict import RECEIVING
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import RoleContext
@@ -35,7 +36,9 @@ class TunnelsPart(Part):
         pairs = self.users()
         renewed = [pair for pair in pairs if pair.has_twin_peer and pair.name in state.silent]
         state.silent -= Counter(state.silent.keys())
-        self._tunnels.renew([link for pair in renewed for link in pair.links])
+        links = (link for pair in pairs for link in pair.links if not link.has_ethernet)
+        failed = [link.interface for link in links if state.link_states.get(link.name) not in RECEIVING]
+        self._tunnels.renew([link for pair in renewed for link in pair.links], failed)
         before = [replace(each, handshake_at_s=0) for each in state.tunnels]
         try:
             await asyncio.to_thread(self._install, pairs)

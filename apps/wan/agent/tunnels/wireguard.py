@@ -101,5 +101,10 @@ def configure(name: str, held: Settings, wanted: Settings, key_path: Path) -> No
         _wg("set", name, "peer", peer.key, *words, *(("endpoint", peer.endpoint) if peer.endpoint else ()))
 
 
+def change_port(name: str) -> None:
+    """Move an interface to a random source port. Its session stays."""
+    _wg("set", name, "listen-port", "0")
+
+
 def _wg(*words: str, text: str = "") -> str:
     return run_program("wg", *words, text=text)

@@ -1,0 +1,1 @@
+"""Backup headquarters, and the trigger for local fallback."""

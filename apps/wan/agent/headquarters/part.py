@@ -1,0 +1,128 @@
+"""Watches whether the other site is reachable, for the pairs that have an alternative: a rank, or local fallback."""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from apps.wan.agent.headquarters.selection import selected
+from apps.wan.agent.shared.echo import EchoSocket
+from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.engine.reachability import PING_TIMEOUT_S, TAKEOVER_S, Reachability, Standing
+from apps.wan.formats.gateway_spec import AskedPair
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.files import read_json, replace_json
+from nfvportal.agent.role import RoleContext, end_task
+from nfvportal.lib.errors import InvalidInputError
+
+TICK_S: Final = 0.125
+
+
+class HeadquartersPart(Part):
+    """Writes ``state.asked``. A file names the lost pairs, so that a restart does not send traffic to them."""
+
+    name = "headquarters"
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._record = context.state_dir / "unreachable.json"
+        self._watched: Mapping[int, tuple[PairSpec, Reachability]] = {}
+        self._standings: Mapping[int, Standing] = {}
+        self._asked: Mapping[int, AskedPair] = {}
+        self._report: Mapping[str, object] = {}
+        self._watcher: asyncio.Task[None] | None = None
+        self._lost: list[int] = []
+        with contextlib.suppress(InvalidInputError, OSError, TypeError):
+            self._lost = sorted(read_json(self._record, []))
+
+    async def reconcile(self) -> None:
+        """Select again after a change of the spec or of a peer's reachability."""
+        state = self.state
+        if state.is_new:
+            await self._watch_pairs()
+        standings = self._current()
+        if state.is_new or standings != self._standings:
+            state.is_new, self._standings = True, standings
+            pairs = {pair.number: pair for pair, _ in self._watched.values()}
+            pairs |= {pair.number: pair for pair in selected(pairs.values(), standings)}
+            self._asked = {
+                number: replace(item, spec=pairs[number]) if item.spec and number in pairs else item
+                for number, item in state.described.items()
+            }
+            self._conclude([pair for pair in pairs.values() if pair.side == "a"])
+        state.asked = self._asked
+        if (lost := sorted(key for key, each in standings.items() if each == Standing.LOST)) != self._lost:
+            self._lost = lost
+            await asyncio.to_thread(replace_json, self._record, lost)
+
+    def report(self) -> Mapping[str, object]:
+        """Return the headquarters in use at a branch."""
+        return {"headquarters": self._report} if self._report else {}
+
+    async def close(self) -> None:
+        """Stop watching."""
+        await end_task(self._watcher)
+        self._watcher = None
+
+    async def withdraw(self) -> None:
+        """Stop watching, and forget what was lost."""
+        await self.close()
+        self._watched, self._report, self._lost = {}, {}, []
+        self._record.unlink(missing_ok=True)
+
+    def _current(self) -> dict[int, Standing]:
+        return {number: each.standing for number, (_, each) in self._watched.items()}
+
+    def _conclude(self, pairs: list[PairSpec]) -> None:
+        """Tell the other parts and the portal which of a branch's headquarters is in use."""
+        state, before = self.state, self._report
+        best = min(pairs, key=lambda pair: (pair.rank, pair.number), default=None)
+        standing = self._standings[best.number] if best else Standing.REACHABLE
+        state.is_headquarters_lost = standing != Standing.REACHABLE
+        if best is None:
+            self._report = {}
+            return
+        is_fallback = state.is_headquarters_lost and bool(best.internet and best.internet.falls_back)
+        active = "" if standing == Standing.LOST else best.name
+        self._report = {"pair": active, "is_fallback": is_fallback}
+        if self._report != before:
+            state.has_news = True
+            if before:
+                access = "local fallback" if is_fallback else "as configured"
+                self.context.emit(
+                    "wan.headquarters_changed", {"active": active or "none", "internet": access}
+                )
+
+    async def _watch_pairs(self) -> None:
+        known = {number: each for number, (_, each) in self._watched.items()}
+        watched = {}
+        for pair in self.state.specs_of(self.state.described):
+            if pair.rank or (pair.internet and pair.internet.falls_back):
+                first = Reachability(Standing.LOST if pair.number in self._lost else Standing.REACHABLE)
+                watched[pair.number] = pair, known.get(pair.number, first)
+        self._watched = watched
+        if not watched:
+            await self.close()
+        elif self._watcher is None or self._watcher.done():
+            self._watcher = asyncio.create_task(self._watch(), name="wan-headquarters")
+
+    async def _watch(self) -> None:
+        with contextlib.closing(EchoSocket()) as echo:
+            while True:
+                await asyncio.sleep(TICK_S)
+                now_s, hearing = time.monotonic(), self.state.hearing()
+                replied = {reply.sender for reply in echo.replies(now_s)}
+                for number, (pair, each) in self._watched.items():
+                    if any(link.peer in replied for link in pair.links):
+                        each.replied_s = now_s
+                    timeout_s = TAKEOVER_S if pair.has_twin_peer else PING_TIMEOUT_S
+                    each.update(
+                        now_s, hearing.get(number), timeout_s=timeout_s, hold_down_s=pair.hold_down.max_s
+                    )
+                    for link in pair.links if each.needs_ping else ():
+                        echo.send(link.peer, now_s)
+                if self._current() != self._standings:
+                    self.state.is_urgent = True
+                    self.state.pass_due.set()

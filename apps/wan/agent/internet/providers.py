@@ -1,0 +1,204 @@
+"""Watches a branch's Internet providers: their health and path MTU, and the hosts that must stay on a backup."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from math import inf
+from typing import Final
+
+from apps.wan.agent.internet.open_hosts import open_hosts
+from apps.wan.agent.internet.rules import Exits
+from apps.wan.agent.shared.echo import EchoSocket
+from apps.wan.agent.shared.marks import provider_mark
+from apps.wan.agent.shared.part import GatewayState, ProviderDns
+from apps.wan.engine.provider_health import DOWN, TICK_S, TUNNEL_WORKS, UNKNOWN, UP, Provider, evaluate
+from apps.wan.engine.provider_mtu import REPLY_WITHIN_S, ProviderMtu
+from apps.wan.formats.pair_spec import PairSpec, Tunnel
+from nfvportal.agent.role import end_task
+
+# TABLE: (is metered, is active) -> seconds between two checks of the path MTU.
+MTU_INTERVAL_S: Final = {(False, True): 5.0, (False, False): 30.0, (True, True): 600.0, (True, False): 3600.0}
+# Between two searches for open connections: at least this, and this multiple of the time that the last one took.
+SEARCH_EVERY_S, SEARCH_REST_FACTOR = 2.0, 20
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderPath:
+    """What the kernel and the DHCP lease say of a provider that has a route."""
+
+    interface_bytes: int
+    resolvers: tuple[str, ...]
+
+
+@dataclass(slots=True)
+class _Watched:
+    """``twins`` are the links to other headquarters over the same uplink."""
+
+    interface: str
+    health: Provider
+    twins: tuple[str, ...] = ()
+    path: ProviderPath = ProviderPath(0, ())
+    mtu: ProviderMtu = field(default_factory=ProviderMtu)
+
+
+def provider_tunnels(pairs: Sequence[PairSpec]) -> dict[str, Tunnel]:
+    """Return the tunnels that stand for providers, by link: the first pair's, and others' on further uplinks."""
+    found: dict[str, Tunnel] = {}
+    for pair in pairs:
+        covered = {tunnel.underlay for tunnel in found.values()}
+        for link in pair.links:
+            if link.tunnel and not link.tunnel.source and link.tunnel.underlay not in covered:
+                found[link.name] = link.tunnel
+    return found
+
+
+class Providers:
+    """For the event loop's thread, except ``report``.
+
+    Args:
+        install: applies ``exits``; called when they have changed.
+    """
+
+    def __init__(self, state: GatewayState, install: Callable[[], Awaitable[None]]) -> None:
+        self.report: list[dict[str, object]] = []
+        self._state, self._install = state, install
+        # By mark, the preferred one first.
+        self._watched: dict[int, _Watched] = {}
+        self._given: object = None
+        self._monitor: asyncio.Task[None] | None = None
+        self._exits, self._search_s = Exits(), inf
+
+    async def watch(self, pairs: Sequence[PairSpec], targets: Sequence[str]) -> None:
+        """Restart the checks if the uplinks or the targets have changed. No pairs: stop them."""
+        tunnels = provider_tunnels(pairs)
+        uplinks = [(provider_mark(tunnel), link, tunnel.underlay) for link, tunnel in tunnels.items()]
+        if (uplinks, targets) == self._given and not (self._monitor and self._monitor.done()):
+            return
+        monitor, self._monitor, self._given = self._monitor, None, None
+        await end_task(monitor)
+        self._watched = {mark: _Watched(interface, Provider(link)) for mark, link, interface in uplinks}
+        if uplinks:
+            self._monitor = asyncio.create_task(self._check(targets), name="wan-internet")
+        self._given = uplinks, targets
+
+    def update(self, pairs: Collection[PairSpec], paths: Mapping[int, ProviderPath]) -> None:
+        """Take the links' settings, and the providers that have a route by their marks."""
+        links = [link for pair in pairs for link in pair.links if link.tunnel]
+        metered = {link.name for link in links if link.idle_s}
+        drained = {name for pair in pairs for name in pair.drained}
+        own = {each.health.link for each in self._watched.values()}
+        for mark, each in self._watched.items():
+            health = each.health
+            health.has_route, each.path = mark in paths, paths.get(mark, each.path)
+            health.is_metered, health.is_drained = health.link in metered, health.link in drained
+            below = (link.name for link in links if link.tunnel and link.tunnel.underlay == each.interface)
+            each.twins = tuple(name for name in below if name not in own)
+        self._evaluate(time.monotonic())
+
+    def mtu_bytes(self, mark: int) -> int:
+        """Return a provider's path MTU; 0 if it is the interface's."""
+        return self._watched[mark].mtu.limit_bytes if mark in self._watched else 0
+
+    @property
+    def dns(self) -> ProviderDns | None:
+        """The name servers of the active provider."""
+        active = (each for each in self._watched.values() if each.health.is_active)
+        return next((ProviderDns(each.interface, each.path.resolvers) for each in active), None)
+
+    async def exits(self) -> Exits:
+        """Return what the rules need to know. Before new connections move, it finds the hosts that must not."""
+        marks, kept, began_s = self._usable_marks(), self._exits.kept_hosts, time.monotonic()
+        is_changed = marks != self._exits.marks
+        if is_changed or began_s >= self._search_s:
+            backups = [mark for mark in marks[1:] if self._watched[mark].health.state != DOWN]
+            hosts = (
+                await asyncio.to_thread(lambda: {mark: open_hosts(mark) for mark in backups})
+                if backups
+                else {}
+            )
+            kept = {mark: each for mark, each in hosts.items() if each}
+            rest_s = max(SEARCH_EVERY_S, SEARCH_REST_FACTOR * (time.monotonic() - began_s))
+            # After a change also if none was found: a connection may have begun since the search.
+            self._search_s = began_s + rest_s if kept or is_changed else inf
+        self._exits = self._exits_with(marks, kept)
+        return self._exits
+
+    def _exits_with(self, marks: tuple[int, ...], kept: Mapping[int, frozenset[str]]) -> Exits:
+        failed = {mark: each for mark, each in self._watched.items() if each.health.state == DOWN}
+        working = self.dns.servers if self.dns and marks and marks[0] not in failed else ()
+        lost = {server for each in failed.values() for server in each.path.resolvers}.difference(working)
+        return Exits(
+            marks,
+            {mark: hosts for mark, hosts in kept.items() if mark not in failed},
+            {each.interface: each.mtu.limit_bytes for each in self._watched.values() if each.mtu.limit_bytes},
+            frozenset(lost if working else ()),
+            working[0] if working and lost else "",
+        )
+
+    def _usable_marks(self) -> tuple[int, ...]:
+        usable = (mark for mark, each in self._watched.items() if each.health.is_usable)
+        return tuple(sorted(usable, key=lambda mark: not self._watched[mark].health.is_active))
+
+    async def _check(self, targets: Sequence[str]) -> None:
+        checks = [(each, EchoSocket(each.interface, mark)) for mark, each in self._watched.items()]
+        try:
+            while True:
+                for each, echo in checks:
+                    _send(each, echo, targets)
+                await asyncio.sleep(TICK_S)
+                for each, echo in checks:
+                    _receive(each, echo, targets)
+                self._evaluate(now_s := time.monotonic())
+                wanted = self._exits_with(self._usable_marks(), self._exits.kept_hosts)
+                if wanted != self._exits or now_s >= self._search_s:
+                    await asyncio.shield(self._install())
+        finally:
+            for _, echo in checks:
+                echo.close()
+
+    def _evaluate(self, now_s: float) -> None:
+        providers = [each.health for each in self._watched.values()]
+        pairs = {} if all(each.is_verified(now_s) for each in providers) else self._state.pair_states()
+        states = {link["name"]: link["state"] for pair in pairs.values() for link in pair["links"]}
+        tunnels = {}
+        for each in self._watched.values():
+            found = [states.get(name, UNKNOWN) for name in (each.health.link, *each.twins)]
+            tunnels[each.health.link] = next((state for state in found if state in TUNNEL_WORKS), found[0])
+        backups = [each for each in self._watched.values() if not each.health.is_active]
+        evaluate(providers, tunnels, now_s)
+        for each in (each for each in backups if each.health.is_active):
+            each.mtu.next_s = min(each.mtu.next_s, now_s + REPLY_WITHIN_S)
+        report = [
+            {"link": link, **_reported(each)}
+            for each in self._watched.values()
+            for link in (each.health.link, *each.twins)
+        ]
+        if report != self.report:
+            self.report = report
+            self._state.report_soon()
+            self._state.pass_due.set()
+
+
+def _reported(each: _Watched) -> dict[str, object]:
+    health, mtu = each.health, {"mtu_bytes": each.mtu.limit_bytes} if each.mtu.limit_bytes else {}
+    return {"state": health.state, "is_active": health.is_active, "has_route": health.has_route, **mtu}
+
+
+def _send(each: _Watched, echo: EchoSocket, targets: Sequence[str]) -> None:
+    health, now_s = each.health, time.monotonic()
+    for target in health.due_targets(targets, now_s) if health.has_route else ():
+        echo.send(target, now_s)
+    if health.state == UP and now_s >= each.mtu.next_s and each.path.interface_bytes:
+        interval_s = MTU_INTERVAL_S[health.is_metered, health.is_active]
+        for size_bytes in each.mtu.due(now_s, each.path.interface_bytes, interval_s):
+            echo.send(health.responder, now_s, size_bytes)
+
+
+def _receive(each: _Watched, echo: EchoSocket, targets: Sequence[str]) -> None:
+    # In reverse, so that the fastest target is the one to be pinged next.
+    for reply in reversed(list(echo.replies(time.monotonic()))):
+        if reply.sender in targets and reply.size_bytes:
+            each.mtu.record_reply(reply.size_bytes)
+        elif reply.sender in targets:
+            each.health.record_reply(reply.sender, reply.delay_s)

@@ -1,0 +1,60 @@
+"""Pings without blocking."""
+
+import contextlib
+import secrets
+import socket
+import struct
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from nfvportal.linux.icmp import MAGIC, echo_body, echo_request, reply_socket
+
+MAX_READS: Final = 256
+MAX_DELAY_S: Final = 3.0
+IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3
+HEADER_BYTES: Final = 24  # IPv4, and ICMP up to its checksum
+# Identifier, sequence number, MAGIC, time sent, and size. Some servers shorten their replies.
+_BODY: Final = struct.Struct("!HHIdH")
+
+
+class Reply(NamedTuple):
+    """``size_bytes`` is that of the request, as given to ``send``."""
+
+    sender: str
+    delay_s: float
+    size_bytes: int
+
+
+class EchoSocket:
+    """A raw socket. It can be restricted to one interface, and to the routing table of a mark."""
+
+    def __init__(self, interface: str = "", mark: int = 0) -> None:
+        self._interface = interface.encode()
+        self._identifier, self._sequence = secrets.randbits(16), 0
+        self._socket = reply_socket()
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
+        self._socket.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
+
+    def close(self) -> None:
+        """Close the socket."""
+        self._socket.close()
+
+    def send(self, target: str, now_s: float, size_bytes: int = 0) -> None:
+        """Send a request, padded to a packet size if one is given. One that cannot be sent counts as lost."""
+        self._sequence = (self._sequence + 1) & 0xFFFF
+        body = _BODY.pack(self._identifier, self._sequence, MAGIC, now_s, size_bytes)
+        request = echo_request(body.ljust((size_bytes - HEADER_BYTES) & ~1, b"\0"))
+        with contextlib.suppress(OSError):
+            # Bound each time: a PPP or USB interface returns with a new index.
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, self._interface)
+            self._socket.sendto(request, (target, 0))
+
+    def replies(self, now_s: float) -> Iterator[Reply]:
+        """Yield the waiting replies."""
+        with contextlib.suppress(OSError):
+            for _ in range(MAX_READS):
+                packet, (sender, _) = self._socket.recvfrom(128)
+                if len(body := echo_body(packet)) >= _BODY.size:
+                    identifier, _, _, sent_s, size_bytes = _BODY.unpack_from(body)
+                    if identifier == self._identifier and 0 <= now_s - sent_s < MAX_DELAY_S:
+                        yield Reply(sender, now_s - sent_s, size_bytes)

@@ -1,0 +1,1 @@
+"""The volume of each host and destination."""

@@ -1,0 +1,1 @@
+"""The firewall between LAN networks, other sites, the Internet and the gateway itself."""

@@ -1,0 +1,40 @@
+"""Zones as a part of a gateway."""
+
+import asyncio
+
+from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.agent.zones.rules import TABLE, Site, zone_tables
+from nfvportal.agent.guard import Guard
+from nfvportal.agent.role import RoleContext
+from nfvportal.linux.nftables import NftTable
+
+
+class ZonesPart(Part):
+    """Keeps the rules, on a standby gateway too. The guard has the same ones."""
+
+    name = "zones"
+    is_site_wide = True
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._table, self._guard = NftTable(TABLE), Guard(context.state_dir, "zones")
+        self._texts = "", ""
+
+    async def reconcile(self) -> None:
+        """Install the rules before the networks get their addresses."""
+        state = self.state
+        if state.is_new:
+            neighbours = [each.address for each in state.settings.bgp.neighbours]
+            site = Site(state.settings.lan, state.specs_of(state.described), neighbours)
+            self._texts = zone_tables(site), zone_tables(site, self._guard.table)
+        with self.protecting():
+            await asyncio.to_thread(self._install)
+
+    async def withdraw(self) -> None:
+        """Remove the rules."""
+        self._texts = "", ""
+        await asyncio.to_thread(self._install)
+
+    def _install(self) -> None:
+        self._table.ensure(self._texts[0])
+        self._guard.ensure(self._texts[1])

@@ -1,0 +1,242 @@
+"""The nftables rules of zones.
+
+Every packet is checked, and a reply against the mirrored rules, so that a change also ends open connections. A local
+network is recognised by its interface, which a host cannot forge. A proxied connection passes the input and output
+hooks instead of the forward hook, and has no interface on the side of the other site.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+from itertools import product
+from typing import Final, NamedTuple
+
+from apps.wan.agent.shared.nft import interface_set, prefix_set
+from apps.wan.engine.addresses import of_version, version_of
+from apps.wan.engine.internet_policy import PRIVATE
+from apps.wan.engine.site_prefixes import is_default_route
+from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED, TRUSTED, ZONES, Endpoint, Service, ZoneRule
+from apps.wan.formats.lan_spec import PROTOCOLS, LanSpec
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.linux.nftables import FAMILIES, chain, listed, named_set
+from nfvportal.linux.numbers import PROXY_MARK, ZONES_FORWARD, ZONES_INPUT, ZONES_OUTPUT
+
+TABLE: Final = "nfvportal_wan_zones"
+_ICMP: Final = {4: "icmp", 6: "ipv6-icmp"}
+_PING: Final = {4: "icmp type echo-request", 6: "icmpv6 type echo-request"}
+# DHCP, IGMP and VRRP; DHCP, MLD, ND and VRRP.
+_LINK_PROTOCOLS: Final = {
+    4: ("udp dport { 67, 68 }", "meta l4proto { 2, 112 }"),
+    6: ("udp dport { 546, 547 }", "icmpv6 type { 130-136, 143 }", "meta l4proto 112"),
+}
+_REASONS: Final = {
+    "isolated": "an isolated network opens no connections",
+    "guest": "this network reaches only the Internet",
+    "closed": "only trusted networks of the site reach this network",
+    "gateway": "this network may use only DHCP, DNS and ping of the gateway",
+}
+
+
+class _End(NamedTuple):
+    """How nftables names the interface, address and port of one end of a packet."""
+
+    interface: str
+    address: str
+    port: str
+
+
+_SENDER, _RECEIVER = _End("iif", "saddr", "sport"), _End("oif", "daddr", "dport")
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """What the rules depend on. ``neighbours`` are the addresses of BGP routers."""
+
+    lan: LanSpec
+    pairs: Collection[PairSpec]
+    neighbours: Collection[str] = ()
+
+
+def zone_tables(site: Site, table: str = TABLE) -> str:
+    """Return the tables; empty if nothing is restricted."""
+    if not (site.lan.rules or site.lan.devices(INTERNET_ONLY, ISOLATED)):
+        return ""
+    return "".join(
+        "\n".join([f"table {family} {table} {{", *_Table(site, version).parts(), "}\n"])
+        for version, family in FAMILIES.items()
+    )
+
+
+class _Table:
+    """The table of one IP version."""
+
+    def __init__(self, site: Site, version: int) -> None:
+        self._site, self._lan, self._version, self._ip = site, site.lan, version, FAMILIES[version]
+        self._sites = {name: f"site{at}" for at, name in enumerate(sorted(site.lan.sites or ()))}
+
+    def parts(self) -> Iterator[str]:
+        """Yield its sets and chains."""
+        yield from self._sets()
+        denials = {
+            f"rule{at}": f"zone rule {at}"
+            for at, rule in enumerate(self._lan.rules, 1)
+            if rule.action == "deny"
+        }
+        yield from (self._denial(name, reason) for name, reason in (_REASONS | denials).items())
+        yield chain("original", "", *self._policy(_SENDER, _RECEIVER))
+        yield chain("reply", "", *self._policy(_RECEIVER, _SENDER))
+        yield chain(
+            "transit",
+            "",
+            *self._against_spoofing(),
+            "ct state related accept",
+            "ct direction reply goto reply",
+            "goto original",
+        )
+        yield chain("forward", ZONES_FORWARD, "goto transit")
+        yield chain(
+            "input",
+            ZONES_INPUT,
+            'iifname "lo" accept',
+            f"meta mark {PROXY_MARK:#x} fib daddr type != local goto transit",
+            *self._gateway(),
+        )
+        yield chain("output", ZONES_OUTPUT, "meta l4proto tcp fib saddr type != local goto transit")
+
+    def _sets(self) -> Iterator[str]:
+        lan, pairs, version = self._lan, self._site.pairs, self._version
+        links = [link for pair in pairs for link in pair.links]
+        interfaces = {link.interface for link in links}
+        underlays = {link.tunnel.underlay for link in links if link.tunnel}
+        known = {each for pair in pairs for each in (*pair.branch_prefixes, *pair.remote_prefixes)}
+        known.update(each for pair in pairs if pair.internet for each in pair.internet.remote_prefixes)
+        known.update(each for network in lan.networks for each in network.prefixes)
+        yield prefix_set(
+            "inside", version, [*PRIVATE, *(each for each in known if not is_default_route(each))]
+        )
+        yield from (interface_set(zone, lan.devices(zone)) for zone in ZONES)
+        yield interface_set("restricted", lan.devices(INTERNET_ONLY, ISOLATED))
+        yield interface_set("networks", lan.devices(*ZONES))
+        yield interface_set("links", interfaces)
+        yield interface_set("known", interfaces | underlays | lan.devices(*ZONES))
+        yield named_set("probe_ports", "inet_service", [str(pair.probe_port) for pair in pairs])
+        yield named_set(
+            "tunnel_ports", "inet_service", [str(link.tunnel.port) for link in links if link.tunnel]
+        )
+        yield prefix_set("neighbours", version, self._site.neighbours)
+        yield from (prefix_set(self._sites[name], version, each) for name, each in (lan.sites or {}).items())
+
+    def _denial(self, name: str, reason: str) -> str:
+        """Local hosts and other sites learn of it at once. An ICMP error to another site would miss the tunnels."""
+        comment, icmp = f'comment "{reason}"', "icmp" if self._version == 4 else "icmpv6"
+        return chain(
+            name,
+            "",
+            "ct state invalid drop",
+            f"iifname @networks meta l4proto tcp reject with tcp reset {comment}",
+            f"iifname @networks reject with {icmp} type admin-prohibited {comment}",
+            f"iifname @links {self._ip} saddr @inside meta l4proto tcp reject with tcp reset {comment}",
+            f"drop {comment}",
+        )
+
+    def _against_spoofing(self) -> Iterator[str]:
+        """The system may give a network more IPv6 prefixes, so only IPv4 is checked."""
+        for device in sorted(self._lan.devices(INTERNET_ONLY, ISOLATED)) if self._version == 4 else ():
+            own = listed(each.prefixes[0] for each in self._lan.networks if each.device == device)
+            yield f'iifname "{device}" ip saddr != {own} drop comment "the source is not in this network"'
+
+    def _policy(self, client: _End, server: _End) -> Iterator[str]:
+        """Yield the rules for traffic through the gateway: the operator's, and then those of the presets."""
+        for at, rule in enumerate(self._lan.rules, 1):
+            if rule.destination.kind != "gateway":
+                yield from self._rule(at, rule, client, server)
+        source, destination = f"{client.interface}name", f"{server.interface}name"
+        yield f"{source} @{ISOLATED} goto isolated"
+        for forward in self._lan.forwards if self._version == 4 else ():
+            service = (
+                f"meta l4proto {listed(PROTOCOLS[forward.protocol])} th {server.port} {forward.target_ports}"
+            )
+            target = f"ip {server.address} {forward.target} {service}"
+            allowed = f'{target} accept comment "port forward {forward.name[:100]}"'
+            if forward.sources:
+                yield from (
+                    f"{source} != @restricted ip {client.address} {each} {allowed}"
+                    for each in forward.sources
+                )
+            else:
+                yield from (f"{source} != @restricted {allowed}", f"ct status dnat {allowed}")
+        (internet,) = self._matches(Endpoint("internet"), server)
+        yield f'{source} @{INTERNET_ONLY} {internet} accept comment "this network reaches the Internet"'
+        yield f"{source} @{INTERNET_ONLY} goto guest"
+        yield f"{destination} != @restricted accept"
+        yield from (f"{match} accept" for match in self._matches(Endpoint("zone", TRUSTED), client))
+        yield "goto closed"
+
+    def _gateway(self) -> Iterator[str]:
+        """Yield the rules for the gateway's own ports. No rule can close those that the WAN needs."""
+        yield from ("ct direction reply accept", "ct state related accept")
+        yield from (f"{match} accept" for match in _LINK_PROTOCOLS[self._version])
+        yield "iifname @links meta l4proto { tcp, udp } th dport @probe_ports accept"
+        yield f"iifname @links {_PING[self._version]} accept"
+        yield "iifname != @restricted udp dport @tunnel_ports accept"
+        yield f"{self._ip} saddr @neighbours tcp dport 179 accept"
+        for at, rule in enumerate(self._lan.rules, 1):
+            if rule.destination.kind == "gateway":
+                yield from self._rule(at, rule, _SENDER, _RECEIVER)
+        yield "iifname != @restricted accept"
+        yield from (
+            "meta l4proto { tcp, udp } th dport 53 accept",
+            f"{_PING[self._version]} accept",
+            "goto gateway",
+        )
+
+    def _rule(self, number: int, rule: ZoneRule, client: _End, server: _End) -> Iterator[str]:
+        verdict = f'accept comment "zone rule {number}"' if rule.action == "allow" else f"goto rule{number}"
+        # A site that was renamed must not escape a denial.
+        ends = [
+            Endpoint("sites")
+            if each.kind == "site" and each.value not in self._sites and rule.action == "deny"
+            else each
+            for each in (rule.source, rule.destination)
+        ]
+        alternatives = (
+            self._matches(ends[0], client),
+            self._matches(ends[1], server),
+            self._services(rule.services, server),
+        )
+        yield from (" ".join(filter(None, (*matches, verdict))) for matches in product(*alternatives))
+
+    def _services(self, services: Iterable[Service], server: _End) -> list[str]:
+        found = [
+            f"{protocol} {server.port} {ports}"
+            if ports
+            else f"meta l4proto {_ICMP[self._version] if protocol == 'icmp' else protocol}"
+            for protocol, ports in services
+        ]
+        return found or [""]
+
+    def _matches(self, endpoint: Endpoint, end: _End) -> list[str]:
+        """Return the alternatives by which a packet has an endpoint at one of its ends."""
+        interface, address = f"{end.interface}name", f"{self._ip} {end.address}"
+        match endpoint:
+            case ("any" | "gateway", _):
+                return [""]
+            case ("internet", _):
+                return [f"{address} != @inside {interface} != @networks"]
+            case ("sites", _):
+                return [f"{address} @inside {interface} @links", f"{address} @inside meta {end.interface} 0"]
+            case ("zone", zone):
+                # A LAN that the system has configured counts as trusted.
+                other = f"{address} @inside {interface} != @known meta {end.interface} != 0"
+                return [f"{interface} @{zone}", *([other] if zone == TRUSTED else [])]
+            case ("site", name):
+                return [f"{address} @{self._sites[name]}"] if name in self._sites else []
+            case ("prefix", prefix):
+                return [f"{address} {prefix}"] if version_of(prefix) == self._version else []
+        found = []
+        for network in (each for each in self._lan.networks if each.name == endpoint.value):
+            is_shared = sum(each.device == network.device for each in self._lan.networks) > 1
+            own = of_version(self._version, network.prefixes) if is_shared else []
+            found.append(
+                " ".join([f'{interface} "{network.device}"', *(f"{address} {each}" for each in own)])
+            )
+        return found

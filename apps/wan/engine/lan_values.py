@@ -1,0 +1,132 @@
+"""The values of a LAN's settings, in the canonical form that reaches dnsmasq. Parsers raise ``InvalidInputError``."""
+
+import contextlib
+import re
+from ipaddress import IPv4Address, IPv4Network, ip_interface, ip_network
+from typing import Final
+
+from nfvportal.inputs.records import address
+from nfvportal.inputs.values import quoted
+from nfvportal.lib.errors import InvalidInputError
+
+# Link-local like the ends of tunnels, and above both these and the addresses that clouds use.
+PROXY_POOL: Final = IPv4Network("169.254.192.0/18")
+LABEL: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
+_DOMAIN: Final = re.compile(r"(?=.{1,180}\Z)[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*")
+OPTION_NAMES: Final = {
+    "router": 3, "dns-server": 6, "domain-name": 15, "mtu": 26, "ntp-server": 42, "tftp-server": 66,
+    "bootfile-name": 67, "domain-search": 119, "sip-server": 120, "classless-static-route": 121,
+}  # fmt: skip
+_ADDRESS_OPTIONS: Final = frozenset({3, 6, 7, 42, 44, 138, 150})
+# The server itself sets these.
+_PROTOCOL_OPTIONS: Final = frozenset({1, 12, *range(50, 60), 61, 81, 82})
+# dnsmasq's quotes have escapes for the two missing characters.
+_OPTION_VALUE: Final = re.compile(r"[ !#-\[\]-~]{1,255}")
+
+
+def parse_gateway_address(field: str, value: object, version: int) -> str:
+    """Return a gateway's address with the length of its network.
+
+    >>> parse_gateway_address("address", "10.1.1.1/255.255.255.0", 4)
+    '10.1.1.1/24'
+    """
+    sizes, example = ("/8 to /30", "10.11.1.1/24") if version == 4 else ("/64", "fd00:11:1::1/64")
+    limit = f"must be an IPv{version} address with its prefix length ({sizes}), like {example}"
+    try:
+        own = ip_interface(str(value).strip())
+    except ValueError as error:
+        raise InvalidInputError(field, limit) from error
+    network, lengths = own.network, range(8, 31) if version == 4 else [64]
+    is_special = own.is_multicast or own.is_loopback or own.is_link_local or own.is_reserved
+    if (
+        own.version != version
+        or network.prefixlen not in lengths
+        or is_special
+        or "%" in str(value)
+        or not int(network[0])
+    ):
+        raise InvalidInputError(field, limit)
+    if own.ip in (network[0], network[-1]):
+        raise InvalidInputError(
+            field, f"must be the gateway's own address, like {network[1]}/{network.prefixlen}"
+        )
+    return str(own)
+
+
+def network_of(own: str) -> str:
+    """Return the prefix of an address with length."""
+    return str(ip_network(own, strict=False))
+
+
+def is_proxy_subnet(prefix: str) -> bool:
+    """Whether a virtual subnet is a single address that only the gateway's TCP proxy uses."""
+    return prefix.endswith("/32") and IPv4Address(prefix[:-3]) in PROXY_POOL
+
+
+def parse_range(field: str, value: str, own: str) -> tuple[str, str]:
+    """Return the first and last address of a DHCP range. Empty text is the upper half of the network.
+
+    >>> parse_range("range", "", "10.1.1.1/24"), parse_range("range", "10.1.1.9 - 10.1.1.20", "10.1.1.1/24")
+    (('10.1.1.128', '10.1.1.254'), ('10.1.1.9', '10.1.1.20'))
+    """
+    network = IPv4Network(own, strict=False)
+    default = str(network[network.num_addresses // 2]), str(network[-2])
+    if not value.strip():
+        return default
+    with contextlib.suppress(ValueError):
+        first, last = map(IPv4Address, re.split(r"\s*[-\u2013,]\s*", value.strip()))
+        if network[0] < first <= last < network[-1]:
+            return str(first), str(last)
+    raise InvalidInputError(
+        field, f"must be a first and a last host address in {network}, like {'-'.join(default)}"
+    )
+
+
+def parse_label(field: str, value: object) -> str:
+    """Return one label of a DNS name."""
+    if not (isinstance(value, str) and LABEL.fullmatch(label := value.strip().lower())):
+        raise InvalidInputError(field, "must be letters, digits and inner hyphens, like camera-1")
+    return label
+
+
+def parse_domain(field: str, value: object) -> str:
+    """Return a DNS domain without its final dot."""
+    if not (isinstance(value, str) and _DOMAIN.fullmatch(domain := value.strip().lower().removesuffix("."))):
+        raise InvalidInputError(field, f"{quoted(value)} must be a DNS domain, like corp.example.com")
+    return domain
+
+
+def parse_forwarded_domain(field: str, value: object) -> str:
+    """Return ``domain=server``."""
+    domain, equals, server = str(value).partition("=")
+    if not equals:
+        limit = "must be a domain and its name server, like corp.example.com=10.20.0.53"
+        raise InvalidInputError(field, f"{quoted(value)} {limit}")
+    return f"{parse_domain(field, domain)}={address(4, 6)(field, server.strip())}"
+
+
+def parse_option(field: str, value: object) -> str:
+    """Return a DHCP option as ``name=value`` or ``number=value``.
+
+    >>> parse_option("option", "NTP-Server = 10.0.0.1, 10.0.0.2")
+    'ntp-server=10.0.0.1,10.0.0.2'
+    """
+    key, _, text = (part.strip() for part in str(value).partition("="))
+    code = option_code(key := key.lower())
+    if not 0 < code < 255 or not _OPTION_VALUE.fullmatch(text):
+        limit = (
+            f'must be OPTION=VALUE, without " and \\; the option is 1 to 254, or {", ".join(OPTION_NAMES)}'
+        )
+        raise InvalidInputError(field, f"{quoted(value)} {limit}")
+    if code in _PROTOCOL_OPTIONS:
+        raise InvalidInputError(field, f"option {code} is set by the DHCP server")
+    if code in (*_ADDRESS_OPTIONS, 119, 120, 121):
+        text = ",".join(filter(None, re.split("[, ]", text)))
+    for item in text.split(",") if code in _ADDRESS_OPTIONS else ():
+        address(4)(field, item)
+    return f"{key}={text}"
+
+
+def option_code(key: str) -> int:
+    """Return the number of a DHCP option; 0 if it is unknown."""
+    return OPTION_NAMES.get(key) or (int(key) if re.fullmatch("[0-9]{1,3}", key) else 0)

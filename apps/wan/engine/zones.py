@@ -1,0 +1,115 @@
+"""Zones of LAN networks, and the text form of a zone rule. Parsers raise ``InvalidInputError``."""
+
+import contextlib
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from ipaddress import ip_network
+from typing import Final, NamedTuple
+
+from nfvportal.inputs.values import parse_port_range, quoted, split_list
+from nfvportal.lib.errors import InvalidInputError
+
+TRUSTED, INTERNET_ONLY, ISOLATED = "trusted", "internet_only", "isolated"
+ZONES: Final = {TRUSTED: "trusted", INTERNET_ONLY: "Internet only", ISOLATED: "isolated"}
+MAX_RULES, MAX_SERVICES = 128, 16
+_WORDS: Final = ("any", "internet", "sites", "gateway")
+_NAMED: Final = re.compile(r"(zone|network|site):([a-z0-9][a-z0-9._-]{0,63})")
+_RULE: Final = re.compile(r"(allow|deny)\s+(?:from\s+)?(\S+)\s+to\s+(\S+)(.*)")
+_EXAMPLE: Final = "allow site:hq to network:cameras tcp:554"
+
+
+class Endpoint(NamedTuple):
+    """One side of a rule. ``kind`` is one of ``_WORDS``, or ``zone``, ``network``, ``site`` or ``prefix``."""
+
+    kind: str
+    value: str = ""
+
+    def __str__(self) -> str:
+        return self.value if self.kind == "prefix" else ":".join(filter(None, self))
+
+
+class Service(NamedTuple):
+    """A protocol, with destination ports such as ``554`` or ``5000-5010``; empty: all."""
+
+    protocol: str
+    ports: str = ""
+
+    def __str__(self) -> str:
+        return ":".join(filter(None, self))
+
+
+@dataclass(frozen=True, slots=True)
+class ZoneRule:
+    """Allows or denies the connections that a source opens to a destination. No services: all traffic."""
+
+    action: str
+    source: Endpoint
+    destination: Endpoint
+    services: tuple[Service, ...] = ()
+    comment: str = ""
+
+    def __str__(self) -> str:
+        comment = ["#", self.comment] if self.comment else []
+        return " ".join(
+            map(str, (self.action, self.source, "to", self.destination, *self.services, *comment))
+        )
+
+    to_json = __str__
+
+    def names(self, kind: str) -> set[str]:
+        """Return the networks or the sites that it refers to."""
+        return {each.value for each in (self.source, self.destination) if each.kind == kind}
+
+
+def parse_rule(field: str, value: object) -> ZoneRule:
+    """Return the rule of a line.
+
+    >>> str(parse_rule("rule", "Deny from 10.1.1.7 to internet TCP:25, udp:5000:5010 # Old printer"))
+    'deny 10.1.1.7/32 to internet tcp:25 udp:5000-5010 # Old printer'
+    """
+    text, _, comment = value.partition("#") if isinstance(value, str) else ("", "", "")
+    if not (found := _RULE.fullmatch(text.strip().lower())):
+        limit = f"must be `allow|deny SOURCE to DESTINATION [SERVICES]`, like `{_EXAMPLE}`"
+        raise InvalidInputError(field, f"{quoted(value)} {limit}")
+    source, destination = _endpoint(field, found[2]), _endpoint(field, found[3])
+    if source.kind == "gateway":
+        raise InvalidInputError(
+            field, "gateway can only be a destination: its own connections are not filtered"
+        )
+    services = tuple(dict.fromkeys(_services(field, found[4])))
+    if len(services) > MAX_SERVICES:
+        raise InvalidInputError(field, f"must have at most {MAX_SERVICES} services")
+    if len(comment := " ".join(comment.split())) > 200 or not comment.isprintable():
+        raise InvalidInputError(field, "a comment must have at most 200 printable characters")
+    return ZoneRule(found[1], source, destination, services, comment)
+
+
+def _endpoint(field: str, text: str) -> Endpoint:
+    if text in _WORDS:
+        return Endpoint(text)
+    if named := _NAMED.fullmatch(text):
+        if named[1] == "zone" and named[2] not in ZONES:
+            raise InvalidInputError(field, f"{quoted(text)} must be one of the zones {', '.join(ZONES)}")
+        return Endpoint(named[1], named[2])
+    with contextlib.suppress(ValueError):
+        if "%" not in text:
+            return Endpoint("prefix", str(ip_network(text)))
+    choices = (
+        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, an address, or a prefix without host bits"
+    )
+    raise InvalidInputError(field, f"{quoted(text)} must be {choices}")
+
+
+def _services(field: str, text: str) -> Iterator[Service]:
+    for item in split_list(text):
+        protocol, colon, ports = item.partition(":")
+        if protocol not in ("tcp", "udp") and item != "icmp":
+            limit = "must be a service like tcp:443, udp:5000-5010, tcp, udp or icmp"
+            raise InvalidInputError(field, f"{quoted(item)} {limit}")
+        yield Service(protocol, ports_text(*parse_port_range(field, ports)) if colon else "")
+
+
+def ports_text(first: int, last: int) -> str:
+    """Return a port or a range as rules and nftables write it."""
+    return str(first) if first == last else f"{first}-{last}"

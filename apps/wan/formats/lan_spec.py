@@ -1,0 +1,169 @@
+"""What a gateway should do for its own site: networks, DHCP, DNS, zones and port forwards."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Annotated, Final
+
+from apps.wan.engine.lan_values import (
+    network_of,
+    parse_domain,
+    parse_forwarded_domain,
+    parse_gateway_address,
+    parse_label,
+    parse_option,
+)
+from apps.wan.engine.zones import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule, ports_text
+from apps.wan.formats.pair_spec import MAX_NAME_SERVERS, MAX_ROUTED, MAX_SUBNETS
+from nfvportal.inputs.config_text import interface_of
+from nfvportal.inputs.records import OMIT, address, choice, items, or_empty, prefix, record, whole, word
+from nfvportal.inputs.values import parse_mac
+from nfvportal.lib.checks import flag_of, object_of
+
+MAX_NETWORKS: Final = 16
+MAX_HOSTS: Final = 2000
+MAX_OPTIONS = MAX_DOMAINS = MAX_SOURCES = 32
+# Of one gateway, including those that a headquarters has for its branches.
+MAX_FORWARDS: Final = 2048
+# Hosts, and destinations, in one usage report.
+MAX_TALKERS: Final = 50
+MAX_VLAN: Final = 4094
+LEASE_MINUTES: Final = (2, 43_200)
+PROVIDERS, HEADQUARTERS = "providers", "headquarters"
+PROTOCOLS: Final = {"tcp": ("tcp",), "udp": ("udp",), "both": ("tcp", "udp")}
+_PORT: Final = whole(1, 65_535)
+
+
+def _site_prefixes(path: str, value: object) -> dict[str, tuple[str, ...]]:
+    read = items(prefix(4, 6), 0, MAX_ROUTED)
+    return {name: read(f"{path}.{name}", each) for name, each in object_of(path, value).items()}
+
+
+def device_name(interface: str, vlan: int | None) -> str:
+    """Return the interface that carries a network's untagged packets."""
+    return f"{interface}.{vlan}" if vlan else interface
+
+
+@dataclass(frozen=True, slots=True)
+class Dhcp:
+    """The dynamic range of a network, and the options of its leases."""
+
+    first: Annotated[str, address(4)]
+    last: Annotated[str, address(4)]
+    lease_minutes: Annotated[int, whole(*LEASE_MINUTES)]
+    options: Annotated[tuple[str, ...], items(parse_option, 0, MAX_OPTIONS), OMIT] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Network:
+    """A LAN network. The addresses are the gateway's, with their length; ``vlan`` is 0 if it is untagged."""
+
+    name: Annotated[str, parse_label]
+    interface: Annotated[str, interface_of]
+    address: Annotated[str, partial(parse_gateway_address, version=4)]
+    zone: Annotated[str, choice(*ZONES)] = TRUSTED
+    vlan: Annotated[int, whole(0, MAX_VLAN), OMIT] = 0
+    address6: Annotated[str, or_empty(partial(parse_gateway_address, version=6)), OMIT] = ""
+    dhcp: Annotated[Dhcp | None, record(Dhcp), OMIT] = None
+
+    @property
+    def device(self) -> str:
+        """Its interface, or the VLAN on it."""
+        return device_name(self.interface, self.vlan)
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """The gateway's addresses."""
+        return tuple(filter(None, (self.address, self.address6)))
+
+    @property
+    def prefixes(self) -> tuple[str, ...]:
+        """Its prefixes, that of IPv4 first."""
+        return tuple(map(network_of, self.addresses))
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """A DHCP reservation or lease."""
+
+    mac: Annotated[str, parse_mac]
+    address: Annotated[str, address(4)]
+    name: Annotated[str, or_empty(parse_label), OMIT] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Dns:
+    """The site's name service.
+
+    Args:
+        servers: the resolver's upstream servers; none: the provider's. Without the resolver, hosts get these.
+        forwarded: ``domain=server``, for domains with a server of their own.
+    """
+
+    has_resolver: Annotated[bool, flag_of, OMIT] = True
+    domain: Annotated[str, parse_domain, OMIT] = "lan"
+    servers: Annotated[tuple[str, ...], items(address(4, 6), 0, MAX_NAME_SERVERS), OMIT] = ()
+    forwarded: Annotated[tuple[str, ...], items(parse_forwarded_domain, 0, MAX_DOMAINS), OMIT] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Forward:
+    """A port forward.
+
+    Args:
+        target_port: 0 keeps the port.
+        sources: the prefixes that may connect from outside; none: all.
+        via: whose uplinks it is on. With ``headquarters``, this gateway translates only for its own hosts.
+    """
+
+    name: Annotated[str, word(130)]
+    protocol: Annotated[str, choice(*PROTOCOLS)]
+    first_port: Annotated[int, _PORT]
+    last_port: Annotated[int, _PORT]
+    target: Annotated[str, address(4)]
+    target_port: Annotated[int, whole(0, 65_535), OMIT] = 0
+    sources: Annotated[tuple[str, ...], items(prefix(4), 0, MAX_SOURCES), OMIT] = ()
+    via: Annotated[str, choice(PROVIDERS, HEADQUARTERS), OMIT] = PROVIDERS
+
+    @property
+    def ports(self) -> str:
+        """The public ports."""
+        return ports_text(self.first_port, self.last_port)
+
+    @property
+    def target_ports(self) -> str:
+        """The ports of the target."""
+        return str(self.target_port or self.ports)
+
+
+@dataclass(frozen=True, slots=True)
+class LanSpec:
+    """The site of a gateway.
+
+    Args:
+        leases: for a standby gateway, those of the active one.
+        sites: the prefixes of each site that ``rules`` name. A site that no longer exists is missing.
+        proxy_addresses: further addresses of the gateway, with which its TCP proxy uses every link.
+    """
+
+    networks: Annotated[tuple[Network, ...], items(record(Network), 0, MAX_NETWORKS), OMIT] = ()
+    reservations: Annotated[tuple[Host, ...], items(record(Host), 0, MAX_HOSTS), OMIT] = ()
+    leases: Annotated[tuple[Host, ...], items(record(Host), 0, MAX_HOSTS), OMIT] = ()
+    dns: Annotated[Dns, record(Dns), OMIT] = Dns()
+    rules: Annotated[tuple[ZoneRule, ...], items(parse_rule, 0, MAX_RULES), OMIT] = ()
+    sites: Annotated[Mapping[str, tuple[str, ...]] | None, _site_prefixes, OMIT] = None
+    forwards: Annotated[tuple[Forward, ...], items(record(Forward), 0, MAX_FORWARDS), OMIT] = ()
+    proxy_addresses: Annotated[tuple[str, ...], items(address(4), 0, MAX_SUBNETS), OMIT] = ()
+    counts_usage: Annotated[bool, flag_of, OMIT] = False
+
+    @property
+    def has_resolver(self) -> bool:
+        """Whether the gateway resolves names for hosts."""
+        return bool(self.networks) and self.dns.has_resolver
+
+    def devices(self, *zones: str) -> set[str]:
+        """Return the interfaces of the networks in some zones."""
+        return {network.device for network in self.networks if network.zone in zones}
+
+
+NO_LAN: Final = LanSpec()
