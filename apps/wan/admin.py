@@ -20,8 +20,8 @@ from apps.wan.services.pairs import (
     links_check,
     pair_delete,
     pair_save,
-    subnets_check,
 )
+from apps.wan.services.subnets import subnets_check, with_automatic
 from nfvportal.accounts.read_only import ReadOnlyAdmin
 from nfvportal.inventory.kernel_needs import KernelWarningForm
 from nfvportal.inventory.models import Link
@@ -94,11 +94,8 @@ class SubnetFormSet(PartFormSet):
     def check(self) -> None:
         """See the service; homes are chosen among the links that are there."""
         values = self.values()
-        subnets_check(
-            self.instance,
-            values,
-            [*self.instance.chosen_links, *(subnet.home for subnet in values if subnet.home)],
-        )
+        links = [*self.instance.chosen_links, *(subnet.home for subnet in values if subnet.home)]
+        subnets_check(self.instance, with_automatic(self.instance, values, links), links)
 
 
 class LinkInline(admin.TabularInline[WanLink, SitePair]):
@@ -116,6 +113,10 @@ class SubnetInline(admin.TabularInline[VirtualSubnet, SitePair]):
     model = VirtualSubnet
     formset = SubnetFormSet
     extra = 0
+
+    def get_queryset(self, request: HttpRequest) -> QuerySet[VirtualSubnet]:
+        """Leave out the automatic ones."""
+        return super().get_queryset(request).filter(origin=VirtualSubnet.USER)
 
 
 class SitePairForm(KernelWarningForm, forms.ModelForm[SitePair]):

@@ -9,9 +9,10 @@ from django.db.models import QuerySet
 from rest_framework import serializers
 
 from apps.wan.api.serializers import SitePairSerializer, StandbySerializer
+from apps.wan.formats.pair_spec import MAX_SUBNETS
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors.kernel_warnings import enabling_warnings, pair_needs
-from apps.wan.services.pairs import MAX_SUBNETS, pair_delete, pair_fields, pair_fields_save
+from apps.wan.services.pairs import pair_delete, pair_fields, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
 from apps.wan.specs import described_pairs
 from nfvportal.config.schema import object_schema
@@ -132,7 +133,7 @@ def subnets_complete(given: object, stored: Sequence[Data], links: Collection[An
         InvalidInputError: names the subnet and the field.
     """
     items = list_of(
-        "virtual_subnets", [given] if isinstance(given, str) else given, 1, MAX_SUBNETS, "subnets"
+        "virtual_subnets", [given] if isinstance(given, str) else given, 0, MAX_SUBNETS, "subnets"
     )
     wanted = [_subnet(f"virtual_subnets[{at}]", item) for at, item in enumerate(items)]
     taken = {subnet["index"] for subnet in wanted if "index" in subnet}

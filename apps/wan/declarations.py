@@ -77,6 +77,16 @@ EVENTS: Final = {
         data={"pair": _OPTIONAL_PAIR},
         owner=_GATEWAY,
     ),
+    "wan.headquarters_changed": EventType(
+        "Headquarters changed",
+        "{device} changed its headquarters to {active}; Internet access is {internet}.",
+        severity="warning",
+        data={
+            "active": Field("string", "The site pair in use; `none` if no headquarters is reachable."),
+            "internet": Field("string", "`local fallback`, or `as configured`."),
+        },
+        owner=Owner(["wan.gateway"]),
+    ),
     "wan.gateway_took_over": EventType(
         "Gateway takeover",
         "{subject} took over from {former}.",
@@ -225,6 +235,7 @@ KERNEL_NEEDS: Final = {
     "wan.plain_tunnels": KernelNeed("An unencrypted tunnel", ["vxlan"]),
     "wan.internet": KernelNeed("Managed Internet access", ["nat"]),
     "wan.backhaul": KernelNeed("Internet access through the headquarters", ["nat"]),
+    "wan.vlans": KernelNeed("A network with a VLAN", ["vlan"]),
     "wan.tcp_proxy": KernelNeed("The TCP proxy", ["mptcp", "tproxy"]),
     "wan.disjoint_paths": KernelNeed("The option “disjoint paths”", ["packet_log"]),
     "wan.qos": KernelNeed("QoS", ["nftables", "htb"]),

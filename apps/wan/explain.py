@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from django.urls import reverse
 
-from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL
+from apps.wan.engine.internet_policy import FALLBACK, HEADQUARTERS, LOCAL
 from apps.wan.engine.traffic_classes import OTHER
 from apps.wan.models import Reservation, SitePair
 from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
@@ -15,6 +15,7 @@ from nfvportal.plugins import Explanation, Step
 ROLE: Final = "wan.gateway"
 _MODES: Final = {
     LOCAL: "Internet traffic breaks out locally.",
+    FALLBACK: "Internet traffic breaks out locally, because no headquarters is reachable.",
     HEADQUARTERS: "Internet traffic goes through the headquarters.",
 }
 Facts = Mapping[str, Any]

@@ -7,6 +7,7 @@ from typing import Any
 
 from django import forms
 
+from apps.wan.engine.internet_policy import HEADQUARTERS, OFF
 from apps.wan.models import SitePair
 from apps.wan.services.branch_table import BranchSerializer as BranchSerializer
 from apps.wan.services.branch_table import branch_arguments, branch_rows
@@ -55,7 +56,12 @@ class FirstSiteForm(forms.Form):
 
     def _field_of(self, path: str) -> str | None:
         name = path.partition("[")[0]
-        name = {"virtual_subnets": "networks", "remote_prefixes": "remote_networks"}.get(name, name)
+        names = {
+            "virtual_subnets": "networks",
+            "remote_prefixes": "remote_networks",
+            "networks.prefix": "address",
+        }
+        name = names.get(name, name)
         return name if name in self.fields else None
 
 
@@ -67,12 +73,21 @@ class BranchForm(FirstSiteForm):
     """A branch: for each interface of the headquarters' gateway, whether a link leads there."""
 
     headquarters = forms.ChoiceField(label="Headquarters gateway")
-    networks = forms.CharField(
-        label="Branch subnets",
-        max_length=500,
-        help_text="Comma-separated, ideally one per link, e.g. 10.12.1.0/24, 10.12.2.0/24.",
+    interface = forms.CharField(
+        label="LAN interface", max_length=15, required=False, help_text="The gateway's LAN port, e.g. lan0."
     )
-
+    address = forms.CharField(
+        label="LAN address",
+        max_length=43,
+        required=False,
+        help_text="The gateway's, e.g. 10.12.1.1/24. It creates this network, named lan, with DHCP and DNS.",
+    )
+    networks = forms.CharField(
+        label="Existing subnets",
+        max_length=500,
+        required=False,
+        help_text="Instead, if the gateway's system configures the LAN. Ideally one per link, comma-separated.",
+    )
     remote_networks = forms.CharField(
         label="Headquarters subnets",
         max_length=500,
@@ -87,6 +102,12 @@ class BranchForm(FirstSiteForm):
     internet_end = forms.ChoiceField(
         label="Tunnel endpoint", required=False, help_text="The headquarters interface with a public address."
     )
+    internet_access = forms.ChoiceField(
+        label="Internet access",
+        required=False,
+        choices=[("", "Local break-out"), (HEADQUARTERS, "Through the headquarters"), (OFF, "Off")],
+    )
+    internet_fallback = SitePair._meta.get_field("internet_fallback").formfield(initial=True)
 
     def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
         super().__init__(gateways, data)
@@ -135,6 +156,8 @@ class BranchForm(FirstSiteForm):
             and "internet_links" not in self.errors
         ):
             raise forms.ValidationError("Add at least one Internet uplink or direct link.")
+        if not any(self.cleaned_data.get(name) for name in ("interface", "address", "networks")):
+            self.add_error("address", "Give the LAN interface and address, or the existing subnets.")
         return self.cleaned_data
 
     def uplinks(self) -> list[tuple[forms.BoundField, forms.BoundField]]:
@@ -144,6 +167,7 @@ class BranchForm(FirstSiteForm):
     def add(self, actor: Actor) -> Added:
         """Add the branch, or raise what is wrong."""
         fields = self.cleaned_data
+        lan = {name: fields[name] for name in ("interface", "address")}
         pair, code = branch_add(
             name=fields["name"],
             title=fields["title"],
@@ -152,6 +176,11 @@ class BranchForm(FirstSiteForm):
             remote_networks=split_list(fields["remote_networks"]),
             uplinks=[self._uplink(end) for end in self.ends if fields[f"rate_{end.pk}"]] + self._tunnels(),
             actor=actor,
+            lan={"name": "lan", **lan} if any(lan.values()) else None,
+            settings={
+                "internet_access": fields["internet_access"],
+                "internet_fallback": fields["internet_fallback"] and bool(fields["internet_links"]),
+            },
         )
         return pair.gateway_a, f"/wan/pairs/{pair.name}/", code
 

@@ -9,7 +9,7 @@ from django.db.models import Q
 from django.template.defaultfilters import pluralize
 
 from apps.wan.formats.host_settings import SettingsFile, host_settings
-from apps.wan.models import SitePair, VirtualSubnet
+from apps.wan.models import LanNetwork, SitePair, VirtualSubnet
 from apps.wan.specs import Address, addresses_of, ipv4_of, pair_pages, pairs_of_device
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
@@ -46,6 +46,7 @@ def host_spec(device: Device) -> dict[str, Any] | None:
     """
     limits = {"subflow_limit": SUBFLOW_LIMIT, "add_addr_accepted": SUBFLOW_LIMIT}
     at_site = VirtualSubnet.objects.filter(pair__gateway_a__site=device.site_id)
+    at_site = at_site.filter(Q(origin=VirtualSubnet.USER) | Q(is_default=True))
     subnets = {ip_network(row.prefix): row for row in at_site.select_related("pair__gateway_a")}
     if not subnets:
         is_remote = SitePair.objects.filter(gateway_b__site=device.site_id).exists()
@@ -54,6 +55,8 @@ def host_spec(device: Device) -> dict[str, Any] | None:
     site: dict[Device, list[Interface]] = {}
     for interface in Interface.objects.filter(device__site=device.site_id).select_related("device"):
         site.setdefault(interface.device, []).append(interface)
+    for lan in LanNetwork.objects.filter(gateway__site=device.site_id).select_related("gateway"):
+        site.setdefault(lan.gateway, []).append(lan.as_interface())
     name, own = _host_addresses(device, site.get(device, []), networks)
     _check_free(device, own, site, networks)
     addresses: dict[int, dict[str, Any]] = {}

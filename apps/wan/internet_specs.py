@@ -42,6 +42,11 @@ def uses_mode(pair: SitePair, mode: str) -> bool:
     return own != UNMANAGED and mode in (own, *class_modes(pair).values())
 
 
+def falls_back(pair: SitePair) -> bool:
+    """Whether the branch breaks out locally while it reaches no headquarters."""
+    return pair.internet_fallback and uses_mode(pair, HEADQUARTERS)
+
+
 def class_matches(pair: SitePair, each: TrafficClass) -> tuple[Match, ...]:
     """Return the pair's additional matches of a traffic class, and the built-in ones."""
     return tuple(_match(text) for text in (*pair.matches_of(each.name), *each.match))
@@ -68,6 +73,7 @@ def internet_policy(pair: SitePair, side: str) -> InternetPolicy | None:
         tuple(pair.internet_targets or DEFAULT_TARGETS),
         tuple(map(_match, inbound)),
         adds_default_route=is_backhauled and EVERYWHERE[4] not in pair.remote_prefixes,
+        falls_back=falls_back(pair),
     )
 
 

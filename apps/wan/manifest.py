@@ -46,6 +46,7 @@ MANIFEST = AppManifest(
     explain_roles=["wan.gateway"],
     explain_steps="apps.wan.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
+    site_tabs="apps.wan.site_tabs:site_tabs",
     site_removal=["apps.wan.services.site_removal:removal_steps"],
     search={
         "Site pairs": "apps.wan.overview:search_pairs",
@@ -73,7 +74,7 @@ MANIFEST = AppManifest(
             },
             description="SD-WAN gateway: builds tunnels, probes links, routes virtual subnets and fails over.",
             requires="`wireguard-tools` for Internet links, and `wireguard-go` if the kernel has no WireGuard. "
-            "Optional: `keepalived` and `openssl` for a standby, `dnsmasq-base` for DHCP, `bird2` for BGP, "
+            "Optional: `keepalived` and `openssl` for a standby, `dnsmasq-base` for LAN networks, `bird2` for BGP, "
             "kernel MPTCP and "
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
@@ -190,6 +191,15 @@ MANIFEST = AppManifest(
             description="A branch connects to a private address and gets no WireGuard handshake. Set the public "
             "address of the headquarters, and forward the tunnel ports.",
         ),
+        "wan.conntrack_full": AlarmKind(
+            "Connection table nearly full",
+            "warning",
+            0,
+            60,
+            "/devices/{device}/",
+            description="A gateway's connection tracking table is 90 % full. When it is full, new connections fail. "
+            "Look for a host with unusually many connections, or raise `net.netfilter.nf_conntrack_max`.",
+        ),
         "wan.both_active": AlarmKind(
             "Both HA gateways active",
             "critical",
@@ -270,6 +280,7 @@ MANIFEST = AppManifest(
     ],
     retention={
         "wan.SubflowLink": Retention(at="at", days=1, per="pair", rows_per=20_000, order="at"),
+        "wan.UsageHour": Retention(at="hour", days=1, per="gateway", rows_per=25, order="hour"),
         "wan.MapEpoch": Retention(per="pair", rows_per=1_000),
         # As long as the hourly link data: a monthly report without its failures would call every link available.
         "wan.Drill": Retention(at="starts_at", days=397),
@@ -280,10 +291,15 @@ MANIFEST = AppManifest(
         ),
     },
     config_sections={
+        "wan.networks": "apps.wan.lan_config:Networks",
         "wan.site_pairs": "apps.wan.config:SitePairs",
         "wan.standby_gateways": "apps.wan.config:StandbyGateways",
         "wan.gateway_routing": "apps.wan.routing_config:RoutingSettings",
         "wan.bgp_neighbours": "apps.wan.routing_config:BgpNeighbours",
+        "wan.dhcp_reservations": "apps.wan.lan_config:DhcpReservations",
+        "wan.port_forwards": "apps.wan.lan_config:PortForwards",
+        "wan.zone_policies": "apps.wan.lan_config:ZonePolicies",
+        "wan.lan_settings": "apps.wan.lan_config:Settings",
     },
     config_exempt={
         "wan.Drill": "a failover test runs once",
@@ -299,6 +315,11 @@ MANIFEST = AppManifest(
                 "wan.GatewayRouting",
                 "wan.BgpNeighbour",
                 "wan.Reservation",
+                "wan.LanNetwork",
+                "wan.DhcpReservation",
+                "wan.PortForward",
+                "wan.ZonePolicy",
+                "wan.LanSettings",
             ],
             "users create and delete the rows",
         ),
@@ -313,6 +334,7 @@ MANIFEST = AppManifest(
                 "wan.ProxyUse",
                 "wan.ClassRates",
                 "wan.ReservationReport",
+                "wan.LanReport",
             ],
             "one row per object, deleted with it",
         ),

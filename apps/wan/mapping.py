@@ -34,7 +34,11 @@ def home_of(subnets: Iterable[VirtualSubnet], links: Iterable[WanLink]) -> dict[
     rows, weights = list(subnets), weights_of(links)
     planned: dict[int, str] = {}
     for version in {version_of(row.prefix) for row in rows}:  # a connection has subflows of one version
-        planned |= plan_home([row.index for row in rows if version_of(row.prefix) == version], weights)
+        own = [row for row in rows if version_of(row.prefix) == version]
+        planned |= plan_home([row.index for row in own if not row.follows_default], weights)
+        first = min(own, key=lambda row: (not row.is_default, row.follows_default))
+        link = first.home.link.name if first.home else planned.get(first.index, "")
+        planned |= {row.index: link for row in own if row.follows_default}
     return {row.index: row.home.link.name if row.home else planned[row.index] for row in rows}
 
 
@@ -77,7 +81,7 @@ def planned_map(pair: SitePair) -> dict[str, str]:
         words = in_service
     usable = Usable(_links_usable(words, is_default=False), _links_usable(words, is_default=True), pausing)
     prefixes = {row.index: row.prefix for row in subnets}
-    defaults = [row.index for row in subnets if row.is_default]
+    defaults = [row.index for row in subnets if row.is_single_path]
     return mapping_to_json(plan_pair(prefixes, defaults, weights_of(links), usable, home, riding).mapping)
 
 

@@ -5,14 +5,15 @@ from collections.abc import Collection
 from dataclasses import replace
 from ipaddress import ip_address
 
-from apps.wan.engine.site_prefixes import containing
+from apps.wan.engine.site_prefixes import containing, is_default_route
+from apps.wan.engine.zones import TRUSTED
 from apps.wan.formats.gateway_spec import BgpSpec, Neighbour
 from apps.wan.formats.pair_spec import MAX_LISTED, GatewayLink, PairSpec
-from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, WanLink
+from apps.wan.models import BgpNeighbour, GatewayRouting, LanNetwork, SitePair, WanLink
 
 
 class RoutingSpecs:
-    """The routing settings and learned prefixes of some gateways, read in two queries."""
+    """The routing settings and learned prefixes of some gateways, read in three queries."""
 
     def __init__(self, gateway_ids: Collection[int]) -> None:
         self._settings = {
@@ -22,6 +23,9 @@ class RoutingSpecs:
         rows = BgpNeighbour.objects.filter(gateway__in=gateway_ids).defer("received", "rejected")
         for row in rows.order_by("address"):
             self._neighbours[row.gateway_id].append(row)
+        self.networks: defaultdict[int, list[LanNetwork]] = defaultdict(list)
+        for network in LanNetwork.objects.filter(gateway__in=gateway_ids):
+            self.networks[network.gateway_id].append(network)
 
     def bgp(self, gateway_id: int) -> BgpSpec:
         """Return a gateway's BGP neighbours."""
@@ -70,7 +74,12 @@ class RoutingSpecs:
         others = [
             prefix for prefix in (settings.branch_summary if settings else ()) if not containing(prefix, own)
         ]
-        return [*others, *self._learned(pair.gateway_b_id)]
+        trusted = (
+            each for row in self.networks[pair.gateway_b_id] if row.zone == TRUSTED for each in row.prefixes
+        )
+        listed = [prefix for prefix in pair.remote_prefixes if not is_default_route(prefix)]
+        lans = [prefix for prefix in trusted if not containing(prefix, listed)]
+        return [*others, *lans, *self._learned(pair.gateway_b_id)]
 
     def _learned(self, gateway_id: int) -> list[str]:
         return sorted({prefix for row in self._neighbours[gateway_id] for prefix in row.accepted})

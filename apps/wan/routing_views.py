@@ -13,17 +13,8 @@ from apps.wan.models import BgpNeighbour, GatewayRouting
 from apps.wan.routing_specs import RoutingSpecs
 from apps.wan.services.routing import NEIGHBOUR_FIELDS, SETTINGS, neighbour_save, routing_delete, routing_save
 from nfvportal.accounts.access import Role, role_required, within_sites
-from nfvportal.inputs.values import split_list
 from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
-
-
-class _ListField(forms.CharField):
-    def prepare_value(self, value: Any) -> Any:
-        return ", ".join(value) if isinstance(value, list) else value
-
-    def clean(self, value: Any) -> list[str]:
-        return split_list(super().clean(value))
+from nfvportal.pages.row_forms import form_save, row_form
 
 
 @role_required(Role.VIEWER, by_site=True)
@@ -73,10 +64,7 @@ def _neighbour(gateway: Device, number: str) -> BgpNeighbour:
 
 def _form(row: GatewayRouting | BgpNeighbour, names: tuple[str, ...], data: Any = None) -> forms.Form:
     """Return a form for some fields of a row; the services validate the values."""
-    form = forms.Form(data, initial=forms.model_to_dict(row, names))
-    for name, field in forms.fields_for_model(type(row), names).items():
-        as_list = _ListField(label=field.label, help_text=field.help_text, required=False)
-        form.fields[name] = as_list if isinstance(field, forms.JSONField) else field
+    form = row_form(row, names, data)
     if isinstance(row, BgpNeighbour):
         form.fields["password"] = forms.CharField(
             required=False,
@@ -91,16 +79,13 @@ def _form(row: GatewayRouting | BgpNeighbour, names: tuple[str, ...], data: Any 
 
 def _save(form: forms.Form, save: Callable[..., object]) -> bool:
     """Pass a form's values to a service; return whether it accepted them."""
-    if form.is_valid():
-        fields = dict(form.cleaned_data)
+
+    def with_password(fields: dict[str, Any]) -> None:
         if not fields.pop("remove_password", False) and not fields.get("password"):
             fields.pop("password", None)
-        try:
-            save(fields=fields)
-        except InvalidInputError as error:
-            is_field = error.field in form.fields
-            form.add_error(error.field if is_field else None, error.limit if is_field else str(error))
-    return not form.errors
+        save(fields=fields)
+
+    return form_save(form, with_password)
 
 
 def _page(request: HttpRequest, gateway: Device, edited: BgpNeighbour, **bound: forms.Form) -> HttpResponse:

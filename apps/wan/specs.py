@@ -18,6 +18,7 @@ from django.db.models import Count, OuterRef, Prefetch, Q, QuerySet, Subquery
 from django.template.defaultfilters import pluralize
 
 from apps.wan.engine.addresses import bypassed_ports, is_port, of_version, parse_shared
+from apps.wan.engine.lan_values import is_proxy_subnet
 from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
 from apps.wan.formats.gateway_spec import (
     AskedPair,
@@ -26,6 +27,7 @@ from apps.wan.formats.gateway_spec import (
     StandbySpec,
     write_gateway_spec,
 )
+from apps.wan.formats.lan_spec import NO_LAN
 from apps.wan.formats.pair_spec import Drill as DrillSpec
 from apps.wan.formats.pair_spec import (
     GatewayLink,
@@ -38,8 +40,9 @@ from apps.wan.formats.pair_spec import (
     Tunnel,
 )
 from apps.wan.internet_specs import class_matches, internet_policy, needs_proxy, proxy_bypass
+from apps.wan.lan_specs import LanSpecs
 from apps.wan.mapping import drained_of, idle_s_of, mapping_from_json, undrained_home_of
-from apps.wan.models import Drill, DrillState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
+from apps.wan.models import Drill, DrillState, LanNetwork, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.diagnoses import pending_diagnoses
 from apps.wan.reservation_specs import reservation_specs
 from apps.wan.routing_specs import RoutingSpecs
@@ -107,6 +110,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     diagnoses = pending_diagnoses(devices)
     doubled = {each.gateway_id for each in standbys}
     routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
+    lans = LanSpecs({first.pk for first in firsts}, routing.networks, doubled)
 
     def asked_pair(pair: SitePair, device: Device, first: Device) -> AskedPair:
         try:
@@ -125,12 +129,15 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
 
     def whole_spec(device: Device, first: Device) -> dict[str, Any] | None:
         asked = [asked_pair(pair, device, first) for pair in pairs_at[first.pk]]
+        specs = [(pair, each.spec) for pair, each in zip(pairs_at[first.pk], asked, strict=True) if each.spec]
+        is_standby = device in standby_of and standby_of[device].at_work != device
         settings = GatewaySettings(
             _standby_spec(standby_of[device], device) if device in standby_of else None,
             routing.bgp(first.pk),
             tuple(read_record(CheckRequest, "diagnoses", each) for each in diagnoses.get(device.pk, ())),
+            lans.spec(first.pk, specs, is_standby=is_standby),
         )
-        if not (asked or settings.standby or settings.bgp.neighbours):
+        if not (asked or settings.standby or settings.bgp.neighbours or settings.lan != NO_LAN):
             return None
         spec = write_gateway_spec(asked, settings)
         # The first agents, which report no archive, read a single pair from the top level and reject anything else.
@@ -165,6 +172,8 @@ def gateway_words(device: Device, spec: Spec | None) -> Words:
     text = f"Gateway of {len(pairs)} site pair{pluralize(pairs)}"
     if "twin" in spec and not spec["twin"]["is_first"]:
         text += " (standby)"
+    if networks := spec.get("lan", {}).get("networks"):
+        text += f" and {len(networks)} network{pluralize(networks)}"
     if odd_count := sum("problem" in pair for pair in pairs):
         text += f", {odd_count} incomplete"
     if proxied_count := sum("proxy" in pair for pair in pairs):
@@ -247,7 +256,7 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
         name=pair.name,
         side=side,
         links=tuple(_link_spec(link, device, side, has_ipv6=has_ipv6) for link in links),
-        virtual_subnets=tuple(Subnet(row.index, row.prefix, row.is_default) for row in subnets),
+        virtual_subnets=tuple(Subnet(row.index, row.prefix, row.is_single_path) for row in subnets),
         listed_prefixes=tuple(pair.remote_prefixes) if side == "a" else (),
         home_links=home,
         # A link that was renamed or taken out since the map was made: its subnets are at home until the next map.
@@ -275,11 +284,12 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
         drained=frozenset(drained_of(links)),
         has_disjoint_paths=pair.has_disjoint_paths,
         name_servers=tuple(pair.name_servers) if side == "a" else (),
+        rank=pair.headquarters_rank,
     )
 
 
 def interfaces_of(pairs: Iterable[SitePair]) -> Mapping[int, Sequence[Interface]]:
-    """Return gateway -> its interfaces to the site, for the pairs with a TCP proxy. At most one query."""
+    """Return gateway -> its interfaces to the site, for the pairs with a TCP proxy. At most two queries."""
     gateways = {pk for pair in pairs if needs_proxy(pair) for pk in (pair.gateway_a_id, pair.gateway_b_id)}
     found: dict[int, list[Interface]] = defaultdict(list)
     if gateways:
@@ -287,16 +297,18 @@ def interfaces_of(pairs: Iterable[SitePair]) -> Mapping[int, Sequence[Interface]
         inner = Interface.objects.exclude(pk__in=wan.values("a")).exclude(pk__in=wan.values("b"))
         for interface in inner.filter(device__in=gateways).order_by("pk"):
             found[interface.device_id].append(interface)
+        for network in LanNetwork.objects.filter(gateway__in=gateways):
+            found[network.gateway_id].insert(0, network.as_interface())
     return found
 
 
 def proxy_addresses(
-    pair: SitePair, prefixes: Iterable[str], interfaces: Mapping[int, Sequence[Interface]]
+    pair: SitePair, prefixes: Collection[str], interfaces: Mapping[int, Sequence[Interface]]
 ) -> tuple[list[str], list[str]]:
     """Return between which addresses the gateways of a pair carry TCP.
 
     Args:
-        prefixes: of its virtual subnets.
+        prefixes: of its virtual subnets, apart from those that follow the default one.
 
     Returns:
         The branch's, one in each virtual subnet, and the headquarters' in the networks that the branch reaches.
@@ -311,6 +323,7 @@ def proxy_addresses(
         (pair.gateway_b_id, pair.remote_prefixes, "the headquarters' gateway in one of the remote prefixes"),
     ):
         known = _inner_addresses(gateway_id, interfaces)
+        known += [IPv4Address(each[:-3]) for each in networks if is_proxy_subnet(each)]
         firsts = [next((ip for ip in known if ip in ip_network(network)), None) for network in networks]
         found.append([str(ip) for ip in firsts if ip is not None])
         if not found[-1]:
@@ -322,10 +335,14 @@ def proxy_problem(pair: SitePair, interfaces: Mapping[int, Sequence[Interface]])
     """Return why the gateways of a row of ``described_pairs`` cannot carry TCP as they shall; empty when they can."""
     if needs_proxy(pair):
         try:
-            proxy_addresses(pair, [row.prefix for row in pair.subnets.all()], interfaces)
+            proxy_addresses(pair, _spread_prefixes(pair), interfaces)
         except InvalidInputError as error:
             return error.limit
     return ""
+
+
+def _spread_prefixes(pair: SitePair) -> list[str]:
+    return [row.prefix for row in pair.subnets.all() if not row.follows_default]
 
 
 def _inner_addresses(gateway_id: int, interfaces: Mapping[int, Sequence[Interface]]) -> list[IPv4Address]:
@@ -337,7 +354,7 @@ def _proxy_spec(pair: SitePair, side: str, interfaces: Mapping[int, Sequence[Int
         return None
     prefixes = [row.prefix for row in pair.subnets.all()]
     try:
-        branch, headquarters = proxy_addresses(pair, prefixes, interfaces)
+        branch, headquarters = proxy_addresses(pair, _spread_prefixes(pair), interfaces)
         ports = bypassed_ports(pair.tcp_bypass)
     except InvalidInputError:  # an alarm says so; the links work without
         return None

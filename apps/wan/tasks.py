@@ -18,6 +18,7 @@ from apps.wan.services import (
     drills,
     failovers,
     internet,
+    lan_reports,
     maps,
     repairs,
     reservation_reports,
@@ -45,13 +46,15 @@ PAIRS_PER_RUN = 200
 MEASURE_RETRY_S = 1.5
 MEASURE_RETRIES = 20
 # A column that only these batches of a gateway have: what its TCP proxy carries, its classes of traffic, what arrived
-# around a failover, the links of subflows.
+# around a failover, the links of subflows, DHCP leases, usage.
 TOLD_BY_COLUMN: dict[str, Callable[..., object]] = {
     "reservation": reservation_reports.reservation_samples_ingest,  # first: it also counts drops
     "connection_count": telemetry.proxy_samples_ingest,
     "dropped_count": telemetry.class_samples_ingest,
     "cut_at_s": telemetry.arrivals_ingest,
     "wan_link": subflow_links.subflow_links_ingest,
+    "leases": lan_reports.leases_ingest,
+    "destinations": lan_reports.usage_ingest,
 }
 
 
@@ -85,6 +88,7 @@ def reconcile_state(event_id: int) -> None:
     standbys.turn_take(event=event)
     diagnosed = diagnoses.checks_record(event=event)
     event = _as_of_gateway(event)
+    lan_reports.lan_state_record(event=event)
     tunnels.tunnels_take(event=event)
     if changed := failovers.states_reconcile(event=event):
         pairs = list(_pairs_now().filter(pk__in=changed))

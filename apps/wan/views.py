@@ -76,7 +76,8 @@ def site_add(request: HttpRequest) -> HttpResponse:
     is_branch = Exists(SitePair.objects.filter(gateway_a=OuterRef("pk")))
     ranked = joined.annotate(branch_count=Count("pairs_b")).order_by("-branch_count", is_branch, "name")
     gateways = list(ranked[:MAX_GATEWAYS_OFFERED])
-    kind = BranchForm if gateways else FirstSiteForm
+    is_first = not gateways or "headquarters" in request.GET
+    kind = FirstSiteForm if is_first else BranchForm
     many = BranchTableForm(request.POST, request.FILES) if "table" in request.POST else BranchTableForm()
     form = kind(gateways, request.POST if request.POST and not many.is_bound else None)
     if many.is_valid() and len(many.bodies) > MAX_BRANCHES_AT_ONCE:
@@ -89,7 +90,11 @@ def site_add(request: HttpRequest) -> HttpResponse:
         gateway, page, code = added
         shown = {"gateway": gateway, "page": page, "join_line": join_line(portal_url(request), code)}
         return render(request, "wan/site_added.html", shown)
-    return render(request, "wan/site_add.html", {"form": form, "many": many, "is_first": not gateways})
+    return render(
+        request,
+        "wan/site_add.html",
+        {"form": form, "many": many, "is_first": is_first, "has_gateways": bool(gateways)},
+    )
 
 
 @role_required(Role.VIEWER, by_site=True)

@@ -53,9 +53,11 @@ class BgpNeighbourSerializer(StrictModelSerializer):
 @extend_schema_view(
     list=extend_schema(parameters=[OpenApiParameter("gateway", description="name of a gateway")])
 )
-class _RoutingViewSet(EditViewSet):
-    by_site = READ_BY_SITE
-    site_paths = ("gateway__site",)
+class GatewayRowViewSet(EditViewSet):
+    """Rows that belong to a gateway. Their services take the routing lock."""
+
+    by_site: ClassVar[tuple[str, ...]] = READ_BY_SITE
+    site_paths: ClassVar[tuple[str, ...]] = ("gateway__site",)
     permission_classes = (ViewerReadsAdminWrites,)
     filters: ClassVar[tuple[str, ...]] = ("gateway",)
 
@@ -69,12 +71,12 @@ class _RoutingViewSet(EditViewSet):
         name = text_filter(self.request, "gateway") if self.action == "list" else ""
         return rows.filter(gateway__name=name) if name else rows
 
-    def delete_entity(self, entity: GatewayRouting | BgpNeighbour) -> None:
+    def delete_entity(self, entity: Any) -> None:
         """Delete with an audit entry."""
         routing_delete(row=entity, actor=self.request.user)
 
 
-class GatewayRoutingViewSet(_RoutingViewSet):
+class GatewayRoutingViewSet(GatewayRowViewSet):
     """Branch-to-branch routing and public addresses of headquarters gateways."""
 
     serializer_class = GatewayRoutingSerializer
@@ -85,7 +87,7 @@ class GatewayRoutingViewSet(_RoutingViewSet):
         return routing_save(routing=entity, fields=fields, actor=self.request.user)
 
 
-class BgpNeighbourViewSet(_RoutingViewSet):
+class BgpNeighbourViewSet(GatewayRowViewSet):
     """BGP neighbours of gateways, with session state and learned prefixes."""
 
     serializer_class = BgpNeighbourSerializer

@@ -130,7 +130,11 @@ class SitePairSerializer(StrictModelSerializer):
     links = serializers.SlugRelatedField(
         slug_field="name", many=True, queryset=Link.objects.select_related("a__device", "b__device")
     )
-    virtual_subnets = SubnetSerializer(many=True)
+    virtual_subnets = SubnetSerializer(
+        many=True,
+        required=False,
+        help_text="Those of the branch's LAN networks are automatic, and not listed.",
+    )
 
     class Meta:
         model = SitePair

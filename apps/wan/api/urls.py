@@ -3,7 +3,7 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from apps.wan.api import routing, views
+from apps.wan.api import lan, routing, views
 from apps.wan.api.troubleshoot import TroubleshootView
 
 router = SimpleRouter()
@@ -15,6 +15,11 @@ router.register("failovers", views.FailoverViewSet, basename="failover")
 router.register("standbys", views.StandbyViewSet, basename="standby")
 router.register("gateway-routing", routing.GatewayRoutingViewSet, basename="gateway-routing")
 router.register("bgp-neighbours", routing.BgpNeighbourViewSet, basename="bgp-neighbour")
+router.register("networks", lan.LanNetworkViewSet, basename="lan-network")
+router.register("dhcp-reservations", lan.DhcpReservationViewSet, basename="dhcp-reservation")
+router.register("port-forwards", lan.PortForwardViewSet, basename="port-forward")
+router.register("zone-policies", lan.ZonePolicyViewSet, basename="zone-policy")
+router.register("lan-settings", lan.LanSettingsViewSet, basename="lan-settings")
 router.register("failover-tests", views.FailoverTestViewSet, basename="failover-test")
 router.register("drills", views.DrillViewSet, basename="drill")
 urlpatterns = [
@@ -22,6 +27,7 @@ urlpatterns = [
     path("branches/", views.BranchesView.as_view(), name="wan-branches"),
     path("branches/import/", views.BranchImportView.as_view(), name="wan-branches-import"),
     path("site-pairs/<int:pk>/troubleshoot/", TroubleshootView.as_view(), name="wan-troubleshoot-api"),
+    path("lan-status/", lan.LanStatusView.as_view(), name="wan-lan-status"),
     path("map/", views.MapView.as_view(), name="wan-map"),
     path("host-settings/", views.HostSettingsView.as_view(), name="wan-host-settings-files"),
     path("samples/", views.SampleView.as_view(), name="wan-samples"),

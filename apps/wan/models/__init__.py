@@ -11,8 +11,10 @@ from django.db import models
 from django.db.models.functions import Cast, Now
 
 from apps.wan.engine.traffic_classes import SWITCHES
+from apps.wan.formats.pair_spec import MAX_RANK
 from apps.wan.models.diagnoses import Diagnosis as Diagnosis
 from apps.wan.models.internet import InternetSettings
+from apps.wan.models.lan import LanNetwork as LanNetwork
 from apps.wan.models.reservations import Reservation as Reservation
 from apps.wan.models.reservations import ReservationReport as ReservationReport
 from apps.wan.models.routing import BgpNeighbour as BgpNeighbour
@@ -73,6 +75,14 @@ class SitePair(InternetSettings):
         blank=True,
         validators=[validate_prefixes],
         help_text='Prefixes that the branch reaches through the headquarters, e.g. ["10.20.0.0/24"].',
+    )
+    headquarters_rank = models.PositiveSmallIntegerField(
+        default=0,
+        db_default=0,
+        blank=True,
+        validators=[MaxValueValidator(MAX_RANK)],
+        help_text="1 for a branch's first headquarters, 2 for its backup. Such pairs share their virtual subnets and "
+        "Internet settings. 0: this pair has no alternative.",
     )
     probe_interval_ms = models.FloatField(
         "probe interval (ms)",
@@ -168,7 +178,7 @@ class SitePair(InternetSettings):
         blank=True,
         validators=[validate_name_servers],
         help_text='If set, e.g. ["10.20.0.53"], the branch gateway serves DHCP from the upper half of the '
-        "default subnet and advertises all IPv6 subnets.",
+        "default subnet and advertises all IPv6 subnets. Deprecated: add a network on the site's page instead.",
     )
 
     # The newest map and its number, on rows of ``specs.described_pairs``; ``None``: there is none yet.
@@ -359,12 +369,16 @@ class FormerLink(models.Model):
 class VirtualSubnet(models.Model):
     """A subnet of side ``a`` that rides on one link at a time. Index 1 is where single-path traffic lives."""
 
+    # The portal keeps those of LAN networks, and single addresses with which the TCP proxy uses every link.
+    USER, NETWORK, PROXY = "", "network", "proxy"
+
     pair = models.ForeignKey(SitePair, on_delete=models.CASCADE, related_name="subnets")
     index = models.PositiveSmallIntegerField(validators=[MinValueValidator(1), MaxValueValidator(255)])
     prefix = models.CharField(
         max_length=43, validators=[validate_prefix], help_text="A subnet of the branch, e.g. 10.1.1.0/24."
     )
     is_default = models.BooleanField(default=False, help_text="The subnet of hosts without MPTCP.")
+    origin = models.CharField(max_length=8, blank=True, default=USER, db_default=USER, editable=False)
     home = models.ForeignKey(
         WanLink,
         verbose_name="preferred link",
@@ -381,6 +395,16 @@ class VirtualSubnet(models.Model):
 
     def __str__(self) -> str:
         return f"{self.prefix} ({self.index})"
+
+    @property
+    def is_single_path(self) -> bool:
+        """Whether its hosts may lack Multipath TCP."""
+        return self.is_default or self.origin == self.NETWORK
+
+    @property
+    def follows_default(self) -> bool:
+        """Whether it is a further LAN network, which prefers the default subnet's link instead of its own."""
+        return self.origin == self.NETWORK and not self.is_default
 
 
 class MapEpoch(models.Model):

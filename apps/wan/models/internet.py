@@ -10,6 +10,7 @@ from nfvportal.lib.errors import InvalidInputError
 
 INTERNET_FIELDS = (
     "internet_access",
+    "internet_fallback",
     "internet_classes",
     "internet_targets",
     "internet_inbound",
@@ -55,6 +56,13 @@ class InternetSettings(models.Model):
             (policy.UNMANAGED, "unmanaged"),
         ],
         help_text="Default for a new branch: local if it has Internet links, otherwise unmanaged.",
+    )
+    internet_fallback = models.BooleanField(
+        "local fallback",
+        default=False,
+        db_default=False,
+        help_text="While no headquarters is reachable, its Internet traffic breaks out locally. That skips the "
+        "headquarters' service chain.",
     )
     internet_classes = models.JSONField(
         "Internet access by class",

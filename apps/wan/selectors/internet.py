@@ -6,7 +6,7 @@ from typing import Final
 from apps.wan.engine.internet_policy import DEFAULT_TARGETS, LOCAL
 from apps.wan.engine.provider_health import DOWN, UNKNOWN, UNVERIFIED, UP
 from apps.wan.events import InternetData, ProviderData
-from apps.wan.internet_specs import effective_mode, is_internet_link, uses_mode
+from apps.wan.internet_specs import effective_mode, falls_back, is_internet_link, uses_mode
 from apps.wan.mapping import worst_state
 from apps.wan.models import SitePair, WanLink
 
@@ -20,8 +20,8 @@ NO_ROUTE: Final = "The interface is down, or has no IPv4 address or router."
 
 
 def provider_data(row: WanLink) -> ProviderData | None:
-    """Return the state of a link's provider; ``None`` unless the link serves local break-out."""
-    if not is_internet_link(row.link) or not uses_mode(row.pair, LOCAL):
+    """Return the state of a link's provider; ``None`` unless the link serves local break-out or its fallback."""
+    if not is_internet_link(row.link) or not (uses_mode(row.pair, LOCAL) or falls_back(row.pair)):
         return None
     report = row.provider_report
     state = report.get("state", UNKNOWN)
@@ -30,6 +30,8 @@ def provider_data(row: WanLink) -> ProviderData | None:
         message = (
             NO_ROUTE if report else "Not reported. The gateway is offline, or its agent needs an update."
         )
+    elif mtu_bytes := report.get("mtu_bytes"):
+        message += f" Its path MTU is {mtu_bytes} bytes; break-out is limited to that."
     return {
         "link": row.link.name,
         "provider": row.link.provider,

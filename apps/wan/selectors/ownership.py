@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from django.db.models import Q, QuerySet
 
-from apps.wan.models import Reservation, SitePair, VirtualSubnet, WanLink
+from apps.wan.models import LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
 from apps.wan.selectors import gateway_id_of
 
 
@@ -26,8 +26,10 @@ def own_reservations(device_id: int, numbers: Collection[str | int]) -> Iterable
 
 
 def site_networks() -> Iterator[tuple[int, str]]:
-    """Yield the virtual subnets of branches and the remote prefixes of headquarters."""
+    """Yield LAN networks, the virtual subnets of branches and the remote prefixes of headquarters."""
     yield from VirtualSubnet.objects.order_by().values_list("pair__gateway_a__site", "prefix")
+    for site, *addresses in LanNetwork.objects.order_by().values_list("gateway__site", "address", "address6"):
+        yield from ((site, address) for address in addresses if address)
     remote = SitePair.objects.order_by().values_list("gateway_b__site", "remote_prefixes").distinct()
     yield from ((site, prefix) for site, prefixes in remote for prefix in prefixes)
 

@@ -2,11 +2,13 @@
 
 from django.db.models import Q
 
-from apps.wan.models import Standby
+from apps.wan.models import LanNetwork, Standby
 from nfvportal.inventory.models import Device
 
 
 def shared_addresses(device: Device) -> set[str]:
-    """Return them with their prefix lengths; none for a gateway without a standby."""
+    """Return them with their prefix lengths: those of VRRP, and those of LAN networks."""
     rows = Standby.objects.filter(Q(gateway=device) | Q(device=device))
-    return {entry.partition("=")[2] for row in rows for entry in row.addresses}
+    networks = LanNetwork.objects.filter(Q(gateway=device) | Q(gateway__standby__device=device))
+    own = {address for both in networks.values_list("address", "address6") for address in both if address}
+    return own | {entry.partition("=")[2] for row in rows for entry in row.addresses}

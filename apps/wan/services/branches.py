@@ -8,7 +8,8 @@ from typing import Any
 from django.db import transaction
 
 from apps.wan.engine.addresses import of_version
-from apps.wan.models import SitePair
+from apps.wan.models import LanNetwork, SitePair
+from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, capacity_check, pair_save
 from nfvportal.inventory.bulk import bulk_changes
 from nfvportal.inventory.enrolment import UNNAMED, enrolment_open, enrolments_open
@@ -63,6 +64,8 @@ def branch_add(
     remote_networks: Sequence[str],
     uplinks: Sequence[Uplink],
     actor: Actor,
+    lan: Mapping[str, Any] | None = None,
+    settings: Mapping[str, Any] | None = None,
 ) -> tuple[SitePair, str]:
     """Make a branch; return its site pair with the code by which a machine becomes its gateway.
 
@@ -71,6 +74,8 @@ def branch_add(
     Args:
         networks: prefixes of the branch, better one for each uplink: hosts then use all links at once.
         remote_networks: prefixes that the branch reaches at the headquarters.
+        lan: the fields of its first LAN network, with which ``networks`` may be empty.
+        settings: further fields of the site pair.
 
     Raises:
         InvalidInputError: a field breaks a limit; nothing is kept.
@@ -85,6 +90,8 @@ def branch_add(
             uplinks=uplinks,
             actor=actor,
             ports=free_tunnel_ports(),
+            lan=lan,
+            settings=settings,
         )
         return pair, enrolment_open(device=pair.gateway_a, actor=actor)
 
@@ -99,14 +106,21 @@ def _branch_create(
     uplinks: Sequence[Uplink],
     actor: Actor,
     ports: Iterator[int],
+    lan: Mapping[str, Any] | None = None,
+    settings: Mapping[str, Any] | None = None,
 ) -> SitePair:
     gateway = _gateway_add(name, title, actor)
     links = [_link(gateway, number, uplink, ports, actor) for number, uplink in enumerate(uplinks, 1)]
+    if lan:
+        if any(uplink.over == lan["interface"] for uplink in uplinks):
+            raise InvalidInputError("interface", f"{lan['interface']} is an uplink; select a LAN port")
+        lan_save(row=LanNetwork(gateway=gateway), fields=lan, actor=actor)
     pair = SitePair(
         name=name.replace(".", "-"),
         gateway_a=gateway,
         gateway_b=headquarters,
         remote_prefixes=list(remote_networks),
+        **(settings or {}),
     )
     if any(uplink.over for uplink in uplinks):
         pair.probe_interval_ms = INTERNET_PROBE_INTERVAL_MS

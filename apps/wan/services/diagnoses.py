@@ -13,6 +13,7 @@ from apps.wan.models.diagnoses import Diagnosis, GatewayHealth
 from apps.wan.selectors.diagnoses import gateway_runs
 from apps.wan.services.rows import NAME
 from nfvportal.accounts.access import AnyUser
+from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.audit.services import audit_record
 from nfvportal.events.models import Event
 from nfvportal.inventory.desired_states import devices_mark
@@ -34,6 +35,7 @@ RESULT: Final = Batch(
     {},
 )
 RUN: Final = Batch("diagnosis", {"id": count(1, 2**53)}, {})
+CONNTRACK_FULL: Final = "wan.conntrack_full"
 UNAVAILABLE: Final = {"offline": "is offline", "unsupported": "needs an agent update"}
 
 
@@ -102,8 +104,27 @@ def checks_record(*, event: Event) -> set[int]:
         row.event_number, row.has_checks = event.pk, health is not None
         row.save(update_fields=["findings", "event_number", "has_checks"])
     changed = [each for each in (*before, *row.findings) if (each in before) != (each in row.findings)]
+    if any(each["check"] == "conntrack" for each in changed):
+        _conntrack_compare(row)
     links = WanLink.objects.filter(link__name__in={name for each in changed for name in each["links"]})
     return set(links.values_list("pair", flat=True))
+
+
+def _conntrack_compare(health: GatewayHealth) -> None:
+    device, key = health.device, f"device:{health.pk}"
+    found = next((each for each in health.findings if each["check"] == "conntrack"), None)
+    if found is None:
+        alarm_clear(kind=CONNTRACK_FULL, key=key)
+        return
+    words = f"{device.name}: {found['message']} {found['fix']}".replace("`", "")
+    alarm_report(
+        kind=CONNTRACK_FULL,
+        key=key,
+        subject=device.name,
+        words=words,
+        device_id=device.pk,
+        site_id=device.site_id,
+    )
 
 
 def _results(value: object) -> list[dict[str, Any]]:

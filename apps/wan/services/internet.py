@@ -10,14 +10,14 @@ from django.db.models import Q
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import LOCAL, MODES, OFF, UNMANAGED
 from apps.wan.engine.provider_health import STATES
-from apps.wan.internet_specs import is_internet_link, uses_mode
+from apps.wan.internet_specs import falls_back, is_internet_link, uses_mode
 from apps.wan.models import SitePair, WanLink
 from apps.wan.services.announcements import announce_pairs
 from apps.wan.services.rows import NAME
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Link
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Batch, keeps_limits, text
+from nfvportal.southbound.sample_rows import Batch, count, keeps_limits, text
 
 _FLAGS: Final = ("is_active", "has_route")
 PROVIDER: Final = Batch(
@@ -27,7 +27,7 @@ PROVIDER: Final = Batch(
         "state": text(re.compile("|".join(STATES))),
         **dict.fromkeys(_FLAGS, lambda value: isinstance(value, bool)),
     },
-    {},
+    {"mtu_bytes": count(68, 65_535)},
 )
 
 
@@ -48,10 +48,15 @@ def internet_clean(pair: SitePair, links: Sequence[Link]) -> None:
         is_new = has_uplink and not pairs.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway)).exists()
         pair.internet_access = LOCAL if is_new else UNMANAGED
     elif pair.internet_access in MODES:
-        other = pairs.filter(gateway_a=gateway, internet_access__in=MODES).exclude(pk=pair.pk).first()
-        if other:
+        others = pairs.filter(gateway_a=gateway, internet_access__in=MODES).exclude(pk=pair.pk)
+        if other := (others.filter(headquarters_rank=0) if pair.headquarters_rank else others).first():
             limit = f"site pair {other} already manages Internet access on {pair.gateway_a}; select unmanaged"
             raise InvalidInputError("internet_access", limit)
+    if pair.headquarters_rank and not has_uplink:
+        shared = Link.objects.filter(wan__pair__gateway_a=gateway, wan__pair__headquarters_rank__gt=0)
+        has_uplink = any(map(is_internet_link, shared.exclude(wan__pair=pair.pk)))
+    if falls_back(pair) and not has_uplink:
+        raise InvalidInputError("internet_fallback", "needs an Internet link (one with a WireGuard tunnel)")
     if uses_mode(pair, LOCAL) and not has_uplink:
         field = "internet_access" if pair.internet_access == LOCAL else "internet_classes"
         raise InvalidInputError(field, "local break-out needs an Internet link (one with a WireGuard tunnel)")
@@ -75,7 +80,8 @@ def providers_record(*, event: Event) -> set[int]:
             if at_s < old.get("at_s", 0):
                 continue
             new = {name: reports[link.link.name][name] for name in ("state", *_FLAGS)}
-            if not new.items() <= old.items():
+            new["mtu_bytes"] = reports[link.link.name].get("mtu_bytes")
+            if any(old.get(name) != value for name, value in new.items()):
                 changed.add(link.pair)
             since_s = old["since_s"] if new["state"] == old.get("state") else at_s
             link.provider_report = {**new, "since_s": since_s, "at_s": at_s}

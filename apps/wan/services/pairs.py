@@ -2,62 +2,49 @@
 
 import secrets
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict, dataclass
-from functools import lru_cache, partial
-from ipaddress import ip_interface, ip_network
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
-from django.core.exceptions import ValidationError
 from django.db import IntegrityError, connection, transaction
 from django.db.models import Model, Q
 
-from apps.wan.engine.addresses import of_version
+from apps.wan.engine.internet_policy import MODES
 from apps.wan.formats.gateway_spec import MAX_PAIRS
-from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
-from apps.wan.host_specs import Network
-from apps.wan.models import SitePair, VirtualSubnet, WanLink, prefix_overlaps
+from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, MAX_RANK
+from apps.wan.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.models.internet import INTERNET_FIELDS
 from apps.wan.services.announcements import announce_pair, announce_removed
 from apps.wan.services.former_links import links_join, links_remember
 from apps.wan.services.internet import internet_clean
 from apps.wan.services.maps import map_follow
-from apps.wan.services.site_routes import site_routes_refresh
+from apps.wan.services.port_forwards import forwards_check
+from apps.wan.services.site_routes import policy_users_mark, site_routes_refresh
 from apps.wan.services.standbys import with_standbys_mark
+from apps.wan.services.subnets import Subnet as Subnet
+from apps.wan.services.subnets import subnets_check, subnets_of, with_automatic
 from apps.wan.specs import (
     described_pairs,
-    interfaces_of,
     link_counts,
     probe_interval_ms,
-    proxy_addresses,
 )
 from nfvportal.accounts.sealing import seal
 from nfvportal.alarms.services import alarms_clear_where
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.models import Device, Interface, Link
+from nfvportal.inventory.models import Device, Link
 from nfvportal.inventory.services import Actor, fields_clean, validation_reported
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_codec import KEY_BYTES, MAX_LINKS
 
-MAX_SUBNETS = 64
 EDITABLE = (
-    *("name", "gateway_a", "gateway_b", "remote_prefixes"),
+    *("name", "gateway_a", "gateway_b", "remote_prefixes", "headquarters_rank"),
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
     *("has_tcp_proxy", "tcp_bypass", "traffic_classes", "class_matches", "class_avoids", "call_copies"),
     *("class_limits", "name_servers", "has_disjoint_paths"),
     *INTERNET_FIELDS,
 )
-
-
-@dataclass(frozen=True, slots=True)
-class Subnet:
-    """A virtual subnet as people enter it; ``home`` is left to the planner when empty."""
-
-    index: int
-    prefix: str
-    is_default: bool = False
-    home: Link | None = None
 
 
 def pair_save(
@@ -71,33 +58,87 @@ def pair_save(
 
     Args:
         links: all that it shall have; of one that is missing only reports still know. ``None``: they stay as they are.
-        subnets: likewise.
+        subnets: likewise, apart from the automatic ones.
 
     Raises:
         InvalidInputError: names the field, e.g. ``links[1]`` or ``virtual_subnets[0].prefix``.
     """
     with validation_reported(pair):
-        stored = None
-        if pair.pk is not None and SitePair.objects.select_for_update().filter(pk=pair.pk).exists():
-            stored = described_pairs().get(pk=pair.pk)
-        before = pair_fields(stored) if stored else None
-        links = [row.link for row in stored.links.all()] if links is None and stored else links or []
-        subnets = subnets_of(stored) if subnets is None and stored else subnets or []
-        pair.probe_key_sealed = pair.probe_key_sealed or seal(secrets.token_hex(KEY_BYTES))
-        fields_clean(pair)
-        _row_save(pair, stored, links, subnets)
-        _parts_save(pair, stored, links, subnets)
-        saved = described_pairs().get(pk=pair.pk)
-        after = pair_fields(saved)
-        if before != after:
-            action = "wan.pair_update" if before else "wan.pair_create"
-            audit_record(actor=actor, action=action, subject=pair.name, before=before, after=after)
-        map_follow(pair=saved, reason="site pair changed" if before else "initial map")
-        if stored and stored.name != saved.name:
-            announce_removed(stored.name)
-        announce_pair(saved)
-        defer(_affected_mark, [*_ends(saved, 1), *(_ends(stored, -1) if stored else ())])
+        others, is_new = alternatives_of(pair, is_locked=True), pair.pk is None
+        saved = _pair_save(pair, links, subnets, others, actor)
+        for other in others:
+            _follow(other, saved, actor)
+        if pair.headquarters_rank or not is_new:
+            forwards_check(saved.gateway_a)
     return saved
+
+
+def alternatives_of(pair: SitePair, *, is_locked: bool = False) -> list[SitePair]:
+    """Return the pairs to the branch's other headquarters, if this one has a rank."""
+    if not pair.headquarters_rank:
+        return []
+    ranked = Q(gateway_a=pair.gateway_a_id, headquarters_rank__gt=0)
+    if is_locked:
+        list(SitePair.objects.filter(ranked).order_by("pk").select_for_update().values_list("pk"))
+    return list(described_pairs().filter(ranked).exclude(pk=pair.pk))
+
+
+def _pair_save(
+    pair: SitePair,
+    links: Sequence[Link] | None,
+    subnets: Sequence[Subnet] | None,
+    others: Sequence[SitePair],
+    actor: Actor,
+) -> SitePair:
+    stored = None
+    if pair.pk is not None and SitePair.objects.select_for_update().filter(pk=pair.pk).exists():
+        stored = described_pairs().get(pk=pair.pk)
+    before = pair_fields(stored) if stored else None
+    links = [row.link for row in stored.links.all()] if links is None and stored else links or []
+    subnets = subnets_of(stored) if subnets is None and stored else subnets or []
+    pair.probe_key_sealed = pair.probe_key_sealed or seal(secrets.token_hex(KEY_BYTES))
+    fields_clean(pair)
+    if others and not (stored and stored.headquarters_rank):
+        subnets = _join(pair, subnets, others[0])
+    subnets = with_automatic(pair, subnets, links, subnets_of(stored, is_automatic=True) if stored else ())
+    _row_save(pair, stored, links, subnets)
+    _parts_save(pair, stored, links, subnets)
+    saved = described_pairs().get(pk=pair.pk)
+    after = pair_fields(saved)
+    if before != after:
+        action = "wan.pair_update" if before else "wan.pair_create"
+        audit_record(actor=actor, action=action, subject=pair.name, before=before, after=after)
+    map_follow(pair=saved, reason="site pair changed" if before else "initial map")
+    if stored and stored.name != saved.name:
+        announce_removed(stored.name)
+    announce_pair(saved)
+    defer(_affected_mark, [*_ends(saved, 1), *(_ends(stored, -1) if stored else ())])
+    return saved
+
+
+def _join(pair: SitePair, subnets: Sequence[Subnet], other: SitePair) -> Sequence[Subnet]:
+    """Give a pair that gets its rank what it omits of the branch's shared settings; return its subnets."""
+    if len(alternatives_of(pair)) >= MAX_RANK:
+        raise InvalidInputError("headquarters_rank", f"a branch can have at most {MAX_RANK} headquarters")
+    if pair.internet_access not in MODES:
+        for name in INTERNET_FIELDS:
+            setattr(pair, name, getattr(other, name))
+    shared = [replace(each, home=None) for each in subnets_of(other)]
+    if subnets and {each.prefix for each in subnets} != {each.prefix for each in shared}:
+        raise InvalidInputError("virtual_subnets", f"must be empty, or equal those of site pair {other}")
+    return subnets or shared
+
+
+def _follow(other: SitePair, saved: SitePair, actor: Actor) -> None:
+    """Give another headquarters of the branch the Internet settings and subnets of a pair."""
+    for name in INTERNET_FIELDS:
+        setattr(other, name, getattr(saved, name))
+    homes = {each.prefix: each.home for each in subnets_of(other)}
+    subnets = [replace(each, home=homes.get(each.prefix)) for each in subnets_of(saved)]
+    try:
+        _pair_save(other, None, subnets, (), actor)
+    except InvalidInputError as error:
+        raise InvalidInputError(error.field, f"{error.limit} (at site pair {other})") from error
 
 
 def _row_save(
@@ -198,18 +239,15 @@ def pair_fields(pair: SitePair) -> dict[str, Any]:
         **{name: str(value) if isinstance(value, Model) else value for name, value in fields.items()},
         "links": [row.link.name for row in pair.links.all()],
         "virtual_subnets": [
-            {**asdict(subnet), "home": subnet.home.name if subnet.home else None}
+            {
+                "index": subnet.index,
+                "prefix": subnet.prefix,
+                "is_default": subnet.is_default,
+                "home": subnet.home.name if subnet.home else None,
+            }
             for subnet in subnets_of(pair)
         ],
     }
-
-
-def subnets_of(pair: SitePair) -> list[Subnet]:
-    """Return a pair's virtual subnets as people enter them."""
-    return [
-        Subnet(row.index, row.prefix, row.is_default, row.home.link if row.home else None)
-        for row in pair.subnets.all()
-    ]
 
 
 def links_check(pair: SitePair, links: Sequence[Link]) -> None:
@@ -232,89 +270,6 @@ def links_check(pair: SitePair, links: Sequence[Link]) -> None:
             raise InvalidInputError(f"links[{at}]", f"{link.name} already belongs to site pair {owner}")
         if link in links[:at]:
             raise InvalidInputError(f"links[{at}]", f"{link.name} is listed twice")
-
-
-def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Link]) -> None:
-    """Refuse virtual subnets that the pair cannot have.
-
-    Raises:
-        InvalidInputError: names ``virtual_subnets`` or the field of one of them, or ``has_tcp_proxy``, which needs an
-            address of the gateway in one of them.
-    """
-    if not 1 <= len(subnets) <= MAX_SUBNETS:
-        words = f"must be 1 to {MAX_SUBNETS} subnets of the branch, e.g. 10.1.1.0/24, ideally one per link"
-        raise InvalidInputError("virtual_subnets", words)
-    for at, subnet in enumerate(subnets):
-        row = VirtualSubnet(index=subnet.index, prefix=subnet.prefix)
-        _clean(partial(row.clean_fields, exclude=["pair"]), f"virtual_subnets[{at}].")
-    known = _networks_in_use(pair, [subnet.prefix for subnet in subnets])
-    indexes: set[int] = set()
-    for at, subnet in enumerate(subnets):
-        field = f"virtual_subnets[{at}]"
-        network = ip_network(subnet.prefix)
-        if clash := next((item for item in known if item[0].overlaps(network)), None):
-            words = f"{network} overlaps {clash[0]} of {clash[1]}; virtual subnets must not overlap"
-            raise InvalidInputError(f"{field}.prefix", words)
-        if subnet.index in indexes:
-            raise InvalidInputError(f"{field}.index", f"{subnet.index} is listed twice")
-        if subnet.home is not None and subnet.home not in links:
-            raise InvalidInputError(
-                f"{field}.home", f"must be one of {', '.join(link.name for link in links)}"
-            )
-        if subnet.is_default and of_version(
-            network.version, (other.prefix for other in subnets[:at] if other.is_default)
-        ):
-            raise InvalidInputError(
-                f"{field}.is_default", "only one virtual subnet per IP version can be the default"
-            )
-        if pair.name_servers and network.version == 6 and network.prefixlen != 64:
-            raise InvalidInputError(f"{field}.prefix", "must be a /64 for address autoconfiguration (SLAAC)")
-        known.append((network, "this site pair"))
-        indexes.add(subnet.index)
-    _needs_check(pair, subnets, links)
-
-
-def _networks_in_use(pair: SitePair, prefixes: Sequence[str]) -> list[tuple[Network, str]]:
-    """Return the networks at a pair's headquarters gateway that overlap some prefixes, each with its owner."""
-    found = dict(VirtualSubnet.objects.order_by().filter(prefix_overlaps(prefixes)).values_list("pk", "pair"))
-    known: list[tuple[Network, str]] = []
-    # Joined only now, so that the lookup above uses its index whatever the planner's statistics are.
-    if others := [pk for pk, pair_id in found.items() if pair_id != pair.pk]:
-        taken = VirtualSubnet.objects.filter(pk__in=others, pair__gateway_b=pair.gateway_b_id)
-        known += [
-            (ip_network(prefix), f"site pair {name}")
-            for prefix, name in taken.values_list("prefix", "pair__name")
-        ]
-    wanted = [_span(prefix) for prefix in prefixes]
-    interfaces = Interface.objects.order_by().filter(device=pair.gateway_b_id)
-    for name, addresses in interfaces.values_list("name", "addresses"):
-        for address in addresses:
-            first, last = _span(address)
-            if any(first <= high and low <= last for low, high in wanted):
-                known.append((ip_interface(address).network, f"interface {pair.gateway_b.name}:{name}"))
-    return known
-
-
-@lru_cache(maxsize=8192)  # a headquarters may have an interface for each private line
-def _span(address: str) -> tuple[tuple[int, int], tuple[int, int]]:
-    """Return the first and last address of a network, each as IP version and number."""
-    network = ip_interface(address).network
-    return (network.version, int(network.network_address)), (network.version, int(network.broadcast_address))
-
-
-def _needs_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Link]) -> None:
-    """Refuse what virtual subnets, links and settings would lack together."""
-    routed = (end for link in links if link.tunnel_port is None for end in (link.a, link.b))
-    for end in routed if of_version(6, (subnet.prefix for subnet in subnets)) else ():
-        if not of_version(6, end.addresses):
-            words = f"for IPv6, {end} needs an IPv6 address in the inventory, or its link needs a tunnel"
-            raise InvalidInputError("virtual_subnets", words)
-    if pair.name_servers and not any(subnet.is_default for subnet in subnets):
-        raise InvalidInputError(
-            "name_servers", "DHCP needs a default virtual subnet to assign addresses from"
-        )
-    if pair.has_tcp_proxy:
-        proxy_addresses(pair, [subnet.prefix for subnet in subnets], interfaces_of([pair]))
 
 
 def avoids_check(pair: SitePair, links: Sequence[Link]) -> None:
@@ -349,23 +304,15 @@ def _parts_save(
                 index=subnet.index,
                 prefix=subnet.prefix,
                 is_default=subnet.is_default,
+                origin=subnet.origin,
                 home=rows[subnet.home] if subnet.home else None,
             )
             for subnet in subnets
         ],
         update_conflicts=True,
         unique_fields=["pair", "index"],
-        update_fields=["prefix", "is_default", "home"],
+        update_fields=["prefix", "is_default", "origin", "home"],
     )
-
-
-def _clean(check: Callable[[], None], path: str = "") -> None:
-    """Run a model's own checks; what they find names the field."""
-    try:
-        check()
-    except ValidationError as error:
-        field, messages = next(iter(error.message_dict.items()))
-        raise InvalidInputError("" if field == "__all__" else path + field, " ".join(messages)) from error
 
 
 class _End(NamedTuple):
@@ -390,6 +337,7 @@ def _affected_mark(ends: list[_End]) -> None:
     hosts = Device.objects.order_by().filter(is_host, site__in={end.site_id for end in ends})
     with_standbys_mark({*added, *hosts.values_list("pk", flat=True), *_repaced(added)})
     site_routes_refresh(added.keys())
+    policy_users_mark(added.keys())
 
 
 def _repaced(added: Counter[int]) -> set[int]:

@@ -90,13 +90,18 @@ def _assign(row: GatewayRouting | BgpNeighbour, fields: Mapping[str, Any]) -> di
         raise InvalidInputError("gateway", "cannot be changed")
     for name, value in fields.items():
         setattr(row, name, value)
-    if "wan.gateway" not in row.gateway.roles:
-        raise InvalidInputError(
-            "gateway", f"{row.gateway} needs the role wan.gateway; assign it in the inventory"
-        )
-    if Standby.objects.filter(device=row.gateway).exists():
-        raise InvalidInputError("gateway", f"{row.gateway} is a standby gateway: select its primary")
+    gateway_check(row.gateway)
     return before
+
+
+def gateway_check(gateway: Device) -> None:
+    """Raise ``InvalidInputError`` for a device that cannot have a gateway's settings."""
+    if "wan.gateway" not in gateway.roles:
+        raise InvalidInputError(
+            "gateway", f"{gateway} needs the role wan.gateway; assign it in the inventory"
+        )
+    if Standby.objects.filter(device=gateway).exists():
+        raise InvalidInputError("gateway", f"{gateway} is a standby gateway: select its primary")
 
 
 def _audited(row: GatewayRouting | BgpNeighbour) -> dict[str, Any]:

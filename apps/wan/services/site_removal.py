@@ -5,8 +5,10 @@ from functools import partial
 from typing import Final
 
 from django.db.models import Q
+from django.utils.text import capfirst
 
 from apps.wan.models import BgpNeighbour, GatewayRouting, Reservation, SitePair, Standby
+from apps.wan.models.lan import DhcpReservation, LanNetwork, PortForward
 from apps.wan.services.pairs import pairs_delete
 from apps.wan.services.routing import routing_delete
 from apps.wan.specs import described_pairs
@@ -30,6 +32,9 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
         yield Deletion("BGP neighbours", name, partial(routing_delete, row=neighbour))
     for routing in GatewayRouting.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Routing settings", routing.gateway.name, partial(routing_delete, row=routing))
+    for model in (LanNetwork, DhcpReservation, PortForward):
+        for row in model.objects.filter(gateway__site=site):
+            yield Deletion(str(capfirst(model._meta.verbose_name_plural)), str(row))
     for standby in Standby.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Standby settings", standby.gateway.name)
     yield from _consequences(

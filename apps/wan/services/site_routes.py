@@ -10,11 +10,13 @@ from django.db.models import Q
 
 from apps.wan.engine.route_policy import Announcement, review
 from apps.wan.engine.site_prefixes import containing, summarise
+from apps.wan.engine.zones import parse_rule
 from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, VirtualSubnet
+from apps.wan.models.lan import LanSettings, ZonePolicy
 from apps.wan.services.standbys import with_standbys_mark
 from nfvportal.inventory.desired_states import device_announce
-from nfvportal.inventory.models import Interface
+from nfvportal.inventory.models import Device, Interface
 
 _LOCK: Final = 0x6E667672  # "nfvr"
 
@@ -55,11 +57,27 @@ def site_routes_refresh(gateway_ids: Collection[int] | None = None) -> None:
                     changed.add(settings.gateway_id)
             if changed:
                 with_peers_mark(changed)
+                policy_users_mark(changed)
 
 
 def with_peers_mark(gateway_ids: Collection[int]) -> None:
     """Recompute the specs of gateways, and of those at the other end of their site pairs."""
     with_standbys_mark(_with_peers(gateway_ids))
+
+
+def policy_users_mark(gateway_ids: Collection[int]) -> None:
+    """Recompute the specs of the gateways whose zone rules name the site of one of these gateways."""
+    policies = list(ZonePolicy.objects.filter(rules__icontains="site:"))
+    sites = Device.objects.filter(pk__in=gateway_ids if policies else ()).values_list("site__name", flat=True)
+    named = [
+        each
+        for each in policies
+        if any(parse_rule("", rule).names("site") & set(sites) for rule in each.rules)
+    ]
+    if named:
+        with_standbys_mark(
+            list(LanSettings.objects.filter(zone_policy__in=named).values_list("gateway", flat=True))
+        )
 
 
 def _with_peers(gateway_ids: Collection[int]) -> set[int]:
@@ -84,7 +102,10 @@ def _pairs_of(members: Collection[int]) -> list[_Pair]:
         )
     }
     for pk, prefix in (
-        VirtualSubnet.objects.order_by("pk").filter(pair__in=pairs).values_list("pair", "prefix")
+        VirtualSubnet.objects.order_by("pk")
+        .filter(pair__in=pairs)
+        .exclude(origin=VirtualSubnet.PROXY)
+        .values_list("pair", "prefix")
     ):
         pairs[pk].subnets.append(prefix)
     return list(pairs.values())

@@ -162,6 +162,7 @@ def turn_take(*, event: Event) -> None:
                 data={"former": former.name}, device_id=now.pk, device_name=now.name,
             )  # fmt: skip
             announce_pairs(pairs_of_device(standby.gateway))
+            devices_mark([standby.gateway_id, standby.device_id])  # the other one gets the DHCP leases now
 
 
 def standbys_compare() -> None:

@@ -48,6 +48,7 @@ function formBody() {
   const [site, ...classes] = findAll("#internet-modes select");
   return {
     internet_access: site.value,
+    internet_fallback: find("#internet-fallback").checked,
     internet_classes: classes.filter((each) => each.value).map((each) => `${each.name}=${each.value}`),
     internet_targets: splitList(find("#internet-targets").value),
     internet_inbound: splitList(find("#internet-inbound").value),

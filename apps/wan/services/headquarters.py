@@ -1,0 +1,99 @@
+"""Adds and removes a backup headquarters of a branch."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from apps.wan.internet_specs import is_internet_link
+from apps.wan.models import GatewayRouting, SitePair
+from apps.wan.services.pairs import alternatives_of, pair_delete, pair_save
+from apps.wan.services.routing import routing_save
+from nfvportal.inventory.bulk import bulk_changes
+from nfvportal.inventory.models import Interface, Link
+from nfvportal.inventory.selectors import free_tunnel_ports
+from nfvportal.inventory.services import Actor, entity_delete, entity_save
+from nfvportal.lib.errors import InvalidInputError
+
+_COPIED: Final = (
+    *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
+    *("tcp_bypass", "traffic_classes", "class_matches", "class_limits", "call_copies", "has_disjoint_paths"),
+)
+_COPIED_OF_LINKS: Final = ("kind", "capacity_bps", "upload_bps", "provider", "cost_per_gb", "monthly_gb")
+
+
+def headquarters_add(
+    *, first: SitePair, endpoint: Interface, remote_prefixes: Sequence[str], actor: Actor
+) -> SitePair:
+    """Give a branch one more headquarters, after those that it has, with a tunnel over each of its Internet uplinks.
+
+    Args:
+        first: the site pair whose settings the new one gets.
+        endpoint: the public interface of the new headquarters' gateway.
+
+    Raises:
+        InvalidInputError: names the field; nothing is kept.
+    """
+    branch, hub = first.gateway_a, endpoint.device
+    if hub == branch or branch.pairs_a.filter(gateway_b=hub).exists():
+        raise InvalidInputError(
+            "endpoint", f"{branch} already has a site pair with {hub}; give that one a rank"
+        )
+    uplinks = [row.link for row in first.links.all() if is_internet_link(row.link)]
+    if not uplinks:
+        raise InvalidInputError(
+            "", f"site pair {first} has no Internet link; add the backup's site pair in the admin"
+        )
+    with bulk_changes():
+        first.headquarters_rank = first.headquarters_rank or 1
+        first = pair_save(pair=first, actor=actor)
+        _routing_copy(first, endpoint, actor)
+        links = {}
+        for old, port in zip(uplinks, free_tunnel_ports(), strict=False):
+            near = old.a if old.a.device_id == branch.pk else old.b
+            link = Link(
+                name=f"{old.name}-{hub.site.name}",
+                a=near,
+                b=endpoint,
+                tunnel_port=port,
+                **{name: getattr(old, name) for name in _COPIED_OF_LINKS},
+            )
+            links[old.name] = entity_save(entity=link, actor=actor)
+        avoids = (item.partition("=") for item in first.class_avoids)
+        pair = SitePair(
+            name=f"{first.name}-{hub.site.name}".replace(".", "-"),
+            gateway_a=branch,
+            gateway_b=hub,
+            remote_prefixes=list(remote_prefixes),
+            headquarters_rank=1 + max(each.headquarters_rank for each in (first, *alternatives_of(first))),
+            class_avoids=[f"{name}={links[link].name}" for name, _, link in avoids if link in links],
+            **{name: getattr(first, name) for name in _COPIED},
+        )
+        return pair_save(pair=pair, links=list(links.values()), actor=actor)
+
+
+def _routing_copy(first: SitePair, endpoint: Interface, actor: Actor) -> None:
+    """Connect the branches of a headquarters that has none yet, if the first one does."""
+    hub, routings = endpoint.device, GatewayRouting.objects
+    if (
+        routings.filter(gateway=first.gateway_b_id, connects_branches=True).exists()
+        and not hub.pairs_b.exists()
+    ):
+        routing = routings.filter(gateway=hub).first() or GatewayRouting(gateway=hub)
+        routing_save(routing=routing, fields={"connects_branches": True}, actor=actor)
+
+
+def headquarters_remove(*, pair: SitePair, actor: Actor) -> None:
+    """Delete the site pair to one of a branch's headquarters, with its links.
+
+    Raises:
+        InvalidInputError: the branch has no other.
+    """
+    with bulk_changes():
+        if not (others := alternatives_of(pair, is_locked=True)):
+            raise InvalidInputError("", f"{pair.gateway_b} is the only headquarters of this branch")
+        links = [row.link for row in pair.links.all()]
+        pair_delete(pair=pair, actor=actor)
+        for link in links:
+            entity_delete(entity=link, actor=actor)
+        if len(others) == 1:
+            others[0].headquarters_rank = 0
+            pair_save(pair=others[0], actor=actor)

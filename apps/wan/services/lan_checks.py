@@ -1,0 +1,146 @@
+"""Brings the rows of a LAN into their canonical form, and checks them against the rest of their site.
+
+Each function raises ``InvalidInputError``, which names the field.
+"""
+
+from collections.abc import Callable, Iterable
+from ipaddress import IPv4Address, IPv4Interface, ip_network
+from typing import Any
+
+from django.db.models import Q
+
+from apps.wan.engine import lan_values as values
+from apps.wan.engine.site_prefixes import containing
+from apps.wan.engine.zones import MAX_RULES, ZONES, parse_rule, ports_text
+from apps.wan.formats.gateway_spec import parse_unicast
+from apps.wan.formats.lan_spec import MAX_DOMAINS, MAX_HOSTS, MAX_NETWORKS, MAX_OPTIONS, MAX_SOURCES
+from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
+from apps.wan.lan_specs import site_prefixes
+from apps.wan.models import VirtualSubnet, prefix_overlaps
+from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
+from nfvportal.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
+from nfvportal.inputs.records import address, prefix
+from nfvportal.inputs.values import parse_mac, parse_port_range, quoted
+from nfvportal.inventory.models import Link, Site
+from nfvportal.lib.checks import list_of
+from nfvportal.lib.errors import InvalidInputError
+
+
+def network_clean(row: LanNetwork) -> None:
+    """Check a network. Whether it overlaps another branch's shows when it becomes a virtual subnet."""
+    row.name, row.interface = values.parse_label("name", row.name), interface_of("interface", row.interface)
+    row.address = values.parse_gateway_address("address", row.address, 4)
+    row.address6 = row.address6 and values.parse_gateway_address("address6", row.address6, 6)
+    row.dhcp_range = row.dhcp_range and "-".join(
+        values.parse_range("dhcp_range", row.dhcp_range, row.address)
+    )
+    row.dhcp_options = _each("dhcp_options", row.dhcp_options, values.parse_option, MAX_OPTIONS)
+    if len(row.device.encode()) > INTERFACE_MAX_BYTES:
+        raise InvalidInputError(
+            "interface", f"the VLAN's name {row.device} exceeds {INTERFACE_MAX_BYTES} characters"
+        )
+    gateway, device = row.gateway, row.device
+    ends = Q(a__device=gateway, a__name=device) | Q(b__device=gateway, b__name=device)
+    if link := Link.objects.filter(ends, wan__isnull=False).first():
+        raise InvalidInputError("interface", f"{device} is the uplink of {link.name}; select a LAN port")
+    if device == "lo":
+        raise InvalidInputError("interface", "must be a LAN port, not the loopback")
+    others = _others(row, gateway.lan_networks, MAX_NETWORKS)
+    _unique("name", row, others)
+    for other in others:
+        if other.device == device and other.zone != row.zone:
+            limit = f"{device} also carries {other} ({ZONES[other.zone]}); another zone needs its own VLAN or port"
+            raise InvalidInputError("zone", limit)
+    known = [(each, f"network {other}") for other in others for each in other.prefixes]
+    branches = VirtualSubnet.objects.filter(prefix_overlaps(row.prefixes), pair__gateway_b=gateway)
+    known += [(each, f"site pair {name}") for each, name in branches.values_list("prefix", "pair__name")]
+    for field, own in zip(("address", "address6"), map(ip_network, row.prefixes), strict=False):
+        if clash := next((each for each in known if ip_network(each[0]).overlaps(own)), None):
+            raise InvalidInputError(field, f"{own} overlaps {clash[0]} of {clash[1]}")
+
+
+def reservation_clean(row: DhcpReservation) -> None:
+    """Check a DHCP reservation."""
+    row.mac, row.address = parse_mac("mac", row.mac), address(4)("address", row.address.strip())
+    row.name = row.name and values.parse_label("name", row.name)
+    if int(row.mac[:2], 16) & 1 or not int(row.mac.replace(":", ""), 16):
+        raise InvalidInputError("mac", "must be the address of one host, not a group address")
+    served = [IPv4Interface(each.address) for each in row.gateway.lan_networks.all() if each.has_dhcp]
+    own = next((each for each in served if IPv4Address(row.address) in each.network), None)
+    if own is None:
+        known = ", ".join(str(each.network) for each in served) or "it has none"
+        raise InvalidInputError("address", f"must be in a network of this site that has DHCP ({known})")
+    if IPv4Address(row.address) in (own.ip, own.network[0], own.network[-1]):
+        raise InvalidInputError(
+            "address", f"must be a host's address, not the gateway's or that of {own.network}"
+        )
+    others = _others(row, row.gateway.dhcp_reservations, MAX_HOSTS)
+    for field in ("mac", "address", "name"):
+        _unique(field, row, others)
+
+
+def forward_clean(row: PortForward) -> None:
+    """Check a port forward, apart from its conflicts with others."""
+    row.name, row.target = values.parse_label("name", row.name), address(4)("target", row.target.strip())
+    first, last = parse_port_range("ports", row.ports)
+    row.ports, row.sources = ports_text(first, last), _each("sources", row.sources, prefix(4), MAX_SOURCES)
+    if row.target_port and first != last:
+        raise InvalidInputError("target_port", "must be empty for a range, which keeps its ports")
+    site = row.gateway.site.name
+    if not containing(row.target, known := site_prefixes([site])[site]):
+        raise InvalidInputError(
+            "target", f"must be in a network of this site ({', '.join(known[:8]) or 'it has none'})"
+        )
+    if any(row.target == each.address.partition("/")[0] for each in row.gateway.lan_networks.all()):
+        raise InvalidInputError("target", "is the gateway itself; open its ports with an inbound exception")
+    _unique("name", row, _others(row, row.gateway.port_forwards, 256))
+
+
+def settings_clean(row: LanSettings) -> None:
+    """Check the settings of a gateway."""
+    row.domain = values.parse_domain("domain", row.domain)
+    row.name_servers = _each("name_servers", row.name_servers, parse_unicast, MAX_NAME_SERVERS)
+    row.forwarded_domains = _each(
+        "forwarded_domains", row.forwarded_domains, values.parse_forwarded_domain, MAX_DOMAINS
+    )
+    if not row.has_resolver and not row.name_servers:
+        raise InvalidInputError("name_servers", "hosts need at least one if the gateway has no resolver")
+    if not row.has_resolver and row.forwarded_domains:
+        raise InvalidInputError("forwarded_domains", "needs the DNS resolver")
+    if LanSettings.objects.filter(gateway=row.gateway).exclude(pk=row.pk).exists():
+        raise InvalidInputError("gateway", f"{row.gateway} already has LAN settings")
+
+
+def policy_clean(row: ZonePolicy) -> None:
+    """Check a zone policy. A rule may name a network that only some of its sites have."""
+    rules = []
+    for number, text in enumerate(list_of("rules", row.rules, 0, MAX_RULES, "rules"), 1):
+        try:
+            rules.append(parse_rule("rules", text))
+        except InvalidInputError as error:
+            raise InvalidInputError("rules", f"rule {number}: {error.limit}") from error
+    named = {name for rule in rules for name in rule.names("site")}
+    stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
+    named -= {name for text in stored for name in parse_rule("rules", text).names("site")}
+    if unknown := named.difference(Site.objects.filter(name__in=named).values_list("name", flat=True)):
+        raise InvalidInputError("rules", f"there is no site {quoted(min(unknown))}")
+    row.rules = list(map(str, rules))
+
+
+def _each(field: str, value: object, parse: Callable[[str, object], str], most: int) -> list[str]:
+    """Return the different items of a list; a single text is a list of one."""
+    listed = list_of(field, [value] if isinstance(value, str) else value or [], 0, most)
+    return list(dict.fromkeys(parse(field, item) for item in listed))
+
+
+def _others(row: Any, siblings: Any, most: int) -> list[Any]:
+    others = list(siblings.exclude(pk=row.pk))
+    if len(others) >= most:
+        raise InvalidInputError("gateway", f"can have at most {most:,} {row._meta.verbose_name_plural}")
+    return others
+
+
+def _unique(field: str, row: Any, others: Iterable[Any]) -> None:
+    value = getattr(row, field)
+    if other := next((each for each in others if value and getattr(each, field) == value), None):
+        raise InvalidInputError(field, f"{value} is already used by {row._meta.verbose_name} {other}")
