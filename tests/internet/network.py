@@ -73,7 +73,7 @@ def headquarters_behind_nat():
         renumber("hq-gw", "wan1", f"{HEADQUARTERS}/30", "203.0.113.1")
 
 
-def _attach(name, interface, address, router, port, router_address, *, is_default=True):
+def attach(name, interface, address, router, port, router_address, *, is_default=True):
     wire(name, interface, router, port)
     ip(name, f"address add {address} dev {interface}")
     ip(router, f"address add {router_address}/{address.partition('/')[2]} dev {port}")
@@ -98,15 +98,15 @@ def make_internet():
     _masquerade("net", "portal")
     for target in DEFAULT_TARGETS:
         ip("net", f"address add {target}/32 dev lo")
-    _attach("web", "eth0", f"{WEB}/30", "net", "web", "192.0.2.5")
-    _attach("hq-gw", "wan1", f"{HEADQUARTERS}/30", "net", "hq", "203.0.113.1")
+    attach("web", "eth0", f"{WEB}/30", "net", "web", "192.0.2.5")
+    attach("hq-gw", "wan1", f"{HEADQUARTERS}/30", "net", "hq", "203.0.113.1")
     for number, (provider, address) in enumerate(PUBLIC.items(), 1):
-        _attach(provider, "up0", f"{address}/28", "net", provider, f"198.51.100.{16 * number + 1}")
+        attach(provider, "up0", f"{address}/28", "net", provider, f"198.51.100.{16 * number + 1}")
         _masquerade(provider, "up0")
-    _attach("b1-gw", "wan1", "192.168.1.2/24", "isp1", "down0", "192.168.1.1")
-    _attach("b1-gw", "wan2", "192.168.2.2/24", "isp2", "down0", "192.168.2.1", is_default=False)
-    _attach("b2-gw", "wan1", "192.168.1.2/24", "isp3", "down0", "192.168.1.1")
+    attach("b1-gw", "wan1", "192.168.1.2/24", "isp1", "down0", "192.168.1.1")
+    attach("b1-gw", "wan2", "192.168.2.2/24", "isp2", "down0", "192.168.2.1", is_default=False)
+    attach("b2-gw", "wan1", "192.168.1.2/24", "isp3", "down0", "192.168.1.1")
     second_provider_route()
     for site, host in HOSTS.items():
-        _attach(f"{site}-host", "eth0", f"{host}/24", f"{site}-gw", "lan0", LANS[site][0].removesuffix("/24"))
+        attach(f"{site}-host", "eth0", f"{host}/24", f"{site}-gw", "lan0", LANS[site][0].removesuffix("/24"))
     ip("b1-gw", f"address add {LANS['b1'][1]} dev lan0")

@@ -55,7 +55,8 @@ def socket_of(device, protocol, address="", port=0):
     with ThreadPoolExecutor(1) as thread:
         opened = thread.submit(create).result()
     opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    opened.bind((address, port))
+    if port is not None:
+        opened.bind((address, port))
     return opened
 
 

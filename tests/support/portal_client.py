@@ -27,6 +27,17 @@ class PortalClient:
         assert line, page.decode()
         return html.unescape(line[1])
 
+    def submit(self, path: str, **fields: object) -> None:
+        """Send a form, which must be accepted."""
+        status, _, page = self.browser.request(
+            "POST", path, urlencode(fields).encode(), "application/x-www-form-urlencoded"
+        )
+        assert status == 302, re.findall(r'(?:field-error|"error")"?>([^<]+)', page.decode()) or page
+
+    def call(self, path: str, **body: Any) -> Any:
+        """Post to the API and return the response."""
+        return json.loads(self.post(f"/api/v1/{path}/", body)[1])
+
     def change(self, table: str, key: dict[str, str], **fields: object) -> None:
         """Change the row that has some values."""
         (row,) = [row for row in self.browser.rows(f"/api/v1/{table}/") if key.items() <= row.items()]

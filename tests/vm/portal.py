@@ -3,7 +3,6 @@
 import contextlib
 import hashlib
 import http.client
-import json
 import os
 import shlex
 import socket
@@ -79,10 +78,6 @@ class Administrator(PortalClient):
         trip.login()
         super().__init__(trip.browser)
         self.authority = authority
-
-    def call(self, path: str, **body: object) -> Any:
-        """Send a POST below ``/api/v1/``, and return the response's JSON."""
-        return json.loads(self.post(f"/api/v1/{path}/", body)[1])
 
     def delete(self, path: str) -> None:
         status, _, answer = self.browser.request("DELETE", f"/api/v1/{path}/", etag="*")

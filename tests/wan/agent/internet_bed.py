@@ -1,8 +1,10 @@
 """Two offline agents on an Internet of network namespaces, which has no connection to the machine's network.
 
-    host -- a =(fiber, lte)= net -- b
+    host  -- a =(fiber, lte)= net -- b
+    guest --/
 
 ``net`` is both providers and the servers. It does no NAT, so a server sees which uplink a connection used.
+The port of ``guest`` has no addresses.
 """
 
 import contextlib
@@ -34,9 +36,11 @@ WIRES = (
     (("a", "eth1", FIBER), ("net", "fiber", "192.168.1.1")),
     (("a", "eth2", LTE), ("net", "lte", "192.168.2.1")),
     (("b", "eth0", HEADQUARTERS), ("net", "hq", "203.0.113.1")),
+    (("guest", "eth0", ""), ("a", "lan1", "")),
 )
 SETUP = {
     "host": ["ip route add default via 10.1.1.1"],
+    "guest": ["sysctl -qw net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.eth0.rp_filter=0"],
     "a": [
         "ip address add 10.1.2.1/24 dev lan0",
         "ip route add default via 192.168.1.1",
@@ -51,6 +55,7 @@ SETUP = {
         "sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.hq.rp_filter=0",
     ],
 }
+GUEST_SUBNETS = [{"index": 3, "prefix": "10.1.3.0/24"}]
 PROXIES = {
     "a": PROXY,
     "b": {
@@ -119,7 +124,8 @@ class InternetBed:
                 near[0], f"ip link add {near[1]} type veth peer name {far[1]} netns {self.namespace(far[0])}"
             )
             for node, interface, address in (near, far):
-                self.run(node, f"ip address add {address}/24 dev {interface}")
+                if address:
+                    self.run(node, f"ip address add {address}/24 dev {interface}")
                 self.run(node, f"ip link set {interface} up")
         for node, commands in SETUP.items():
             for command in commands:
@@ -135,6 +141,8 @@ class InternetBed:
         for agent in self._agents.values():
             agent.kill()
             agent.wait()
+        for side in self._agents:
+            print(self.log(side), file=sys.stderr)
         for node in SETUP:
             for process in run("ip", "netns", "pids", self.namespace(node), may_fail=True).split():
                 run("kill", "-KILL", process, may_fail=True)
@@ -147,6 +155,8 @@ class InternetBed:
         has_proxy: bool = False,
         remote: Sequence[str] = (),
         qos_mbps: int = 0,
+        lan: dict[str, Any] | None = None,
+        hub_lan: dict[str, Any] | None = None,
         **policy: Any,
     ) -> None:
         """Give the agents a policy; ``None`` is unmanaged. ``qos_mbps`` enables QoS for links of that rate."""
@@ -159,7 +169,14 @@ class InternetBed:
             spec = spec_of(side, self._keys[other])
             spec |= {"internet": policies[side]} if mode else {}
             spec |= {"proxy": PROXIES[side]} if has_proxy else {}
+            if has_proxy and lan:
+                key = "hosts" if side == "a" else "peer_hosts"
+                spec["proxy"] = {**spec["proxy"], key: [*spec["proxy"][key], GUEST_SUBNETS[0]["prefix"]]}
             spec["remote_prefixes"] += remote if side == "a" else ()
+            spec["lan"] = lan if side == "a" else hub_lan
+            if lan:
+                spec["virtual_subnets"] = [*spec["virtual_subnets"], *GUEST_SUBNETS]
+                spec["home"] = spec["map"] = {**spec["home"], "3": "fiber"}
             if qos_mbps:
                 links = [link | {"rate_bps": qos_mbps * 10**6} for link in spec["links"]]
                 spec |= {"classes": CLASSES, "links": links}
@@ -170,6 +187,16 @@ class InternetBed:
                 self._agents[side].send_signal(signal.SIGHUP)
             else:
                 self.agent_start(side)
+
+    def log(self, side: str) -> str:
+        """Return what an agent has logged."""
+        return (self._folder / f"{side}.log").read_text()
+
+    def wait_applied(self) -> None:
+        """Wait until both agents have applied the last ``configure`` without an error."""
+        for side in "ab":
+            line = f"applied revision {self._revision}\n"
+            wait_until(lambda side=side, line=line: line in self.log(side), f"{side} has {line}")
 
     def withdraw(self, side: str) -> None:
         """Take an agent's role away, and wait until it is undone."""
@@ -199,9 +226,10 @@ class InternetBed:
         options = (
             f"-m nfvportal.agent --device {side} --portal none --roles wan.gateway --journal --state-dir"
         )
-        self._agents[side] = subprocess.Popen(
-            [*inside, sys.executable, *options.split(), self._folder / side]
-        )
+        with (self._folder / f"{side}.log").open("a") as log:
+            self._agents[side] = subprocess.Popen(
+                [*inside, sys.executable, *options.split(), self._folder / side], stderr=log
+            )
         wait_until(lambda: journal_of(self._folder / side), "the agent runs")
 
     def wait_providers(self, **states: str) -> None:
@@ -234,6 +262,10 @@ class InternetBed:
             if line.get("event") == "wan.gateway.state"
         ]
         return states[-1] if states else {}
+
+    def link_states(self) -> dict[str, str]:
+        """Return the state of each link in the branch's latest samples."""
+        return {row["link"]: row["state"] for row in self.samples("rtt_ms") if "link" in row}
 
     def wait_proxy(self) -> None:
         """Wait until the branch's TCP proxy takes connections."""

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from apps.wan.agent.internet.rules import TABLE, Networks, branch_rules, headquarters_rules
+from apps.wan.agent.internet.rules import TABLE, Exits, Networks, branch_rules, headquarters_rules
 from apps.wan.formats.pair_spec import InternetPolicy
 from nfvportal.linux.nftables import NftTable
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
@@ -16,7 +16,7 @@ NETWORKS = Networks(
     {"wan": 1}, frozenset({"192.168.1.0/24"}), frozenset({SITES}), frozenset({"wan"}), frozenset()
 )
 RULES = {
-    "branch": branch_rules(InternetPolicy("local"), NETWORKS, []),
+    "branch": branch_rules(InternetPolicy("local"), NETWORKS, Exits()),
     "headquarters": headquarters_rules([SimpleNamespace(branch_prefixes=[BRANCH])], NETWORKS),
 }
 

@@ -1,0 +1,150 @@
+"""A whole branch from the portal, which survives its providers and its headquarters. ``-s`` shows the times."""
+
+import socket
+import time
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from tests.internet.network import HEADQUARTERS, HOSTS, PUBLIC, WEB, black_hole
+from tests.internet.observed import socket_of
+from tests.shop.conftest import BACKUP
+from tests.sites.network import dropped, inside, run
+from tests.support import shop
+from tests.support.lan_clients import name_server
+from tests.support.lan_router import LanRouter, needs_bird
+from tests.support.shop import CAMERA, CAMERA_PORT, PUBLIC_PORT, Shop, seen_as
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.lab
+
+
+class Host:
+    def __init__(self, name):
+        self._name = name
+
+    def socket(self, kind):
+        return socket_of(self._name, "tcp" if kind == socket.SOCK_STREAM else "udp", port=None)
+
+    def run(self, command):
+        return run(*inside(self._name, *command.split()))
+
+
+SHOP = Shop(*map(Host, ("b1-host", "b1-guest", "b1-camera", "hq-host", "web")))
+OTHER_BRANCH = Host("b2-host")
+
+
+def status(operator):
+    return operator.browser.get_json("/api/v1/wan/lan-status/?gateway=b1-gw")
+
+
+@pytest.fixture(scope="module")
+def built(operator):
+    shop.build(operator, "b1-gw", {"interface": "lan1"}, {"interface": "lan2"})
+    wait_until(
+        lambda: (
+            [row["state"] for kind in ("networks", "port_forwards") for row in status(operator)[kind]]
+            == ["up"] * 4
+        ),
+        "the networks and the forward work",
+        every_s=0.3,
+    )
+    return operator
+
+
+def test_hosts_get_leases_and_names_guests_only_the_internet_and_the_camera_is_public(built):
+    with ExitStack() as servers:
+        for number in (1, 2):
+            servers.enter_context(name_server(socket_of(f"isp{number}", "udp", f"192.168.{number}.1", 53)))
+        failures = [partial(black_hole, "isp1")]
+        shop.check(
+            SHOP,
+            wait_until,
+            web=WEB,
+            hub=HEADQUARTERS,
+            hub_host=HOSTS["hq"],
+            outside_name="www.example.test",
+            providers=failures,
+        )
+    assert seen_as(SHOP.internet, SHOP.camera, HEADQUARTERS, PUBLIC_PORT, CAMERA_PORT, 10) == WEB
+    wait_until(
+        lambda: {row["name"] for row in status(built)["leases"]} == {"till", "phone", "camera"},
+        "the leases",
+        every_s=0.3,
+    )
+    wait_until(
+        lambda: {"till", "camera"} <= {row["name"] for row in status(built)["day_hosts"]},
+        "the usage",
+        every_s=0.5,
+    )
+    packet = {
+        "site": "b1",
+        "source": "10.11.20.9",
+        "destination": CAMERA,
+        "protocol": "tcp",
+        "destination_port": 80,
+    }
+    (answer,) = built.call("interfaces/queries/inventory.explain_packet", **packet)["devices"]
+    assert answer["verdict"] == "dropped"
+    assert "reaches only the Internet" in answer["steps"][-1]["message"]
+
+
+@needs_bird
+def test_without_the_portal_a_branch_moves_to_its_second_headquarters_and_then_breaks_out(built):
+    operator, staff = built, shop.join(SHOP.staff, "02:00:00:00:01:07", "till", wait_until).address
+    shop.join(SHOP.camera, shop.CAMERA_MAC, "ipcam", wait_until)
+    operator.join("dc-gw", operator.add_site("/wan/sites/add/?headquarters", name="dc"))
+    operator.call("wan/gateway-routing", gateway="hq-gw", connects_branches=True)
+    operator.call("wan/bgp-neighbours", gateway="hq-gw", address=HOSTS["hq"], remote_as=65001)
+    operator.change_pair("b1", internet_access="headquarters")
+    (end,) = operator.browser.rows("/api/v1/inventory/interfaces/?device=dc-gw")
+    for site in ("b1", "b2"):
+        operator.submit(
+            f"/wan/gateways/{site}-gw/headquarters/add/",
+            endpoint=end["id"],
+            remote_prefixes="10.20.0.0/24",
+        )
+    operator.LINK_COUNT = 6
+    operator.wait_up()
+
+    def wait_for(public, reaches_branch, what):
+        began_s = time.monotonic()
+        wait_until(lambda: seen_as(SHOP.staff, SHOP.internet, WEB, wait_s=0.2) in public, what)
+        if reaches_branch:
+            wait_until(
+                lambda: seen_as(SHOP.staff, OTHER_BRANCH, HOSTS["b2"], wait_s=0.2) == staff,
+                "branches reach each other",
+            )
+        print(f"{what}: {time.monotonic() - began_s:.1f} s")
+
+    def cut(port):
+        return dropped("net", "ip", "forward", f"oifname {port}")
+
+    with (
+        TemporaryDirectory() as folder,
+        LanRouter(Path(folder), "10.20.0.1").running(inside("hq-host")) as core,
+    ):
+        wait_for([HEADQUARTERS], True, "the first headquarters is in use")
+        wait_until(
+            lambda: core.learned() == {"10.11.1.0/24", "10.11.20.0/24", "10.11.30.0/24", "10.12.1.0/24"},
+            "it announces the branches",
+        )
+        wait_until(
+            lambda: seen_as(SHOP.internet, SHOP.camera, BACKUP, PUBLIC_PORT, CAMERA_PORT),
+            "the backup forwards too",
+        )
+        with dropped("net", "inet", "forward", "oifname { portal, hq }"):
+            wait_for([BACKUP], True, "the second takes over")
+            wait_until(lambda: not core.learned(), "the first withdraws the branches")
+            with cut("dc"):
+                wait_for([PUBLIC["isp1"], PUBLIC["isp2"]], False, "local break-out takes over")
+        wait_for([HEADQUARTERS], True, "the first returns")
+        wait_until(lambda: "10.11.1.0/24" in core.learned(), "it announces the branches again")
+    wait_until(
+        lambda: (status(operator)["active_pair"], status(operator)["is_fallback"]) == ("b1", False),
+        "the portal knows",
+        every_s=0.5,
+    )

@@ -1,0 +1,284 @@
+"""LAN networks, zones, DHCP, DNS, port forwards and usage, with real agents, dnsmasq and packets."""
+
+import select
+import socket
+from contextlib import contextmanager
+
+import pytest
+
+from tests.support.lan_clients import dhcp_lease, name_server, resolve
+from tests.support.waiting import wait_until
+from tests.wan.agent.internet_bed import FIBER, HEADQUARTERS, HOST, LTE, PORT, SERVER, internet_bed, receive
+from tests.wan.agent.test_internet_in_lab import connects, pytestmark  # noqa: F401
+from tests.wan.agent.test_packet_path_in_lab import HUB, WIRES
+
+GUEST, GUEST6, HOST6, MAC = "10.1.3.10", "fd00:3::10", "fd00:1::10", "02:00:00:00:03:10"
+STAFF = {"name": "staff", "interface": "lan0", "address": "10.1.1.1/24", "address6": "fd00:1::1/64"}
+DHCP = {"first": "10.1.3.100", "last": "10.1.3.101", "lease_minutes": 60}
+
+
+def lan(zone="internet_only", dhcp=None, **more):
+    guests = {"name": "guests", "interface": "lan1", "address": "10.1.3.1/24", "address6": "fd00:3::1/64"}
+    return {"networks": [STAFF, {**guests, "zone": zone, **({"dhcp": dhcp} if dhcp else {})}], **more}
+
+
+@pytest.fixture(scope="module")
+def whole_bed():
+    with internet_bed() as running:
+        running.run("a", "sysctl -qw net.ipv6.conf.all.forwarding=1")
+        for node, address in (("guest", GUEST6), ("host", HOST6)):
+            running.run(node, f"ip address add {address}/64 dev eth0 nodad")
+            running.run(node, f"ip route add default via {address[:-1]}")
+        yield running
+
+
+@pytest.fixture
+def bed(whole_bed):
+    for command in (
+        "-4 address flush dev eth0",
+        f"address add {GUEST}/24 dev eth0",
+        "route replace default via 10.1.3.1",
+    ):
+        whole_bed.run("guest", f"ip {command}")
+    return whole_bed
+
+
+def apply(bed, mode="local", **settings):
+    bed.configure(mode, adds_default_route=mode == "headquarters", **settings)
+    bed.wait_applied()
+
+
+def wait_connects(bed, origin, node, address, port=PORT):
+    wait_until(lambda: connects(bed, node, address, port, origin), f"{origin} reaches {address}")
+
+
+def carries(bed, origin, node, address, port=PORT):
+    """Whether the server gets the connection. A proxy accepts it before that."""
+    with connection(bed, origin, node, address, port, wait_s=0.5) as (_, server):
+        return server is not None
+
+
+@contextmanager
+def connection(bed, origin, node, address, port=PORT, target_port=0, wait_s=2):
+    with (
+        bed.open(node, socket.SOCK_STREAM, target_port or port) as listener,
+        bed.open(origin, socket.SOCK_STREAM) as client,
+    ):
+        listener.listen()
+        client.settimeout(wait_s)
+        if client.connect_ex((address, port)) or not select.select([listener], [], [], wait_s)[0]:
+            yield client, None
+            return
+        with listener.accept()[0] as server:
+            yield client, server
+
+
+def passes(sender, receiver):
+    try:
+        sender.send(b"x")
+        return bool(select.select([receiver], [], [], 0.5)[0] and receiver.recv(100))
+    except OSError:
+        return False
+
+
+@pytest.mark.parametrize("mode", ["local", "headquarters"])
+def test_guests_reach_only_the_internet(bed, mode):
+    apply(bed, mode, lan=lan(), has_proxy=True)
+    bed.wait_proxy()
+    wait_until(lambda: carries(bed, "guest", "net", SERVER), "guests reach the Internet")
+    for address in (GUEST, GUEST6):
+        wait_connects(bed, "host", "guest", address)
+    wait_until(lambda: carries(bed, "host", "b", HUB), "staff reach the headquarters")
+    denied = [
+        ("host", HOST),
+        ("host", HOST6),
+        ("b", HUB),
+        ("a", "10.1.3.1"),
+        ("a", "fd00:3::1"),
+        ("a", FIBER),
+        ("net", "192.168.1.1"),
+    ]
+    assert not [each for each in denied if connects(bed, *each, PORT, "guest")]
+    assert not carries(bed, "b", "guest", GUEST)
+    bed.run("guest", "ip address add 10.1.1.77/32 dev eth0")
+    with bed.open("guest", address="10.1.1.77") as forged, bed.open("net") as server:
+        forged.connect((SERVER, server.getsockname()[1]))
+        assert not passes(forged, server)
+
+
+def test_rules_apply_in_order_and_tightening_ends_open_connections(bed):
+    allowed = [
+        "deny zone:isolated to internet udp",
+        "allow network:guests to any",
+        f"allow site:hq to network:guests tcp:{PORT}",
+    ]
+    sites = {"hq": ["10.2.0.0/24", "169.254.0.0/16"]}
+    apply(bed, lan=lan("isolated", rules=allowed, sites=sites))
+    wait_connects(bed, "guest", "net", SERVER)
+    wait_connects(bed, "b", "guest", GUEST)
+    assert not connects(bed, "guest", GUEST, PORT + 1, "b")
+    assert not connects(bed, "a", "10.1.3.1", PORT, "guest"), "any does not include the gateway"
+    with bed.open("guest") as client, bed.open("net") as server:
+        client.connect((SERVER, server.getsockname()[1]))
+        assert not passes(client, server)
+    with (
+        connection(bed, "guest", "net", SERVER) as (client, server),
+        bed.open("guest") as viewer,
+        bed.open("host") as stream,
+    ):
+        viewer.connect((HOST, stream.getsockname()[1]))
+        stream.connect((GUEST, viewer.getsockname()[1]))
+        ends = [(client, server), (server, client), (viewer, stream), (stream, viewer)]
+        assert all(passes(*each) for each in ends)
+        apply(bed, lan=lan("isolated", rules=["allow network:guests to gateway tcp:8000"]))
+        assert not any(passes(*each) for each in reversed(ends))
+    assert connects(bed, "a", "10.1.3.1", PORT, "guest")
+
+
+def test_rules_cover_proxied_connections_and_spare_the_wan_itself(bed):
+    apply(bed, "headquarters", lan=lan("trusted"), has_proxy=True)
+    bed.wait_proxy()
+    with connection(bed, "guest", "net", SERVER) as (client, server):
+        assert passes(client, server)
+        assert GUEST in bed.run("a", "ss -Htn"), "the proxy carries it"
+        apply(
+            bed,
+            "headquarters",
+            lan=lan("trusted", rules=["deny network:guests to internet", "deny any to gateway"]),
+            has_proxy=True,
+        )
+        assert not passes(server, client)
+        assert not passes(client, server)
+    assert not carries(bed, "guest", "net", SERVER)
+    with connection(bed, "host", "net", SERVER) as (client, server):
+        assert passes(client, server)
+        assert HOST in bed.run("a", "ss -Htn"), (
+            "the denied connection has not made the proxy give up the port"
+        )
+    count = len(bed.samples("rtt_ms"))
+    wait_until(lambda: any(row["rtt_ms"] for row in bed.samples("rtt_ms")[count + 4 :]), "probes still pass")
+
+
+def test_hosts_get_leases_options_and_names(bed):
+    options = ["ntp-server=10.2.0.5,10.2.0.6", "66=a b#c"]
+    reserved = [{"mac": "02:00:00:00:03:07", "address": "10.1.3.7", "name": "camera"}]
+    dns = {"domain": "shop.test", "forwarded": [f"corp.test={HUB}"]}
+    apply(bed, lan=lan(dhcp={**DHCP, "options": options}, reservations=reserved, dns=dns))
+
+    def lease_of(mac, name=""):
+        return wait_until(
+            lambda: dhcp_lease(bed.new_socket("guest", socket.AF_INET, socket.SOCK_DGRAM), mac, name),
+            "a lease",
+        )
+
+    assert lease_of(reserved[0]["mac"]).address == "10.1.3.7"
+    lease = lease_of(MAC, "Phone")
+    assert lease.address in (DHCP["first"], DHCP["last"])
+    assert (lease.router, lease.name_server) == ("10.1.3.1", "10.1.3.1")
+    assert (len(lease.options[42]), lease.options[66].rstrip(b"\0")) == (8, b"a b#c")
+    wait_until(
+        lambda: (
+            [MAC, lease.address, "phone"]
+            in [row[:3] for each in bed.samples("leases")[-1:] for row in each["leases"]]
+        ),
+        "the lease is reported",
+    )
+    names = {
+        "camera.shop.test": "10.1.3.7",
+        "phone.guests.shop.test": lease.address,
+        "phone.shop.test": "",
+        "erp.corp.test": "10.1.1.1",
+    }
+    with name_server(bed.open("b", port=53, address=HUB)):
+        assert {name: resolve(bed.open("host"), "10.1.1.1", name, 5) for name in names} == names
+
+
+def test_a_gateway_that_starts_with_another_ones_leases_keeps_them(bed):
+    apply(bed)
+    (bed.state_dir("a") / "wan.gateway/dnsmasq-base.leases").unlink(missing_ok=True)
+    assert "10.1.3.1" not in bed.run("a", "ip address"), "what the agent created is gone"
+    assert "10.1.1.1/24" in bed.run("a", "ip address"), "what the system configured stays"
+    apply(bed, lan=lan(dhcp=DHCP, leases=[{"mac": MAC, "address": DHCP["last"], "name": "phone"}]))
+    assert resolve(bed.open("guest"), "10.1.3.1", "phone.guests.lan", 5) == DHCP["last"]
+    assert dhcp_lease(bed.new_socket("guest", socket.AF_INET, socket.SOCK_DGRAM), MAC).address == DHCP["last"]
+
+
+def source_from_outside(bed, address, port, target_port=0, node="guest"):
+    """Return the source of a connection from the Internet to a public address, as its target sees it."""
+    bed.run("net", f"ip route replace {address} dev {WIRES[address]} src {SERVER}")
+    try:
+        with connection(bed, "net", node, address, port, target_port, wait_s=0.5) as (_, server):
+            return server.getpeername()[0] if server else ""
+    finally:
+        bed.run("net", f"ip route delete {address}")
+
+
+def forward(name, port, target=GUEST, **more):
+    return {"name": name, "protocol": "tcp", "first_port": port, "last_port": port, "target": target, **more}
+
+
+@pytest.mark.parametrize("mode", ["local", "headquarters", "off"])
+def test_port_forwards_keep_the_clients_address_and_work_from_inside(bed, mode):
+    relayed = forward("relayed", 9443, target_port=443)
+    forwards = [
+        forward("range", 9000, last_port=9002, protocol="both"),
+        forward("office", 9100, sources=["198.51.100.0/24"]),
+        forward("neighbour", 9200, "10.1.1.11"),
+        {**relayed, "via": "headquarters"},
+    ]
+    bed.run("host", "ip address replace 10.1.1.11/24 dev eth0")
+    apply(bed, mode, lan=lan("isolated", forwards=forwards), hub_lan={"forwards": [relayed]}, has_proxy=True)
+    for address, *ports in ((FIBER, 9000), (LTE, 9002), (HEADQUARTERS, 9443, 443)):
+        wait_until(
+            lambda each=(address, *ports): source_from_outside(bed, *each) == SERVER, f"{address} forwards"
+        )
+        with connection(bed, "host", "guest", address, *ports) as (_, server):
+            assert server.getpeername()[0] == HOST
+    with connection(bed, "host", "host", FIBER, 9200) as (_, server):
+        assert server.getpeername()[0] == "10.1.1.1", "the target is in the client's network"
+    assert not [
+        each for each in ((FIBER, 9003), (FIBER, 9100), (FIBER, 9443, 443)) if source_from_outside(bed, *each)
+    ]
+
+
+def test_removing_a_forward_ends_its_connections_and_a_used_port_is_rejected(bed):
+    apply(bed, lan=lan(forwards=[forward("shell", 9300, HOST)]))
+    with connection(bed, "net", "host", FIBER, 9300) as (client, server):
+        assert passes(client, server)
+        with bed.open("b", socket.SOCK_STREAM, 443) as portal:
+            portal.listen()
+            bed.configure("local", lan=lan(), hub_lan={"forwards": [forward("web", 443)]})
+            wait_until(
+                lambda: "9300" not in bed.run("a", "nft list ruleset") and not passes(client, server),
+                "it ends",
+            )
+            wait_until(
+                lambda: "listens on TCP port 443" in bed.log("b"),
+                "b reports",
+            )
+            assert "443" not in bed.run("b", "nft list ruleset")
+
+
+@pytest.mark.parametrize("mode", ["local", "headquarters"])
+def test_usage_names_hosts_and_destinations(bed, mode):
+    apply(bed, mode, lan=lan(counts_usage=True), has_proxy=True)
+    bed.wait_proxy()
+    wait_until(
+        lambda: bed.source_seen() in ((HEADQUARTERS,) if mode == "headquarters" else (FIBER, LTE)),
+        "the mode applies",
+    )
+    first = len(bed.samples("hosts"))
+    with bed.download() as (client, _):
+        receive(client, 3_000_000)
+
+    def counted(kind, address):
+        rows = [row for each in bed.samples("hosts")[first:] for row in each[kind] if row[0] == address]
+        return sum(row[1] for row in rows) >= 3_000_000 > sum(row[2] for row in rows) > 0
+
+    wait_until(
+        lambda: counted("hosts", HOST) and counted("destinations", SERVER),
+        "the download is counted",
+        every_s=0.2,
+    )
+    apply(bed, lan=lan())
+    assert "usage" not in bed.run("a", "nft list tables")

@@ -1,0 +1,327 @@
+"""A site's LAN in the portal: settings, specs, reports, pages and configuration files."""
+
+import re
+import time
+
+import pytest
+from django.utils import timezone
+
+from apps.wan.agent.diagnostics import firewall_checks, part
+from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
+from apps.wan.host_specs import host_spec
+from apps.wan.models import SitePair, Standby, VirtualSubnet
+from apps.wan.models.lan import LanNetwork, LanReport, UsageHour
+from apps.wan.specs import gateway_spec
+from apps.wan.tasks import ingest_gateway_samples, reconcile_state
+from nfvportal.alarms.models import Alarm
+from nfvportal.events.models import Event
+from nfvportal.inventory.desired_states import devices_reconcile
+from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Link, Site
+from tests.support.people import session_client
+from tests.wan.branches import device_make
+from tests.wan.test_routing import post
+
+MAC = "02:00:00:00:00:07"
+GUESTS = {
+    "name": "guests",
+    "interface": "lan0",
+    "vlan": 20,
+    "address": "10.11.20.1/24",
+    "zone": "internet_only",
+}
+CAMERA = {"name": "camera", "ports": "8443", "target": "10.11.1.7", "target_port": 443}
+
+
+def branch_add(client, name, number, **more):
+    form = {
+        "name": name, "headquarters": "hq-gw", "remote_networks": "10.20.0.0/24", "interface": "lan0",
+        "address": f"10.{number}.1.1/24", "internet_links": "wan1 50, wan2 20", "internet_end": "wan1",
+    }  # fmt: skip
+    return client.post("/wan/sites/add/", form | more)
+
+
+@pytest.fixture
+def admin(db):
+    device_make("hq", "hq-gw", "wan.gateway", wan1=["203.0.113.2/30"], lan0=["10.20.0.1/24"])
+    client = session_client("admin")
+    branch_add(client, "shop", 11, internet_access="headquarters", internet_fallback="on")
+    return client
+
+
+def add(client, table, status=201, gateway="shop-gw", **body):
+    return post(client, table, status, gateway=gateway, **body).json()
+
+
+def change(client, path, status=200, method="patch", **body):
+    response = getattr(client, method)(
+        f"/api/v1/wan/{path}/", body, content_type="application/json", headers={"If-Match": "*"}
+    )
+    assert response.status_code == status, response.content
+    return response.content.decode()
+
+
+def device(name="shop-gw"):
+    return Device.objects.get(name=name)
+
+
+def lan_of(name="shop-gw"):
+    return parse_settings(gateway_spec(device(name))).lan
+
+
+def pairs_of(name="shop-gw"):
+    return {each.name: each.spec for each in parse_gateway_spec(gateway_spec(device(name)))}
+
+
+def page_of(client, site="shop"):
+    return " ".join(client.get(Site.objects.get(name=site).get_absolute_url()).content.decode().split())
+
+
+def state_report(name="shop-gw", **data):
+    event = Event.objects.create(
+        type="wan.gateway.state", at=timezone.now(), device_id=device(name).pk, data=data
+    )
+    reconcile_state(event.pk)
+
+
+def samples(**row):
+    ingest_gateway_samples(
+        device().pk, {name: [value] for name, value in {"at_s": time.time(), **row}.items()}
+    )
+
+
+def test_a_branch_needs_only_a_lan_address_to_use_both_links(admin):
+    add(admin, "networks", **GUESTS)
+    lan, (pair,) = lan_of(), pairs_of().values()
+    assert [(each.device, each.dhcp.first) for each in lan.networks] == [
+        ("lan0", "10.11.1.128"),
+        ("lan0.20", "10.11.20.128"),
+    ]
+    (spare,) = lan.proxy_addresses
+    links = {pair.subnets[index]: link for index, link in pair.home.items()}
+    assert links == {"10.11.1.0/24": "shop-wan1", "10.11.20.0/24": "shop-wan1", f"{spare}/32": "shop-wan2"}
+    assert pair.proxy.addresses == ("10.11.1.1", spare)
+    assert pair.internet.falls_back
+    assert pairs_of("hq-gw")["shop"].subnets == pair.subnets
+    assert admin.get("/api/v1/wan/site-pairs/").json()["results"][0]["virtual_subnets"] == []
+    host = device_make("shop", "pc", "wan.host", eth0=["10.11.1.10/24"])
+    assert [each["address"] for each in host_spec(host)["addresses"]] == ["10.11.1.10/24"]
+    branch_add(admin, "depot", 12)
+    assert lan_of("depot-gw").proxy_addresses not in ((), (spare,))
+
+
+def test_scripts_get_no_fallback_and_no_usage_records(admin):
+    body = {
+        "name": "old",
+        "headquarters": "hq-gw",
+        "networks": ["10.13.1.0/24"],
+        "remote_networks": ["10.20.0.0/24"],
+    }
+    body["links"] = [{"interface": "wan1", "over": "wan1", "capacity_bps": 10**7}]
+    assert admin.post("/api/v1/wan/branches/", [body], content_type="application/json").status_code == 201
+    assert not SitePair.objects.get(name="old").internet_fallback
+    assert "lan" not in gateway_spec(device("old-gw"))
+    assert re.search(r'name="internet_fallback"[^>]* checked', admin.get("/wan/sites/add/").content.decode())
+    add(admin, "networks", gateway="old-gw", name="lan", interface="lan0", address="10.13.1.1/24")
+    assert list(pairs_of("old-gw")["old"].subnets.values()) == ["10.13.1.0/24"]
+
+
+def test_the_headquarters_trusted_networks_are_routed_from_its_branches(admin):
+    DeviceMark.objects.all().delete()
+    add(admin, "networks", gateway="hq-gw", name="servers", interface="lan1", address="10.21.0.1/24")
+    add(admin, "networks", gateway="hq-gw", **{**GUESTS, "address": "10.22.0.1/24"})
+    assert pairs_of()["shop"].listed_prefixes == ("10.20.0.0/24", "10.21.0.0/24")
+    assert DeviceMark.objects.filter(device_id=device().pk).exists()
+    assert "10.22.0.0/24" in str(add(admin, "networks", 400, **{**GUESTS, "address": "10.22.0.9/24"}))
+
+
+@pytest.mark.parametrize(
+    ("table", "body", "error"),
+    [
+        ("networks", {"address": "10.11.20.0/24"}, "like 10.11.20.1/24"),
+        ("networks", {"address": "10.11.20.1"}, "with its prefix length"),
+        ("networks", {"address": "10.11.0.1/16"}, "overlaps 10.11.1.0/24 of network lan"),
+        ("networks", {"address": "10.20.0.9/24"}, "overlaps 10.20.0.0/24"),
+        ("networks", {"vlan": None}, "another zone needs its own VLAN"),
+        ("networks", {"vlan": None, "interface": "wan1"}, "is the uplink of shop-wan1"),
+        ("networks", {"interface": "enx001122334455"}, "exceeds 15 characters"),
+        ("networks", {"interface": 'a" accept'}, "name of an interface"),
+        ("networks", {"name": "lan"}, "already used"),
+        ("networks", {"dhcp_range": "10.11.20.9-10.11.21.9"}, "in 10.11.20.0/24"),
+        ("networks", {"dhcp_options": ["66=a\ndhcp-script=/bin/sh"]}, "OPTION=VALUE"),
+        ("networks", {"dhcp_options": ["ntp-server=pool.example.com"]}, "IPv4 address"),
+        ("networks", {"dhcp_options": ["51=60"]}, "set by the DHCP server"),
+        ("dhcp-reservations", {"address": "10.11.1.1"}, "not the gateway"),
+        ("dhcp-reservations", {"address": "10.99.1.7"}, "has DHCP (10.11.1.0/24)"),
+        ("dhcp-reservations", {"name": "a,b"}, "letters, digits"),
+        ("port-forwards", {"ports": "22"}, "shop-gw needs TCP 22 for SSH"),
+        (
+            "port-forwards",
+            {"via": "headquarters", "protocol": "both", "ports": "45000"},
+            "UDP 40000-59999 for tunnels",
+        ),
+        ("port-forwards", {"ports": "80-90"}, "empty for a range"),
+        ("port-forwards", {"target": "10.20.0.7"}, "in a network of this site"),
+        ("lan-settings", {"forwarded_domains": ["corp/x=10.20.0.53"]}, "must be a DNS domain"),
+        ("lan-settings", {"has_resolver": False}, "at least one"),
+    ],
+)
+def test_bad_input_names_its_cause_and_changes_nothing(admin, table, body, error):
+    good = {
+        "networks": GUESTS,
+        "dhcp-reservations": {"mac": MAC, "address": "10.11.1.7"},
+        "port-forwards": CAMERA,
+    }
+    before = gateway_spec(device())
+    assert error in str(add(admin, table, 400, **good.get(table, {}) | body))
+    assert gateway_spec(device()) == before
+
+
+def test_a_public_port_belongs_to_one_forward(admin):
+    branch_add(admin, "depot", 12)
+    add(admin, "port-forwards", via="headquarters", **CAMERA)
+    other = {**CAMERA, "gateway": "depot-gw", "target": "10.12.1.7"}
+    assert "port forward camera of shop" in str(add(admin, "port-forwards", 400, via="headquarters", **other))
+    add(admin, "port-forwards", **other)
+    assert [(each.name, each.via, each.target) for each in lan_of("hq-gw").forwards] == [
+        ("camera@shop", "providers", "10.11.1.7")
+    ]
+    depot = f"site-pairs/{SitePair.objects.get(name='depot').pk}"
+    assert "an inbound exception" in change(admin, depot, 400, internet_inbound=["tcp:8000-9000"])
+    assert "managed Internet access" in change(admin, depot, 400, internet_access="unmanaged")
+
+
+def test_renumbering_a_network_keeps_what_referred_to_it(admin):
+    add(admin, "port-forwards", via="headquarters", **CAMERA)
+    add(admin, "dhcp-reservations", mac="02-00-00-00-00-07", address="10.11.1.7")
+    path = f"networks/{LanNetwork.objects.get().pk}"
+    change(admin, path, address="10.11.9.1/24")
+    assert lan_of().forwards == lan_of().reservations == lan_of("hq-gw").forwards == ()
+    assert not VirtualSubnet.objects.filter(prefix="10.11.1.0/24").exists()
+    change(admin, path, address="10.11.1.1/24")
+    assert lan_of().reservations[0].mac == MAC
+    assert "only network" in change(admin, path, 400, "delete")
+
+
+def test_one_policy_serves_many_sites_and_follows_the_sites_that_it_names(admin):
+    branch_add(admin, "depot", 12)
+    assert "rule 2" in str(
+        post(admin, "zone-policies", 400, name="p", rules=["deny any to sites", "permit all"]).json()
+    )
+    assert "no site" in str(
+        post(admin, "zone-policies", 400, name="p", rules=["deny site:depto to any"]).json()
+    )
+    policy = post(
+        admin, "zone-policies", name="shops", rules=["Deny from site:depot to network:lan TCP:445"]
+    ).json()
+    for gateway in ("shop-gw", "depot-gw"):
+        add(admin, "lan-settings", gateway=gateway, zone_policy="shops")
+    DeviceMark.objects.all().delete()
+    add(admin, "networks", gateway="depot-gw", **{**GUESTS, "address": "10.12.20.1/24"})
+    assert DeviceMark.objects.filter(device_id=device().pk).exists()
+    assert list(map(str, lan_of().rules)) == ["deny site:depot to network:lan tcp:445"]
+    assert lan_of().sites == {"depot": ("10.12.1.0/24", "10.12.20.0/24")}
+    assert "in use" in change(admin, f"zone-policies/{policy['id']}", 400, "delete")
+    Site.objects.filter(name="depot").update(name="store")
+    assert "applies to all sites" in page_of(admin)
+
+
+def test_a_backup_headquarters_shares_the_branchs_settings(admin):
+    end = device_make("dc", "dc-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
+    add(admin, "port-forwards", via="headquarters", **CAMERA)
+    form = {"endpoint": end.pk, "remote_prefixes": "10.20.0.0/24, 10.30.0.0/24"}
+    assert admin.post("/wan/gateways/shop-gw/headquarters/add/", form).status_code == 302
+    add(admin, "networks", **GUESTS)
+    first, backup = pairs_of()["shop"], pairs_of()["shop-dc"]
+    assert (first.rank, backup.rank, first.internet) == (1, 2, backup.internet)
+    assert set(first.subnets.values()) == set(backup.subnets.values())
+    assert [link.tunnel.underlay for link in backup.links] == ["wan1", "wan2"]
+    assert pairs_of("dc-gw")["shop-dc"].internet.mode == "headquarters"
+    assert [each.name for each in lan_of("dc-gw").forwards] == ["camera@shop-dc"]
+    change(admin, f"site-pairs/{backup.number}", internet_access="local")
+    assert pairs_of()["shop"].internet.mode == "local"
+    assert (
+        admin.post(f"/wan/gateways/shop-gw/headquarters/{first.number}/", {"delete": ""}).status_code == 302
+    )
+    assert [(each.name, each.rank, each.internet.mode) for each in pairs_of().values()] == [
+        ("shop-dc", 0, "local")
+    ]
+    assert Link.objects.count() == 2
+
+
+def test_a_status_is_up_only_after_the_gateway_has_reported_on_the_latest_settings(admin):
+    def states():
+        return [
+            (row["state"], row["message"])
+            for row in admin.get("/api/v1/wan/lan-status/?gateway=shop-gw").json()["networks"]
+        ]
+
+    assert states() == [("unknown", "shop-gw is not connected to the portal.")]
+    Device.objects.update(status="online")
+    devices_reconcile()
+    state_report(networks=[{"name": "lan", "has_carrier": True, "problem": ""}])
+    assert "has not applied" in states()[0][1]
+    for row in DesiredState.objects.all():
+        DesiredState.objects.filter(pk=row.pk).update(applied_revision=row.revision, applied_ok=True)
+    assert states() == [("up", "")]
+    state_report(networks=[{"name": "lan", "has_carrier": False, "problem": "interface <b> does not exist"}])
+    assert "Interface &lt;b&gt; does not exist." in page_of(admin)
+    state_report()
+    assert "update the gateway" in states()[0][1]
+
+
+def test_leases_can_be_reserved_and_reach_the_standby(admin):
+    second = device_make("shop", "shop-gw2", "wan.gateway")
+    Standby.objects.create(gateway=device(), device=second, addresses=["lan0=10.11.1.1/24"])
+    DeviceMark.objects.all().delete()
+    samples(
+        leases=[
+            [MAC, "10.11.1.130", "till", 600],
+            ["x", "10.11.1.131", "", 600],
+            None,
+            [MAC, "10.11.1.9", "<b>", 1],
+        ]
+    )
+    assert [each.name for each in lan_of("shop-gw2").leases] == ["till"]
+    assert not lan_of().leases
+    assert DeviceMark.objects.filter(device_id=second.pk).exists()
+    link = re.search(r'href="([^"]+)">Reserve<', page_of(admin))[1].replace("&amp;", "&")
+    assert f'value="{MAC}"' in admin.get(link).content.decode()
+    assert admin.post(link, {"mac": MAC, "address": "10.11.1.130", "name": "till"}).status_code == 302
+    assert ">Reserve<" not in page_of(admin)
+
+
+def test_usage_is_named_bounded_and_deleted_when_turned_off(admin):
+    samples(leases=[[MAC, "10.11.1.130", "till", 600]])
+    for batch in range(6):
+        far = [[f"198.18.{batch}.{number}", number, 1] for number in range(60)]
+        samples(interval_s=5, hosts=[["10.11.1.130", 5_000_000, 1000], ["x", 1, 1]], destinations=far)
+    status = admin.get("/api/v1/wan/lan-status/?gateway=shop-gw").json()
+    assert status["live_hosts"] == [
+        {"address": "10.11.1.130", "name": "till", "down_bps": 8_000_000, "up_bps": 1600}
+    ]
+    assert status["day_hosts"][0]["down_bytes"] == 30_000_000
+    assert max(len(row.destinations) for row in UsageHour.objects.all()) <= 200
+    assert "30.0 MB" in page_of(admin)
+    assert admin.post("/wan/gateways/shop-gw/settings/usage/", {}).status_code == 302
+    samples(interval_s=5, hosts=[["10.11.1.130", 1, 1]], destinations=[])
+    assert (UsageHour.objects.count(), LanReport.objects.get().usage, lan_of().counts_usage) == (0, {}, False)
+
+
+def test_a_nearly_full_connection_table_raises_an_alarm(admin, monkeypatch):
+    for count, lasts in ((950, True), (800, False)):
+        monkeypatch.setattr(firewall_checks, "table_fill", lambda count=count: (count, 1000))
+        state_report(health={"findings": part._merged(firewall_checks.check_conntrack())})
+        alarm = Alarm.objects.get(kind="wan.conntrack_full")
+        assert alarm.lasts == lasts
+    assert "nf_conntrack_max=2000" in alarm.words
+
+
+def test_only_administrators_get_the_forms(admin):
+    viewer, site = session_client("viewer"), Site.objects.get(name="shop")
+    links = set(re.findall(r'href="(/wan/gateways/[^"]+|/sites/\d+/edit/)"', page_of(admin)))
+    assert len(links) > 9
+    for link in links:
+        assert (admin.get(link).status_code, viewer.get(link).status_code) == (200, 403), link
+    assert "/wan/gateways/" not in page_of(viewer)
+    assert admin.post(f"/sites/{site.pk}/edit/", {"name": "shop", "title": "Shop 1"}).status_code == 302
+    assert "<h1>Shop 1</h1>" in page_of(viewer)
