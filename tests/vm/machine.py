@@ -62,9 +62,9 @@ class Machine:
         # The clock stood still, and the neighbours are new.
         self.run(f"date --set @{time.time()}; ip neighbour flush all")
 
-    def boot(self) -> None:
-        """Power on, and wait until the machine takes commands. Other services may still be starting."""
-        self._power_on()
+    def boot(self, *options: str) -> None:
+        """Power on with options of QEMU, and wait until the machine takes commands. Services may still be starting."""
+        self._power_on(*options)
 
     def shut_down(self) -> None:
         """Stop all services in order and power off."""

@@ -1,0 +1,41 @@
+"""The shop of ``docs/wan/guide.md``, with real VLANs on a stock kernel."""
+
+import time
+from functools import partial
+
+from tests.support import shop
+from tests.vm.branch import GATEWAY, Branch, black_hole
+from tests.vm.network import HEADQUARTERS, HQ_HOST, PORTAL_NAME, WEB
+from tests.vm.vlans import Host, host_in_vlan
+from tests.vm.waiting import wait_for
+
+UNMANAGED = "[Match]\nName=lan0\n[Link]\nUnmanaged=yes\n"
+
+
+def test_a_shop_is_built_from_an_empty_port_and_returns_with_a_clock_in_the_past(unenrolled: Branch):
+    network, gateway, admin = unenrolled.network, unenrolled.gateway, unenrolled.admin
+    unenrolled.enrol()
+    gateway.write("/etc/systemd/network/00-empty.network", UNMANAGED)
+    gateway.run("systemctl restart systemd-networkd; ip address flush dev lan0; ip link set lan0 down")
+
+    staff = {"name": "staff", "interface": "lan0", "address": "10.11.1.1/24", "zone": "trusted"}
+    admin.submit(f"/wan/gateways/{GATEWAY}/networks/add/", **staff, **shop.NETWORK)
+    shop.build(admin, GATEWAY, {"interface": "lan0", "vlan": 20}, {"interface": "lan0", "vlan": 30})
+    admin.wait_applied(GATEWAY)
+    with host_in_vlan(network, "guest", 20) as guest, host_in_vlan(network, "camera", 30) as camera:
+        check = partial(
+            shop.check,
+            shop.Shop(Host(network.host), guest, camera, Host(network.hqhost), Host(network.internet)),
+            wait_for,
+            web=WEB,
+            hub=HEADQUARTERS,
+            hub_host=HQ_HOST,
+            outside_name=PORTAL_NAME,
+        )
+        check(providers=[partial(black_hole, network.isp1)])
+
+        # WireGuard takes a handshake with an older time for a replay, and the portal's certificate is not valid yet.
+        gateway.shut_down()
+        gateway.boot("-rtc", "base=2020-01-01")
+        check(providers=[])
+        assert int(gateway.run("date +%s")) < time.time() - 86_400
