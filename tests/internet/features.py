@@ -10,9 +10,9 @@ from tests.support.waiting import wait_until
 
 GATEWAY, SLICE_HOST, BEHIND_ROUTER = "b1-gw", "10.20.0.11", "10.50.0.1"
 SOURCES = (HOSTS["b1"], "10.11.2.10")
-OPEN, DENIED, VOICE = 8505, 8523, 5060
+OPEN, DENIED, VOICE, CLOSED, PUBLISHED = 8505, 8523, 5060, 8524, 8525
 MODES = ("local", "headquarters", "off")
-SWITCHES = ("proxy", "qos", "disjoint", "chain", "slice", "block", "bgp", "cluster")
+SWITCHES = ("proxy", "qos", "disjoint", "chain", "slice", "block", "bgp", "cluster", "zones", "fallback")
 SLICE = {
     "name": "video", "source": "b1", "destination": "hq", "matches": [{"destination_prefix": f"{SLICE_HOST}/32"}],
     "guaranteed_bps": "4 Mbit/s", "packet_bytes": 1200, "functions": [{"type": "monitor"}],
@@ -44,6 +44,7 @@ class Features:
         self._operator.change_pair(
             "b1",
             internet_access=mode,
+            internet_fallback="fallback" in enabled,
             has_tcp_proxy="proxy" in enabled,
             has_disjoint_paths="disjoint" in enabled,
             traffic_classes=["voice", "interactive", "bulk"] if "qos" in enabled else [],
@@ -100,6 +101,23 @@ class Features:
 
     def _bgp(self):
         return lan_router(self._operator, "b1", BEHIND_ROUTER, "10.50.0.0/24")
+
+    @contextmanager
+    def _zones(self):
+        """A network with DHCP and DNS, a zone policy, usage records and a port forward on the headquarters."""
+        own = {"gateway": GATEWAY}
+        rows = {
+            "zone-policies": {"name": "shops", "rules": [f"deny zone:trusted to any tcp:{CLOSED} udp:{CLOSED}"]},
+            "networks": {**own, "name": "staff", "interface": "lan0", "address": "10.11.1.1/24"},
+            "lan-settings": {**own, "zone_policy": "shops"},
+            "port-forwards": {
+                **own, "name": "till", "via": "headquarters", "ports": str(PUBLISHED), "target": SOURCES[0],
+            },
+        }  # fmt: skip
+        made = [f"wan/{table}/{self.call(f'wan/{table}', **row)['id']}" for table, row in rows.items()]
+        yield
+        for path in reversed(made):
+            self._delete(path)
 
     @contextmanager
     def _chain(self):

@@ -96,8 +96,13 @@ def send(packet, wait_s):
 
 def is_reached_from_outside(provider):
     """Whether a connection to a provider's public address reaches the host, through two port forwards."""
-    with socket_of("b1-host", "tcp", port=FORWARDED_PORT) as server, socket_of("web", "tcp") as client:
-        return _seen_as(client, server, PUBLIC[provider], 1) == WEB
+    return is_published(PUBLIC[provider], FORWARDED_PORT)
+
+
+def is_published(address, port):
+    """Whether a connection from the Internet reaches the host, and keeps its source."""
+    with socket_of("b1-host", "tcp", port=port) as server, socket_of("web", "tcp") as client:
+        return _seen_as(client, server, address, 1) == WEB
 
 
 def leaked():

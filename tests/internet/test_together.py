@@ -13,10 +13,12 @@ import pytest
 from tests.internet import observed
 from tests.internet.features import (
     BEHIND_ROUTER,
+    CLOSED,
     DENIED,
     GATEWAY,
     MODES,
     OPEN,
+    PUBLISHED,
     SLICE_HOST,
     SOURCES,
     SWITCHES,
@@ -59,6 +61,8 @@ def features(company):
 def expected_sources(mode, enabled, packet):
     """Return what the server may see as the source; empty text if the packet must not arrive."""
     if "chain" in enabled and packet.destination_port == DENIED:
+        return {""}
+    if "zones" in enabled and packet.destination_port == CLOSED:
         return {""}
     if packet.destination != WEB:
         return {packet.source}
@@ -124,7 +128,8 @@ def check(features, enabled, packet, expected):
     is_reserved = "slice" in enabled and packet.destination == SLICE_HOST
     if fate.seen_as == packet.source and packet.protocol == "tcp" and packet.source in SOURCES:
         assert (answer["verdict"] == "proxied") == ("proxy" in enabled and not is_reserved)
-    assert ("site" in subjects("chain")) == ("chain" in enabled)
+    if "zones" not in enabled or packet.destination_port != CLOSED:
+        assert ("site" in subjects("chain")) == ("chain" in enabled)
     assert subjects("nat") == TRANSLATED.get(fate.seen_as, [])
     assert re.findall(r"tc class (\w+:\w+)", str(answer)) == ([fate.queue] if fate.queue else [])
     if fate.seen_as:
@@ -147,6 +152,8 @@ def test_the_guarantees_hold_and_the_explanation_is_true(operator, features, ste
 
     for packet in [
         any_packet(ports=[DENIED], destinations=[SLICE_HOST]),
+        any_packet(["tcp"], [CLOSED], [HOSTS["hq"]]),
+        any_packet(ports=[CLOSED]),
         *(any_packet() for _ in range(PACKETS)),
     ]:
         check(features, enabled, packet, expected_sources(mode, enabled, packet))
@@ -159,6 +166,10 @@ def test_the_guarantees_hold_and_the_explanation_is_true(operator, features, ste
     for provider in ("isp1", "isp2"):
         wait_until(
             lambda each=provider: observed.is_reached_from_outside(each), f"{provider} forwards its port"
+        )
+    if "zones" in enabled:
+        wait_until(
+            lambda: observed.is_published(HEADQUARTERS, PUBLISHED), "the headquarters forwards its port"
         )
     assert observed.leaked() == 0
     assert operator.browser.rows("/api/v1/events/?type=wan.state_repaired") == repairs, (
