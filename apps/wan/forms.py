@@ -91,7 +91,8 @@ class BranchForm(FirstSiteForm):
     remote_networks = forms.CharField(
         label="Headquarters subnets",
         max_length=500,
-        help_text="Comma-separated prefixes that the branch can reach.",
+        required=False,
+        help_text="Comma-separated prefixes that the branch can reach, in addition to the trusted networks there.",
     )
     internet_links = forms.CharField(
         label="Internet uplinks",

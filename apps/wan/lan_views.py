@@ -12,7 +12,7 @@ from django.shortcuts import get_object_or_404, redirect, render
 
 from apps.wan.formats.pair_spec import MAX_RANK
 from apps.wan.models import SitePair
-from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
+from apps.wan.models.lan import DhcpReservation, LanNetwork, PortForward, ZonePolicy
 from apps.wan.selectors.lan import LanStatus
 from apps.wan.services.headquarters import headquarters_add, headquarters_remove
 from apps.wan.services.lan import TABLES, lan_delete, lan_save
@@ -116,18 +116,13 @@ def lan_settings(request: HttpRequest, name: str, part: str) -> HttpResponse:
     if part not in SETTINGS:
         raise Http404
     gateway, (title, tab, names) = _gateway(name), SETTINGS[part]
-    row = _settings(gateway)
+    status = LanStatus(gateway)
+    row = status.settings
     form = _form(request, row, names)
+    form.initial = {**form.initial, "counts_usage": status.counts_usage}
     return _Page(
         gateway, title, tab, form, lambda fields: lan_save(row=row, fields=fields, actor=request.user)
     ).respond(request)
-
-
-def _settings(gateway: Device) -> LanSettings:
-    """Return the stored settings, or those in effect without any."""
-    status = LanStatus(gateway)
-    status.settings.counts_usage = status.counts_usage
-    return status.settings
 
 
 @role_required(Role.ADMIN)
@@ -141,11 +136,11 @@ def zone_policy(request: HttpRequest, name: str, pk: int | None = None) -> HttpR
     def save(fields: dict[str, Any]) -> None:
         lan_save(row=row, fields=fields, actor=request.user)
         if not pk:
-            lan_save(row=_settings(gateway), fields={"zone_policy": row}, actor=request.user)
+            lan_save(row=LanStatus(gateway).settings, fields={"zone_policy": row}, actor=request.user)
 
     @transaction.atomic
     def delete() -> None:
-        if (settings := _settings(gateway)).zone_policy == row:
+        if (settings := LanStatus(gateway).settings).zone_policy == row:
             lan_save(row=settings, fields={"zone_policy": None}, actor=request.user)
         lan_delete(row=row, actor=request.user)
 
@@ -177,7 +172,7 @@ def headquarters(request: HttpRequest, name: str, pk: int) -> HttpResponse:
         form,
         lambda fields: pair_fields_save(entity=pair, fields=fields, actor=request.user),
         (lambda: headquarters_remove(pair=pair, actor=request.user)) if rank else None,
-        manual="wan/internet.md",
+        manual="wan/routing.md" if rank else "wan/internet.md",
     ).respond(request)
 
 

@@ -26,6 +26,7 @@ PRESETS: Final = (
     "Without a matching rule, trusted networks reach everything, Internet-only networks the Internet, and isolated "
     "networks nothing. Other sites reach only trusted networks."
 )
+CHAIN_NOTE: Final = "A service chain at this site covers only the interface or VLAN that it is attached to."
 TITLES: Final = {
     "networks": "Networks",
     "dhcp": "DHCP and DNS",
@@ -85,6 +86,7 @@ class _Panels:
             "Networks",
             ("Network", "State", "Interface", "Gateway address", "Zone", "DHCP", "Details"),
             rows,
+            note=CHAIN_NOTE if len({row.device for row in status.networks}) > 1 else "",
             empty="No networks. The gateway's own system configures its LAN.",
             warning=status.error and f"{self._gateway} reports: {status.error}",
             actions=self._actions(("Add network", "networks/add/")),

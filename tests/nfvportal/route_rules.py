@@ -26,6 +26,16 @@ VIEWER, OPERATOR, ADMIN = Role.VIEWER, Role.OPERATOR, Role.ADMIN
 EDITED = {"GET": Rule(VIEWER), "PUT": Rule(ADMIN, 428), "PATCH": Rule(ADMIN, 428), "DELETE": Rule(ADMIN, 428)}
 LISTED = {"GET": Rule(VIEWER), "POST": Rule(ADMIN, 400)}
 READ = {"GET": Rule(VIEWER)}
+LAN_TABLES = ("networks", "dhcp-reservations", "port-forwards", "lan-settings")
+LAN_FORMS = (
+    "headquarters/add",
+    "headquarters/{pk}",
+    "policies/add",
+    "policies/{pk}",
+    "settings/{part}",
+    "{kind}/add",
+    "{kind}/{pk}",
+)
 ALARM_VERBS = ("acknowledge", "unacknowledge", "take", "release")
 NOTIFICATIONS = {
     "/api/v1/notifications/recipients/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
@@ -206,6 +216,9 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/gateway-routing/{pk}/": EDITED,
     "/api/v1/wan/bgp-neighbours/": LISTED,
     "/api/v1/wan/bgp-neighbours/{pk}/": EDITED,
+    **{f"/api/v1/wan/{table}/": LISTED for table in (*LAN_TABLES, "zone-policies")},
+    **{f"/api/v1/wan/{table}/{{pk}}/": EDITED for table in (*LAN_TABLES, "zone-policies")},
+    "/api/v1/wan/lan-status/": {"GET": Rule(VIEWER, 404)},
     "/api/v1/wan/standbys/": LISTED,
     "/api/v1/wan/standbys/{pk}/": EDITED,
     "/api/v1/wan/failover-tests/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
@@ -287,6 +300,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/events/": READ,
     "/sites/": READ,
     "/sites/{pk}/": READ,
+    "/sites/{pk}/edit/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/sites/{pk}/explain/": READ,
     "/sites/{pk}/remove/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/search/": READ,
@@ -307,6 +321,10 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/gateways/{name}/change/": {"POST": Rule(ADMIN, 404)},
     "/wan/gateways/{name}/routing/": {"GET": Rule(VIEWER, 404)},
     "/wan/gateways/{name}/routing/change/": {"POST": Rule(ADMIN, 404)},
+    **{
+        f"/wan/gateways/{{name}}/{form}/": {"GET": Rule(ADMIN, 404), "POST": Rule(ADMIN, 404)}
+        for form in LAN_FORMS
+    },
     "/wan/pairs/": READ,
     "/wan/pairs/{name}/": READ,
     "/wan/pairs/{name}/troubleshoot/": READ,
@@ -379,12 +397,13 @@ BY_SITE = {
     ),
     *(
         f"GET /api/v1/wan/{table}/{one}"
-        for table in ("standbys", "drills", "gateway-routing", "bgp-neighbours")
+        for table in ("standbys", "drills", "gateway-routing", "bgp-neighbours", *LAN_TABLES)
         for one in ("", "{pk}/")
     ),
     *(f"{method} /api/v1/wan/failover-tests/" for method in ("GET", "POST")),
     *(f"{method} /api/v1/wan/failover-tests/{{pk}}/" for method in ("GET", "DELETE")),
     "GET /wan/gateways/{name}/routing/",
+    "GET /api/v1/wan/lan-status/",
     *(f"{method} /api/v1/wan/site-pairs/{{pk}}/troubleshoot/" for method in ("GET", "POST")),
     "GET /wan/pairs/{name}/troubleshoot/",
     *("POST /api/v1/wan/drills/", "DELETE /api/v1/wan/drills/{pk}/", "GET /wan/gateways/{name}/"),

@@ -34,6 +34,7 @@ from apps.wan.models import (
     Standby,
     VirtualSubnet,
     WanLink,
+    lan,
 )
 from nfvportal.accounts.access import RANK, Role
 from nfvportal.accounts.models import ApiToken, SiteLimit
@@ -127,7 +128,7 @@ def address(pair: SitePair) -> Address:
         ),
         "/api/v1/wan/failovers/": failover_make(),
     }
-    ids |= _notices_things()
+    ids |= _notices_things() | _lan_things(pair.gateway_a)
     ids |= {deprecated_notices_path(path): thing for path, thing in ids.items()}
     ids["/api/v1/wan/failover-tests/"] = ids["/api/v1/wan/drills/"]
     ids["/api/v1/config/runs/"] = ids["/config/runs/"]
@@ -149,6 +150,8 @@ def address(pair: SitePair) -> Address:
         return (
             path.replace("{token_id}", str(_own_token(client)))
             .replace("{name}", name)
+            .replace("{kind}", "networks")
+            .replace("{part}", "dns")
             .replace("{slug}", "monitor")
             .replace("{path}", "users.md")
             .replace("{query}", "cluster.health")
@@ -186,6 +189,22 @@ def _chain_things() -> dict[str, Any]:
         "/api/v1/chains/plans/": plan,
         "/chains/plans/": plan,
         "/api/v1/chains/deployments/": deployment,
+    }
+
+
+def _lan_things(gateway: Device) -> dict[str, Any]:
+    network = lan.LanNetwork.objects.create(
+        gateway=gateway, name="n", interface="lan9", address="10.9.0.1/24"
+    )
+    return {
+        "/wan/gateways/": network,
+        "/api/v1/wan/networks/": network,
+        "/api/v1/wan/dhcp-reservations/": gateway.dhcp_reservations.create(
+            mac="02:00:00:00:00:07", address="10.9.0.7"
+        ),
+        "/api/v1/wan/port-forwards/": gateway.port_forwards.create(name="f", ports="8443", target="10.9.0.7"),
+        "/api/v1/wan/lan-settings/": lan.LanSettings.objects.create(gateway=gateway),
+        "/api/v1/wan/zone-policies/": lan.ZonePolicy.objects.create(name="p"),
     }
 
 

@@ -79,7 +79,7 @@ def test_a_change_keeps_the_probe_key_and_the_history_of_links(document):
 @pytest.mark.parametrize(
     ("fields", "problem"),
     [
-        ({"virtual_subnets": []}, "virtual_subnets: must be a list of 1 to 64 subnets"),
+        ({"virtual_subnets": []}, "virtual_subnets: must be 1 to 64 subnets"),
         ({"virtual_subnets": [7]}, "virtual_subnets[0]: must be an object"),
         ({"virtual_subnets": [{"prefix": [ONE]}]}, "virtual_subnets[0].prefix: must be a prefix"),
         (

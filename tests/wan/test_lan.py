@@ -2,6 +2,7 @@
 
 import re
 import time
+from dataclasses import replace
 
 import pytest
 from django.utils import timezone
@@ -14,9 +15,11 @@ from apps.wan.models.lan import LanNetwork, LanReport, UsageHour
 from apps.wan.specs import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile_state
 from nfvportal.alarms.models import Alarm
+from nfvportal.config.services import config_export
 from nfvportal.events.models import Event
 from nfvportal.inventory.desired_states import devices_reconcile
 from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Link, Site
+from tests.support.configuration import apply, assert_no_change
 from tests.support.people import session_client
 from tests.wan.branches import device_make
 from tests.wan.test_routing import post
@@ -325,3 +328,30 @@ def test_only_administrators_get_the_forms(admin):
     assert "/wan/gateways/" not in page_of(viewer)
     assert admin.post(f"/sites/{site.pk}/edit/", {"name": "shop", "title": "Shop 1"}).status_code == 302
     assert "<h1>Shop 1</h1>" in page_of(viewer)
+
+
+def test_an_export_rebuilds_the_shop_in_an_empty_portal(admin):
+    end = device_make("dc", "dc-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
+    admin.post(
+        "/wan/gateways/shop-gw/headquarters/add/", {"endpoint": end.pk, "remote_prefixes": "10.20.0.0/24"}
+    )
+    add(admin, "networks", dhcp_options=["ntp-server=10.20.0.5"], **GUESTS)
+    add(admin, "dhcp-reservations", mac=MAC, address="10.11.1.7", name="camera")
+    add(admin, "port-forwards", via="headquarters", **CAMERA)
+    post(admin, "zone-policies", 201, name="shops", rules=["deny network:lan to site:hq tcp:23 # no Telnet"])
+    add(admin, "lan-settings", zone_policy="shops", forwarded_domains=["corp.example.com=10.20.0.53"])
+    document = {name: rows for name, rows in config_export().items() if name != "users"}
+
+    def subnets():
+        return {name: (pair.rank, set(pair.subnets.values())) for name, pair in pairs_of().items()}
+
+    lan, before = lan_of(), subnets()
+    assert_no_change(document)
+
+    apply({name: [] for name, rows in document.items() if isinstance(rows, list)}, prune=True, force=True)
+    assert not LanNetwork.objects.exists()
+    apply(document)
+    assert_no_change(document)
+    assert set(lan_of().networks) == set(lan.networks)
+    assert replace(lan_of(), networks=lan.networks) == lan
+    assert subnets() == before

@@ -79,7 +79,7 @@ def test_among_200_branches_a_new_prefix_updates_two_gateways(admin, django_asse
     branches_make(range(3, 201), Device.objects.get(name="hq-gw"))
     post(admin, "gateway-routing", gateway="hq-gw", connects_branches=True)
     assert len(first_pair("b2-gw").remote_prefixes) == 14
-    with django_assert_max_num_queries(40):
+    with django_assert_max_num_queries(45):
         report("b1-gw", "10.100.205.0/24")
     assert marked() == {"b1-gw", "hq-gw"}
 

@@ -122,6 +122,7 @@ class VirtualSubnetSerializer(SubnetSerializer):
         fields = ("id", "pair", *SubnetSerializer.Meta.fields)  # type: ignore[assignment]
 
 
+@extend_schema_serializer(deprecate_fields=["name_servers"])
 class SitePairSerializer(StrictModelSerializer):
     """A site pair. ``gateway_a`` is at the branch, ``gateway_b`` at the headquarters; links are given by name."""
 
@@ -132,8 +133,7 @@ class SitePairSerializer(StrictModelSerializer):
     )
     virtual_subnets = SubnetSerializer(
         many=True,
-        required=False,
-        help_text="Those of the branch's LAN networks are automatic, and not listed.",
+        help_text="May be empty: those of the branch's LAN networks are automatic, and not listed.",
     )
 
     class Meta:

@@ -48,7 +48,7 @@ class Migration(migrations.Migration):
         migrations.AddField(
             model_name='sitepair',
             name='internet_fallback',
-            field=models.BooleanField(db_default=False, default=False, help_text="While no headquarters is reachable, its Internet traffic breaks out locally. That skips the headquarters' service chain.", verbose_name='local fallback'),
+            field=models.BooleanField(db_default=False, default=False, help_text="Traffic through the headquarters breaks out locally while none is reachable. That skips the headquarters' service chain.", verbose_name='local fallback'),
         ),
         migrations.AddField(
             model_name='virtualsubnet',

@@ -61,7 +61,7 @@ class InternetSettings(models.Model):
         "local fallback",
         default=False,
         db_default=False,
-        help_text="While no headquarters is reachable, its Internet traffic breaks out locally. That skips the "
+        help_text="Traffic through the headquarters breaks out locally while none is reachable. That skips the "
         "headquarters' service chain.",
     )
     internet_classes = models.JSONField(

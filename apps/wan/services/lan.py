@@ -88,10 +88,11 @@ def lan_save(*, row: LanRow, fields: Mapping[str, Any], actor: Actor) -> LanRow:
             gateway_check(row.gateway)
         table.clean(row)
         fields_clean(row)
-        row.save()
+        after = _audited(row)
+        row.save(update_fields=[name for name in after if after[name] != before[name]] if before else None)
         if isinstance(row, PortForward):
             forwards_check(row.gateway, row)
-        _publish(row, before, _audited(row), actor)
+        _publish(row, before, after, actor)
     return row
 
 

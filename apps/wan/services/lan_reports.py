@@ -138,7 +138,7 @@ def usage_ingest(*, device_id: int, columns: Columns) -> None:
             )
             for kind in KINDS:
                 setattr(hour, kind, talkers_sum([getattr(hour, kind), talkers[kind]], KEPT_PER_HOUR))
-            hour.save()
+            hour.save(update_fields=KINDS)
 
 
 def _talkers(items: list[Any], names: Mapping[str, str]) -> Iterator[tuple[str, list[Any]]]:

@@ -57,6 +57,7 @@ def with_automatic(
     )
     if not networks:
         return list(given)
+    foremost = {prefix for each in networks if each.zone == networks[0].zone for prefix in each.prefixes}
     subnets, indexes = list(given), {each.index for each in given}
     kept = {each.prefix: each for each in before if each.index not in indexes}
 
@@ -64,7 +65,7 @@ def with_automatic(
         taken = {each.index for each in (*subnets, *kept.values())}
         old = kept.get(prefix) or Subnet(next(index for index in choices if index not in taken), prefix)
         has_default = of_version(version_of(prefix), (each.prefix for each in subnets if each.is_default))
-        is_default = origin == VirtualSubnet.NETWORK and not has_default
+        is_default = prefix in foremost and not has_default
         subnets.append(
             replace(old, is_default=is_default, home=old.home if old.home in links else None, origin=origin)
         )

@@ -76,7 +76,7 @@ class HeadquartersPart(Part):
         return {number: each.standing for number, (_, each) in self._watched.items()}
 
     def _conclude(self, pairs: list[PairSpec]) -> None:
-        """Tell the other parts and the portal which of a branch's headquarters is in use."""
+        """Report to the other parts and the portal which of a branch's headquarters is in use."""
         state, before = self.state, self._report
         best = min(pairs, key=lambda pair: (pair.rank, pair.number), default=None)
         standing = self._standings[best.number] if best else Standing.REACHABLE

@@ -33,11 +33,11 @@ class ProviderPath:
 
 @dataclass(slots=True)
 class _Watched:
-    """``twins`` are the links to other headquarters over the same uplink."""
+    """``backup_links`` are the links to other headquarters over the same uplink."""
 
     interface: str
     health: Provider
-    twins: tuple[str, ...] = ()
+    backup_links: tuple[str, ...] = ()
     path: ProviderPath = ProviderPath(0, ())
     mtu: ProviderMtu = field(default_factory=ProviderMtu)
 
@@ -93,7 +93,7 @@ class Providers:
             health.has_route, each.path = mark in paths, paths.get(mark, each.path)
             health.is_metered, health.is_drained = health.link in metered, health.link in drained
             below = (link.name for link in links if link.tunnel and link.tunnel.underlay == each.interface)
-            each.twins = tuple(name for name in below if name not in own)
+            each.backup_links = tuple(name for name in below if name not in own)
         self._evaluate(time.monotonic())
 
     def mtu_bytes(self, mark: int) -> int:
@@ -163,7 +163,7 @@ class Providers:
         states = {link["name"]: link["state"] for pair in pairs.values() for link in pair["links"]}
         tunnels = {}
         for each in self._watched.values():
-            found = [states.get(name, UNKNOWN) for name in (each.health.link, *each.twins)]
+            found = [states.get(name, UNKNOWN) for name in (each.health.link, *each.backup_links)]
             tunnels[each.health.link] = next((state for state in found if state in TUNNEL_WORKS), found[0])
         backups = [each for each in self._watched.values() if not each.health.is_active]
         evaluate(providers, tunnels, now_s)
@@ -172,7 +172,7 @@ class Providers:
         report = [
             {"link": link, **_reported(each)}
             for each in self._watched.values()
-            for link in (each.health.link, *each.twins)
+            for link in (each.health.link, *each.backup_links)
         ]
         if report != self.report:
             self.report = report
