@@ -79,7 +79,7 @@ EVENTS: Final = {
     ),
     "wan.headquarters_changed": EventType(
         "Headquarters changed",
-        "{device} changed its headquarters to {active}; Internet access is {internet}.",
+        "{device} now uses the headquarters of site pair {active}; Internet access is {internet}.",
         severity="warning",
         data={
             "active": Field("string", "The site pair in use; `none` if no headquarters is reachable."),

@@ -122,6 +122,16 @@ MANIFEST = AppManifest(
             description="All links of a site pair are down, or neither probes nor traffic arrive. "
             "Check the gateways and their uplinks.",
         ),
+        "wan.headquarters_lost": AlarmKind(
+            "Headquarters unreachable",
+            "warning",
+            3,
+            30,
+            PAIR_PAGE,
+            impact="lost one headquarters",
+            description="A branch cannot reach one of its headquarters, and uses another. "
+            "Check that headquarters' gateway and its uplink.",
+        ),
         "wan.link_down": AlarmKind(
             "Link down",
             "warning",

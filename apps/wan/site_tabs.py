@@ -11,7 +11,7 @@ from django.utils.text import capfirst
 from apps.wan.engine.internet_policy import HEADQUARTERS
 from apps.wan.engine.lan_values import parse_range
 from apps.wan.engine.site_prefixes import containing
-from apps.wan.engine.zones import ZoneRule, parse_rule
+from apps.wan.engine.zones import TRUSTED, ZoneRule, parse_rule
 from apps.wan.internet_specs import effective_mode, uses_mode
 from apps.wan.models import GatewayRouting, SitePair
 from apps.wan.selectors.lan import LanStatus, Status
@@ -24,7 +24,7 @@ MAX_GATEWAYS: Final = 4
 MAX_ROWS: Final = 500
 PRESETS: Final = (
     "Without a matching rule, trusted networks reach everything, Internet-only networks the Internet, and isolated "
-    "networks nothing. Other sites reach only trusted networks."
+    "networks nothing. Other sites reach only trusted networks and forwarded ports."
 )
 CHAIN_NOTE: Final = "A service chain at this site covers only the interface or VLAN that it is attached to."
 TITLES: Final = {
@@ -96,10 +96,10 @@ class _Panels:
         status, reserved, rows = self._status, {row.mac for row in self._reservations}, []
         leases = status.leases()
         for lease in leases[:MAX_ROWS]:
-            network = next(
-                (row.name for row in status.networks if containing(lease["address"], row.prefixes)), ""
-            )
-            query = urlencode({name: lease[name] for name in ("mac", "address", "name")})
+            own = next((row for row in status.networks if containing(lease["address"], row.prefixes)), None)
+            # A host chooses its name, and that of a reservation is valid in the whole site.
+            network, name = own.name if own else "", lease["name"] if own and own.zone == TRUSTED else ""
+            query = urlencode({"mac": lease["mac"], "address": lease["address"], "name": name})
             action = (
                 self._link("Reserve", f"reservations/add/?{query}")
                 if network and self._can_edit

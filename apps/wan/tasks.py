@@ -94,7 +94,11 @@ def reconcile_state(event_id: int) -> None:
         pairs = list(_pairs_now().filter(pk__in=changed))
         maps.maps_compare(pairs, reason="a gateway reported its state", task="wan.reconcile_state")
         alarms.alarms_compare(pairs)
-    if reported := diagnosed.union(internet.providers_record(event=event)):
+    reported = diagnosed.union(internet.providers_record(event=event))
+    if event.data.get("headquarters"):  # the one in use decides how severe the loss of another is
+        ranked = SitePair.objects.filter(gateway_a=event.device_id, headquarters_rank__gt=0)
+        reported |= set(ranked.values_list("pk", flat=True))
+    if reported:
         alarms.alarms_compare(_pairs_now().filter(pk__in=reported))
     failovers.sizes_take(event=event)
     bgp_sessions.sessions_record(event=event)

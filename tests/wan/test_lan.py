@@ -10,7 +10,7 @@ from django.utils import timezone
 from apps.wan.agent.diagnostics import firewall_checks, part
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.host_specs import host_spec
-from apps.wan.models import SitePair, Standby, VirtualSubnet
+from apps.wan.models import SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.lan import LanNetwork, LanReport, UsageHour
 from apps.wan.specs import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile_state
@@ -153,7 +153,7 @@ def test_the_headquarters_trusted_networks_are_routed_from_its_branches(admin):
         ("networks", {"dhcp_options": ["66=a\ndhcp-script=/bin/sh"]}, "OPTION=VALUE"),
         ("networks", {"dhcp_options": ["ntp-server=pool.example.com"]}, "IPv4 address"),
         ("networks", {"dhcp_options": ["51=60"]}, "set by the DHCP server"),
-        ("dhcp-reservations", {"address": "10.11.1.1"}, "not the gateway"),
+        ("dhcp-reservations", {"address": "10.11.1.1"}, "not be the gateway"),
         ("dhcp-reservations", {"address": "10.99.1.7"}, "has DHCP (10.11.1.0/24)"),
         ("dhcp-reservations", {"name": "a,b"}, "letters, digits"),
         ("port-forwards", {"ports": "22"}, "shop-gw needs TCP 22 for SSH"),
@@ -355,3 +355,34 @@ def test_an_export_rebuilds_the_shop_in_an_empty_portal(admin):
     assert set(lan_of().networks) == set(lan.networks)
     assert replace(lan_of(), networks=lan.networks) == lan
     assert subnets() == before
+
+
+def test_the_gateway_is_not_its_own_name_server_and_no_network_overlaps_an_uplink(admin):
+    assert "the gateway itself" in str(add(admin, "lan-settings", 400, name_servers=["10.11.1.1"]))
+    network = {"name": "n", "interface": "lan1", "address": "203.0.113.9/24"}
+    assert "of uplink wan1" in str(add(admin, "networks", 400, gateway="hq-gw", **network))
+
+
+def test_a_branch_on_its_backup_headquarters_is_not_called_unreachable(admin):
+    end = device_make("dc", "dc-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
+    admin.post("/wan/gateways/shop-gw/headquarters/add/", {"endpoint": end.pk})
+    Device.objects.update(status="online")
+
+    def alarms(**states):
+        links = [
+            {
+                "name": row.link.name,
+                "state": states[row.pair.gateway_b.site.name],
+                "direction": "",
+                "since_s": time.time(),
+            }
+            for row in WanLink.objects.all()
+        ]
+        active = "shop-dc" if states["dc"] == "up" else ""
+        state_report(links=links, headquarters={"pair": active, "is_fallback": not active})
+        return {(each.kind, each.subject): each.words for each in Alarm.objects.filter(lasts=True)}
+
+    found = alarms(hq="down", dc="up")
+    assert found["wan.headquarters_lost", "shop"] == "shop-gw cannot reach hq-gw, and uses dc-gw."
+    assert ("wan.site_cut_off", "shop") not in found
+    assert ("wan.site_cut_off", "shop") in alarms(hq="down", dc="down")

@@ -12,6 +12,7 @@ from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.internet_specs import needs_proxy
 from apps.wan.mapping import worst_state
 from apps.wan.models import LinkLatest, SitePair, WanLink
+from apps.wan.models.lan import LanReport
 from apps.wan.selectors import FRESH, is_drilled, pair_data
 from apps.wan.selectors.diagnoses import Findings, findings_of
 from apps.wan.selectors.faults import (
@@ -40,6 +41,7 @@ ENDED = {
     "wan.link_lossy": "{} was losing packets.",
     "wan.provider_down": "The provider of {} did not reach the Internet.",
     "wan.site_cut_off": "The gateways of {} could not reach each other.",
+    "wan.headquarters_lost": "The gateways of {} could not reach each other.",
     "wan.failover_off": "{} could not fail over.",
 }
 
@@ -181,11 +183,26 @@ def causes_of(
     words = " ".join([seen["message"], *list(faults.values())[:1]])
     cause = partial(Cause, key=key, subject=pair.name, words=words, is_unconfirmed=is_unknown and not down)
     if seen["state"] == "down" or (is_unknown and any(states.values()) and not _is_carrying(pair)):
-        yield cause("wan.site_cut_off", providers=_providers(down))
+        if other := _headquarters_in_use(pair):
+            words = f"{pair.gateway_a} cannot reach {pair.gateway_b}, and uses {other.gateway_b}."
+            yield cause("wan.headquarters_lost", words=words, origins=(f"headquarters {pair.gateway_b}",))
+        else:
+            yield cause("wan.site_cut_off", providers=_providers(down))
     elif is_unknown or (
         up_count + len(drilled) == 1 and len(states) > 2
     ):  # of two, the one that is down says it
         yield cause("wan.failover_off")
+
+
+def _headquarters_in_use(pair: SitePair) -> SitePair | None:
+    """Return the site pair to another headquarters, if the branch is online and reports that it uses it."""
+    if not pair.headquarters_rank or pair.gateway_a.status != "online":
+        return None
+    report = (
+        LanReport.objects.filter(gateway=pair.gateway_a_id).values_list("headquarters", flat=True).first()
+    )
+    others = pair.gateway_a.pairs_a.exclude(pk=pair.pk).select_related("gateway_b")
+    return others.filter(name=(report or {}).get("pair", "")).first()
 
 
 def _providers(rows: Iterable[WanLink]) -> tuple[str, ...]:

@@ -67,7 +67,13 @@ def headquarters_add(
             class_avoids=[f"{name}={links[link].name}" for name, _, link in avoids if link in links],
             **{name: getattr(first, name) for name in _COPIED},
         )
-        return pair_save(pair=pair, links=list(links.values()), actor=actor)
+        try:
+            return pair_save(pair=pair, links=list(links.values()), actor=actor)
+        except InvalidInputError as error:
+            if not error.field.endswith(".prefix"):
+                raise
+            limit = f"the branch's network {error.limit.partition(';')[0]}; renumber one of them"
+            raise InvalidInputError("endpoint", limit) from error
 
 
 def _routing_copy(first: SitePair, endpoint: Interface, actor: Actor) -> None:

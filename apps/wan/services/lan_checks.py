@@ -18,6 +18,7 @@ from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
 from apps.wan.lan_specs import site_prefixes
 from apps.wan.models import VirtualSubnet, prefix_overlaps
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
+from apps.wan.selectors.shared_addresses import shared_addresses
 from nfvportal.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
 from nfvportal.inputs.records import address, prefix
 from nfvportal.inputs.values import parse_mac, parse_port_range, quoted
@@ -54,6 +55,9 @@ def network_clean(row: LanNetwork) -> None:
     known = [(each, f"network {other}") for other in others for each in other.prefixes]
     branches = VirtualSubnet.objects.filter(prefix_overlaps(row.prefixes), pair__gateway_b=gateway)
     known += [(each, f"site pair {name}") for each, name in branches.values_list("prefix", "pair__name")]
+    links = Link.objects.filter(wan__isnull=False)
+    uplinks = gateway.interfaces.filter(Q(pk__in=links.values("a")) | Q(pk__in=links.values("b")))
+    known += [(values.network_of(each), f"uplink {end.name}") for end in uplinks for each in end.addresses]
     for field, own in zip(("address", "address6"), map(ip_network, row.prefixes), strict=False):
         if clash := next((each for each in known if ip_network(each[0]).overlaps(own)), None):
             raise InvalidInputError(field, f"{own} overlaps {clash[0]} of {clash[1]}")
@@ -72,7 +76,7 @@ def reservation_clean(row: DhcpReservation) -> None:
         raise InvalidInputError("address", f"must be in a network of this site that has DHCP ({known})")
     if IPv4Address(row.address) in (own.ip, own.network[0], own.network[-1]):
         raise InvalidInputError(
-            "address", f"must be a host's address, not the gateway's or that of {own.network}"
+            "address", f"must not be the gateway's address, or the first or last of {own.network}"
         )
     others = _others(row, row.gateway.dhcp_reservations, MAX_HOSTS)
     for field in ("mac", "address", "name"):
@@ -103,6 +107,11 @@ def settings_clean(row: LanSettings) -> None:
     row.forwarded_domains = _each(
         "forwarded_domains", row.forwarded_domains, values.parse_forwarded_domain, MAX_DOMAINS
     )
+    own = {each.partition("/")[0] for each in shared_addresses(row.gateway)}
+    forwarded = [each.partition("=")[2] for each in row.forwarded_domains]
+    for field, servers in (("name_servers", row.name_servers), ("forwarded_domains", forwarded)):
+        if looping := own.intersection(servers):
+            raise InvalidInputError(field, f"{min(looping)} is the gateway itself; give another name server")
     if not row.has_resolver and not row.name_servers:
         raise InvalidInputError("name_servers", "hosts need at least one if the gateway has no resolver")
     if not row.has_resolver and row.forwarded_domains:
@@ -123,7 +132,8 @@ def policy_clean(row: ZonePolicy) -> None:
     stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
     named -= {name for text in stored for name in parse_rule("rules", text).names("site")}
     if unknown := named.difference(Site.objects.filter(name__in=named).values_list("name", flat=True)):
-        raise InvalidInputError("rules", f"there is no site {quoted(min(unknown))}")
+        number = next(at for at, rule in enumerate(rules, 1) if min(unknown) in rule.names("site"))
+        raise InvalidInputError("rules", f"rule {number}: there is no site {quoted(min(unknown))}")
     row.rules = list(map(str, rules))
 
 
