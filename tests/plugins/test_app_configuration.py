@@ -24,8 +24,10 @@ from apps.cluster.services.repairs import repair_allow
 from apps.mptcp.services.collectors import collector_set
 from apps.mptcp.services.sensors import sensor_set
 from apps.mptcp.services.webhooks import subscription_create
-from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, Standby
+from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, Standby, lan
 from apps.wan.services.branches import Uplink, branch_add
+from apps.wan.services.headquarters import headquarters_add
+from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, pair_fields_save, pair_save
 from apps.wan.services.routing import neighbour_save, routing_save
 from apps.wan.services.standbys import standby_add
@@ -47,6 +49,7 @@ from tests.support.configuration import EXAMPLES, apply, assert_no_change, examp
 from tests.support.consensus import client_make
 from tests.support.etcd import Authority
 from tests.support.services import _test_database_url
+from tests.wan.branches import device_make
 
 pytestmark = pytest.mark.django_db
 PAIR_OPTIONS = {
@@ -137,6 +140,33 @@ def wan_fill(actor):
     neighbour_save(
         neighbour=router, fields={"allowed_prefixes": ["10.70.0.0/16"], "password": "md5 phrase"}, actor=actor
     )
+
+
+def lan_fill(actor):
+    def add(model, **fields):
+        return lan_save(row=model(gateway=gateway), fields=fields, actor=actor)
+
+    first = SitePair.objects.get(name="lyon")
+    gateway = first.gateway_a
+    dhcp = {
+        "dhcp_range": "10.7.20.10-10.7.20.99",
+        "lease_minutes": 60,
+        "dhcp_options": ["ntp-server=10.2.0.5"],
+    }
+    addresses = {"address": "10.7.20.1/24", "address6": "fd00:7:20::1/64"}
+    add(lan.LanNetwork, name="checkout", interface="lan1", address="10.7.30.1/24", has_dhcp=False)
+    add(lan.LanNetwork, name="guests", interface="lan0", vlan=20, zone="internet_only", **addresses, **dhcp)
+    add(lan.DhcpReservation, mac="02:00:00:00:20:07", address="10.7.20.7", name="kiosk")
+    ports = {"protocol": "both", "ports": "8443", "target_port": 443, "sources": ["192.0.2.0/24"]}
+    add(lan.PortForward, name="kiosk", via="headquarters", target="10.7.20.7", **ports)
+    rules = {"name": "shops", "rules": ["deny network:checkout to internet tcp:23 # no Telnet"]}
+    policy = lan_save(row=lan.ZonePolicy(), fields=rules, actor=actor)
+    add(lan.LanSettings, zone_policy=policy, domain="shop.test", forwarded_domains=["corp.test=10.2.0.53"])
+    gateway = first.gateway_b
+    add(lan.LanSettings, has_resolver=False, name_servers=["10.2.0.53"], counts_usage=False)
+    end = device_make("dc2", "dc2-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
+    first = pair_fields_save(entity=first, fields={"internet_fallback": True}, actor=actor)
+    headquarters_add(first=first, endpoint=end, remote_prefixes=["10.2.0.0/24"], actor=actor)
 
 
 def chains_fill(actor):
@@ -249,6 +279,7 @@ def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
     with discarded():
         seed_demo(tmp_path, "branch+datacenter+control")
         wan_fill(actor)
+        lan_fill(actor)
         chains_fill(actor)
         apply({"slices.slices": [SLICE]})
         secrets |= mptcp_fill(actor) | cluster_fill(actor)
@@ -259,7 +290,10 @@ def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
         if "." in section.name:
             for name, field in section.fields.items():
                 values = [each.get(name) for each in document[section.name]]
-                assert any(value and value != field.default for value in values) or name == "sflow_port", name
+                assert (
+                    any(value != field.default and (value or field.default is True) for value in values)
+                    or name == "sflow_port"
+                ), name
     members_discover()
     requested_protections_apply()
     deployed(Chain.objects.get(name="secure"))
