@@ -21,7 +21,8 @@ def test_a_network_is_added_and_an_error_names_its_field(admin_page: Page, porta
     page.goto(portal.url.rstrip("/") + portal.manage("shell", "--command", GATEWAY_SITE).split()[-1])
     try:
         page.get_by_role("tab", name="Networks").click()
-        page.get_by_role("link", name="Add network").click()
+        # Other tests add gateways to this site, and each has its own panels.
+        page.locator("a[href$='/gw-a/networks/add/']").click()
         page.get_by_label("Name").fill("guests")
         page.get_by_label("Interface").fill("lan9")
         page.get_by_label("Gateway address", exact=True).fill("10.77.20.1")
@@ -32,6 +33,6 @@ def test_a_network_is_added_and_an_error_names_its_field(admin_page: Page, porta
         page.get_by_role("button", name="Save").click()
         expect(page.get_by_role("row", name="guests")).to_contain_text("Internet only")
         page.get_by_role("tab", name="DHCP and DNS").click()
-        expect(page.get_by_text("No leases.")).to_be_visible()
+        expect(page.get_by_text("No leases.").first).to_be_visible()
     finally:
         portal.manage("shell", "--command", RESTORE)
