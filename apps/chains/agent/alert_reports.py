@@ -42,7 +42,7 @@ class AlertReports:
 
     def message_of(self, alert: Alert, is_blocked: bool) -> str | None:
         """Return the message for the forwarder, or ``None`` if the alert is suppressed. Runs in the NF's process."""
-        if self._limiter.admit(alert.signature, time.monotonic()):
+        if self._limiter.admit(alert.signature, time.monotonic(), alert.severity):
             return json.dumps(
                 {**alert_fields(alert), **self.connection_fields(alert.key), "is_blocked": is_blocked}
             )

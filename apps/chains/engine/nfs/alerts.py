@@ -13,9 +13,12 @@ SEVERITIES: Final = ("low", "medium", "high")
 SIGNATURE_LENGTH_MAX: Final = 160
 SIGNATURES_TRACKED: Final = 1024
 # The limits are per NF instance, so a flood in one chain hides nothing in another. With all 64 instances of a server
-# at the limit, it still stays below the 50 events per second that the portal accepts from a device.
-INSTANCE_BURST, INSTANCE_EVERY_S = 60, 2.0
+# at both limits, it still stays below the 50 events per second that the portal accepts from a device.
+INSTANCE_BURST, INSTANCE_EVERY_S = 80, 2.0
+SEVERE_BURST, SEVERE_EVERY_S = 400, 8.0
 SIGNATURE_BURST, SIGNATURE_EVERY_S = 20, 5.0
+# A signature is noisy while it has matched more than ``SIGNATURE_BURST`` times; one match is forgotten this often.
+FORGET_EVERY_S: Final = 60.0
 _PROTOCOL_NAMES: Final = {number: name for name, number in PROTOCOLS.items()}
 
 
@@ -87,9 +90,9 @@ class TokenBucket:
     every_s: float
     full_at_s: float = float("-inf")
 
-    def has_token(self, now_s: float) -> bool:
-        """Whether ``take`` is within the limit."""
-        return self.full_at_s - now_s <= (self.burst - 1) * self.every_s
+    def has_token(self, now_s: float, reserved_ratio: float = 0.0) -> bool:
+        """Whether ``take`` is within the limit, and leaves a part of the burst unused."""
+        return self.full_at_s - now_s <= (self.burst * (1 - reserved_ratio) - 1) * self.every_s
 
     def take(self, now_s: float) -> None:
         """Use one token."""
@@ -99,24 +102,33 @@ class TokenBucket:
 class AlertLimiter:
     """Decides which alerts of one NF instance are reported. Memory is bounded. Complexity: O(1).
 
-    Each signature gets only a part of the instance's limit, so a flood of one does not hide the others.
+    Alerts of high severity have a further limit of their own. Of each limit's burst, noisy signatures leave half to the
+    others, and the last quarter is for signatures that have not matched lately.
     """
 
     def __init__(self) -> None:
-        self._instance = TokenBucket(INSTANCE_BURST, INSTANCE_EVERY_S)
-        self._signatures: OrderedDict[str, TokenBucket] = OrderedDict()
+        self._ordinary = TokenBucket(INSTANCE_BURST, INSTANCE_EVERY_S)
+        self._severe = TokenBucket(SEVERE_BURST, SEVERE_EVERY_S)
+        # Per signature: its reports, and its matches.
+        self._signatures: OrderedDict[str, tuple[TokenBucket, TokenBucket]] = OrderedDict()
 
-    def admit(self, signature: str, now_s: float) -> bool:
+    def admit(self, signature: str, now_s: float, severity: str = "medium") -> bool:
         """Return whether to report an alert, and count it if so. ``now_s`` never goes back."""
-        if not self._instance.has_token(now_s):
-            return False
-        bucket = self._signatures.get(signature) or TokenBucket(SIGNATURE_BURST, SIGNATURE_EVERY_S)
-        if not bucket.has_token(now_s):
-            return False
-        self._instance.take(now_s)
-        bucket.take(now_s)
-        self._signatures[signature] = bucket
-        self._signatures.move_to_end(signature)
+        reports, matches = self._signatures[signature] = self._signatures.pop(signature, None) or (
+            TokenBucket(SIGNATURE_BURST, SIGNATURE_EVERY_S),
+            TokenBucket(SIGNATURE_BURST, FORGET_EVERY_S),
+        )
         if len(self._signatures) > SIGNATURES_TRACKED:
             self._signatures.popitem(last=False)
-        return True
+        is_new, is_noisy = matches.full_at_s <= now_s, not matches.has_token(now_s)
+        if matches.has_token(
+            now_s, -1.0
+        ):  # up to twice the burst, so that a flood is forgotten in bounded time
+            matches.take(now_s)
+        reserved_ratio = 0.5 if is_noisy else 0 if is_new else 0.25
+        for shared in (self._severe, self._ordinary) if severity == "high" else (self._ordinary,):
+            if reports.has_token(now_s) and shared.has_token(now_s, reserved_ratio):
+                shared.take(now_s)
+                reports.take(now_s)
+                return True
+        return False

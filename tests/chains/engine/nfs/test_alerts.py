@@ -59,4 +59,20 @@ def test_many_signatures_share_the_limit_of_the_instance() -> None:
 
 
 def test_a_full_server_stays_within_the_quota_of_the_portal() -> None:
-    assert NFS_MAX * (1 / alerts.INSTANCE_EVERY_S + 1 / SUMMARY_AFTER_S) < 0.8 * EVENTS_PER_S
+    intervals_s = alerts.INSTANCE_EVERY_S, alerts.SEVERE_EVERY_S, SUMMARY_AFTER_S
+    assert NFS_MAX * sum(1 / every_s for every_s in intervals_s) < EVENTS_PER_S
+
+
+@pytest.mark.parametrize("noise", ["low", "high"])
+@pytest.mark.parametrize("noise_every_s", [1, 5])
+@pytest.mark.parametrize("first_s", [0, 30, 3000])
+def test_noisy_signatures_crowd_out_no_severe_and_no_new_one(noise, noise_every_s, first_s) -> None:
+    limiter, rare, new = AlertLimiter(), [], []
+    for now_s in range(first_s + 60):
+        for number in range(10 * (now_s % noise_every_s == 0)):
+            limiter.admit(f"noisy {number}", now_s, noise)
+        if now_s >= first_s and now_s % 3 == 0:
+            rare.append(limiter.admit("rare", now_s, "high"))
+        if now_s >= first_s and now_s % 6 == 0:
+            new.append(limiter.admit(f"new {now_s}", now_s, "low"))
+    assert (rare, new) == ([True] * 20, [True] * 10)
