@@ -126,18 +126,23 @@ class Portal:
                     attempt.result().close()
         raise next((error for error in errors if str(error)), TimeoutError(f"no response from {self._host}"))
 
-    async def download(self, path: NetworkPath, file: str, limit_bytes: int) -> bytes:
-        """Return a public file of the portal, fetched over a path. Raises ``OSError`` if that fails."""
-        return await asyncio.to_thread(self._get, await self._dial(path), file, limit_bytes)
+    async def download(self, path: NetworkPath | None, file: str, limit_bytes: int, token: str = "") -> bytes:
+        """Return a file of the portal, fetched over a path or the Unix socket. Raises ``OSError`` if that fails."""
+        connected = await self._dial(path) if path else socket.socket(socket.AF_UNIX)
+        return await asyncio.to_thread(self._get, connected, file, limit_bytes, token)
 
-    def _get(self, connected: socket.socket, file: str, limit_bytes: int) -> bytes:
+    def _get(self, connected: socket.socket, file: str, limit_bytes: int, token: str) -> bytes:
         connected.settimeout(DOWNLOAD_TIMEOUT_S)
+        host, prefix = ("nfvportal", "") if self.is_local else (self._url.netloc, self._url.path.rstrip("/"))
+        headers = {"Host": host, **({"Authorization": f"Bearer {token}"} if token else {})}
         with connected, contextlib.closing(http.client.HTTPConnection(self._host, self._port)) as client:
+            if self.is_local:
+                connected.connect(self.address.removeprefix("unix:"))
             client.sock = connected
             if self._is_secure:
                 client.sock = client_context().wrap_socket(connected, server_hostname=self._host)
             try:
-                client.request("GET", self._url.path.rstrip("/") + file, headers={"Host": self._url.netloc})
+                client.request("GET", prefix + file, headers=headers)
                 with client.getresponse() as response:
                     if response.status != http.client.OK:
                         raise OSError(f"{file}: HTTP {response.status} {response.reason}")

@@ -23,6 +23,14 @@ class RoleContext(Protocol):
         """Report measurements as columns of equal length; dropped and counted when the portal is away for long."""
 
 
+@runtime_checkable
+class DownloadingContext(RoleContext, Protocol):
+    """The context in an agent that can fetch files that are too large for a spec."""
+
+    async def download(self, file: str, limit_bytes: int) -> bytes:
+        """Return the portal's response to a GET with the device's token. Raises ``OSError`` if that fails."""
+
+
 class Role(Protocol):
     """A part of the agent that makes the device match a spec."""
 

@@ -6,7 +6,7 @@ import json
 import logging
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
@@ -40,8 +40,15 @@ class HostedContext:
     """The ``RoleContext`` of one role of this agent."""
 
     def __init__(
-        self, device: str, role: str, state_dir: Path, outbox: Outbox, journal: TextIO | None
+        self,
+        device: str,
+        role: str,
+        state_dir: Path,
+        outbox: Outbox,
+        journal: TextIO | None,
+        download: Callable[[str, int], Awaitable[bytes]] | None = None,
     ) -> None:
+        self._download = download
         self.device = device
         self.role = role
         self.state_dir = state_dir
@@ -58,6 +65,12 @@ class HostedContext:
         """Queue a batch of samples for the portal."""
         self._outbox.add_samples(self.role, columns)
         self._write({"role": self.role, "samples": {name: list(column) for name, column in columns.items()}})
+
+    async def download(self, file: str, limit_bytes: int) -> bytes:
+        """Return a file of the portal."""
+        if self._download is None:
+            raise OSError("this agent has no portal")
+        return await self._download(file, limit_bytes)
 
     def _write(self, line: Mapping[str, object]) -> None:
         if self._journal is not None:

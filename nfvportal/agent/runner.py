@@ -132,7 +132,14 @@ class Agent:
     def _context_for(self, role: str) -> HostedContext:
         state_dir = self._options.state_dir / role
         state_dir.mkdir(parents=True, exist_ok=True)
-        return HostedContext(self._options.device, role, state_dir, self._outbox, self._journal)
+        return HostedContext(
+            self._options.device, role, state_dir, self._outbox, self._journal, self._download
+        )
+
+    async def _download(self, file: str, limit_bytes: int) -> bytes:
+        if self._options.portal is None or self._connection is None:
+            raise OSError("the agent is not connected to the portal")
+        return await self._options.portal.download(self._path, file, limit_bytes, self._token())
 
     def _wake(self) -> None:
         if self._connection is not None:

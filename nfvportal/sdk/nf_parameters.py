@@ -40,6 +40,7 @@ _KEYWORDS: Final = {
 _FORMATS: Final[dict[str, tuple[Callable[[str], object], str]]] = {
     "multiline": (str, "text"),
     "store": (str, "the name of a store"),
+    "rule-set": (str, "the name of a rule set"),
     "ipv4": (ipaddress.IPv4Address, "an IPv4 address"),
     "ipv6": (ipaddress.IPv6Address, "an IPv6 address"),
     "ip-address": (ipaddress.ip_address, "an IPv4 or IPv6 address"),

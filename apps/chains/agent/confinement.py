@@ -51,7 +51,9 @@ def confinement_status(needs: Needs | None) -> str:
     return f"partly confined: it {' and '.join(gaps)}" if (gaps := confinement_gaps()) else "confined"
 
 
-def program_confinement(manifest: Manifest, directory: Path) -> Confinement | None:
+def program_confinement(
+    manifest: Manifest, directory: Path, reads: Collection[str] = ()
+) -> Confinement | None:
     """Return the confinement of a program, which has its own network namespace. Raises like ``needs_for``."""
     if (needs := needs_for(manifest.nf_type.slug, manifest.needs)) is None:
         return None
@@ -62,7 +64,7 @@ def program_confinement(manifest: Manifest, directory: Path) -> Confinement | No
         needs.memory_mb,
         capabilities=("net_raw",),
         sockets=("packet", "inet", "route"),
-        reads=(*needs.reads, *_program_files(manifest)),
+        reads=(*needs.reads, *reads, *_program_files(manifest)),
         writes=(str(directory),),
     )
 

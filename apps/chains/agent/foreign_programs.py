@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import Any, Final, Protocol
 
 from apps.chains.agent.confinement import NFTABLES
-from apps.chains.agent.programs.installed import device_manifests
+from apps.chains.agent.programs.installed import manifest_named
 from apps.chains.agent.programs.launch import require_programs, validate
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.nfs.foreign import foreign_check, nftables_ruleset
@@ -118,18 +118,18 @@ PROGRAMS: Final[
 }
 
 
-def is_foreign(type: str) -> bool:
+def is_foreign(type: str, code: str = "") -> bool:
     """Whether a type runs behind the proxy on this device."""
-    return type in PROGRAMS or type in device_manifests()
+    return type in PROGRAMS or manifest_named(type, code) is not None
 
 
-def foreign_params_check(type: str, params: Mapping[str, Any]) -> None:
+def foreign_params_check(type: str, params: Mapping[str, Any], code: str = "") -> None:
     """Validate the parameters of a third-party NF without running its program.
 
     Raises:
         InvalidInputError: the type is unknown, or ``params.<field>`` breaks its limit.
     """
-    if manifest := device_manifests().get(type):
+    if manifest := manifest_named(type, code):
         manifest.checked(params)
     else:
         foreign_check(type, params)
@@ -137,8 +137,8 @@ def foreign_params_check(type: str, params: Mapping[str, Any]) -> None:
 
 def start_timeout_s(nfs: Iterable[NfSpec]) -> float:
     """Return the longest time that the manifests of these NFs allow for a start; 0 if there are none."""
-    manifests = device_manifests()
-    return max((manifests[nf.type].timeout_s for nf in nfs if nf.type in manifests), default=0.0)
+    manifests = filter(None, (manifest_named(nf.type, nf.code) for nf in nfs))
+    return max((manifest.timeout_s for manifest in manifests), default=0.0)
 
 
 @lru_cache(maxsize=256)
@@ -153,10 +153,9 @@ def foreign_nfs_check(nfs: Iterable[NfSpec]) -> None:
     Raises:
         InvalidInputError: ``nfs[<index>].<field>``; the limit is in the program's own words.
     """
-    manifests = device_manifests()
     for index, nf in enumerate(nfs):
         try:
-            if manifest := manifests.get(nf.type):
+            if manifest := manifest_named(nf.type, nf.code):
                 require_programs(manifest)
                 _validate_once(manifest, json.dumps(manifest.checked(nf.params), sort_keys=True))
             elif nf.type in PROGRAMS:

@@ -45,8 +45,9 @@ from apps.chains.agent.fast.slots import (
 )
 from apps.chains.agent.foreign_programs import PROGRAMS, Figures, Program
 from apps.chains.agent.foreign_space import FRAME_MIN, PORTS, Space
-from apps.chains.agent.programs.installed import device_manifests
-from apps.chains.agent.programs.supervisor import Supervisor, Workspace
+from apps.chains.agent.programs.installed import manifest_named
+from apps.chains.agent.programs.supervisor import Supervisor
+from apps.chains.agent.programs.workspace import Workspace
 from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.fields import Field
@@ -88,8 +89,8 @@ class ForeignHost(FunctionHost):
     def __init__(self, spec: NfSpec, desk: Desk, emit: Emit) -> None:
         super().__init__(spec.key, desk, emit, is_alone=True)
         self._spec = spec
-        manifest = device_manifests().get(spec.type)
-        self._workspace = Workspace(manifest) if manifest else None
+        manifest = manifest_named(spec.type, spec.code)
+        self._workspace = Workspace(manifest, spec) if manifest else None
         self._is_inline = manifest is not None and manifest.is_inline
         self.normalises = manifest is not None and manifest.normalises
         self._done_at_failure: int | None = None
@@ -183,7 +184,7 @@ class ForeignHost(FunctionHost):
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # the new group may still log to a terminal
         if not self._is_inline:
             space.markers_probe()
-        confine(program_confinement(workspace.manifest, workspace.directory))
+        confine(program_confinement(workspace.manifest, workspace.directory, workspace.reads))
         supervisor = Supervisor(
             workspace,
             space,

@@ -309,8 +309,8 @@ def check_nf(spec: NfSpec) -> None:
     Raises:
         InvalidInputError: its type is unknown or a parameter breaks its limit.
     """
-    if is_foreign(spec.type):
-        foreign_params_check(spec.type, spec.params)
+    if is_foreign(spec.type, spec.code):
+        foreign_params_check(spec.type, spec.params, spec.code)
     elif not spec.is_plugin:  # a missing plugin fails alone, in its own process
         make_nf(spec.type, spec.params)
 

@@ -89,6 +89,8 @@ class NfSpec:
         live: parameters that its program reloads without a restart.
         is_plugin: whether its type was installed on the device, and so may have been removed since.
         may_drop: whether its plan allows it to drop packets; enforced for Python packages.
+        code: the server's copy of the package or manifest that it runs; empty for what is installed.
+        home: the server's state folder; empty if nothing outlives the process.
     """
 
     instance: str
@@ -103,6 +105,8 @@ class NfSpec:
     live: frozenset[str] = frozenset()
     is_plugin: bool = False
     may_drop: bool = True
+    code: str = ""
+    home: str = ""
 
     @property
     def places(self) -> list[tuple[int, int, int, int]]:
@@ -114,7 +118,8 @@ class NfSpec:
     def key(self) -> str:
         """Who shares this process: the same instance with the same settings, in whatever epoch."""
         fixed = {name: value for name, value in self.params.items() if name not in self.live}
-        return f"{self.path} {self.instance} {self.type}{self.reassembly} {json.dumps(fixed, sort_keys=True)}"
+        kind = f"{self.type}{self.reassembly}{self.code}"
+        return f"{self.path} {self.instance} {kind} {json.dumps(fixed, sort_keys=True)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -300,6 +305,8 @@ def _nf(at: str, value: object) -> NfSpec:
         route=whole_of(f"{at}.route", row.get("route", 0), 0, ROUTES_MAX - 1),
         is_plugin=flag_of(f"{at}.is_plugin", row.get("is_plugin", False)),
         may_drop=flag_of(f"{at}.may_drop", row.get("may_drop", True)),
+        code=text_of(f"{at}.code", row.get("code", ""), 4096),
+        home=text_of(f"{at}.home", row.get("home", ""), 4096),
     )
 
 

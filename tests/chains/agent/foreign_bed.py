@@ -71,8 +71,10 @@ def skip_without_rewriting() -> None:
 class Bed(SlotBench):
     """One foreign function. ``done`` holds packets and nils in the order they came back."""
 
-    def __init__(self, type_: str, params: Mapping[str, Any], writes: frozenset[Field] | None = None) -> None:
-        super().__init__(*merge_live([NfSpec(f"chain/{type_}", type_, params, 1, {1: 0}, writes)]))
+    def __init__(
+        self, type_: str, params: Mapping[str, Any], writes: frozenset[Field] | None = None, home: str = ""
+    ) -> None:
+        super().__init__(*merge_live([NfSpec(f"chain/{type_}", type_, params, 1, {1: 0}, writes, home=home)]))
 
     def put(self, frames: Sequence[bytes], *, is_header_only: bool = False) -> None:
         """Hand packets in."""

@@ -139,7 +139,7 @@ class ServerPlane:
 
     def _start(self, nf: NfSpec) -> Instance:
         """Return a new network function: in the process of its path, or in one of its own."""
-        if is_foreign(nf.type):
+        if is_foreign(nf.type, nf.code):
             kind = ProgramStreamHost if nf.reassembly else ForeignHost
             self.hosts[nf.key] = foreign = kind(nf, self.desk, self._emit)
             return Instance(foreign, nf, None)

@@ -165,6 +165,8 @@ class PackageHost(FunctionHost):
         is_skipping = kind in ("error", "crash", "hang", "start")
         effect = "Affected packets pass uninspected." if self._is_passive else "Affected packets are dropped."
         advice = effect if is_skipping else "Correct the NF or its profile."
+        if kind == "start" and not self.word(TAIL):  # such as a deployment that is about to be rejected
+            advice = "No packet has reached it."
         if kind == "store":
             advice = "The NF keeps running with its local copy."
         self._emit_about("nf_failed", {"fault": kind, "reason": f"{message}. {advice}"})
@@ -197,6 +199,8 @@ class PackageHost(FunctionHost):
             super()._confine_at_start()
 
     def _start_package(self) -> None:
+        if code := self.instances[0].spec.code:
+            sys.path.insert(0, code)
         nf_class = load_class(self._nf.name)
         if needs := needs_for(self._nf.name, class_needs(nf_class)):
             stores = (

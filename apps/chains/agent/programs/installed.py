@@ -38,6 +38,13 @@ def device_manifests() -> dict[str, Manifest]:
     return _scan()[0]
 
 
+def manifest_named(nf_type: str, code: str = "") -> Manifest | None:
+    """Return the manifest of a type, or the copy at ``code`` that a deployment runs; ``None`` for other NFs."""
+    if code:
+        return read_manifest_file(Path(code)) if code.lower().endswith(SUFFIXES) else None
+    return device_manifests().get(nf_type)
+
+
 def manifest_errors() -> dict[str, str]:
     """Return why files in the programs folder are ignored, by file name."""
     return _scan()[1]

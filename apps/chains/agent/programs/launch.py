@@ -77,6 +77,8 @@ def require_programs(manifest: Manifest) -> None:
 def validate(manifest: Manifest, params: Mapping[str, Any], inside: Path | None = None) -> None:
     """Run the manifest's ``check`` in a temporary directory. ``params`` have passed ``Manifest.checked``.
 
+    Rule files are left out: the program skips their invalid rules, and loading them twice takes long.
+
     Args:
         inside: the program's working directory, if this process is already confined to it.
 
@@ -85,6 +87,8 @@ def validate(manifest: Manifest, params: Mapping[str, Any], inside: Path | None 
     """
     if (check := manifest.check) is None:
         return
+    if manifest.has_rules:
+        params = {**params, "rule_files": []}
     field = f"params.{check.parameter}" if check.parameter else "params"
     try:
         code, output = _run(manifest, check.command, params, inside)

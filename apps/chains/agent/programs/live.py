@@ -6,16 +6,17 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from apps.chains.agent.programs.installed import device_manifests
+from apps.chains.agent.programs.installed import manifest_named
 from apps.chains.agent.specs import NfSpec
+from apps.chains.engine.nfs.registry import MAKERS
 
 
 def merge_live(nfs: Iterable[NfSpec]) -> list[NfSpec]:
     """Return the NFs, oldest epoch first, with those merged that differ only in live parameters."""
-    manifests = device_manifests()
     merged: dict[str, NfSpec] = {}
     for row in sorted(nfs, key=lambda nf: max(nf.indexes, default=0)):
-        nf = replace(row, live=manifests[row.type].live) if row.type in manifests else row
+        manifest = None if row.type in MAKERS else manifest_named(row.type, row.code)
+        nf = replace(row, live=manifest.live) if manifest else row
         if older := merged.pop(nf.key, None):
             indexes = {**older.indexes, **nf.indexes}
             nf = replace(nf, indexes=indexes, return_path=nf.return_path or older.return_path)

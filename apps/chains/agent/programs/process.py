@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from apps.chains.agent.programs.event_log import EventLog
 from apps.chains.agent.programs.launch import launch, write_files
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Manifest
@@ -42,6 +43,8 @@ class ProgramProcess:
         self._parser = OutputParser(manifest.output, params)
         self._recent = Deduplicator(manifest.deduplicate_s)
         self._log: deque[str] = deque(maxlen=_LINES_KEPT)
+        self._first_errors: list[str] = []
+        self._event_log = EventLog(directory, manifest.log) if manifest.log else None
         self._awaited = manifest.ready  # the reader resets it when a line matches
         self._has_closed_output = threading.Event()
         write_files(manifest, params, directory)
@@ -57,6 +60,11 @@ class ProgramProcess:
     def counters(self) -> dict[str, int]:
         """The counters from its output so far."""
         return self._parser.counters.copy()
+
+    @property
+    def load_error(self) -> str:
+        """The first errors that it printed since its start or last reload; empty if there were none."""
+        return self._manifest.error_message(self._first_errors)
 
     def is_ready(self) -> bool:
         """Whether it has printed its ``ready`` line or, without one, captures packets."""
@@ -88,6 +96,7 @@ class ProgramProcess:
         """Rewrite its files, signal it, and wait until it confirms. Raises as ``wait_until`` does."""
         assert self._manifest.reload is not None
         write_files(self._manifest, params, self._directory)
+        self._first_errors = []
         self._parser.params, self._awaited = params, self._manifest.reload.done
         self._process.send_signal(self._manifest.reload.signal)
         self.wait_until(lambda: self._awaited is None, "reload")
@@ -103,6 +112,8 @@ class ProgramProcess:
                 data = os.read(descriptor, 1 << 16)
                 *lines, rest = (pending[descriptor] + (data or b"\n")).split(b"\n")
                 pending[descriptor] = rest[:LINE_BYTES_MAX]
+                if self._event_log and descriptor == events:
+                    self._event_log.write(lines)
                 for line in lines:
                     self._take(line.decode(errors="replace"), is_log=descriptor == output)
                 if not data:
@@ -118,3 +129,5 @@ class ProgramProcess:
                 self._on_alert(alert, is_blocked and self._manifest.is_inline)
         elif is_log:
             self._log.append(line)
+            if len(self._first_errors) < 2 and self._manifest.errors and self._manifest.errors.search(line):
+                self._first_errors.append(line)

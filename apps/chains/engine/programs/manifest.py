@@ -50,6 +50,14 @@ class Reload(NamedTuple):
     watch: Sequence[str]
 
 
+class Log(NamedTuple):
+    """The file that keeps the lines of the pipe ``events``, other than those that match ``omit``."""
+
+    file: str
+    size_bytes: int
+    omit: re.Pattern[str] | None
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class Manifest:
     """A validated manifest; ``source`` is its file's name. docs/chains/programs.md describes the fields."""
@@ -72,6 +80,8 @@ class Manifest:
     deduplicate_s: float
     output: Sequence[OutputRule]
     needs: Needs | None
+    has_rules: bool = False
+    log: Log | None = None
 
     @property
     def program(self) -> str:
@@ -101,6 +111,15 @@ class Manifest:
                 )
         render_command(self.command, {"params": values})
         return values
+
+    def restriction(self, rule: str) -> str:
+        """Return why a rule of a rule set would be rejected in the parameter ``rules``; empty if it is allowed."""
+        if _CONTROL.search(rule):
+            return "it contains control characters"
+        for name, regex, reason in self.forbidden:
+            if name == "rules" and (found := regex.search(rule)):
+                return render_text(reason, found.groupdict())
+        return ""
 
     def error_message(self, lines: Sequence[str]) -> str:
         """Return why the program failed: the first lines of its output that match ``errors``, or else the last line."""

@@ -12,6 +12,7 @@ from typing import Any, Final
 from apps.chains.engine.nfs.alerts import SEVERITIES, SIGNATURE_LENGTH_MAX, Alert
 from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.packets.protocols import ICMP, ICMPV6
+from apps.chains.engine.programs.rule_text import stated_severity
 from apps.chains.engine.programs.templates import lookup, regex_of, render_text, template_of
 from nfvportal.lib.checks import fields_of, object_of
 from nfvportal.lib.errors import InvalidInputError
@@ -26,7 +27,7 @@ RESERVED_COUNTERS: Final = frozenset({
     "params_digest", "program_error",
 })  # fmt: skip
 _REQUIRED: Final = ("signature", "proto", "src", "dst")
-_OPTIONAL: Final = ("src_port", "dst_port", "severity", "rule_id", "is_blocked")
+_OPTIONAL: Final = ("src_port", "dst_port", "severity", "rule_id", "is_blocked", "rule")
 _UNKNOWN_PROTOCOL: Final = 255
 _COUNTER_NAME: Final = re.compile(r"[!-~][ -~]*")
 _COUNT: Final = re.compile(r"[0-9]{1,19}")
@@ -149,6 +150,8 @@ def _alert(rule: OutputRule, values: Mapping[str, Any]) -> tuple[Alert, bool]:
     for name, template in rule.alert.items():
         text, table = render_text(template, values), rule.translate.get(name, {})
         texts[name] = table.get(text, table.get("*", text))
+    if texts["rule"]:
+        texts["severity"] = stated_severity(texts["rule"]) or texts["severity"]
     src, dst = (ip_address(texts[name].strip("[]")) for name in ("src", "dst"))
     if src.version != dst.version:
         raise ValueError("addresses of different IP versions")

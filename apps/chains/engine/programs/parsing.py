@@ -16,6 +16,7 @@ from apps.chains.engine.programs.manifest import (
     Argument,
     Check,
     Forbidden,
+    Log,
     Manifest,
     Reload,
 )
@@ -29,7 +30,7 @@ _REQUIRED: Final = ("type", "title", "attachment", "command")
 _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
     "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
-    "needs",
+    "needs", "rule_syntax", "log",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
@@ -62,6 +63,8 @@ def manifest_of(value: object, source: str) -> Manifest:
         },
         links={name: _paths(f"links.{name}", paths) for name, paths in _files(row, "links")},
         command=command,
+        has_rules=choice_of("rule_syntax", row.get("rule_syntax", "none"), ("none", "suricata")) != "none",
+        log=_log(row["log"]) if row.get("log") else None,
         needs=needs_of("needs", row["needs"] or {}) if "needs" in row else None,
         check=_check(row["check"], names) if "check" in row else None,
         ready=regex_of("ready", row["ready"]) if "ready" in row else None,
@@ -165,6 +168,13 @@ def _check(value: object, names: Collection[str]) -> Check:
         choice_of("check.parameter", row["parameter"], names) if "parameter" in row else "",
         regex_of("check.success", row["success"]) if "success" in row else None,
     )
+
+
+def _log(value: object) -> Log:
+    row = fields_of("log", value, required=("file",), optional=("max_mb", "omit"))
+    ((name, _),) = _files({"log.file": {text_of("log.file", row["file"], 64, 1): None}}, "log.file")
+    size_mb = number_of("log.max_mb", row.get("max_mb", 50), 0.001, 100_000)
+    return Log(name, int(size_mb * 1e6), regex_of("log.omit", row["omit"]) if "omit" in row else None)
 
 
 def _reload(value: object, names: Collection[str], command: Collection[Argument]) -> Reload:

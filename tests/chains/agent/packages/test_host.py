@@ -206,3 +206,7 @@ def test_an_mptcp_aware_package_finds_a_split_marker(start):
     assert None in aware.run(*frames)
     alert = aware.until(lambda: aware.told("nf_alert"))[0]
     assert (alert["severity"], alert["rule_id"], len(alert["subflows"])) == ("high", "7", 2)
+
+
+def test_an_nf_that_got_no_packet_does_not_claim_to_drop_any(start):
+    assert start("no_import").reasons()[0].endswith("No packet has reached it.")

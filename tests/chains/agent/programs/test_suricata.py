@@ -115,8 +115,8 @@ def test_rules_and_rule_files_reload_without_restart_or_loss(folder: Path) -> No
     bed.change(rules=rule("NEW"), rule_files=["site.rules"], home_net=["198.51.100.0/24"])
     bed.until(has_reloaded, "the new rules apply")
     assert dropped() == ["NEW", "FILE"]
-    path.write_text(rule("OLD", 2, "nonsense;"))
-    bed.wait_for(program_error="unknown rule keyword 'nonsense'; site.rules at line 1 (suricata)")
+    path.write_text("<html>Bad gateway</html>")
+    bed.wait_for(program_error="site.rules is not a rule file: line 1 is no rule")
     assert dropped() == ["NEW", "FILE"]
     path.write_text(rule("OLD", 2))
     bed.wait_for(reloads=2, program_error=None)
@@ -128,15 +128,9 @@ def test_rules_and_rule_files_reload_without_restart_or_loss(folder: Path) -> No
 @with_tool("suricata")
 def test_bad_rules_are_rejected_with_suricatas_message() -> None:
     foreign_nfs_check([NfSpec("c/ips", "suricata_ips", {}, 1, {})])
-    for params, message in (
-        (
-            {"rules": rule("a") + rule("b", 2, "contnt:1;")},
-            "unknown rule keyword 'contnt'; portal.rules at line 2",
-        ),
-        ({"rule_files": ["absent.rules"]}, "No rule files match .*/suricata/absent.rules"),
-    ):
-        with pytest.raises(InvalidInputError, match=rf"nfs\[0\].params.rules: {message}.*, in c/ips"):
-            foreign_nfs_check([NfSpec("c/ips", "suricata_ips", params, 1, {})])
+    params, message = {"rules": rule("a") + rule("b", 2, "contnt:1;")}, "'contnt'; portal.rules at line 2"
+    with pytest.raises(InvalidInputError, match=rf"nfs\[0\].params.rules: .*{message}.*, in c/ips"):
+        foreign_nfs_check([NfSpec("c/ips", "suricata_ips", params, 1, {})])
 
 
 @with_tool("suricata")

@@ -21,6 +21,13 @@ parameters:
       default: ""
       examples:
         - 'alert tcp any any -> any any (msg:"Password file"; content:"/etc/passwd"; priority:1; sid:1000001;)'
+    rule_sets:
+      type: array
+      title: Rule sets
+      description: Names of rule sets in the portal, under Chains, Rule sets.
+      items: {type: string, format: rule-set}
+      maxItems: 20
+      default: []
     rule_files:
       type: array
       title: Rule files
@@ -36,7 +43,19 @@ parameters:
       minItems: 1
       maxItems: 100
       default: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, "fc00::/7"]
+    applies_to_open_flows:
+      type: boolean
+      title: New drop rules stop open flows
+      description: IPS only. Otherwise, a new rule that names only addresses, ports or a protocol stops only flows that start later.
+      default: false
+    signature_actions:
+      type: object
+      title: Signature actions
+      description: Actions by sid, for this NF only. Overrides under Chains, Rule sets take precedence.
+      additionalProperties: {type: string, enum: [disabled, alert, drop]}
+      examples: [{"2012647": disabled}]
 
+rule_syntax: suricata
 forbidden:
   - parameter: rules
     regex: '(?i)[;(][\s\\]*(?P<keyword>lua\w*|dataset|datarep|file[._]?(store|md5|sha1|sha256)|tls[._]store)[\s\\]*[:;]'
@@ -63,9 +82,9 @@ check:
   parameter: rules
 ready: '^Notice: .*Engine started'
 errors: '^Error: (?:error parsing signature ".*" from file (?:.*/)?(.*)|(.*))|^Warning: (No rule files match.*)'
-timeout_s: 180
+timeout_s: 600
 reload:
-  parameters: [rules, rule_files, home_net]
+  parameters: [rules, rule_sets, rule_files, home_net, applies_to_open_flows, signature_actions]
   watch: [suricata/*]
   signal: SIGUSR2
   done: '^Notice: rule reload complete'
@@ -78,6 +97,7 @@ output:
       signature: "{{ alert.signature }}"
       rule_id: "{{ alert.signature_id }}"
       severity: "{{ alert.severity }}"
+      rule: "{{ alert.rule }}"
       is_blocked: "{{ alert.action }}"
       proto: "{{ proto }}"
       src: "{{ src_ip }}"
@@ -96,6 +116,7 @@ output:
       capture_drops: "{{ stats.capture.kernel_drops }}"
       stream_gaps: "{{ stats.tcp.reassembly_gap }}"
       memcap_drops: "{{ stats.tcp.segment_memcap_drop }}"
+log: {file: eve.json, max_mb: 50, omit: '"event_type":"stats"'}
 
 links:
   classification.config:
@@ -150,6 +171,7 @@ files:
         MODBUS_PORTS: 502
         ORACLE_PORTS: 1521
         SHELLCODE_PORTS: "!80"
+        SIP_PORTS: "[5060,5061]"
         SSH_PORTS: 22
         TEREDO_PORTS: 3544
         VXLAN_PORTS: 4789
@@ -170,7 +192,18 @@ files:
         http:
           enabled: yes
           libhtp:
-            default-config: {personality: IDS, request-body-limit: 100kb, response-body-limit: 100kb}
+            default-config:
+              personality: IDS
+              request-body-limit: 100kb
+              response-body-limit: 100kb
+              request-body-minimal-inspect-size: 32kb
+              request-body-inspect-window: 4kb
+              response-body-minimal-inspect-size: 40kb
+              response-body-inspect-window: 16kb
+              response-body-decompress-layer-limit: 2
+              http-body-inline: auto
+              double-decode-path: no
+              double-decode-query: no
     security: {lua: {allow-rules: no}}
     datasets: {rules: {allow-write: no, allow-absolute-filenames: no}}
     unix-command: {enabled: no}
@@ -186,5 +219,7 @@ files:
           filetype: regular
           filename: events
           types:
-            - alert: {metadata: no, tagged-packets: no}
+            - alert:
+                tagged-packets: no
+                metadata: {app-layer: yes, flow: yes, rule: {metadata: yes, raw: yes}}
             - stats: {totals: yes, threads: no}

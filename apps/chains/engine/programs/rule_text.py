@@ -1,0 +1,109 @@
+"""Suricata's rule syntax, as far as it takes to filter rules and to change their actions. Suricata validates them."""
+
+import re
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+ACTIONS: Final = ("disabled", "alert", "drop")
+# Suricata reads lines in pieces of this size, and would take the rest of a longer one for another rule.
+RULE_BYTES_MAX: Final = 8190
+_RULE: Final = re.compile(r"(alert|drop|pass|reject\w*|config)[ \t]+\S[^(]*\(")
+_OPTION: Final = re.compile(r"\s*([^\s:;]+)\s*(?::((?:\\.|[^\\;])*))?;")
+_SID: Final = re.compile(r"(?<!\\)[;(]\s*sid\s*:\s*(\d+)\s*[;)]", re.IGNORECASE)
+_STATED_SEVERITY: Final = re.compile(r"(?:^|,)\s*signature_severity\s+(\w+)", re.IGNORECASE)
+_SEVERITIES: Final = {"critical": "high", "major": "high", "minor": "medium", "informational": "low"}
+# Suricata may check a rule that has no other keyword only at the start of a flow.
+_FLOW_KEYWORDS: Final = frozenset({
+    "app-layer-protocol", "classtype", "flow", "flowbits", "gid", "geoip", "ip_proto", "iprep", "metadata", "msg",
+    "priority", "reference", "rev", "sid", "tag", "target", "threshold", "xbits",
+})  # fmt: skip
+
+
+class RuleLine(NamedTuple):
+    """What Suricata would try to parse as a rule, and the number of its first line."""
+
+    number: int
+    text: str
+
+    @property
+    def is_rule(self) -> bool:
+        """Whether it starts with an action and a header."""
+        return _RULE.match(self.text) is not None
+
+
+def rule_lines(text: str) -> Iterator[RuleLine]:
+    r"""Yield the rules of a file, each on one line. Like Suricata, skip comments and indented lines.
+
+    >>> list(rule_lines("# off\nalert ip any any -> any any \\\n  (sid:1;)\r\n indented"))
+    [RuleLine(number=2, text='alert ip any any -> any any   (sid:1;)')]
+    """
+    start, pending = 0, ""
+    for number, raw in enumerate(text.split("\n"), 1):
+        line = raw.rstrip(" \t\r\v\f")
+        if not pending:
+            if not line or line[0] in "# \t\r":
+                continue
+            start = number
+        if line.endswith("\\"):
+            pending += line.rstrip("\\ \t") + (" " if line.rstrip("\\")[-1:] in " \t" else "")
+        else:
+            yield RuleLine(start, pending + line)
+            pending = ""
+    if pending:
+        yield RuleLine(start, pending)
+
+
+def options_of(rule: str) -> list[tuple[str, str]]:
+    """Return the keywords of a rule in lower case, each with its value."""
+    body = rule.partition("(")[2].rstrip().removesuffix(")") + ";"
+    return [(keyword.lower(), value.strip()) for keyword, value in _OPTION.findall(body)]
+
+
+def sid_of(rule: str) -> str:
+    """Return a rule's signature ID; empty if it has none."""
+    return str(int(found[1][:20])) if (found := _SID.search(rule)) else ""
+
+
+def stated_severity(rule: str) -> str:
+    """Return the severity in a rule's ``signature_severity``; empty without one, or with an explicit ``priority``.
+
+    >>> stated_severity("alert ip any any -> any any (metadata:tag x, signature_severity Minor; sid:1;)")
+    'medium'
+    """
+    options = options_of(rule)
+    if any(keyword == "priority" for keyword, _ in options):
+        return ""
+    found = _STATED_SEVERITY.search(",".join(value for keyword, value in options if keyword == "metadata"))
+    return _SEVERITIES.get(found[1].lower(), "") if found else ""
+
+
+def with_action(rule: str, action: str) -> str:
+    """Return a rule with one of ``ACTIONS``; empty if it is disabled.
+
+    A disabled rule that sets bits for other rules keeps doing so, without an alert.
+    """
+    if not (found := _RULE.match(rule)) or found[1] in ("pass", "config"):
+        return "" if action == "disabled" else rule
+    rest = rule[found.end(1) :]
+    if action != "disabled":
+        return action + rest
+    options = options_of(rule)
+    if any(keyword in ("flowbits", "xbits") and value.startswith("set") for keyword, value in options):
+        return _with_option(f"alert{rest}", "noalert")
+    return ""
+
+
+def drops_at_flow_start(rule: str) -> bool:
+    """Whether a rule drops, and Suricata may check it only against the first packets of a flow."""
+    if not rule.startswith(("drop", "reject")) or "content:" in rule:
+        return False
+    return all(keyword in _FLOW_KEYWORDS for keyword, _ in options_of(rule))
+
+
+def for_each_packet(rule: str) -> str:
+    """Return a rule with a condition on the packet that always holds, so that Suricata checks every packet."""
+    return _with_option(rule, "ttl:>0")
+
+
+def _with_option(rule: str, option: str) -> str:
+    return rule.replace("(", f"({option}; ", 1)
