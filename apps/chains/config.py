@@ -6,10 +6,11 @@ from django.db.models import QuerySet
 from rest_framework import serializers
 
 from apps.chains.api.attachment_views import AttachmentPointSerializer
+from apps.chains.api.rule_set_views import RuleSetSerializer, SignatureOverrideSerializer
 from apps.chains.api.serializers import ChainBodySerializer, NfTypeBodySerializer
 from apps.chains.formats.definition import Definition, definition_parse
-from apps.chains.mapping import definition_of
-from apps.chains.models import AttachmentPoint, Chain, NfType
+from apps.chains.mapping import declared_profile, definition_of
+from apps.chains.models import AttachmentPoint, Chain, NfType, RuleSet, SignatureOverride
 from apps.chains.seeds import builtin_types
 from apps.chains.services.attachments import attachment_delete, attachment_needs, attachment_save
 from apps.chains.services.chains import chain_create, chain_delete, chain_update
@@ -20,13 +21,15 @@ from apps.chains.services.deployment_requests import (
     deployment_state,
 )
 from apps.chains.services.nf_types import (
+    declared_fields,
+    is_discovered,
     nf_type_create,
     nf_type_delete,
     nf_type_edited,
     nf_type_parse,
     nf_type_update,
-    servers_declaring,
 )
+from apps.chains.services.rule_sets import override_delete, override_save, rule_set_delete, rule_set_save
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.accounts.sealing import SECRET
 from nfvportal.config.schema import object_schema
@@ -49,7 +52,9 @@ class NfTypes(Section):
         return NfType.objects.all()
 
     def is_exported(self, row: NfType) -> bool:
-        """Leave out the built-in types that are as shipped."""
+        """Leave out the types that are as shipped, or as servers reported them."""
+        if is_discovered(row):
+            return nf_type_edited(row) != declared_fields(row.slug, row.declaration)
         return not row.is_builtin or nf_type_edited(row) != {
             "slug": row.slug,
             **builtin_types().get(row.slug, {}),
@@ -63,6 +68,19 @@ class NfTypes(Section):
         """Check the fields as REST does."""
         return nf_type_parse(data, is_partial=row is not None)
 
+    def expand(self, row: NfType | None, data: Data) -> Data:
+        """Ignore a profile that the type's code does not declare, as in an export from before an upgrade."""
+        if (
+            row is None
+            or "profile" not in data
+            or data.get("implementation", row.implementation) != row.implementation
+        ):
+            return data
+        if declared_profile(row) not in (None, self.validate(row, {"profile": data["profile"]})["profile"]):
+            self.warnings.append(f"{row.slug} keeps the action profile that its code declares")
+            return {name: value for name, value in data.items() if name != "profile"}
+        return data
+
     def save(self, row: NfType | None, fields: Data) -> NfType:
         """Create the type, or save a new version of it."""
         if row is None:
@@ -70,8 +88,8 @@ class NfTypes(Section):
         return nf_type_update(slug=row.slug, fields=fields, actor=self.actor)
 
     def is_prunable(self, row: NfType) -> bool:
-        """Built-in types, and those installed on servers, are never deleted."""
-        return not row.is_builtin and not servers_declaring(row)
+        """Built-in types, and those that servers have reported, are never deleted."""
+        return not row.is_builtin and not is_discovered(row)
 
     def delete(self, row: NfType) -> None:
         """Delete a type that no chain uses."""
@@ -104,6 +122,43 @@ class AttachmentPoints(Section):
     def delete(self, row: AttachmentPoint) -> None:
         """Delete one that carries no chain."""
         attachment_delete(point=row, actor=self.actor)
+
+
+class RuleSets(Section):
+    """Suricata rule sets: their sources and rollout settings. Uploaded rules are not configuration."""
+
+    serializer = RuleSetSerializer
+
+    def rows(self) -> QuerySet[RuleSet]:
+        """Return all rule sets."""
+        return RuleSet.objects.all()
+
+    def save(self, row: RuleSet | None, fields: Data) -> RuleSet:
+        """Create or change a rule set."""
+        return rule_set_save(row=row or RuleSet(), fields=fields, actor=self.actor)
+
+    def delete(self, row: RuleSet) -> None:
+        """Delete one that no chain uses."""
+        rule_set_delete(row=row, actor=self.actor)
+
+
+class SignatureOverrides(Section):
+    """Suricata signatures that are disabled, or that alert or drop contrary to their rules."""
+
+    serializer = SignatureOverrideSerializer
+    key = ("chain", "sid")
+
+    def rows(self) -> QuerySet[SignatureOverride]:
+        """Return all overrides."""
+        return SignatureOverride.objects.all()
+
+    def save(self, row: SignatureOverride | None, fields: Data) -> SignatureOverride:
+        """Create or change an override."""
+        return override_save(row=row or SignatureOverride(), fields=fields, actor=self.actor)
+
+    def delete(self, row: SignatureOverride) -> None:
+        """Delete an override."""
+        override_delete(row=row, actor=self.actor)
 
 
 class ChainConfigSerializer(ChainBodySerializer):

@@ -17,6 +17,7 @@ from nfvportal.plugins import (
     NavItem,
     Periodic,
     Retention,
+    Setting,
     Topic,
 )
 
@@ -305,6 +306,36 @@ MANIFEST = AppManifest(
             "or broke its action profile. "
             "The agent's log has the traceback. The alarm closes two minutes after the last report.",
         ),
+        "chains.rules_skipped": AlarmKind(
+            "Rules skipped",
+            "warning",
+            0,
+            0,
+            "/chains/{chain}/",
+            flaps=0,
+            description="Suricata runs without some rules, which are invalid or not allowed. "
+            "Correct them, or disable their signatures under Chains, Rule sets.",
+        ),
+        "chains.update_failed": AlarmKind(
+            "Network function not updated",
+            "warning",
+            10,
+            0,
+            "/chains/{chain}/",
+            flaps=0,
+            description="An NF keeps running with its previous files or code, because the new ones cannot be used. "
+            "The message names the cause.",
+        ),
+        "chains.rule_set_failed": AlarmKind(
+            "Rule set not updated",
+            "warning",
+            0,
+            0,
+            "/chains/suricata/rule-sets/",
+            flaps=0,
+            description="A rule set could not be fetched, or its rollout was taken back. "
+            "The alarm closes with the next successful update.",
+        ),
         "chains.packets_lost": AlarmKind(
             "Chain loses its traffic",
             "critical",
@@ -362,6 +393,7 @@ MANIFEST = AppManifest(
         "chains.undeclared_write": ["chains.record_undeclared_write"],
         "chains.classifier.state": ["chains.follow_fabric"],
         "chains.nf_types.state": ["chains.record_installed_types"],
+        "chains.nf_health.state": ["chains.record_nf_health"],
         "chains.nf_failed": ["chains.record_nf_fault"],
         "chains.server.state": ["chains.follow_fabric"],
         "chains.nf_alert": ["chains.announce_nf_alert", "chains.raise_alert_alarm"],
@@ -377,6 +409,7 @@ MANIFEST = AppManifest(
             "control",
             "start requested deployments, and fail those whose job has ended",
         ),
+        Periodic("chains.update_rule_sets", 30, "control", "fetch the rule sets that are due"),
         Periodic("chains.check_load", 10, "engine", "recommend scaling live chains out or in"),
         Periodic("chains.replan", 5, "engine", "check live chains for drift from their plans"),
     ],
@@ -396,6 +429,9 @@ MANIFEST = AppManifest(
         ),
         "chains.rollout": JobKind(
             "apps.chains.services.rollouts:rollout_run", "Roll out chain", about="chain"
+        ),
+        "chains.rule_set": JobKind(
+            "apps.chains.services.rule_set_job:rule_set_run", "Update rule set", about="rule_set"
         ),
         "chains.split_demo": JobKind("apps.chains.services.split_demo:demo_run", "Send a split signature"),
         "chains.trace": JobKind("apps.chains.services.traces:trace_run", "Trace packet", about="chain"),
@@ -422,21 +458,34 @@ MANIFEST = AppManifest(
     config_sections={
         "chains.nf_types": "apps.chains.config:NfTypes",
         "chains.attachment_points": "apps.chains.config:AttachmentPoints",
+        "chains.rule_sets": "apps.chains.config:RuleSets",
         "chains.chains": "apps.chains.config:Chains",
+        "chains.signature_overrides": "apps.chains.config:SignatureOverrides",
     },
     config_exempt={
         "chains.ChainPlacement": "a placement is a computed result",
+        "chains.RuleSetVersion": "its rules are uploaded or fetched data",
     },
     bounded_tables={
         "chains.ManagedChain": "at most one row per chain, deleted with it",
         **dict.fromkeys(
-            ["chains.NfType", "chains.Chain", "chains.ChainRevision"], "users create and delete the rows"
+            [
+                "chains.NfType",
+                "chains.Chain",
+                "chains.ChainRevision",
+                "chains.RuleSet",
+                "chains.SignatureOverride",
+            ],
+            "users create and delete the rows",
         ),
+        "chains.RuleSetVersion": "the newest five per rule set, and those in use",
         **dict.fromkeys(
             ["chains.HopLatest", "chains.DeploymentRequest", "chains.AttachmentPoint", "chains.ServerReport"],
             "one row per object, deleted with it",
         ),
     },
+    settings={"MAX_RULE_SET_BYTES": Setting(200_000_000, "maximum size of a rule set's file, in bytes")},
+    uploads={"/api/v1/chains/rule-set-versions/": "MAX_RULE_SET_BYTES"},
     seeds=["apps.chains.seeds:catalogue_seed"],
     demo_seeds=["apps.chains.seeds:seed_demo"],
     demo=Demo("apps.chains.seeds:demo_setup", traffic_roles=["chains.traffic"]),

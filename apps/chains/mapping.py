@@ -1,17 +1,25 @@
 """Between rows and the engine's values: the one file that knows both."""
 
 from collections.abc import Iterable, Mapping
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.chain import Chain as EngineChain
-from apps.chains.engine.chain import Server
+from apps.chains.engine.chain import NfInstance, Server
 from apps.chains.engine.hybrid import Node
+from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.plane.compile import compile_plan
 from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.engine.plane.shim import PATH_MAX
+from apps.chains.engine.streams.profile import with_reassembly
 from apps.chains.formats.definition import Definition, KnownType, chain_of
-from apps.chains.formats.plan_json import chain_from_json, node_from_json, profile_parse, service_from_json
+from apps.chains.formats.plan_json import (
+    chain_from_json,
+    node_from_json,
+    profile_parse,
+    profile_to_json,
+    service_from_json,
+)
 from apps.chains.models import Chain, ChainRevision, NfType, Plan
 from nfvportal.accounts.sealing import with_open_secrets, without_secrets
 from nfvportal.inventory.models import Device, Link
@@ -36,6 +44,21 @@ def known_type_of(row: NfType) -> KnownType:
     return KnownType(
         profile_parse("profile", row.profile), service_from_json("service", row.service), row.implementation
     )
+
+
+def declared_profile(row: NfType) -> dict[str, Any] | None:
+    """Return the profile that a type's package or installed manifest declares; ``None`` for other types."""
+    if not row.declaration or row.implementation in shipped_types():
+        return None
+    return dict(profile_to_json(profile_parse("profile", row.declared["profile"])))
+
+
+def is_planned_as_declared(nf: NfInstance, row: NfType) -> bool:
+    """Whether an NF of a plan has the profile that its code declares now, if it declares one."""
+    if (declared := declared_profile(row)) is None:
+        return True
+    own = profile_parse("profile", declared)
+    return nf.profile == (with_reassembly("is_mptcp_aware", own) if nf.is_mptcp_aware else own)
 
 
 def engine_chain(definition: Mapping[str, object], types: Iterable[NfType]) -> EngineChain:

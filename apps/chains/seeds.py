@@ -16,6 +16,7 @@ from apps.chains.selectors.devices import devices_with_role
 from apps.chains.services.attachments import attachment_save
 from apps.chains.services.calibration import tried_now
 from apps.chains.services.chains import chain_create
+from apps.chains.services.nf_types import profiles_follow
 from apps.chains.services.plans import plan_make
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.inventory.answers import answers_of
@@ -169,6 +170,7 @@ def catalogue_seed() -> None:
     for slug, shipped in shipped_types().items():
         if shipped.parameters:
             NfType.objects.filter(implementation=slug).update(declaration=declaration_of(shipped))
+    profiles_follow(NfType.objects.exclude(declaration=""))
 
 
 def builtin_types() -> dict[str, dict[str, Any]]:

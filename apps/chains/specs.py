@@ -17,6 +17,7 @@ from apps.chains.engine.analysis.pairs import decrements_ttl
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
+from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.plane.addresses import addresses_to_json
 from apps.chains.engine.plane.bulk import bulk_to_json
@@ -27,9 +28,11 @@ from apps.chains.engine.plane.steering import groups_of, switch_groups
 from apps.chains.engine.planning.routes import split_by
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.streams.profile import reassembly_to_json
+from apps.chains.formats.plan_json import profile_to_json
 from apps.chains.mapping import FABRIC as FABRIC
 from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
 from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
+from apps.chains.rule_specs import RuleParameters
 from apps.chains.store_specs import store_views
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
@@ -44,6 +47,7 @@ SWITCH_ROLE: Final = "chains.switch"
 ATTACHMENTS_SINCE: Final = (0, 5)
 REASSEMBLY_SINCE: Final = (0, 7)
 STACKING_SINCE: Final = (0, 9)
+RULE_SETS_SINCE: Final = (0, 9)
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -163,6 +167,11 @@ def can_stack(classifier: Device) -> bool:
     return not _is_agent_older(classifier, STACKING_SINCE)
 
 
+def takes_rule_sets(server: Device) -> bool:
+    """Whether a server's agent downloads rule sets, and applies overrides of signatures."""
+    return not _is_agent_older(server, RULE_SETS_SINCE)
+
+
 def _attachment_spec(point: AttachmentPoint) -> dict[str, Any]:
     """Return the fields of an attachment point.
 
@@ -221,12 +230,15 @@ def server_spec(device: Device) -> dict[str, Any]:
     rows = _installed_on_server(device)
     fabric = _fabric(rows)
     processes: dict[tuple[str, str, str], dict[str, Any]] = {}
+    rules = RuleParameters("" if takes_rule_sets(device) else device.name)
     for row in rows:
         name = row.name_of(device)
         for operator in row.table.operators:
             if operator.kind == OperatorKind.NF and operator.server == name:
                 assert operator.nf_index is not None
                 nf = _nf_spec(row, operator.nf_index, operator.route)
+                if nf["type"] not in MAKERS:
+                    nf["params"] = rules.of(row.chain, nf["type"], nf["params"])
                 key = (
                     nf["instance"],
                     nf["type"],
@@ -346,7 +358,7 @@ def _nf_settings(nf: NfInstance, implementation: str) -> dict[str, Any]:
         "writes": writes_checked(nf.profile),
     }
     if implementation and implementation not in shipped_types():
-        settings |= {"is_plugin": True, "may_drop": nf.profile.drops}
+        settings |= {"is_plugin": True, "may_drop": nf.profile.drops, "profile": profile_to_json(nf.profile)}
     return settings
 
 

@@ -16,7 +16,9 @@ from apps.chains.services import (
     drift,
     losses,
     managed,
+    nf_health,
     nf_reports,
+    rule_set_job,
     scaling,
     telemetry,
 )
@@ -54,6 +56,19 @@ def record_installed_types(event_id: int) -> None:
     """A server reported its NF types."""
     for event in Event.objects.filter(pk=event_id):
         nf_reports.installed_types_record(event=event)
+
+
+@shared_task(name="chains.record_nf_health")
+def record_nf_health(event_id: int) -> None:
+    """A server reported the versions and faults of its running NFs."""
+    for event in Event.objects.filter(pk=event_id):
+        nf_health.nf_health_record(event=event)
+
+
+@shared_task(name="chains.update_rule_sets")
+def update_rule_sets() -> None:
+    """Fetch the rule sets that are due."""
+    rule_set_job.rule_sets_advance()
 
 
 @shared_task(name="chains.record_nf_fault")

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from apps.chains import views
+from apps.chains import rule_set_views, views
 
 urlpatterns = [
     path("", views.index, name="chains"),
@@ -16,6 +16,12 @@ urlpatterns = [
     path("classifiers/add/", views.classifier_add, name="chain-classifier-add"),
     path("classifiers/<int:device_id>/", views.classifier_edit, name="chain-classifier-edit"),
     path("classifiers/<int:device_id>/remove/", views.classifier_remove, name="chain-classifier-remove"),
+    path("suricata/rule-sets/", rule_set_views.index, name="chain-rule-sets"),
+    path("suricata/rule-sets/add/", rule_set_views.rule_set, name="chain-rule-set-add"),
+    path("suricata/rule-sets/<int:pk>/", rule_set_views.rule_set, name="chain-rule-set"),
+    path("suricata/overrides/add/", rule_set_views.override, name="chain-override-add"),
+    path("suricata/overrides/<int:pk>/", rule_set_views.override, name="chain-override"),
+    path("rule-sets/files/<slug:sha256>", rule_set_views.rule_set_file, name="chain-rule-set-file"),
     path("plans/<int:plan_id>/", views.plan, name="chains-plan"),
     path("<slug:name>/", views.chain, name="chain"),
     path("<slug:name>/rollout/", views.rollout, name="chains-rollout"),

@@ -7,10 +7,12 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 
 from apps.chains.forms import AttachmentForm, RolloutForm, ServerForm
+from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.selectors import chain_get, chain_list, chain_rows, plan_data, plan_list, steering_list
 from apps.chains.selectors.devices import ROLE_TITLES, chain_devices, devices_with_role
 from apps.chains.selectors.stacking import stacking_of
 from apps.chains.services import split_demo
+from apps.chains.services.analysis import types_of
 from apps.chains.services.attachments import roles_remove
 from apps.chains.services.baselines import baseline_pair
 from apps.chains.services.detections import SIGNATURE_MATCHED
@@ -167,11 +169,13 @@ def _attachment_points() -> dict[str, list[str]]:
 def chain(request: HttpRequest, name: str) -> HttpResponse:
     """Show one chain: live state, drawing board, plans."""
     row = chain_get(name)
+    rule_types = {one.slug for one in types_of(row.definition) if has_rule_parameters(one)}
     shown = {
         "chain_name": row.name,
         "chain_title": row.title or row.name,
         "about": f"chain:{row.pk}",
         "is_live": row.deployments.filter(is_active=True).exists(),
+        "rule_nfs": [nf["name"] for nf in row.definition["nfs"] if nf["type"] in rule_types],
         "steering": steering_list(),
         "baseline": baseline_pair(row),
         "managed": getattr(row, "managed", None),

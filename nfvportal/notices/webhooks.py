@@ -76,7 +76,7 @@ def webhook_post(url: str, secret: str, body: bytes, within_s: float = TAKEN_WIT
         webhook_check(url)  # rows may be older than a check
         parts = urlsplit(url)
         target = f"{parts.path or '/'}{f'?{parts.query}' if parts.query else ''}"
-        with _connected(parts, deadline_s) as connection:
+        with checked_connection(parts, deadline_s) as connection:
             connection.request("POST", target, body, headers)
             status = connection.getresponse().status
     except InvalidInputError as error:
@@ -103,7 +103,7 @@ def retry_at(failure_count: int) -> datetime:
 
 
 @contextmanager
-def _connected(parts: SplitResult, deadline_s: float) -> Iterator[http.client.HTTPConnection]:
+def checked_connection(parts: SplitResult, deadline_s: float) -> Iterator[http.client.HTTPConnection]:
     """Connect to an address that was checked; whatever the other end does, the connection is dead at the deadline."""
     host, is_tls = parts.hostname or "", parts.scheme == "https"
     kind = http.client.HTTPSConnection if is_tls else http.client.HTTPConnection

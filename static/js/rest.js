@@ -20,14 +20,15 @@ const token = () => document.querySelector('meta[name="csrf-token"]')?.content ?
  */
 export async function call(method, path, body, { headers: more = {}, signal } = {}) {
   const headers = { Accept: "application/json", "X-CSRFToken": token(), ...more };
-  if (body !== undefined) headers["Content-Type"] = "application/json";
+  const isJson = body !== undefined && !(body instanceof FormData);
+  if (isJson) headers["Content-Type"] = "application/json";
   const answer = await fetch(path, {
     method,
     headers,
     credentials: "same-origin",
     redirect: "error",
     signal,
-    body: body === undefined ? undefined : JSON.stringify(body),
+    body: isJson ? JSON.stringify(body) : body,
   });
   const text = await answer.text();
   let data = null;

@@ -13,14 +13,23 @@ from apps.chains.models import NfType, ServerReport
 from apps.chains.selectors import nf_type_data
 from apps.chains.selectors.nf_reports import installed_types, params_check, servers_lacking
 from apps.chains.services.nf_reports import installed_types_record
-from apps.chains.services.nf_types import nf_type_create, nf_type_delete, nf_type_parse, nf_type_update
+from apps.chains.services.nf_types import (
+    nf_type_create,
+    nf_type_delete,
+    nf_type_edited,
+    nf_type_parse,
+    nf_type_update,
+)
 from apps.chains.services.nf_views import views_refresh
 from apps.chains.services.placements import PlacementAsk, placement_make
 from apps.chains.services.plans import plan_make
 from apps.chains.specs import server_spec
+from nfvportal.config.render import document_yaml
+from nfvportal.config.services import config_export
 from nfvportal.events.models import Event
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.chains import box_make, chain_make, deployed, nf_type, type_body
+from tests.support.configuration import apply
 from tests.support.faulty_nfs import Filter, Passive
 
 
@@ -131,3 +140,29 @@ def test_views_get_only_declared_queries_and_keep_their_value_on_errors(fabric):
     assert undeclared == {"error": "the NF type does not declare this query"}
     assert "lnik" in misspelt["error"]
     assert malformed["error"]
+
+
+def test_a_type_keeps_the_profile_of_its_code(fabric):
+    server = fabric["dc-server-1"]
+    report(server, guard=Passive)
+    assert "guard" not in document_yaml(config_export())
+    old_export = {"chains.nf_types": [nf_type_edited(nf_type("guard"))]}
+    nf_type_create(fields=nf_type_parse(type_body("alias", implementation="guard")), actor=None)
+    old_plan = plan_make(chain=chain_make(types=("guard",)))
+    assert not nf_type("alias").profile["drops"]
+
+    report(server, guard=Filter)
+    apply(old_export)
+    nf_type_update(slug="alias", fields={"profile": old_export["chains.nf_types"][0]["profile"]}, actor=None)
+    assert nf_type("guard").profile["drops"] is nf_type("alias").profile["drops"] is True
+    with pytest.raises(InvalidInputError, match="profile of guard has changed since this plan was made"):
+        deployed(old_plan.chain, old_plan)
+    deployed(old_plan.chain)
+    assert server_spec(server)["nfs"][0]["profile"]["drops"]
+
+
+def test_pruning_keeps_a_discovered_type_that_is_no_longer_installed(fabric):
+    report(fabric["dc-server-1"], guard=Passive)
+    report(fabric["dc-server-1"])
+    apply({"chains.nf_types": []}, prune=True)
+    assert nf_type("guard").declaration

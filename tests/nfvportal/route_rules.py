@@ -155,6 +155,17 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/chains/chains/{name}/rollout/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/chains/attachment-points/": LISTED,
     "/api/v1/chains/attachment-points/{pk}/": EDITED,
+    "/api/v1/chains/rule-sets/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
+    "/api/v1/chains/rule-sets/{pk}/": {**EDITED, "GET": Rule(ADMIN)},
+    "/api/v1/chains/rule-sets/{pk}/fetch/": {"POST": Rule(ADMIN, 400)},  # it has no URL
+    "/api/v1/chains/rule-set-versions/": LISTED,
+    "/api/v1/chains/rule-set-versions/{pk}/": READ,
+    "/api/v1/chains/rule-set-versions/{pk}/rollout/": {"POST": Rule(ADMIN, 202)},
+    "/api/v1/chains/signature-overrides/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
+    "/api/v1/chains/signature-overrides/{pk}/": {
+        "GET": Rule(VIEWER),
+        **dict.fromkeys(("PUT", "PATCH", "DELETE"), Rule(OPERATOR, 428)),
+    },
     "/api/v1/chains/plans/": READ,
     "/api/v1/chains/plans/{pk}/": READ,
     "/api/v1/chains/plans/{pk}/diff/": {"GET": Rule(VIEWER, 400)},
@@ -342,6 +353,12 @@ PAGES: dict[str, dict[str, Rule]] = {
     },  # a chain is installed
     "/chains/demo/split-signature/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR, 302)},
     "/chains/{name}/rollout/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+    "/chains/suricata/rule-sets/": READ,
+    "/chains/suricata/rule-sets/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    "/chains/suricata/rule-sets/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    "/chains/suricata/overrides/add/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+    "/chains/suricata/overrides/{pk}/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+    "/chains/rule-sets/files/{sha256}": {"GET": Rule(ADMIN, 404)},  # or a chain server
     "/chains/plans/{plan_id}/": READ,
     "/chains/{name}/": READ,
     "/slices/": READ,

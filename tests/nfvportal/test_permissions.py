@@ -12,7 +12,7 @@ from django.urls import URLPattern, URLResolver, get_resolver
 from django.utils import timezone
 
 from apps.chains.formats.definition import definition_parse
-from apps.chains.models import AttachmentPoint, ChainPlacement, Deployment, Plan
+from apps.chains.models import AttachmentPoint, ChainPlacement, Deployment, Plan, RuleSet, SignatureOverride
 from apps.chains.services.chains import chain_create
 from apps.cluster.models import Cluster
 from apps.mptcp.models import (
@@ -151,6 +151,7 @@ def address(pair: SitePair) -> Address:
             path.replace("{token_id}", str(_own_token(client)))
             .replace("{name}", name)
             .replace("{kind}", "networks")
+            .replace("{sha256}", "0")
             .replace("{part}", "dns")
             .replace("{slug}", "monitor")
             .replace("{path}", "users.md")
@@ -181,7 +182,16 @@ def _chain_things() -> dict[str, Any]:
     )
     nowhere = {"kind": "infeasible", "reason": "capacity", "witness": "There is no server at hand."}
     placement = ChainPlacement.objects.create(is_feasible=False, content=nowhere)
+    rule_set = RuleSet.objects.create(name="public")
+    override = SignatureOverride.objects.create(sid=1, action="drop")
     return {
+        "/api/v1/chains/rule-sets/": rule_set,
+        "/api/v1/chains/rule-set-versions/": rule_set.versions.create(
+            content=b"", rule_count=0, skipped_count=0
+        ),
+        "/api/v1/chains/signature-overrides/": override,
+        "/chains/suricata/rule-sets/": rule_set,
+        "/chains/suricata/overrides/": override,
         "/api/v1/chains/alarms/": alarm_make(f"chain:{chain.pk}", "chains.slo_missed"),
         "/api/v1/chains/attachment-points/": AttachmentPoint.objects.create(device=box),
         "/chains/classifiers/": box,

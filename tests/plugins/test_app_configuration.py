@@ -12,10 +12,11 @@ import pytest
 from django.db import transaction
 
 from apps.chains.formats.definition import definition_parse
-from apps.chains.models import Chain
+from apps.chains.models import Chain, RuleSet, SignatureOverride
 from apps.chains.seeds import catalogue_seed
 from apps.chains.services.chains import chain_create
 from apps.chains.services.nf_types import nf_type_create, nf_type_parse, nf_type_update
+from apps.chains.services.rule_sets import override_save, rule_set_save
 from apps.cluster.engine.repairs import CARRIED_OUT
 from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.services.clusters import cluster_save
@@ -184,6 +185,11 @@ def chains_fill(actor):
         "instances": 2,
     }
     chain_create(definition=definition_parse(draft), actor=actor)
+    source = {"name": "open", "url": "https://rules.example.com/a.tar.gz", "fetch_every_h": 6}
+    rule_set_save(row=RuleSet(), fields={**source, "stage_size": 3, "pause_s": 5}, actor=actor)
+    for chain in ("*", "secure"):
+        fields = {"sid": 2012647, "action": "disabled", "chain": chain, "note": "Dropbox"}
+        override_save(row=SignatureOverride(), fields=fields, actor=actor)
 
 
 def mptcp_fill(actor):

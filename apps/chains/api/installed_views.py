@@ -12,6 +12,17 @@ from apps.chains.selectors.nf_reports import installed_types
 from nfvportal.rest.strict import check_filters
 
 
+class RunningNfSerializer(serializers.Serializer[Any]):
+    """An NF from a package or manifest, as it runs."""
+
+    def get_fields(self) -> dict[str, Any]:
+        """Declare the fields here, because ``source`` is also an attribute of serializers."""
+        return {
+            "instance": serializers.CharField(help_text="CHAIN/NF."),
+            "source": serializers.CharField(help_text="The version that was installed when it was deployed."),
+        }
+
+
 class InstalledTypeSerializer(serializers.Serializer[Any]):
     """An NF type on one server."""
 
@@ -23,6 +34,7 @@ class InstalledTypeSerializer(serializers.Serializer[Any]):
             "source": serializers.CharField(
                 help_text="Package or manifest with its version; empty if shipped."
             ),
+            "running": RunningNfSerializer(many=True),
             "error": serializers.CharField(help_text="Why it cannot run on this server; usually empty."),
             "confinement": serializers.CharField(
                 help_text="Starts with confined, unconfined or partly confined. A reason may follow."

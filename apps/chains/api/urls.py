@@ -3,7 +3,15 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from apps.chains.api import attachment_views, deprecated, installed_views, placement_views, plan_views, views
+from apps.chains.api import (
+    attachment_views,
+    deprecated,
+    installed_views,
+    placement_views,
+    plan_views,
+    rule_set_views,
+    views,
+)
 
 router = SimpleRouter()
 router.register("nf-types", views.NfTypeViewSet, basename="nf-type")
@@ -12,6 +20,9 @@ router.register("attachment-points", attachment_views.AttachmentPointViewSet, ba
 router.register("plans", plan_views.PlanViewSet, basename="chain-plan")
 router.register("placements", placement_views.PlacementViewSet, basename="chain-placement")
 router.register("deployments", plan_views.DeploymentViewSet, basename="chain-deployment")
+router.register("rule-sets", rule_set_views.RuleSetViewSet, basename="rule-set")
+router.register("rule-set-versions", rule_set_views.RuleSetVersionViewSet, basename="rule-set-version")
+router.register("signature-overrides", rule_set_views.SignatureOverrideViewSet, basename="signature-override")
 router.register("alarms", deprecated.AlarmViewSet, basename="chain-alarm")
 urlpatterns = [
     *router.urls,

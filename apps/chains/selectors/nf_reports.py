@@ -1,6 +1,7 @@
 """Which server can run which NF type, and the parameter schemas of types that are installed on servers."""
 
 import json
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
@@ -8,9 +9,11 @@ from typing import Any
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.nfs.shipped import LEGACY_TYPES, shipped_types
 from apps.chains.formats.definition import settings_check
-from apps.chains.models import NfType
+from apps.chains.models import NfType, RuleSet
+from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.inventory.models import Device
+from nfvportal.lib.errors import InvalidInputError
 
 _LEGACY = [
     {"name": name, "kind": "built-in", "source": "", "error": "", "declaration": ""}
@@ -28,14 +31,23 @@ def installed_types(types: Iterable[NfType] | None = None) -> list[dict[str, Any
             "id": pk,
             "name": name,
             "is_reported": reported is not None,
-            "types": [_shown(row, profiles) for row in reported or _LEGACY],
+            "types": [_shown(row, profiles, running or {}) for row in reported or _LEGACY],
         }
-        for pk, name, reported in servers.values_list("pk", "name", "chain_report__types")
+        for pk, name, reported, running in servers.values_list(
+            "pk", "name", "chain_report__types", "chain_report__nfs"
+        )
     ]
 
 
-def _shown(row: Mapping[str, str], profiles: Mapping[str, object]) -> dict[str, str]:
-    shown = {name: row[name] for name in ("name", "kind", "source", "error")}
+def _shown(
+    row: Mapping[str, str], profiles: Mapping[str, object], running: Mapping[str, Any]
+) -> dict[str, Any]:
+    shown: dict[str, Any] = {name: row[name] for name in ("name", "kind", "source", "error")}
+    shown["running"] = [
+        {"instance": instance, "source": nf["source"]}
+        for instance, nf in sorted(running.items())
+        if nf["type"] == row["name"] and nf["source"]
+    ]
     shown["confinement"] = row.get("confinement") or "unconfined"  # older agents confine nothing
     planned = profiles.get(row["name"])
     if row["declaration"] and planned and json.loads(row["declaration"])["profile"] != planned:
@@ -69,3 +81,17 @@ def params_check(field: str, implementation: str, params: Mapping[str, Any]) -> 
     is_reported = implementation and implementation not in shipped_types()
     row = NfType.objects.filter(implementation=implementation).first() if is_reported else None
     settings_check(field, implementation, params, row.declared.get("parameters") if row else None)
+    if params.get("rule_sets") or params.get("signature_actions"):
+        _rules_check(field, implementation, params)
+
+
+def _rules_check(field: str, implementation: str, params: Mapping[str, Any]) -> None:
+    if not any(map(has_rule_parameters, NfType.objects.filter(implementation=implementation))):
+        return
+    known = list(RuleSet.objects.values_list("name", flat=True))
+    for name in set(params.get("rule_sets", ())).difference(known):
+        limit = f"there is no rule set {name}; add it under Chains, Rule sets. Known: {', '.join(known) or 'none'}"
+        raise InvalidInputError(f"{field}.params.rule_sets", limit)
+    for sid in params.get("signature_actions", ()):
+        if not re.fullmatch(r"[1-9][0-9]{0,9}", sid):
+            raise InvalidInputError(f"{field}.params.signature_actions", f"{sid} is not a signature ID")

@@ -8,6 +8,7 @@ import uuid
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
 from typing import Any, Final
 
 from apps.chains.engine.plane.return_path import functions_back, return_number
@@ -20,6 +21,8 @@ from nfvportal.lib.errors import InvalidInputError
 
 # Devices answer within a second; a server that starts a dozen processes on a busy machine takes some.
 INSTALL_WITHIN_S: Final = 60.0
+# A server that reports progress gets longer, as for large rule sets. Its manifests limit each step.
+PROGRESS_WITHIN_S: Final = 3600.0
 # An agent whose portal server has failed needs up to 35 s to reach another one.
 SWITCH_WITHIN_S: Final = 60.0
 ANSWER_WITHIN_S: Final = 10.0
@@ -75,7 +78,7 @@ def _carry_through(row: Deployment, progress: Progress, checkpoint: Callable[[],
         return
     if not row.is_active:
         progress(0.1, f"installing on {', '.join(row.servers)} and the classifier")
-        _wait(lambda: deployments.devices_note(row), INSTALL_WITHIN_S, checkpoint, lambda: _missing(row))
+        install_wait(row, partial(progress, 0.2), checkpoint)
         progress(0.5, "switching the classifier to the new epoch")
         deployments.deployment_activate(row)
     # From here on there is no way back but to fail: a cancel is too late, packets may take the new epoch.
@@ -92,6 +95,27 @@ def _carry_through(row: Deployment, progress: Progress, checkpoint: Callable[[],
     progress(0.9, "removing the old epoch")
     deployments.deployment_finish(row, told)
     progress(1.0, f"epoch {row.epoch} is live")
+
+
+def install_wait(row: Deployment, progress: Callable[[str], None], checkpoint: Callable[[], None]) -> None:
+    """Wait until a deployment's devices have applied their specs, and pass on their reports of progress.
+
+    Raises:
+        InvalidInputError: a device rejects its spec.
+        SilentError: there was neither a result nor progress for ``INSTALL_WITHIN_S``.
+    """
+    reports = Event.objects.filter(type="chains.progress.state", device_id__in=row.device_ids.values())
+    seen = reports.order_by("id").values_list("id", flat=True).last() or 0
+
+    def news() -> Event | bool:
+        return deployments.devices_note(row) or reports.filter(id__gt=seen).order_by("id").last() or False
+
+    deadline_s = time.monotonic() + PROGRESS_WITHIN_S
+    while isinstance(report := _wait(news, INSTALL_WITHIN_S, checkpoint, lambda: _missing(row)), Event):
+        seen, message = report.pk, f"{report.device_name}: {report.data.get('message')}"[:200]
+        if time.monotonic() > deadline_s:
+            raise SilentError(f"gave up waiting for {message}")
+        progress(message)
 
 
 def remove_run(job: JobHandle) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from django.utils import timezone
 
 from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import definition_of, engine_chain
-from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision, ManagedChain
+from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision, ManagedChain, SignatureOverride
 from apps.chains.selectors import chain_get
 from apps.chains.selectors.nf_reports import params_check
 from apps.chains.services.analysis import types_of
@@ -121,6 +121,7 @@ def chain_delete(*, name: str, actor: Actor, check: Check | None = None, owner: 
             raise InvalidInputError("", f"{name} is deployed; undeploy it first")
         before = row.definition
         row.deployments.all().delete()
+        SignatureOverride.objects.filter(chain=name).delete()
         row.delete()
         audit_record(actor=actor, action="chains.chain_delete", subject=name, before=before, after=None)
         announce_removed(name)

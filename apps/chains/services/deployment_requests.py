@@ -16,6 +16,7 @@ from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentReque
 from apps.chains.selectors.attachments import classifier_for, servers_reached
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.nf_reports import params_check
+from apps.chains.selectors.rule_sets import empty_rule_sets
 from apps.chains.services.analysis import types_of
 from apps.chains.services.apply_job import plan_apply
 from apps.chains.services.chains import Actor
@@ -138,6 +139,8 @@ def _start(request: DeploymentRequest) -> Job | None:
         request.delete()
         return None
     if request.is_deployed and not are_devices_connected(chain):
+        return None
+    if request.is_deployed and empty_rule_sets(nf["params"] for nf in chain.definition["nfs"]):
         return None
     job = job_start(
         kind=DEPLOY if request.is_deployed else REMOVE,

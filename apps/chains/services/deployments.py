@@ -17,11 +17,12 @@ from django.utils import timezone
 
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_MAX
-from apps.chains.mapping import planned_chain, planned_table
+from apps.chains.mapping import is_planned_as_declared, planned_chain, planned_table
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentStatus, HopLatest, NfType, Plan
 from apps.chains.selectors import ports_shared_of
 from apps.chains.selectors.attachments import classifier_of_plan, servers_reached
 from apps.chains.selectors.nf_reports import params_check
+from apps.chains.selectors.rule_sets import empty_rule_sets
 from apps.chains.services.alarms import alarms_end, writes_end
 from apps.chains.services.announcements import announce_deployment
 from apps.chains.services.chains import Actor, name_of
@@ -55,14 +56,20 @@ def plan_check(plan: Plan) -> dict[str, int]:
     if not plan.is_feasible:
         raise InvalidInputError("plan", f"is infeasible: {plan.content.get('witness', '')}")
     chain = planned_chain(plan)
-    types = dict(NfType.objects.values_list("slug", "implementation"))
+    types = {row.slug: row for row in NfType.objects.filter(slug__in=[nf.type for nf in chain.nfs])}
     for index, nf in enumerate(chain.nfs):
-        implementation = types.get(nf.type, "")
-        if not implementation:
+        if not (implementation := types[nf.type].implementation if nf.type in types else ""):
             raise InvalidInputError(
                 f"nfs[{index}].type", f"{nf.type} is a model only: it can be planned but not deployed"
             )
         params_check(f"nfs[{index}]", implementation, dict(nf.params))
+        if not is_planned_as_declared(nf, types[nf.type]):
+            limit = (
+                f"the action profile of {nf.type} has changed since this plan was made; plan the chain again"
+            )
+            raise InvalidInputError(f"nfs[{index}].type", limit)
+    if empty := empty_rule_sets(nf.params for nf in chain.nfs):
+        raise InvalidInputError("plan", f"needs the rule set {empty[0]}, which has no rules yet")
     if shared := ports_shared_of(plan):
         raise InvalidInputError("plan", shared[0])
     return _devices_of(plan)

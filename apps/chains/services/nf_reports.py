@@ -10,12 +10,12 @@ from apps.chains.engine.nfs.declaration import DECLARATION_MAX
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.models import Chain, NfType, ServerReport
 from apps.chains.services.alarms import key_of
-from apps.chains.services.nf_types import FIELDS, nf_type_create, nf_type_parse, nf_type_update
+from apps.chains.services.nf_types import declared_fields, nf_type_create, nf_type_update, profiles_follow
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.alarms.services import alarm_report
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device
-from nfvportal.lib.checks import list_of, object_of, text_of
+from nfvportal.lib.checks import list_of, text_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk.nf_parameters import checked_schema
 
@@ -78,7 +78,7 @@ def _row(item: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _check(name: str, declaration: str) -> None:
-    _fields(name, declaration)
+    declared_fields(name, declaration)
     declared = json.loads(declaration)
     checked_schema("parameters", declared.get("parameters"))
     for query in list_of("queries", declared.get("queries"), 0, 32):
@@ -90,21 +90,17 @@ def _check(name: str, declaration: str) -> None:
         )
 
 
-def _fields(name: str, declaration: str) -> dict[str, Any]:
-    declared = object_of("declaration", json.loads(declaration))
-    return nf_type_parse({key: declared.get(key) for key in FIELDS} | {"slug": name, "implementation": name})
-
-
 def _follow(name: str, declaration: str) -> None:
     """Create the type, or update those of its fields that no user has edited."""
-    fields, row = _fields(name, declaration), NfType.objects.filter(slug=name).first()
+    fields, row = declared_fields(name, declaration), NfType.objects.filter(slug=name).first()
     if row is None:
         nf_type_create(fields=fields, actor=None)
     elif row.declaration and row.implementation == name:
-        old = _fields(name, row.declaration)
+        old = declared_fields(name, row.declaration)
         unedited = {key: value for key, value in fields.items() if getattr(row, key) == old[key]}
         nf_type_update(slug=name, fields=unedited, actor=None)
     NfType.objects.filter(implementation=name).update(declaration=declaration)
+    profiles_follow(NfType.objects.filter(implementation=name))
 
 
 def nf_fault_record(*, event: Event) -> None:

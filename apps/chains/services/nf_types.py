@@ -1,6 +1,7 @@
 """The catalogue: types of network functions that people add and change."""
 
-from collections.abc import Callable, Mapping
+import json
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from django.db import IntegrityError, transaction
@@ -9,11 +10,12 @@ from django.http import Http404
 from apps.chains.engine.profiles import UNDECLARED
 from apps.chains.formats.definition import service_parse, type_slug
 from apps.chains.formats.plan_json import profile_parse, profile_to_json
+from apps.chains.mapping import declared_profile
 from apps.chains.models import Chain, NfType
 from apps.chains.selectors.nf_reports import installed_types
 from apps.chains.services.chains import Actor, name_of
 from nfvportal.audit.services import audit_record
-from nfvportal.lib.checks import fields_of, text_of
+from nfvportal.lib.checks import fields_of, object_of, text_of
 from nfvportal.lib.errors import InvalidInputError
 
 Check = Callable[[NfType], None]
@@ -54,11 +56,10 @@ def nf_type_create(*, fields: Mapping[str, Any], actor: Actor) -> NfType:
     with transaction.atomic():
         try:
             with transaction.atomic():
-                row = NfType.objects.create(
-                    **fields,
-                    declaration=_declaration(fields.get("implementation", "")),
-                    updated_by=name_of(actor),
-                )
+                declaration = _declaration(fields.get("implementation", ""))
+                row = NfType(**fields, declaration=declaration, updated_by=name_of(actor))
+                row.profile = declared_profile(row) or row.profile
+                row.save(force_insert=True)
         except IntegrityError as error:
             raise InvalidInputError(
                 "slug", f"must be unique; type {fields['slug']} already exists"
@@ -78,6 +79,8 @@ def nf_type_update(
 ) -> NfType:
     """Change a type; plans that exist keep the profile they were made from.
 
+    The profile of a package or an installed manifest stays the one that it declares.
+
     Raises:
         Http404: there is no such type.
         InvalidInputError: the slug would change, which chains refer to.
@@ -91,12 +94,13 @@ def nf_type_update(
         before = nf_type_edited(row)
         for name, value in fields.items():
             setattr(row, name, value)
+        row.declaration = _declaration(row.implementation)
+        row.profile = declared_profile(row) or row.profile
         if nf_type_edited(row) == before:
             return row
-        row.declaration = _declaration(row.implementation)
         row.version += 1
         row.updated_by = name_of(actor)
-        row.save(update_fields=[*fields, "declaration", "version", "updated_by", "updated_at"])
+        row.save(update_fields=[*fields, "profile", "declaration", "version", "updated_by", "updated_at"])
         audit_record(
             actor=actor,
             action="chains.nf_type_update",
@@ -132,6 +136,24 @@ def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> No
         before = nf_type_edited(row)
         row.delete()
         audit_record(actor=actor, action="chains.nf_type_delete", subject=slug, before=before, after=None)
+
+
+def profiles_follow(rows: Iterable[NfType]) -> None:
+    """Give the types of packages and installed manifests the profiles that they declare."""
+    for row in rows:
+        if declared_profile(row) not in (None, row.profile):
+            nf_type_update(slug=row.slug, fields={}, actor=None)
+
+
+def declared_fields(name: str, declaration: str) -> dict[str, Any]:
+    """Return the fields of the type that a declaration describes. Raises ``ValueError`` if it is invalid."""
+    declared = object_of("declaration", json.loads(declaration))
+    return nf_type_parse({key: declared.get(key) for key in FIELDS} | {"slug": name, "implementation": name})
+
+
+def is_discovered(row: NfType) -> bool:
+    """Whether a server's report put a type into the catalogue."""
+    return row.implementation == row.slug and declared_profile(row) is not None
 
 
 def servers_declaring(row: NfType) -> list[str]:

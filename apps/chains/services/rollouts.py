@@ -164,7 +164,7 @@ def rollout_run(job: JobHandle) -> dict[str, Any]:
         names = ", ".join(target.device for target in stage)
         job.progress(done / len(targets), f"stage {number} of {len(stages)}: {names}"[:200])
         try:
-            _watch(job, _deploy(job, chain, stage), params["pause_s"])
+            stage_watch(job, _deploy(job, chain, stage), params["pause_s"])
         except InvalidInputError as error:
             limit = f"stopped in stage {number} of {len(stages)}; later stages were not started. {error}"
             raise InvalidInputError("", limit) from error
@@ -216,13 +216,18 @@ def _begin(job: JobHandle, origin: Chain, target: Target) -> Deployment:
     return deployments.deployment_begin(plan_id=plan.pk, job_id=job_id, actor=job.user, reason=note)
 
 
-def _watch(job: JobHandle, rows: Mapping[str, Deployment], pause_s: float) -> None:
+def stage_watch(job: JobHandle, rows: Mapping[str, Deployment], pause_s: float) -> None:
     """Wait, and then fail if traffic does not pass at one of a stage's sites."""
     until_s = time.monotonic() + pause_s
     while time.monotonic() < until_s:
         job.checkpoint()
         time.sleep(POLL_S)
-    causes = Alarm.objects.filter(kind__in=(PACKETS_LOST, NOT_ATTACHED, FUNCTION_SILENT), lasts=True)
     for device, row in rows.items():
-        if alarm := causes.filter(about_filter(key_of(row.chain))).first():
+        if alarm := traffic_alarm(row):
             raise InvalidInputError(device, alarm.words)
+
+
+def traffic_alarm(row: Deployment) -> Alarm | None:
+    """Return an alarm which shows that traffic does not pass through a deployment's chain."""
+    causes = Alarm.objects.filter(kind__in=(PACKETS_LOST, NOT_ATTACHED, FUNCTION_SILENT), lasts=True)
+    return causes.filter(about_filter(key_of(row.chain))).first()

@@ -16,12 +16,20 @@ function endpoint(address, port) {
 
 const cell = (...children) => make("td", null, ...children);
 
+/** A link that disables the alert's signature or changes its action, for NFs that take overrides. */
+function overrideLink(alert) {
+  const { canOperate, ruleNfs } = find("#chain").dataset;
+  if (canOperate !== "true" || !ruleNfs.split(" ").includes(alert.nf.replace(/\.\d+$/, ""))) return null;
+  const query = new URLSearchParams({ sid: alert.rule_id, chain: alert.chain, note: alert.signature });
+  return [" ", make("a", { class: "small", href: `/chains/suricata/overrides/add/?${query}` }, "Override")];
+}
+
 function alertRow(alert) {
   const count = alert.suppressed_count;
   const flows = alert.subflows.length > 1 ? alert.subflows : [alert];
   const details = count
     ? [make("td", { colspan: 6, class: "soft" }, `${count.toLocaleString("en")} more ${count === 1 ? "alert" : "alerts"} suppressed by the rate limit`)]
-    : [make("th", { scope: "row" }, alert.signature, alert.rule_id ? make("span", { class: "soft" }, ` (${alert.rule_id})`) : null), cell(alert.severity),
+    : [make("th", { scope: "row" }, alert.signature, alert.rule_id ? make("span", { class: "soft" }, ` (${alert.rule_id})`) : null, overrideLink(alert)), cell(alert.severity),
       cell(alert.is_blocked ? stateChip("failed", "blocked") : stateChip("warning", "not blocked")),
       cell(alert.proto), cell(flows.map((flow) => make("div", null, endpoint(flow.src, flow.src_port)))), cell(flows.map((flow) => make("div", null, endpoint(flow.dst, flow.dst_port))))];
   return make("tr", { "data-alert": alert.id }, cell(make("time", { datetime: iso(alert.at_s) }, moment(alert.at_s))), details, cell(alert.nf), cell(alert.device));

@@ -4,6 +4,7 @@ import { find, findAll, make, setData, setText, stateChip } from "../dom.js";
 import { failureWords } from "../rest.js";
 import { reveal } from "../tabs.js";
 import { Advisor } from "./advisor.js";
+import { preselected } from "./params.js";
 import { EditHistory, NFS_MAX, addNf, draftOf, isSame, moveNf, problemsOf, removeNf } from "./model.js";
 import { showPairs } from "./pairs.js";
 import { clearPlan, showInfeasible, showPlan } from "./proposal.js";
@@ -114,7 +115,7 @@ export class Editor {
       say(`A chain holds at most ${NFS_MAX} network functions.`);
       return;
     }
-    const draft = addNf(this.draft, type, at);
+    const draft = addNf(this.draft, type, at, preselected(this.types.get(type)));
     const index = Math.min(at, draft.nfs.length - 1);
     const { name } = draft.nfs[index];
     if (this.selected >= index) this.selected += 1;

@@ -25,16 +25,28 @@ function confinementOf(type, servers) {
   });
 }
 
+/** One line for each NF that runs another version than its server has installed. */
+function pendingOf(type, servers) {
+  const entries = entriesOf(servers).filter((entry) => entry.name === type.implementation);
+  const pending = entries.flatMap((entry) => entry.running.filter((nf) => nf.source !== entry.source).map((nf) => ({ nf, entry })));
+  return [
+    ...pending.slice(0, SHOWN_MAX).map(({ nf, entry }) => line(make("a", { href: `/chains/${nf.instance.split("/")[0]}/` }, nf.instance), " on ", linkOf(entry.server),
+      ` runs ${nf.source}; ${entry.source} is installed${entry.error ? "" : ". Plan and apply the chain to start it"}.`)),
+    pending.length > SHOWN_MAX ? line(`and ${pending.length - SHOWN_MAX} more with another version`) : "",
+  ];
+}
+
 /** The content of a type's status cell. */
 export function statusOf(type, servers) {
   if (!type.can_run) return [stateChip("idle", "model only")];
   const ids = new Set(usableOf(type, servers).map((entry) => entry.server.id));
   const lacking = servers.filter((server) => !ids.has(server.id));
-  if (!lacking.length) return [stateChip("ok", "runs"), ...confinementOf(type, servers)];
+  if (!lacking.length) return [stateChip("ok", "runs"), ...pendingOf(type, servers), ...confinementOf(type, servers)];
   return [
     ids.size ? stateChip("ok", `${ids.size} of ${servers.length} servers`) : stateChip("warning", "not installed"),
     ...lacking.slice(0, SHOWN_MAX).map((server) => line(linkOf(server), `: ${causeOf(type, server)}`)),
     lacking.length > SHOWN_MAX ? line(`and ${lacking.length - SHOWN_MAX} more`) : "",
+    ...pendingOf(type, servers),
     ...confinementOf(type, servers),
   ];
 }

@@ -74,10 +74,10 @@ export function freshName(draft, type) {
 }
 
 /** Put a new network function of a type into the draft, at a position or at the end. */
-export function addNf(draft, type, at = draft.nfs.length) {
+export function addNf(draft, type, at = draft.nfs.length, params = {}) {
   if (draft.nfs.length >= NFS_MAX) return draft;
   const nfs = [...draft.nfs];
-  nfs.splice(Math.max(0, Math.min(at, nfs.length)), 0, nfOf({ name: freshName(draft, type), type }));
+  nfs.splice(Math.max(0, Math.min(at, nfs.length)), 0, nfOf({ name: freshName(draft, type), type, params }));
   return { ...draft, nfs };
 }
 

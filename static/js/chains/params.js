@@ -24,6 +24,9 @@ export const SETTINGS = {
 /** Settings that are text of several lines and have a field of their own: implementation -> name -> label. */
 export const TEXTS = { nftables: { ruleset: "Rule set (nft)" } };
 
+/** The parameters of a new NF that differ from the defaults, which stored chains rely on. */
+export const preselected = (type) => (type?.profile.drops && type.parameters?.properties?.applies_to_open_flows ? { applies_to_open_flows: true } : {});
+
 /** What an operator must know before packets meet it; "" for nothing. */
 export function warningOf(nf, type) {
   const runs = type?.implementation;

@@ -1,0 +1,116 @@
+"""Pages of Suricata rule sets and signature overrides, and the files that servers download."""
+
+from collections.abc import Callable
+from typing import Any
+
+from django import forms
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404, redirect, render
+from django.views.decorators.http import require_safe
+
+from apps.chains.models import Chain, RuleSet, RuleSetVersion, SignatureOverride
+from apps.chains.selectors.devices import devices_with_role
+from apps.chains.selectors.rule_sets import chains_using, rule_set_list, running_jobs
+from apps.chains.services import rule_sets
+from apps.chains.specs import SERVER_ROLE, takes_rule_sets
+from nfvportal.accounts.access import Role, role_required
+from nfvportal.inventory.services import device_authenticate
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.pages.row_forms import form_save, row_form
+
+
+@role_required(Role.VIEWER)
+def index(request: HttpRequest) -> HttpResponse:
+    """List the rule sets with their versions, and the overrides."""
+    jobs = {job.params["id"]: job for job in running_jobs()}
+    sets = [
+        {
+            "row": row,
+            "host": rule_sets.host_of(row.url),
+            "chains": chains_using(row.name),
+            "job": jobs.get(row.pk),
+        }
+        for row in rule_set_list()
+    ]
+    servers = devices_with_role(SERVER_ROLE).only("name", "agent_version")
+    outdated = [server.name for server in servers if not takes_rule_sets(server)]
+    shown = {"rule_sets": sets, "overrides": SignatureOverride.objects.all(), "outdated": outdated}
+    return render(request, "chains/rule_sets.html", shown)
+
+
+@role_required(Role.ADMIN)
+def rule_set(request: HttpRequest, pk: int | None = None) -> HttpResponse:
+    """Add, change or delete a rule set."""
+    row = get_object_or_404(RuleSet, pk=pk) if pk else RuleSet()
+    return _form_page(
+        request,
+        row_form(row, rule_sets.RULE_SET_FIELDS, _submitted(request)),
+        f"Rule set {row.name}" if pk else "Add a rule set",
+        lambda fields: rule_sets.rule_set_save(row=row, fields=fields, actor=request.user),
+        (lambda: rule_sets.rule_set_delete(row=row, actor=request.user)) if pk else None,
+    )
+
+
+@role_required(Role.OPERATOR)
+def override(request: HttpRequest, pk: int | None = None) -> HttpResponse:
+    """Add, change or delete an override. An alert's link fills in a new one, or leads to the one that exists."""
+    initial = (
+        {} if pk else {name: request.GET[name] for name in ("sid", "chain", "note") if name in request.GET}
+    )
+    if chain := Chain.objects.filter(name=initial.get("chain", "").replace("\0", "")).first():
+        initial["chain"] = chain.definition.get("copy_of") or chain.name
+        rows = SignatureOverride.objects.filter(chain__in=("*", chain.name, initial["chain"]))
+        if known := [row for row in rows.order_by("chain") if str(row.sid) == initial.get("sid")]:
+            return redirect("chain-override", known[-1].pk)
+    row = get_object_or_404(SignatureOverride, pk=pk) if pk else SignatureOverride()
+    form = row_form(row, rule_sets.OVERRIDE_FIELDS, _submitted(request))
+    form.initial = {**form.initial, **initial}
+    return _form_page(
+        request,
+        form,
+        "Override a signature",
+        lambda fields: rule_sets.override_save(row=row, fields=fields, actor=request.user),
+        (lambda: rule_sets.override_delete(row=row, actor=request.user)) if pk else None,
+    )
+
+
+@require_safe
+def rule_set_file(request: HttpRequest, sha256: str) -> HttpResponse:
+    """Return a version's rules to a chain server or an administrator. Subscribers may not publish them."""
+    device = device_authenticate(request.headers.get("Authorization", "").removeprefix("Bearer "))
+    if device is None:
+        return role_required(Role.ADMIN)(_file)(request, sha256)
+    return _file(request, sha256) if SERVER_ROLE in device.roles else HttpResponse(status=403)
+
+
+def _file(request: HttpRequest, sha256: str) -> HttpResponse:
+    content = RuleSetVersion.objects.filter(sha256=sha256).values_list("content", flat=True).first()
+    if content is None:
+        return HttpResponse(status=404)
+    headers = {"Content-Disposition": f'attachment; filename="{sha256[:12]}.rules.gz"'}
+    return HttpResponse(bytes(content), content_type="application/gzip", headers=headers)
+
+
+def _submitted(request: HttpRequest) -> Any:
+    return request.POST if request.method == "POST" and "delete" not in request.POST else None
+
+
+def _form_page(
+    request: HttpRequest,
+    form: forms.Form,
+    title: str,
+    save: Callable[[dict[str, Any]], object],
+    delete: Callable[[], None] | None,
+) -> HttpResponse:
+    error = ""
+    if form.is_bound and form_save(form, save):
+        return redirect("chain-rule-sets")
+    if delete and "delete" in request.POST:
+        try:
+            delete()
+        except InvalidInputError as problem:
+            error = str(problem)
+        else:
+            return redirect("chain-rule-sets")
+    shown = {"title": title, "form": form, "error": error, "can_delete": delete is not None}
+    return render(request, "chains/rule_form.html", shown)

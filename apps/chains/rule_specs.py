@@ -1,0 +1,65 @@
+"""Adds the versions of rule sets, and the overrides of signatures, to the parameters in a server's spec."""
+
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any, Final
+
+from apps.chains.models import Chain, NfType, RuleSet, SignatureOverride
+from nfvportal.lib.errors import InvalidInputError
+
+_NEW_PARAMETERS: Final = ("rule_sets", "applies_to_open_flows", "signature_actions")
+
+
+def has_rule_parameters(nf_type: NfType) -> bool:
+    """Whether a type takes rule sets and overrides: Suricata, or a manifest that extends it."""
+    return "signature_actions" in (nf_type.declared.get("parameters") or {}).get("properties", ())
+
+
+class RuleParameters:
+    """Reads each table at most once.
+
+    Args:
+        outdated_agent: the server's name if its agent knows none of these parameters, else empty.
+    """
+
+    def __init__(self, outdated_agent: str) -> None:
+        self._outdated_agent = outdated_agent
+
+    def of(self, chain: Chain, implementation: str, params: Mapping[str, Any]) -> dict[str, Any]:
+        """Return an NF's parameters as its server gets them.
+
+        Raises:
+            InvalidInputError: the agent is too old for one of them, or a rule set has no rules.
+        """
+        if implementation not in self._implementations:
+            return dict(params)
+        if self._outdated_agent:
+            if used := [name for name in _NEW_PARAMETERS if params.get(name)]:
+                raise InvalidInputError("", f"update the agent of {self._outdated_agent} to use {used[0]}")
+            return {name: value for name, value in params.items() if name not in _NEW_PARAMETERS}
+        actions = dict(params.get("signature_actions", {}))
+        for scope in ("*", chain.definition.get("copy_of"), chain.name):
+            actions |= {str(one.sid): one.action for one in self._overrides if one.chain == scope}
+        references = [self._reference(name, chain) for name in params.get("rule_sets", ())]
+        added = {"signature_actions": actions, "rule_sets": references}
+        return {**params, **{name: value for name, value in added.items() if value}}
+
+    def _reference(self, name: str, chain: Chain) -> str:
+        current, candidate, chains = self._versions.get(name, (None, None, []))
+        if not (version := candidate if candidate and chain.pk in chains else current):
+            raise InvalidInputError("", f"the rule set {name} has no rules")
+        return f"{name}@{version}"
+
+    @cached_property
+    def _implementations(self) -> set[str]:
+        rows = NfType.objects.filter(declaration__contains='"signature_actions"')
+        return {row.implementation for row in rows if has_rule_parameters(row)}
+
+    @cached_property
+    def _overrides(self) -> list[SignatureOverride]:
+        return list(SignatureOverride.objects.all())
+
+    @cached_property
+    def _versions(self) -> dict[str, tuple[str | None, str | None, list[int]]]:
+        rows = RuleSet.objects.values_list("name", "current__sha256", "candidate__sha256", "candidate_chains")
+        return {name: (current, candidate, chains) for name, current, candidate, chains in rows}

@@ -1,0 +1,61 @@
+"""Stores what a server reports about its running NFs, and keeps the alarms about skipped rules and failed updates."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from django.db import transaction
+
+from apps.chains.models import Chain, ServerReport
+from apps.chains.selectors.ownership import own_instances
+from apps.chains.services.alarms import key_of
+from apps.chains.specs import SERVER_ROLE
+from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device
+
+# The message in a report -> its alarm.
+ALARMS: Final = {"rules": "chains.rules_skipped", "update": "chains.update_failed"}
+_TEXTS: Final = ("type", "source", *ALARMS)
+
+
+@transaction.atomic
+def nf_health_record(*, event: Event) -> None:
+    """Follow a server's newest report. An NF that is starting keeps its alarms."""
+    device = Device.objects.filter(pk=event.device_id or 0, roles__contains=[SERVER_ROLE]).first()
+    if device is None:
+        return
+    report, _ = ServerReport.objects.select_for_update().get_or_create(device=device)
+    reported = Event.objects.filter(type=event.type, device_id=device.pk).latest("id").data.get("nfs")
+    if not isinstance(reported, dict):
+        return
+    own = own_instances(device.pk, reported)
+    report.nfs = {name: _row(nf) for name, nf in reported.items() if name in own and isinstance(nf, dict)}
+    report.save(update_fields=["nfs"])
+    chains = Chain.objects.filter(deployments__is_installed=True)
+    lasting = set()
+    for chain in chains.filter(name__in={instance.partition("/")[0] for instance in report.nfs}).distinct():
+        for instance, nf in report.nfs.items():
+            if instance.startswith(f"{chain.name}/"):
+                lasting |= _report_alarms(chain, instance.rpartition("/")[2], device, nf)
+    alarms = Alarm.objects.filter(kind__in=ALARMS.values(), device_id=device.pk, lasts=True)
+    for kind, key in set(alarms.values_list("kind", "key")) - lasting:
+        alarm_clear(kind=kind, key=key)
+
+
+def _row(nf: Mapping[str, Any]) -> dict[str, Any]:
+    texts = {name: str(nf[name])[:1000] for name in _TEXTS if name in nf}
+    return {"type": "", "source": "", **texts, "is_mostly_skipped": nf.get("is_mostly_skipped") is True}
+
+
+def _report_alarms(chain: Chain, name: str, device: Device, nf: Mapping[str, Any]) -> set[tuple[str, str]]:
+    """Report an NF's alarms; return the kinds and keys that must not be cleared."""
+    key = f"{key_of(chain)}/{name[:70]}:{device.pk}"
+    for field, kind in ALARMS.items():
+        if nf.get(field):
+            message = f"{name} on {device.name} {nf[field].rstrip('.')}."
+            data = {"chain": chain.name}
+            alarm_report(
+                kind=kind, key=key, subject=chain.name, words=message, data=data, device_id=device.pk
+            )
+    return {(kind, key) for field, kind in ALARMS.items() if nf.get(field) != ""}
