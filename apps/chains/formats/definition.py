@@ -5,9 +5,10 @@ Errors name the field as ``nfs[2].service.mean_us`` and say what is allowed.
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from difflib import get_close_matches
 from ipaddress import ip_network
 from typing import Any, Final, NotRequired, TypedDict
 
@@ -297,8 +298,7 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
     for index, nf in enumerate(definition["nfs"]):
         known = types.get(nf["type"])
         if known is None:
-            choices = ", ".join(sorted(types)) or "none yet"
-            raise InvalidInputError(f"nfs[{index}].type", f"must be a known NF type: {choices}")
+            raise InvalidInputError(f"nfs[{index}].type", _unknown_type_message(nf["type"], types))
         service = ServiceTime(**nf["service"]) if "service" in nf else known.service
         is_mptcp_aware, option = nf.get("is_mptcp_aware", False), f"nfs[{index}].is_mptcp_aware"
         if is_mptcp_aware and definition["is_one_way"]:
@@ -324,6 +324,15 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
         slo_p99_us=None if slo is None else slo * 1000,
         is_one_way=definition["is_one_way"],
         instances=definition["instances"],
+    )
+
+
+def _unknown_type_message(name: str, known: Collection[str]) -> str:
+    similar = get_close_matches(name, known, n=1)
+    hint = f"; did you mean {similar[0]}?" if similar else f": {', '.join(sorted(known)) or 'none yet'}."
+    return (
+        f"must be a known NF type{hint} To add the type {name}, install its Python package or program manifest "
+        "on a chain server"
     )
 
 

@@ -20,5 +20,7 @@ def pairs_analyse(*, definition: Definition) -> list[VerdictJson]:
 
 
 def types_of(definition: Definition) -> Iterable[NfType]:
-    """Return the catalogue rows that a chain names."""
-    return NfType.objects.filter(slug__in=[nf["type"] for nf in definition["nfs"]])
+    """Return the catalogue rows that a chain names; all rows if one is unknown, so that the error can suggest one."""
+    slugs = {nf["type"] for nf in definition["nfs"]}
+    rows = NfType.objects.filter(slug__in=slugs)
+    return rows if len(rows) == len(slugs) else NfType.objects.all()
