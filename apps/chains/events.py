@@ -96,6 +96,7 @@ class ChainData(TypedDict):
     packet_bytes: float
     slo_p99_ms: float | None
     replan: str
+    fails_over: bool
     priority: int
     is_one_way: bool
     keeps_awake: bool
@@ -172,7 +173,8 @@ class AlertData(TypedDict):
 
 # Counters of one operator: ``operator, is_return`` (whether replies meet it), ``epoch, device, at_s, kind, nf, in, out,
 # drop, copy, merge, timeout, lost, late, conflict, latency_us_p50, latency_us_p99, latency_bins, queue,
-# answered_at_s`` (when packets last came out, or none was in it). Counters count since the epoch began; latencies are
+# answered_at_s`` (when packets last came out, or none was in it), ``received_at_s`` (when one last came in).
+# Counters count since the epoch began; latencies are
 # those of the last second, ``None`` when no packet passed. ``latency_bins[i]`` counts packets of 2^i up to 2^(i+1)
 # microseconds, of network functions from entering to leaving, of merges from the first branch to the last; of at most
 # 2000 packets a second.

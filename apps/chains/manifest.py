@@ -159,6 +159,19 @@ MANIFEST = AppManifest(
         "chains.deployment_removed": EventType(
             "Chain undeployed", "Chain {subject} was removed from its devices.", owner=PORTAL
         ),
+        "chains.failed_over": EventType(
+            "Chain failed over",
+            "Chain {subject} failed over. {message}",
+            severity="warning",
+            data={
+                "chain": Field("string", "Name of the chain."),
+                "message": Field("string", "The other fields as text."),
+                "lost_servers": Field("string", "The servers that were lost.", is_list=True),
+                "servers": Field("string", "The servers that now run the chain.", is_list=True),
+                "lost_state": Field("string", "Each NF that lost state, and which state.", is_list=True),
+            },
+            owner=PORTAL,
+        ),
         "chains.epoch_active": EventType(
             "Classifier switched",
             "{device} switched a chain to its new plan after {waited_ms} ms; {lost} packets were lost.",
@@ -347,6 +360,27 @@ MANIFEST = AppManifest(
             description="Most packets that enter the chain neither leave it nor are dropped by an NF. "
             "The message names the cause, such as an offline server.",
         ),
+        "chains.failed_over": AlarmKind(
+            "Chain failed over",
+            "warning",
+            0,
+            0,
+            "/chains/{chain}/",
+            flaps=0,
+            silence_s=900,
+            description="A server was lost, and the chain was moved to others. The message names the NFs that lost "
+            "their state. The alarm closes after 15 minutes.",
+        ),
+        "chains.failover_blocked": AlarmKind(
+            "Chain cannot fail over",
+            "critical",
+            0,
+            0,
+            "/chains/{chain}/",
+            flaps=0,
+            description="A server is lost and the chain cannot be moved, for example for lack of capacity, or because "
+            "an NF is pinned or changes are on hold. The portal retries every 5 s.",
+        ),
         "chains.not_attached": AlarmKind(
             "Chain is not attached",
             "critical",
@@ -411,7 +445,7 @@ MANIFEST = AppManifest(
         ),
         Periodic("chains.update_rule_sets", 30, "control", "fetch the rule sets that are due"),
         Periodic("chains.check_load", 10, "engine", "recommend scaling live chains out or in"),
-        Periodic("chains.replan", 5, "engine", "check live chains for drift from their plans"),
+        Periodic("chains.replan", 5, "engine", "retry blocked failovers, and check live chains for drift"),
     ],
     jobs={
         "chains.plan": JobKind("apps.chains.services.plan_job:run", "Plan chain", about="chain"),
@@ -420,6 +454,9 @@ MANIFEST = AppManifest(
         "chains.apply": JobKind("apps.chains.services.apply_job:apply_run", "Apply plan", about="chain"),
         "chains.deploy": JobKind(
             "apps.chains.services.deployment_requests:deploy_run", "Deploy chain", about="chain"
+        ),
+        "chains.failover": JobKind(
+            "apps.chains.services.failover:failover_run", "Fail over chain", about="chain"
         ),
         "chains.remove": JobKind(
             "apps.chains.services.apply_job:remove_run", "Undeploy chain", about="chain"

@@ -30,6 +30,7 @@ CORES_DEFAULT = 2.0
 LINK_BPS_DEFAULT = 10e9
 # What chains that were stored before a field existed have in it.
 _BEFORE: Final[dict[str, object]] = {
+    "fails_over": False,
     "priority": 0,
     "is_one_way": False,
     "keeps_awake": False,

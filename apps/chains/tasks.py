@@ -14,6 +14,7 @@ from apps.chains.services import (
     deployments,
     detections,
     drift,
+    failover,
     losses,
     managed,
     nf_health,
@@ -94,9 +95,17 @@ def follow_fabric(event_id: int) -> None:
         attachments.fabric_follow(event=event)
 
 
+@shared_task(name="chains.check_failover")
+def check_failover(chain_id: int) -> None:
+    """A chain with server failover lost packets."""
+    for chain in Chain.objects.filter(pk=chain_id):
+        failover.failover_check(chain)
+
+
 @shared_task(name="chains.replan")
 def replan() -> None:
-    """Compare every deployed chain with its plan."""
+    """Retry blocked failovers, and compare every deployed chain with its plan."""
+    failover.failovers_retry()
     for_each(
         Chain.objects.filter(deployments__is_active=True).distinct(), drift.drift_check, task="chains.replan"
     )

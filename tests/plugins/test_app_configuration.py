@@ -94,6 +94,7 @@ CHAIN = {
     "packet_bytes": 1000,
     "slo_p99_ms": 500,
     "replan": "off",
+    "fails_over": True,
     "priority": -3,
     "is_one_way": True,
     "keeps_awake": True,

@@ -163,6 +163,9 @@ class ChainBodySerializer(serializers.Serializer[Any]):
     packet_bytes = serializers.FloatField(required=False)
     slo_p99_ms = serializers.FloatField(required=False, allow_null=True)
     replan = serializers.ChoiceField(choices=REPLANS, required=False)
+    fails_over = serializers.BooleanField(
+        required=False, help_text="move the chain to other servers when one of its servers is lost"
+    )
     priority = serializers.IntegerField(required=False)
     is_one_way = serializers.BooleanField(required=False)
     keeps_awake = serializers.BooleanField(required=False)

@@ -132,7 +132,7 @@ def chain_file_write(definition: Definition) -> str:
     ]
     optional = {
         "title": "", "match": {}, "packet_bytes": 724.0, "slo_p99_ms": None, "replan": "propose", "priority": 0,
-        "is_one_way": False, "keeps_awake": False, "instances": 1, "attachment": "", "copy_of": "",
+        "is_one_way": False, "keeps_awake": False, "instances": 1, "attachment": "", "copy_of": "", "fails_over": False,
     }  # fmt: skip
     fields: dict[str, Any] = {"name": definition["name"]}
     for name, value in definition.items():

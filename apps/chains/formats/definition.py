@@ -85,6 +85,7 @@ class Definition(TypedDict):
     packet_bytes: float
     slo_p99_ms: float | None
     replan: str
+    fails_over: bool
     priority: int
     is_one_way: bool
     keeps_awake: bool
@@ -109,7 +110,7 @@ def definition_parse(data: object) -> Definition:
     """
     fields = fields_of("", data, required=("name", "nfs", "rate_pps"), optional=(
         "title", "match", "packet_bytes", "slo_p99_ms", "replan", "priority", "is_one_way", "keeps_awake",
-        "instances", "attachment", "copy_of"))  # fmt: skip
+        "instances", "attachment", "copy_of", "fails_over"))  # fmt: skip
     name = slug("name", fields["name"])
     if name in NAMES_TAKEN:
         raise InvalidInputError("name", f"must not be one of {', '.join(sorted(NAMES_TAKEN))}")
@@ -124,6 +125,7 @@ def definition_parse(data: object) -> Definition:
         "packet_bytes": number_of("packet_bytes", fields.get("packet_bytes", 724.0), 64, 9216),
         "slo_p99_ms": None if slo is None else number_of("slo_p99_ms", slo, 0.001, 60_000),
         "replan": parse_choice("replan", fields.get("replan", "propose"), REPLANS),
+        "fails_over": boolean_of("fails_over", fields.get("fails_over", False)),
         "priority": whole_of("priority", fields.get("priority", 0), -100, 100),
         "is_one_way": boolean_of("is_one_way", fields.get("is_one_way", False)),
         "keeps_awake": boolean_of("keeps_awake", fields.get("keeps_awake", False)),

@@ -102,7 +102,8 @@ def _definition(
         counts[name] += 1
         numbered = name if counts[name] == 1 else f"{name}-{counts[name]}"
         nfs.append({**function, "name": function["name"] or numbered})
-    body = {"name": slug("chain", chain), "nfs": nfs, "priority": PRIORITY, "replan": "off", **fields}
+    settings = {"priority": PRIORITY, "replan": "off", "fails_over": True}
+    body = {"name": slug("chain", chain), "nfs": nfs, **settings, **fields}
     try:
         definition = definition_parse(
             {**body, "rate_pps": rate_bps / 8 / packet_bytes, "packet_bytes": packet_bytes}

@@ -82,8 +82,9 @@ def _skipping_set(row: ManagedChain, definition: Definition, skips_site_chain: b
 
 
 def _is_same(stored: Chain | ChainRevision, definition: Definition) -> bool:
-    """Compare all but the number of instances, which the portal chooses."""
-    return {**definition_of(stored), "instances": definition["instances"]} == definition
+    """Compare all but the settings that the portal chooses."""
+    chosen = {"instances": definition["instances"], "fails_over": definition["fails_over"]}
+    return {**definition_of(stored), **chosen} == definition
 
 
 def _revert(row: ManagedChain, definition: Definition, actor: Actor) -> bool:

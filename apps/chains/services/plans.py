@@ -26,7 +26,14 @@ from apps.chains.formats.plan_json import (
     servers_from_json,
     with_hazards,
 )
-from apps.chains.mapping import definition_of, engine_chain, planned_chain, planned_routes, server_of
+from apps.chains.mapping import (
+    definition_of,
+    engine_chain,
+    planned_chain,
+    planned_root,
+    planned_routes,
+    server_of,
+)
 from apps.chains.models import Chain, Deployment, Plan
 from apps.chains.selectors import implementations_by_type
 from apps.chains.selectors.attachments import classifier_for, servers_reached
@@ -128,6 +135,26 @@ def plan_anew(*, row: Deployment, planned: EngineChain, known: Collection[Plan],
         return None
     version, taken = row.plan.chain_version, row.plan.content
     return _plan_store(row.chain, version, planned, taken, answer, reason=reason)
+
+
+def plan_without_servers(*, row: Deployment, excluded: Collection[str], reason: str) -> Plan:
+    """Plan a deployed version without some servers.
+
+    NFs on other servers stay there if the rest then fits, because they keep their state. The latency target is not
+    enforced: a slow chain is better than none.
+    """
+    planned = planned_chain(row.plan)
+    at_hand = servers_at_hand(Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first())
+    servers = tuple(server for server in at_hand if server.name not in excluded)
+    free = replace(planned, slo_p99_us=None)
+    usable = {server.name for server in servers} if planned.instances == 1 else set()
+    kept = {leaf.index: leaf.server for leaf in leaves(planned_root(row.plan)) if leaf.server in usable}
+    nfs = tuple(replace(nf, pinned_server=kept.get(at, nf.pinned_server)) for at, nf in enumerate(free.nfs))
+    content, is_feasible = _answer(replace(free, nfs=nfs), servers)
+    if kept and not is_feasible:
+        content, is_feasible = _answer(free, servers)
+    answer = content | {"slo_p99_us": planned.slo_p99_us}, is_feasible
+    return _plan_store(row.chain, row.plan.chain_version, planned, row.plan.content, answer, reason=reason)
 
 
 def _is_as_good(found: Mapping[str, Any], known: Mapping[str, Any]) -> bool:

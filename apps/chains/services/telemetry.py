@@ -19,6 +19,7 @@ from apps.chains.selectors import chain_rate, hop_list, latency_point
 from apps.chains.services.alarms import silence_check, slo_check
 from apps.chains.services.announcements import LIST_TOPIC, topic_of
 from apps.chains.services.calibration import RECENT_KEPT
+from apps.chains.services.failover import failover_trigger
 from apps.chains.services.losses import loss_check
 from apps.chains.services.nf_views import views_refresh
 from apps.chains.services.telemetry_rows import (
@@ -98,6 +99,7 @@ def _hop(
         at=_moment(row["at_s"]),
         counters={
             "answered_at_s": _answered_at_s(row, known.counters if known else {}),
+            "received_at_s": _received_at_s(row, known.counters if known else {}),
             "kind": row["kind"],
             "nf": row["nf"] or "",
             **{name: row[name] for name in SERVER_COUNTS},
@@ -116,6 +118,11 @@ def _answered_at_s(row: dict[str, Any], before: dict[str, Any]) -> float:
     # Behind a function that drops everything, only word of that comes in: nothing to answer.
     is_well = has_answered or not row["queue"]
     return float(row["at_s"] if is_well else before.get("answered_at_s", row["at_s"]))
+
+
+def _received_at_s(row: dict[str, Any], before: dict[str, Any]) -> float:
+    """Return the time of the last sample that counted a new packet for an operator."""
+    return float(before.get("received_at_s", row["at_s"]) if row["in"] == before.get("in") else row["at_s"])
 
 
 def classifier_samples_ingest(*, columns: Columns) -> int:
@@ -145,6 +152,7 @@ def classifier_samples_ingest(*, columns: Columns) -> int:
             slo_check(chain)
             if stored_last is not None:
                 loss_check(chain, stored_last, samples[-1])
+                failover_trigger(chain, stored_last, samples[-1])
     return stored
 
 

@@ -10,6 +10,7 @@ const CHAIN_FIELDS = [
   ["packet_bytes", "Packet size, bytes", (draft) => draft.packet_bytes],
   ["slo_p99_ms", "p99 target, ms", (draft) => draft.slo_p99_ms],
   ["replan", "On drift", (draft) => draft.replan],
+  ["fails_over", "Server failover", (draft) => draft.fails_over],
   ["priority", "Priority", (draft) => draft.priority],
   ["is_one_way", "One way", (draft) => draft.is_one_way],
   ["keeps_awake", "Busy polling", (draft) => draft.keeps_awake],

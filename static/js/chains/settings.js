@@ -42,6 +42,7 @@ const CHAIN_FIELDS = [
   { field: "rate_pps", label: "Rate", unit: "packets/s", parse: asRate, get: (draft) => draft.rate_pps, set: (draft, rate) => changeChain(draft, { rate_pps: rate }), inputMode: "decimal" },
   { field: "slo_p99_ms", label: "p99 latency target", unit: "ms", parse: optionalNumber, get: (draft) => draft.slo_p99_ms, set: (draft, slo) => changeChain(draft, { slo_p99_ms: slo }), inputMode: "decimal", help: "Empty: no target." },
   { field: "instances", label: "Instances per NF", parse: asWhole(1, 8), get: (draft) => draft.instances, set: (draft, instances) => changeChain(draft, { instances }), inputMode: "numeric", help: "Connections are distributed over the instances." },
+  { field: "fails_over", label: "Server failover", isSwitch: true, get: (draft) => draft.fails_over, set: (draft, failsOver) => changeChain(draft, { fails_over: failsOver }), help: "Moves the chain when a server is lost. NFs that move lose their state." },
   { field: "packet_bytes", isFolded: true, label: "Mean packet size", unit: "bytes", parse: asNumber(0, "must be above 0"), get: (draft) => draft.packet_bytes, set: (draft, size) => changeChain(draft, { packet_bytes: size }), inputMode: "decimal" },
   { field: "match.src", isFolded: true, label: "Source", parse: asText, get: (draft) => draft.match.src, set: (draft, src) => changeMatch(draft, { src }), help: "A prefix such as 10.0.0.0/8; empty: any." },
   { field: "match.dst", isFolded: true, label: "Destination", parse: asText, get: (draft) => draft.match.dst, set: (draft, dst) => changeMatch(draft, { dst }) },

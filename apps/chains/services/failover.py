@@ -1,0 +1,155 @@
+"""Server failover: move a live chain off its lost servers.
+
+The classifier's samples trigger ``failover_check``, which plans and begins a deployment; the job ``chains.failover``
+completes it. While that is impossible, an alarm gives the reason and ``failovers_retry`` repeats the check.
+"""
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Any, Final
+
+from django.db import connection, transaction
+from django.db.models import QuerySet
+from django.utils import timezone
+
+from apps.chains.mapping import definition_of
+from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
+from apps.chains.selectors.lost_servers import counter_growth, lost_servers
+from apps.chains.selectors.lost_state import lost_state
+from apps.chains.services.alarms import key_of
+from apps.chains.services.apply_job import deployment_carry
+from apps.chains.services.calibration import active_deployment
+from apps.chains.services.deployments import CHANGING, ChainBusyError, change_check, deployment_begin
+from apps.chains.services.plans import plan_without_servers
+from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
+from nfvportal.celery import app
+from nfvportal.events.models import Event
+from nfvportal.events.services import event_publish
+from nfvportal.inventory.models import Device
+from nfvportal.jobs.each import for_each
+from nfvportal.jobs.runner import JobHandle
+from nfvportal.jobs.services import job_start
+from nfvportal.lib.errors import InvalidInputError
+
+JOB: Final = "chains.failover"
+# Both an event and an alarm.
+FAILED_OVER: Final = "chains.failed_over"
+BLOCKED: Final = "chains.failover_blocked"
+REASON: Final = "failover from "
+# Without it, a fault in the classifier's own fabric link would move a chain back and forth between healthy servers.
+HOLD_DOWN: Final = timedelta(minutes=5)
+RETRY_FAILED_AFTER: Final = timedelta(minutes=1)
+CHECK_EXPIRES_S: Final = 10
+_LOCK: Final = 0x666F  # "fo", apart from other advisory locks
+
+
+def failover_trigger(chain: Chain, before: LatencySample, after: LatencySample) -> None:
+    """Queue a check if a chain with failover lost packets between two samples. Planning is too slow for the caller."""
+    if not counter_growth(before, after, "timed_out") or not definition_of(chain)["fails_over"]:
+        return
+    if not _blocked().filter(key=key_of(chain)).exists():
+        app.send_task(
+            "chains.check_failover", args=[chain.pk], queue="engine", retry=False, expires=CHECK_EXPIRES_S
+        )
+
+
+def failovers_retry() -> None:
+    """Check the chains again that could not fail over."""
+    for_each(
+        Chain.objects.filter(name__in=_blocked().values("subject")), failover_check, task="chains.replan"
+    )
+
+
+def failover_check(chain: Chain) -> None:
+    """Begin a failover if a server of the chain is lost, or report why that is impossible."""
+    with transaction.atomic():
+        # One chain at a time: each plan must account for the cores that the previous one took.
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT pg_advisory_xact_lock(%s)", [_LOCK])
+        Chain.objects.select_for_update().filter(pk=chain.pk).first()
+        if chain.deployments.filter(status__in=CHANGING).exists():
+            return
+        live = active_deployment(chain.name)
+        lost = lost_servers(live) if live and definition_of(live.chain)["fails_over"] else []
+        if live is None or not lost:
+            alarm_clear(kind=BLOCKED, key=key_of(chain))
+            return
+        try:
+            with transaction.atomic():
+                _begin(live, lost)
+        except (ChainBusyError, InvalidInputError) as error:
+            cause = error.limit if isinstance(error, InvalidInputError) else str(error)
+            message = f"Cannot fail over from {', '.join(lost)}; retrying. Cause: {cause.rstrip('.')}."
+            _report(BLOCKED, chain, message)
+
+
+def failover_run(job: JobHandle) -> dict[str, Any]:
+    """Complete the deployment that ``failover_check`` began, and report what was lost: the job ``chains.failover``."""
+    row = Deployment.objects.select_related("chain", "plan").filter(job_id=job.id).first()
+    if row is None:
+        raise InvalidInputError("chain", "no longer exists")
+    result = deployment_carry(row, job.progress, job.checkpoint)
+    servers, state = job.params["lost_servers"], job.params["lost_state"]
+    message = (
+        f"Lost {', '.join(servers)}; the chain now runs on {', '.join(row.servers)}. "
+        f"State lost: {', '.join(state) or 'none'}."
+    )
+    data = {"lost_servers": servers, "servers": row.servers, "lost_state": state}
+    with transaction.atomic():
+        alarms_clear_where(about=key_of(row.chain), kind=BLOCKED)
+        _report(FAILED_OVER, row.chain, message)
+        event_publish(
+            type=FAILED_OVER,
+            at_s=timezone.now().timestamp(),
+            severity="warning",
+            subject=row.chain.name,
+            data={"chain": row.chain.name, "message": message, **data},
+        )
+    return result | data
+
+
+def _begin(live: Deployment, lost: Sequence[str]) -> None:
+    """Plan without the lost servers, install the plan, and start the job.
+
+    Raises:
+        ChainBusyError: changes are on hold.
+        InvalidInputError: no plan fits, or it cannot be applied.
+    """
+    change_check(live.chain)
+    avoided, reason = _avoided_servers(live.chain), REASON + ", ".join(lost)
+    excluded = {*avoided, *Device.objects.filter(pk__in=[live.device_ids[name] for name in lost])}
+    plan = plan_without_servers(row=live, excluded={device.name for device in excluded}, reason=reason)
+    if not plan.is_feasible:
+        notes = [f"{device.name} {why}." for device, why in avoided.items() if device.name not in lost]
+        raise InvalidInputError("", " ".join([plan.content["witness"], *notes]))
+    state = lost_state(live.plan, plan)
+    params = {"chain": live.chain.name, "lost_servers": list(lost), "lost_state": state}
+    job = job_start(kind=JOB, params=params, user=None)
+    reason += f"; state lost: {', '.join(state) or 'none'}"
+    deployment_begin(plan_id=plan.pk, job_id=job.pk, actor=None, reason=reason)
+
+
+def _avoided_servers(chain: Chain) -> dict[Device, str]:
+    """Return the servers to which a chain must not fail over now, each with the reason."""
+    now, avoided = timezone.now(), {}
+    for event in Event.objects.filter(type=FAILED_OVER, subject=chain.name, at__gt=now - HOLD_DOWN):
+        # A server whose status has changed since is offline, or has reconnected and may be used again.
+        for device in Device.objects.filter(name__in=event.data["lost_servers"], status_since__lt=event.at):
+            avoided[device] = "was lost recently"
+    failed = chain.deployments.filter(
+        status=DeploymentStatus.FAILED, reason__startswith=REASON, ended_at__gt=now - RETRY_FAILED_AFTER
+    )
+    for row in failed:
+        at_fault = [name for name in row.servers if not row.devices.get(name, {}).get("ok")]
+        for device in Device.objects.filter(name__in=at_fault or row.servers):
+            avoided[device] = f"was tried without success ({row.error})"
+    return avoided
+
+
+def _blocked() -> QuerySet[Alarm]:
+    return Alarm.objects.filter(kind=BLOCKED, lasts=True)
+
+
+def _report(kind: str, chain: Chain, message: str) -> None:
+    alarm_report(kind=kind, key=key_of(chain), subject=chain.name, words=message, data={"chain": chain.name})
