@@ -167,6 +167,7 @@ MANIFEST = AppManifest(
                 "chain": Field("string", "Name of the chain."),
                 "message": Field("string", "The other fields as text."),
                 "lost_servers": Field("string", "The servers that were lost.", is_list=True),
+                "is_fabric_fault": Field("boolean", "Whether they still reported, but received no packets."),
                 "servers": Field("string", "The servers that now run the chain.", is_list=True),
                 "lost_state": Field("string", "Each NF that lost state, and which state.", is_list=True),
             },

@@ -23,7 +23,7 @@ from apps.chains.tasks import check_failover, ingest_classifier_samples, ingest_
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
 from nfvportal.events.words import event_sentence
-from nfvportal.inventory.models import Device
+from nfvportal.inventory.models import DesiredState, Device
 from nfvportal.jobs import services as jobs
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
@@ -227,16 +227,22 @@ def test_a_hold_delays_the_failover():
     assert row.chain.deployments.first().status == "applying"
 
 
-def test_a_chain_returns_to_a_lost_server_only_after_that_reconnected():
+@pytest.mark.parametrize("is_fabric_fault", [False, True])
+def test_a_chain_returns_to_a_lost_server_only_after_that_recovered(is_fabric_fault):
     set_status("offline", THREE)
     row = live()
-    report(row)
+    report(row, idle=[ONE] if is_fabric_fault else [])
     second = completed(moving(row))
+    if not is_fabric_fault:
+        DesiredState.objects.filter(device__name=ONE).update(applied_revision=0)
     second.chain.latencies.all().delete()
     report(second, idle=[TWO])
     assert moving(second) is None
     assert f"{ONE} was lost recently" in alarm("failover_blocked")
-    set_status("online", ONE)
+    if is_fabric_fault:
+        Event.objects.create(type="inventory.device_online", subject=ONE, at=timezone.now())
+    else:
+        devices_answer()
     assert moving(second).servers == [ONE]
 
 

@@ -24,6 +24,14 @@ QUIET_S: Final = 3.5
 
 
 @dataclass(frozen=True, slots=True)
+class ServerLoss:
+    """Lost servers, by their names in the plan. ``is_fabric_fault``: they still report, but receive no packets."""
+
+    servers: list[str]
+    is_fabric_fault: bool
+
+
+@dataclass(frozen=True, slots=True)
 class _Activity:
     """When a server last reported its counters, and when they last showed a new packet."""
 
@@ -41,12 +49,12 @@ def counter_growth(before: LatencySample, after: LatencySample, *names: str) -> 
     return max(0, total(after) - total(before))
 
 
-def lost_servers(row: Deployment) -> list[str]:
-    """Return the lost servers of a live deployment, by their names in the plan."""
+def server_loss(row: Deployment) -> ServerLoss | None:
+    """Return the lost servers of a live deployment, if there are any."""
     has_one_route = len(planned_routes(row.plan)) == 1
     loss_at_s = _latest_loss_at_s(row, has_one_route)
     if loss_at_s is None:
-        return []
+        return None
     activity = _activity(row)
     online = Device.objects.filter(pk__in=row.device_ids.values(), status=DeviceStatus.ONLINE)
     online_ids = set(online.values_list("pk", flat=True))
@@ -55,11 +63,13 @@ def lost_servers(row: Deployment) -> list[str]:
         for name, server in activity.items()
         if loss_at_s - server.reported_at_s > (QUIET_S if row.device_ids[name] in online_ids else 0)
     ]
-    # With several instances, a healthy server is idle too if no connection is hashed to it.
-    if unreachable or not has_one_route:
-        return unreachable
+    if unreachable:
+        return ServerLoss(unreachable, is_fabric_fault=False)
     idle = {name for name, server in activity.items() if loss_at_s - server.received_at_s > QUIET_S}
-    return _first_on_path(planned_table(row.plan), idle)
+    # With several instances, a healthy server is idle too if no connection is hashed to it.
+    if idle and has_one_route:
+        return ServerLoss(_first_on_path(planned_table(row.plan), idle), is_fabric_fault=True)
+    return None
 
 
 def _latest_loss_at_s(row: Deployment, has_one_route: bool) -> float | None:

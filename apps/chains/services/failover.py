@@ -4,7 +4,6 @@ The classifier's samples trigger ``failover_check``, which plans and begins a de
 completes it. While that is impossible, an alarm gives the reason and ``failovers_retry`` repeats the check.
 """
 
-from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any, Final
 
@@ -14,18 +13,20 @@ from django.utils import timezone
 
 from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
-from apps.chains.selectors.lost_servers import counter_growth, lost_servers
+from apps.chains.selectors.lost_servers import ServerLoss, counter_growth, server_loss
 from apps.chains.selectors.lost_state import lost_state
 from apps.chains.services.alarms import key_of
 from apps.chains.services.apply_job import deployment_carry
 from apps.chains.services.calibration import active_deployment
 from apps.chains.services.deployments import CHANGING, ChainBusyError, change_check, deployment_begin
 from apps.chains.services.plans import plan_without_servers
+from apps.chains.specs import SERVER_ROLE
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
 from nfvportal.celery import app
 from nfvportal.events.models import Event
 from nfvportal.events.services import event_publish
+from nfvportal.inventory.answers import answers_of
 from nfvportal.inventory.models import Device
 from nfvportal.jobs.each import for_each
 from nfvportal.jobs.runner import JobHandle
@@ -71,16 +72,18 @@ def failover_check(chain: Chain) -> None:
         if chain.deployments.filter(status__in=CHANGING).exists():
             return
         live = active_deployment(chain.name)
-        lost = lost_servers(live) if live and definition_of(live.chain)["fails_over"] else []
-        if live is None or not lost:
+        loss = server_loss(live) if live and definition_of(live.chain)["fails_over"] else None
+        if live is None or loss is None:
             alarm_clear(kind=BLOCKED, key=key_of(chain))
             return
         try:
             with transaction.atomic():
-                _begin(live, lost)
+                _begin(live, loss)
         except (ChainBusyError, InvalidInputError) as error:
             cause = error.limit if isinstance(error, InvalidInputError) else str(error)
-            message = f"Cannot fail over from {', '.join(lost)}; retrying. Cause: {cause.rstrip('.')}."
+            message = (
+                f"Cannot fail over from {', '.join(loss.servers)}; retrying. Cause: {cause.rstrip('.')}."
+            )
             _report(BLOCKED, chain, message)
 
 
@@ -95,7 +98,7 @@ def failover_run(job: JobHandle) -> dict[str, Any]:
         f"Lost {', '.join(servers)}; the chain now runs on {', '.join(row.servers)}. "
         f"State lost: {', '.join(state) or 'none'}."
     )
-    data = {"lost_servers": servers, "servers": row.servers, "lost_state": state}
+    data = {**job.params, "servers": row.servers}
     with transaction.atomic():
         alarms_clear_where(about=key_of(row.chain), kind=BLOCKED)
         _report(FAILED_OVER, row.chain, message)
@@ -104,12 +107,12 @@ def failover_run(job: JobHandle) -> dict[str, Any]:
             at_s=timezone.now().timestamp(),
             severity="warning",
             subject=row.chain.name,
-            data={"chain": row.chain.name, "message": message, **data},
+            data={**data, "message": message},
         )
     return result | data
 
 
-def _begin(live: Deployment, lost: Sequence[str]) -> None:
+def _begin(live: Deployment, loss: ServerLoss) -> None:
     """Plan without the lost servers, install the plan, and start the job.
 
     Raises:
@@ -117,6 +120,7 @@ def _begin(live: Deployment, lost: Sequence[str]) -> None:
         InvalidInputError: no plan fits, or it cannot be applied.
     """
     change_check(live.chain)
+    lost = loss.servers
     avoided, reason = _avoided_servers(live.chain), REASON + ", ".join(lost)
     excluded = {*avoided, *Device.objects.filter(pk__in=[live.device_ids[name] for name in lost])}
     plan = plan_without_servers(row=live, excluded={device.name for device in excluded}, reason=reason)
@@ -124,7 +128,12 @@ def _begin(live: Deployment, lost: Sequence[str]) -> None:
         notes = [f"{device.name} {why}." for device, why in avoided.items() if device.name not in lost]
         raise InvalidInputError("", " ".join([plan.content["witness"], *notes]))
     state = lost_state(live.plan, plan)
-    params = {"chain": live.chain.name, "lost_servers": list(lost), "lost_state": state}
+    params = {
+        "chain": live.chain.name,
+        "lost_servers": lost,
+        "lost_state": state,
+        "is_fabric_fault": loss.is_fabric_fault,
+    }
     job = job_start(kind=JOB, params=params, user=None)
     reason += f"; state lost: {', '.join(state) or 'none'}"
     deployment_begin(plan_id=plan.pk, job_id=job.pk, actor=None, reason=reason)
@@ -134,9 +143,9 @@ def _avoided_servers(chain: Chain) -> dict[Device, str]:
     """Return the servers to which a chain must not fail over now, each with the reason."""
     now, avoided = timezone.now(), {}
     for event in Event.objects.filter(type=FAILED_OVER, subject=chain.name, at__gt=now - HOLD_DOWN):
-        # A server whose status has changed since is offline, or has reconnected and may be used again.
-        for device in Device.objects.filter(name__in=event.data["lost_servers"], status_since__lt=event.at):
-            avoided[device] = "was lost recently"
+        for device in Device.objects.filter(name__in=event.data["lost_servers"]):
+            if not _has_recovered(device, event):
+                avoided[device] = "was lost recently"
     failed = chain.deployments.filter(
         status=DeploymentStatus.FAILED, reason__startswith=REASON, ended_at__gt=now - RETRY_FAILED_AFTER
     )
@@ -145,6 +154,14 @@ def _avoided_servers(chain: Chain) -> dict[Device, str]:
         for device in Device.objects.filter(name__in=at_fault or row.servers):
             avoided[device] = f"was tried without success ({row.error})"
     return avoided
+
+
+def _has_recovered(server: Device, failover: Event) -> bool:
+    """Whether a lost server follows the portal again. That proves nothing after a fabric fault; a restart may."""
+    if failover.data["is_fabric_fault"]:
+        starts = Event.objects.filter(type="inventory.device_online", subject=server.name, at__gt=failover.at)
+        return starts.exists()
+    return all(answer.is_applied for answer in answers_of([server.pk], [SERVER_ROLE]))
 
 
 def _blocked() -> QuerySet[Alarm]:
