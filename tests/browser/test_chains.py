@@ -86,6 +86,13 @@ def pair(page: Page, first: int, second: int) -> Locator:
     return page.locator(f'.pair-cell[data-pair="{first}-{second}"]')
 
 
+def test_server_failover_is_preselected_for_new_chains_only(board, watched, chain) -> None:
+    expect(board.get_by_label("Server failover")).to_be_checked()
+    watched.open(f"/chains/{chain('stored', 'monitor')}/")
+    drawn(board, "monitor")
+    expect(board.get_by_label("Server failover")).not_to_be_checked()
+
+
 def test_a_chain_is_drawn_by_drag(board: Page) -> None:
     for number, type_ in enumerate(["vpn", "firewall", "load_balancer"]):
         drag(

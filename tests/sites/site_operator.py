@@ -93,7 +93,7 @@ class SiteOperator(PortalClient):
             self.change("wan/site-pairs", {"name": pair}, hold_max_s=1)
         for device in self.browser.rows("/api/v1/inventory/devices/"):
             if device["name"] not in ("hq-gw", "b1-gw"):
-                self._agent_start(device)
+                self.agent_start(device)
         self.start("hq-host", sys.executable, str(TRAFFIC), "echo")
         self.sink_path = self.start("hq-host", sys.executable, str(TRAFFIC), "sink")
         self.wait_up()
@@ -143,7 +143,8 @@ class SiteOperator(PortalClient):
 
         return str(wait_until(at_work, f"a gateway of {site} stands by", every_s=0.2))
 
-    def _agent_start(self, device: dict[str, Any]) -> None:
+    def agent_start(self, device: dict[str, Any]) -> None:
+        """Start the agent of a device with a new token."""
         name = device["name"]
         token = self._folder / f"{name}.token"
         token.write_text(self.token_of(device))

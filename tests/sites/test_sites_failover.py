@@ -1,0 +1,47 @@
+"""A chain moves between two servers with real agents, and passes nothing uninspected meanwhile."""
+
+from tests.sites.server_pair import ALLOWED, CLIENT, DENIED, ServerPair, received_count, sending
+from tests.sites.site_operator import wait_answered
+from tests.support.waiting import wait_until
+
+NFS = {"firewall": {"default": "allow", "rules": [{"action": "deny", "dst": f"{DENIED}/32"}]}, "monitor": {}}
+
+
+def test_a_chain_fails_over_without_passing_denied_traffic(operator):
+    pair = ServerPair(operator)
+
+    def failovers():
+        return [row["data"] for row in operator.browser.rows("/api/v1/events/?type=chains.failed_over")]
+
+    def running_nfs(server):
+        query = (
+            f"SELECT data FROM events_event WHERE type = 'chains.server.state' AND device_name = '{server}'"
+        )
+        return operator.portal.ask(f"{query} ORDER BY id DESC LIMIT 1")[0][0]["nfs"]
+
+    with sending(DENIED):
+        wait_until(lambda: received_count(DENIED), "the traffic passes without a chain")
+        pair.deploy("moving", NFS)
+        wait_answered(CLIENT, ALLOWED)
+        denied_count, first = received_count(DENIED), pair.server_of("moving")
+
+        with pair.killed(first):
+            wait_answered(CLIENT, ALLOWED)
+            (event,) = wait_until(failovers, "the failover is reported", every_s=0.2)
+        second = pair.server_of("moving")
+        assert (event["lost_servers"], event["servers"]) == ([first], [second])
+        assert event["lost_state"] == ["firewall (tracked connections)", "monitor (flow records)"]
+        pair.wait_ready()
+        wait_until(lambda: not running_nfs(first), "the returning server runs no NFs", every_s=0.2)
+        assert pair.server_of("moving") == second
+
+        with pair.cut_off(second):
+            wait_answered(CLIENT, ALLOWED)
+            wait_until(lambda: len(failovers()) == 2, "the second failover is reported", every_s=0.2)
+            assert running_nfs(second)
+        wait_until(lambda: not running_nfs(second), "the reconnected server drops its NFs", every_s=0.2)
+        assert pair.server_of("moving") == first
+        assert received_count(DENIED) == denied_count
+
+    operator.run_job("chains/chains/moving/remove")
+    pair.remove()
