@@ -68,12 +68,10 @@ class ServerPair:
         return str(server)
 
     def remove(self) -> None:
-        """Delete the devices, so that later tests do not plan with them."""
-        for row in self._devices().values():
-            status, _, body = self.operator.browser.request(
-                "DELETE", f"/api/v1/inventory/devices/{row['id']}/", etag="*"
-            )
-            assert status == 204, body
+        """Take the roles from the devices, so that later tests do not plan with them."""
+        for server in SERVERS:
+            self.operator.change("inventory/devices", {"name": server}, roles=[])
+        submit(self.operator, f"/chains/classifiers/{self._devices()[SITE]['id']}/remove/")
 
     @contextlib.contextmanager
     def killed(self, server: str) -> Iterator[None]:
