@@ -17,7 +17,7 @@ from apps.chains.engine.analysis.pairs import decrements_ttl
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
-from apps.chains.engine.nfs.registry import MAKERS
+from apps.chains.engine.nfs.registry import MAKERS, may_reply
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.plane.addresses import addresses_to_json
 from apps.chains.engine.plane.bulk import bulk_to_json
@@ -47,7 +47,8 @@ SWITCH_ROLE: Final = "chains.switch"
 ATTACHMENTS_SINCE: Final = (0, 5)
 REASSEMBLY_SINCE: Final = (0, 7)
 STACKING_SINCE: Final = (0, 9)
-RULE_SETS_SINCE: Final = (0, 9)
+REPLIES_SINCE: Final = (0, 10)
+RULE_SETS_SINCE: Final = (0, 10)
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -359,6 +360,8 @@ def _nf_settings(nf: NfInstance, implementation: str) -> dict[str, Any]:
     }
     if implementation and implementation not in shipped_types():
         settings |= {"is_plugin": True, "may_drop": nf.profile.drops, "profile": profile_to_json(nf.profile)}
+    if may_reply(implementation, nf):
+        settings["may_reply"] = True
     return settings
 
 
@@ -414,6 +417,11 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> dict[str, Any]
     """Return one epoch of one path for a device, with the addresses of everybody who takes part."""
     if any("reassembly" in nf for nf in row.nfs) and _is_agent_older(device, REASSEMBLY_SINCE):
         raise InvalidInputError("", f"update the agent of {device.name} to use an MPTCP-aware NF")
+    repliers = [name for name, nf in zip(row.names, row.nfs, strict=True) if nf.get("may_reply")]
+    if repliers and _is_agent_older(device, REPLIES_SINCE):
+        raise InvalidInputError(
+            "", f"update the agent of {device.name}: the NF {repliers[0]} replies to senders"
+        )
     names = _names(row, device)
     table = operator_table_to_json(row.table)
     macs = {names[name]: fabric.mac_of(name, pk) for name, pk in row.deployment.device_ids.items()}
@@ -421,6 +429,7 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> dict[str, Any]
     return {
         "path": row.path,
         **({"is_return": True} if row.replies else {}),
+        **({"may_reply": True} if repliers else {}),
         "epoch": row.deployment.epoch,
         "chain": row.chain.name,
         **row.split,

@@ -21,8 +21,8 @@ from nfvportal.sdk.store.contract import KEY_MAX
 from nfvportal.sdk.store.view import StoreView
 
 __all__ = [
-    "ALL_FIELDS", "FIVE_TUPLE", "InvalidInputError", "Needs", "NetworkFunction", "Packet", "Profile", "Verdict",
-    "View",
+    "ALL_FIELDS", "FIVE_TUPLE", "InvalidInputError", "Needs", "NetworkFunction", "Packet", "Profile", "Reply",
+    "Verdict", "View",
 ]  # fmt: skip
 
 FIVE_TUPLE: Final = ("ip_src", "ip_dst", "ip_proto", "src_port", "dst_port")
@@ -33,14 +33,28 @@ ALL_FIELDS: Final = (
 COUNTERS_MAX: Final = 32
 EVENT_BYTES_MAX: Final = 2048
 VIEW_KEY_MAX: Final = 256
+# Fills an IPv6 packet of 1500 bytes.
+REPLY_BYTES_MAX: Final = 1452
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
 
 
 class Verdict(Enum):
-    """What ``process`` returns."""
+    """What ``process`` returns. ``REJECT`` drops the packet and sends its sender a TCP reset or an ICMP error."""
 
     PASS = "pass"  # noqa: S105 - not a password
     DROP = "drop"
+    REJECT = "reject"
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """What ``process`` returns to drop a UDP packet and send this payload back, as if from its destination."""
+
+    payload: bytes
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.payload, bytes) or len(self.payload) > REPLY_BYTES_MAX:
+            raise ValueError(f"a reply's payload must be a bytes object of at most {REPLY_BYTES_MAX} bytes")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,13 +64,15 @@ class Profile:
     Args:
         reads, writes: names from ``ALL_FIELDS``.
         drops: whether it may return ``Verdict.DROP``.
+        replies: whether it may return ``Verdict.REJECT`` or a ``Reply``. It implies ``drops``.
         state: whether earlier packets matter: not at all, those of the same connection, or those of any.
-        flags: such as ``both_ways`` (it also gets replies) or ``len_change`` (it resizes payloads).
+        flags: such as ``both_ways`` (it also gets return traffic) or ``len_change`` (it resizes payloads).
     """
 
     reads: Collection[str] = ()
     writes: Collection[str] = ()
     drops: bool = False
+    replies: bool = False
     state: Literal["none", "flow", "shared"] = "none"
     flags: Collection[str] = ()
 
@@ -231,7 +247,7 @@ class NetworkFunction:
     def setup(self) -> None:
         """Prepare for packets; runs again after each restart. Raise ``InvalidInputError`` to reject the parameters."""
 
-    def process(self, packet: Packet) -> Verdict:
+    def process(self, packet: Packet) -> Verdict | Reply:
         """Handle one packet, without blocking. ``packet`` is valid only during the call."""
         raise NotImplementedError
 
@@ -246,8 +262,12 @@ class NetworkFunction:
         self.counters[name] = self.counters.get(name, 0) + amount
 
     def alert(self, signature: str, severity: str = "medium", rule_id: str = "") -> None:
-        """Raise an alert about the current packet's flow; ``severity`` is ``low``, ``medium`` or ``high``."""
-        choice_of("severity", severity, ("low", "medium", "high"))
+        """Raise an alert about the current packet's flow; ``severity`` is ``low``, ``medium`` or ``high``.
+
+        ``critical`` means ``high``.
+        """
+        if choice_of("severity", severity, ("low", "medium", "high", "critical")) == "critical":
+            severity = "high"
         self.alerts.append(RaisedAlert(_printable(signature), severity, _printable(rule_id)))
 
     def emit(self, name: str, /, **data: Any) -> None:

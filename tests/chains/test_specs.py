@@ -13,8 +13,11 @@ from apps.chains.mapping import definition_of, planned_routes
 from apps.chains.services import deployments
 from apps.chains.services.chains import chain_update
 from apps.chains.services.traces import trace_end, trace_want
+from apps.chains.specs import classifier_spec, server_spec
+from nfvportal import __version__
 from nfvportal.desired import spec_summary
 from nfvportal.inventory.models import Device
+from nfvportal.lib.errors import InvalidInputError
 from tests.support.chains import deployed, plan_of, runnable
 from tests.support.devices import desired_spec
 
@@ -113,3 +116,19 @@ def test_devices_stay_awake_as_the_applied_plan_says(fabric: Devices) -> None:
     assert {path.keeps_awake for path in parse_classifier_spec(classifier()).paths} == {True}
     deployed(changed)
     assert {path.keeps_awake for path in parse_classifier_spec(classifier()).paths} == {False}
+
+
+@pytest.mark.django_db
+def test_a_chain_that_replies_needs_current_agents(fabric: Devices) -> None:
+    chain = runnable(types=("monitor", "firewall"))
+    definition = definition_of(chain)
+    definition["nfs"][1]["params"] = {"rules": [{"action": "reject", "dst_port": 23}]}
+    deployed(chain)
+    assert [path.may_reply for path in parse_classifier_spec(classifier()).paths] == [False, False]
+    Device.objects.update(agent_version=__version__)
+    row = deployed(chain_update(name=chain.name, definition=definition, actor=None))
+    assert [path.may_reply for path in parse_classifier_spec(classifier()).paths] == [True, True]
+    Device.objects.update(agent_version="0.9.0")
+    for name, spec_of in (("dc-classifier", classifier_spec), (row.servers[0], server_spec)):
+        with pytest.raises(InvalidInputError, match=f"update the agent of {name}: the NF firewall replies"):
+            spec_of(Device.objects.get(name=name))

@@ -14,6 +14,7 @@ from typing import Any
 
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Nf, Node, Parallel, Series
+from apps.chains.engine.nfs.registry import may_reply
 from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import Operator, OperatorKind, operator_table_to_json
@@ -65,6 +66,7 @@ class Run:
             "chain": self.chain.name,
             **operator_table_to_json(self.table),
             "peers": MACS,
+            "may_reply": any(may_reply(nf.type, nf) for nf in self.chain.nfs),
             **self.limits,
         }
 

@@ -53,7 +53,7 @@ class ClassifierLoop:
         self._trace_left = 0
         self._overflows, self._ring_waits_until_s = 0, 0.0
         self._overflow_shares = OverflowShares()
-        self._plane = ClassifierPlane(device, self._flows, emit, self._hand_on)
+        self._plane = ClassifierPlane(device, self._flows, emit, self._hand_on, self._send_reply)
         self.offload = FlowOffload(self._plane, self._flows, waiter.time_us)
         self._resolver = Resolver(self._plane.segments, self._send)
         # Those of a new spec, until they are adopted with its rules.
@@ -171,6 +171,17 @@ class ClassifierLoop:
         else:
             self._pass(side, frame)
 
+    def _send_reply(self, path: int, frame: bytes, now_us: int) -> None:
+        """Send an NF's reply back. One from the second layer is return traffic to the first, which may translate it."""
+        side = self._flows[path].side
+        second = self._rules[side][1]
+        if any(path == one for one, _ in second.rules):
+            earlier = next(layer for layer in self._rules[1 - side] if layer.is_stacked != second.is_stacked)
+            if back := self._active_path(earlier, frame):
+                self._enter(back, frame, now_us)
+                return
+        self._send(side, frame)
+
     def _active_path(self, rules: Rules, frame: bytes) -> int:
         """Return the path of a frame in one layer; 0 if it has none, or that path is not deployed."""
         path = rules.path_of(frame) if rules.rules else 0
@@ -287,6 +298,8 @@ class ClassifierLoop:
                 "offloaded": flow.counters["offloaded"],
                 "offloaded_bytes": flow.counters["offloaded_bytes"],
                 "offloaded_flows": offloaded_flows[path],
+                "replies_sent": flow.counters["replies_sent"],
+                "replies_suppressed": flow.counters["replies_suppressed"],
                 "latency_us_p50": percentile(latencies, 0.5),
                 "latency_us_p95": percentile(latencies, 0.95),
                 "latency_us_p99": percentile(latencies, 0.99),

@@ -149,6 +149,7 @@ class Rules:
     """
 
     rules: Sequence[tuple[int, FlowMatch]]
+    is_stacked: bool = field(default=False, compare=False)
     _ports: FlowFunction = field(default_factory=FlowFunction, compare=False)
 
     def path_of(self, frame: bytes) -> int:
@@ -174,10 +175,10 @@ def layers_of(
     A packet takes at most one path of each layer, and is matched against the second as it left the first. The
     ``stacked`` paths come second for packets from the LAN, and first for return traffic.
     """
-    site = tuple(rule for rule in rules if rule[0] not in stacked)
-    managed = tuple(rule for rule in rules if rule[0] in stacked)
+    site = Rules(tuple(rule for rule in rules if rule[0] not in stacked))
+    managed = Rules(tuple(rule for rule in rules if rule[0] in stacked), is_stacked=True)
     first, second = (site, managed) if side == INGRESS else (managed, site)
-    return (Rules(first), Rules(second)) if first else (Rules(second), Rules(()))
+    return (first, second) if first.rules else (second, first)
 
 
 def try_switch(flow: PathFlow, now_us: int, timeout_us: int) -> bool:

@@ -59,6 +59,7 @@ class PathSpec:
     """One epoch of one path. ``peers``: name in the table -> MAC; ``groups``: mirror operator -> group MAC.
 
     ``is_return``: for replies, which come in at the egress and leave by the ingress. ``split``: with several routes.
+    ``may_reply``: whether an NF on it may reply to senders.
     """
 
     path: int
@@ -74,6 +75,7 @@ class PathSpec:
     keeps_awake: bool = False
     long_frames: LongFrames = LongFrames.SEGMENTS
     is_offloadable: bool = False
+    may_reply: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,6 +265,7 @@ def _path(at: str, value: object) -> PathSpec:
             choice_of(f"{at}.long_frames", row.get("long_frames", "segments"), LongFrames)
         ),
         is_offloadable=flag_of(f"{at}.is_offloadable", row.get("is_offloadable", False)),
+        may_reply=flag_of(f"{at}.may_reply", row.get("may_reply", False)),
     )
 
 

@@ -11,6 +11,7 @@ class Flag(StrEnum):
     """A property beyond reads and writes.
 
     The first group refuses parallelism, the second needs a merge rule. ``both_ways``: it needs replies as well.
+    ``replies``: it may reply to the sender of a packet that it drops.
     """
 
     TERMINATES = "terminates"
@@ -27,6 +28,7 @@ class Flag(StrEnum):
     WRITES_CHECKSUM = "writes_checksum"
 
     BOTH_WAYS = "both_ways"
+    REPLIES = "replies"
 
 
 class StateScope(StrEnum):
@@ -67,6 +69,11 @@ class ActionProfile:
     def dropped_by(self) -> frozenset[Field]:
         """Fields that a decision to drop depends on."""
         return (self.drop_reads or frozenset(Field)) if self.drops else frozenset()
+
+    @property
+    def replies(self) -> bool:
+        """Whether it may reply to the sender. A reply replaces the packet, so the rules for drops cover it."""
+        return self.drops and Flag.REPLIES in self.flags
 
     @property
     def remembers(self) -> bool:

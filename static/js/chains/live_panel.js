@@ -92,9 +92,19 @@ function hopLabel(hop) {
   return `${hop.is_return ? "return: " : ""}${hop.operator} ${hopName(hop)}`;
 }
 
+/** A counter of the classifier, summed over both directions. */
+const bothDirections = (counters, name) => (counters?.[name] ?? 0) + (counters?.replies?.[name] ?? 0);
+
+/** Shows how many of the dropped packets got a reply from an NF. */
+function showNfReplies(counters) {
+  const [sent, suppressed] = ["replies_sent", "replies_suppressed"].map((name) => bothDirections(counters, name));
+  setText(find("#hops-replies"), `Replies to dropped packets: ${count(sent)} sent, ${count(suppressed)} suppressed (rate limit, or packets such as multicast that get none).`);
+  find("#hops-replies").hidden = !sent && !suppressed;
+}
+
 /** Explains why NFs count fewer packets than the whole chain. */
 function showOffload(counters) {
-  const total = (name) => (counters?.[name] ?? 0) + (counters?.replies?.[name] ?? 0);
+  const total = (name) => bothDirections(counters, name);
   const kernel = total("offloaded") ? `Flow offload, both directions. Flows in the kernel: ${count(total("offloaded_flows"))}. Packets forwarded there: ${count(total("offloaded"))}. ` : "";
   setText(find("#hops-offload"), `${kernel}NFs count the frames that they process; one frame can stand for many packets.`);
   find("#hops-offload").hidden = !(total("processed") > 0 && total("processed") < total("in"));
@@ -112,6 +122,7 @@ function showNfCounters(hops) {
 /** Counters per hop since the epoch began, latencies of the last second. */
 export function showHops(body, model, nowS) {
   showOffload(model.newest?.counters);
+  showNfReplies(model.newest?.counters);
   const classifier = classifierHop(model);
   const back = model.hops.filter((hop) => hop.is_return);
   const rows = [classifier, ...model.hopsThere, repliesHop(classifier, model), ...back].filter((hop) => hop !== null);

@@ -5,7 +5,7 @@ import { requiredOf } from "./schema_fields.js";
 const MATCH = "src, dst, proto, src_port, dst_port";
 
 export const SETTINGS = {
-  firewall: { words: `rules (action allow or deny, ${MATCH}): the first match applies. default: deny or allow.`, example: { default: "allow", rules: [{ action: "deny", proto: "tcp", dst_port: 23 }] } },
+  firewall: { words: `rules (action allow, deny or reject, ${MATCH}): the first match applies. reject also sends a TCP reset or an ICMP error. default: deny, reject or allow.`, example: { default: "allow", rules: [{ action: "deny", proto: "tcp", dst_port: 23 }] } },
   monitor: { words: "flows_max: size of the flow table.", example: { flows_max: 65536 } },
   ids: { words: "signatures: name, and pattern or pattern_hex; proto, dst_port and severity are optional.", example: { signatures: [{ name: "shell", pattern: "/bin/sh" }] } },
   ips: { words: "signatures: name, and pattern or pattern_hex; matching flows are dropped.", example: { signatures: [{ name: "shell", pattern: "/bin/sh" }] } },

@@ -59,6 +59,7 @@ export const FLAGS = {
   delays: "delays packets", time_dependent: "depends on packet timing", random: "nondeterministic",
   not_fifo: "may reorder packets", l2_rewrite: "rewrites MAC addresses", ttl_dec: "decrements the TTL",
   len_change: "changes the length", writes_checksum: "writes checksums", both_ways: "bidirectional",
+  replies: "replies to senders",
 };
 
 export const STATES = { none: "stateless", flow: "per-flow state", shared: "shared state" };

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from apps.chains.engine.chain import Chain
-from apps.chains.engine.hybrid import Nf, Node, Series
+from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from nfvportal.lab.bring_up import require_tools
@@ -173,3 +173,25 @@ def test_nobody_outside_reaches_the_inside_past_a_firewall(lab: Rack) -> None:
     lab.install([])
     answer = lab.lab.exec("dc-sink", [sys.executable, "-c", knock])
     assert "ConnectionRefusedError" in answer["stderr"]
+
+
+CONNECT = "import socket, sys; socket.setdefaulttimeout(120); socket.create_connection((sys.argv[1], 24))"
+
+
+def test_a_rejection_crosses_servers_and_merges_unless_an_earlier_nf_drops(lab: Rack) -> None:
+    def firewall(action: str, *ports: int) -> tuple[str, str, dict[str, object]]:
+        rules = [{"action": action, "dst_port": list(ports)}]
+        return action, "firewall", {"default": "allow", "is_stateful": False, "rules": rules}
+
+    chain = chain_of(NAT, firewall("deny", 23), firewall("reject", 23, 24), ("monitor", "monitor", {}))
+    block = Parallel((Nf(1, TWO), Nf(2, THREE)), (Copy.SHARED, Copy.HEADER), ONE)
+    lab.install([Run(chain, Series((Nf(0, ONE), block, Nf(3, TWO))), path=10, has_replies=True)])
+    denied = FrameParts(bytes((10, 9, 0, 10)), bytes((10, 9, 0, 20)), UDP, b"", 5, 23)
+    lab.assert_output([build_frame(denied)] * 5, 500, [])
+    assert (
+        "ConnectionRefusedError"
+        in lab.lab.exec("dc-generator", [sys.executable, "-c", CONNECT, SINK], 240)["stderr"]
+    )
+    lab.install([])
+    counts = lab.events("dc-classifier", "chains.classifier.state")[-1]["flows"]["10"]
+    assert (counts["dropped_by"], counts["replies_sent"]) == ({"1": 5, "2": 1}, 1)

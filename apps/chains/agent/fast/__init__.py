@@ -11,6 +11,7 @@
 4. The forwarder writes the next header and sends the frame (``exits.py``). A drop travels as a *nil*, so no merge waits
    for it. Small frames to one neighbour are bundled, if that neighbour announces support.
 5. Back at the classifier, the packet leaves, or takes a second path if a managed chain is stacked (``stacking.py``).
+   If a nil carries an NF's reply, the classifier sends that to the packet's sender (``replies.py``).
 
 Unusual packets are punted to the reference implementation in ``engine/nfs``, on the same flow tables and in order.
 Every NF without a compiled form has its own process, because it may block.

@@ -25,6 +25,7 @@ from apps.chains.agent.fast.exits import (
 from apps.chains.agent.fast.functions import rule_table
 from apps.chains.agent.fast.mailbox import Mailbox
 from apps.chains.agent.fast.next_hops import Segment
+from apps.chains.agent.fast.reply_punts import take_punted_reply
 from apps.chains.agent.fast.routes import RECORD_BYTES, ROUTES, Route
 from apps.chains.agent.fast.sides import FABRIC_AT, SIDE_BYTES, carry, classify, launch, release
 from apps.chains.agent.fast.stacking import take_punted
@@ -33,12 +34,14 @@ from apps.chains.agent.fast.stand_ins import (
     FAILED,
     HEAD,
     LONG,
+    PUNTED_BYTES,
     SEGMENT_MAX,
     UNTOUCHED,
     WORKSPACE_BYTES,
     launch_probe,
 )
 from apps.chains.agent.runs import Device, Emit, trace_hop
+from apps.chains.engine.packets.replies import reply_frame
 from apps.chains.engine.plane.operators import Hop, OperatorKind
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import (
@@ -72,6 +75,7 @@ class ClassifierPlane:
     Args:
         flows: path -> what the classifier knows of it.
         hand_on: takes side, packet and time of what left the first layer and needs the slow path for the second.
+        send_reply: takes path, frame and time of an NF's reply.
 
     Attributes:
         traced: path of which packets are to be traced, 0 for none; ``nonce``: who asked for that.
@@ -88,8 +92,9 @@ class ClassifierPlane:
         flows: dict[int, PathFlow],
         emit: Emit,
         hand_on: Callable[[int, bytes, int], None] = lambda side, frame, now_us: None,
+        send_reply: Callable[[int, bytes, int], None] = lambda path, frame, now_us: None,
     ) -> None:
-        self._hand_on = hand_on
+        self._hand_on, self._send_reply = hand_on, send_reply
         self.traced, self.nonce = 0, ""
         self.untouched, self.frame_max = 0, FRAME_MAX
         self.stepped: Stepped | None = None
@@ -261,6 +266,17 @@ class ClassifierPlane:
         carry(waiter.address, self.desk.address, self._work.address, self._sides.address)
         now_us = waiter.time_us()
         self._settle(fabric, now_us)
+        self._handle_punted(now_us)
+
+    def _handle_punted(self, now_us: int) -> None:
+        """Send the reply or the frame that the fast path punted, if there is one."""
+        if punted := take_punted_reply(self._work):
+            route = next(one for one in self._paths.values() if one.address == punted.record)
+            frame = reply_frame(punted.original, punted.reply)
+            route.flow.counters["replies_sent" if frame else "replies_suppressed"] += 1
+            if frame:
+                self._send_reply(route.run.spec.path, frame, now_us)
+            return
         side, packets = take_punted(self._work)
         for packet in packets:
             self._hand_on(side, packet, now_us)
@@ -316,11 +332,9 @@ class ClassifierPlane:
         self._give()
         while number < count:
             number = release(desk, work, fabric.ring, number, count, sides, now_us)
-            side, packets = take_punted(self._work)
-            if packets:
+            if any(self._work.read(PUNTED_BYTES, 8)):
                 self._take(now_us)
-                for packet in packets:
-                    self._hand_on(side, packet, now_us)
+                self._handle_punted(now_us)
                 self._give()
             elif number < count:
                 yield frame_copy(fabric.ring, number)

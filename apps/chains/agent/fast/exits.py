@@ -26,6 +26,7 @@ from nfvportal.plane.waiting import now_ns
 
 NIL, HEADER_ONLY, TRACED = int(ShimFlag.NIL), int(ShimFlag.HEADER_ONLY), int(ShimFlag.TRACED)
 STAND_IN: Final = int(ShimFlag.STAND_IN)
+REJECT, REPLY = int(ShimFlag.REJECT), int(ShimFlag.REPLY)
 _HOP = struct.Struct("=40sqq")
 _IS_HERE, _IS_HEADER = 40, 48
 BURST, DESCRIPTOR, COUNT, HEAD, TAIL, OWN_MAC, TABLE = range(0, 56, 8)

@@ -52,7 +52,8 @@ from nfvportal.plane.rule_table import Rule, RuleTable, rule_value
 from nfvportal.plane.shared_memory import SharedMemory
 
 _CHECK_EVERY: Final = 16
-DROP, PASS, ASK = range(3)
+DROP, PASS, ASK, DROP_AND_REJECT = range(4)
+_VERDICTS: Final = {"allow": PASS, "deny": DROP, "reject": DROP_AND_REJECT}
 UNMARKED: Final = -1
 MONITOR, FIREWALL, BALANCER, ENRICHMENT, NAT, OTHER = range(6)
 KIND, FLOWS, RULES, IS_STATEFUL, VIP_VERSION, VIP_PROTO, VIP_PORT, VIP = range(0, 64, 8)
@@ -80,7 +81,7 @@ _ANY_BYTES: Final = 144
 
 @inlined
 def handle(journal: int, instance: int, frame: int, seen: int, at_us: int, is_stand_in: int) -> int:
-    """Do what a network function does with a plain packet; return DROP, PASS, or ASK when its twin must say."""
+    """Do what a network function does with a plain packet; return a verdict, or ASK when its twin must say."""
     kind = load64(instance)
     if kind == MONITOR:
         packets, size = 1, load64(seen + IP_BYTES)
@@ -125,11 +126,10 @@ def _firewall(journal: int, instance: int, seen: int) -> int:
         if entry:
             flow_touch(journal, flows, entry)
             return PASS
-    if not rule_value(journal, load64(instance + RULES), seen):
-        return DROP
-    if is_stateful:
+    verdict = rule_value(journal, load64(instance + RULES), seen)
+    if verdict == PASS and is_stateful:
         flow_add(journal, flows, seen)
-    return PASS
+    return verdict
 
 
 @inlined
@@ -286,7 +286,9 @@ class HostedFunction:
                 kind, codec = MONITOR, _COUNTS
             case Firewall():
                 kind, codec = FIREWALL, _NUMBER
-                self._rules = rule_table(((rule.match, rule.is_allowing) for rule in self.nf.rules), False)
+                self._rules = rule_table(
+                    ((rule.match, _VERDICTS[rule.action]) for rule in self.nf.rules), DROP
+                )
                 settings = (self._rules.address, self.nf.is_stateful)
             case HeaderEnrichment():
                 kind, codec = ENRICHMENT, None

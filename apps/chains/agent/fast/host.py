@@ -27,6 +27,7 @@ from apps.chains.agent.fast.lanes import Lane
 from apps.chains.agent.fast.slots import (
     DONE,
     FATE,
+    FLAGS,
     FRAME,
     HOST_BYTES,
     IS_ALONE,
@@ -49,9 +50,10 @@ from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
 from apps.chains.agent.worker_process import exit_reason, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
-from apps.chains.engine.nfs.network_function import BaseFunction, state_digest
+from apps.chains.engine.nfs.network_function import BaseFunction, state_digest, take_reply
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.plane.merging import undeclared_writes
+from apps.chains.engine.plane.shim import reply_encode
 from nfvportal.linux.confinement import cgroup
 from nfvportal.plane.frame_ring import PACKET_MAX
 from nfvportal.plane.journal import undo
@@ -360,8 +362,10 @@ class FunctionHost:
             answer: bytes | bytearray = _DIGEST.pack(*state_digest(row[0].nf.state()))
         else:
             packet = parse(frame, bool(flags & HEADER_ONLY))
+            reply = None
             for number, function in enumerate(row[stage:], stage):
                 is_kept = self._process(function, packet, at_us, end)
+                reply = take_reply(function.nf)
                 if isinstance(function.nf, BaseFunction) and function.nf.alerts:
                     self._send_alerts(function.instance, function.nf.alerts, not is_kept, end)
                 self.memory.write(at + TIMES + 8 * number, _WORD.pack(time.monotonic_ns()))
@@ -369,6 +373,9 @@ class FunctionHost:
                     self._change(self.address + at + FATE, _WORD.pack(number))
                     break
             answer = packet.data
+            if reply and not is_kept:
+                flag, answer = reply_encode(reply)
+                self._change(self.address + at + FLAGS, _WORD.pack(flags | flag))
         if answer != frame:
             self._change(self.address + at + FRAME, bytes(answer))
             self._change(self.address + at + SIZE, _WORD.pack(len(answer)))

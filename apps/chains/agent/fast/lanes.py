@@ -21,6 +21,8 @@ from apps.chains.agent.fast.exits import (
     NIL,
     NOW_NS,
     NOW_US,
+    REJECT,
+    REPLY,
     STAND_IN,
     TRACED,
     Exit,
@@ -145,12 +147,12 @@ def leave(desk: int, slot: int) -> None:
         memcpy(tell(desk, lane, slot + SHIM, flags), slot + FATE, TIMES + _STAGES - FATE)
     if flags & NIL:
         store64(lane + NILS, load64(lane + NILS) + 1)
-        size = 1
+        size = size if flags & REPLY else 1
     elif fate != KEPT:
         store64(lane + DROPS + 8 * fate, load64(lane + DROPS + 8 * fate) + 1)
         store8(slot + FRAME, load64(lane + NF_INDEXES + 8 * fate))
         flags |= NIL
-        size = 1
+        size = size if flags & REPLY else 1
     elif flags & TIMED:
         timed = load64(lane + TIMED_COUNT)
         row = lane + LATENCIES + timed % TIMED_MAX * _ROW_BYTES
@@ -163,7 +165,7 @@ def leave(desk: int, slot: int) -> None:
         load64(lane + EXIT),
         slot + SHIM,
         HEADER_BYTES + size,
-        flags & (NIL | HEADER_ONLY | TRACED | STAND_IN),
+        flags & (NIL | HEADER_ONLY | TRACED | STAND_IN | REJECT | REPLY),
     )
 
 

@@ -225,6 +225,7 @@ def _fuse(merge: int, seen: int) -> int:
 def release(desk: int, merge: int, packet_id: int, fate: int) -> None:
     """Let a packet whose branches are the oldest go on, as a nil if it was not merged."""
     chosen, dropped_by, traced = 0, DROPPED_BY_UNKNOWN, 0
+    first_nil, is_cause_unknown = 0, False
     first_ns, last_ns = _NO_ID, 0
     for branch in range(load64(merge + BRANCHES)):
         if head_id(merge, branch) != packet_id:
@@ -235,7 +236,10 @@ def release(desk: int, merge: int, packet_id: int, fate: int) -> None:
         flags, came_ns = load8(entry + _SHIM + FLAGS_AT), load64(entry + _CAME_NS)
         first_ns, last_ns, traced = min(first_ns, came_ns), max(last_ns, came_ns), traced | (flags & TRACED)
         if fate == DROPPED and flags & NIL:
-            dropped_by = min(dropped_by, load8(entry + _SHIM + HEADER_BYTES))
+            nf_index = load8(entry + _SHIM + HEADER_BYTES)
+            is_cause_unknown |= nf_index == DROPPED_BY_UNKNOWN
+            if nf_index < dropped_by:
+                first_nil, dropped_by = entry, nf_index
         if not chosen or branch == load64(merge + BASE):
             chosen = entry
     store64(merge + LAST_ID, packet_id)
@@ -244,6 +248,9 @@ def release(desk: int, merge: int, packet_id: int, fate: int) -> None:
     if fate == MERGED:
         merged = load64(merge + FATES + 8 * MERGED)
         store64(merge + WAITS + 8 * (merged % WAITS_MAX), last_ns - first_ns)
+    elif first_nil and not is_cause_unknown:  # it may carry a reply
+        shim, size = first_nil + _SHIM, load64(first_nil)
+        flags = load8(shim + FLAGS_AT) | traced
     else:
         flags, size = NIL | traced, HEADER_BYTES + 1
         store8(shim + HEADER_BYTES, dropped_by)

@@ -78,6 +78,13 @@ def _destination(frame: int, size: int) -> tuple[int, int]:
 
 
 @inlined
+def source_digest(frame: int, size: int) -> int:
+    """Return a digest of a frame's source address; 0 without IP."""
+    destination, length = _destination(frame, size)
+    return _digest(destination - length, length)
+
+
+@inlined
 def _key(segment: int, address: int, size: int) -> int:
     """Return an address as a key of the table."""
     key = segment + _KEY

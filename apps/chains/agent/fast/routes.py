@@ -20,6 +20,7 @@ from apps.chains.agent.fast.exits import (
 from apps.chains.agent.fast.lanes import time_of
 from apps.chains.agent.fast.next_hops import NEXT_HOPS, NOTES_BYTES, SOURCES, note_entry, readdress
 from apps.chains.agent.fast.parking import QUEUE_BYTES
+from apps.chains.agent.fast.replies import MAY_REPLY, REPLIES_BYTES, SUPPRESSED, keep_original
 from apps.chains.agent.runs import PathRun
 from apps.chains.engine.plane.bulk import LongFrames
 from apps.chains.engine.plane.shim import (
@@ -51,7 +52,8 @@ DROPPED_BY = TIMED + 8
 BINS_AT = DROPPED_BY + 8 * 256
 LATENCIES_US = BINS_AT + 8 * BINS
 NOTES = LATENCIES_US + 8 * LATENCIES_MAX  # see ``next_hops``
-PARKED: Final = NOTES + NOTES_BYTES
+REPLIES: Final = NOTES + NOTES_BYTES  # see ``replies``
+PARKED: Final = REPLIES + REPLIES_BYTES
 RECORD_BYTES: Final = PARKED + QUEUE_BYTES
 AS_SEGMENTS, AS_PAYLOAD, AS_HEADERS = range(3)
 _MODES: Final = {
@@ -103,7 +105,9 @@ def route_of(rules: int, frame: int, seen: int) -> int:
 
 @inlined
 def note_packet(record: int, frame: int, size: int) -> None:
-    """Remember the addresses of the next packet, on a path that translates them."""
+    """Remember the addresses of the next packet, on a path that translates them or that replies."""
+    if load64(record + REPLIES + MAY_REPLY):
+        keep_original(record + REPLIES, load64(record + NEXT_ID), frame, size)
     if load64(record + NOTES + SOURCES) | load64(record + NOTES + NEXT_HOPS):
         note_entry(record + NOTES, load64(record + NEXT_ID), frame, size)
 
@@ -173,6 +177,7 @@ class Route:
         self._memory: SharedMemory = before._memory if before else SharedMemory(RECORD_BYTES)
         self.address = self._memory.address
         self._memory.write(EXIT, struct.pack("=3q", exit.address, run.spec.epoch, flow.side == EGRESS))
+        self._memory.write(REPLIES + MAY_REPLY, struct.pack("=q", run.spec.may_reply))
 
     def use(self, sources: int, next_hops: int) -> None:
         """Learn sources into one segment and look next hops up in another, by their addresses; 0 for neither."""
@@ -211,7 +216,7 @@ class Route:
         numbers.forget_marks()
 
     def count(self) -> None:
-        """Move latencies, and who dropped packets, to the flow."""
+        """Move latencies, who dropped packets and suppressed replies to the flow."""
         flow, size = self.flow, LATENCIES_US - TIMED
         timed, *counts = struct.unpack(f"={size // 8}q", self._memory.read(TIMED, size))
         for index, count in enumerate(counts[:256]):
@@ -220,3 +225,6 @@ class Route:
         flow.bins = [one + other for one, other in zip(flow.bins, counts[256:], strict=True)]
         flow.latencies_us += struct.unpack(f"={timed}q", self._memory.read(LATENCIES_US, 8 * timed))
         self._memory.write(TIMED, bytes(size))
+        if suppressed := struct.unpack("=q", self._memory.read(REPLIES + SUPPRESSED, 8))[0]:
+            flow.counters["replies_suppressed"] += suppressed
+            self._memory.write(REPLIES + SUPPRESSED, bytes(8))

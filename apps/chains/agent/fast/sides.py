@@ -6,9 +6,22 @@ sides    ingress, egress and fabric, each with the words below; the fabric has o
 from typing import Final
 
 from apps.chains.agent.fast.arrivals import NOT_MINE, record_of
-from apps.chains.agent.fast.exits import NIL, OWN_MAC, SEEN, STAND_IN, TABLE, TOLD, flush, id_of, open_desk
+from apps.chains.agent.fast.exits import (
+    NIL,
+    OWN_MAC,
+    REJECT,
+    REPLY,
+    SEEN,
+    STAND_IN,
+    TABLE,
+    TOLD,
+    flush,
+    id_of,
+    open_desk,
+)
 from apps.chains.agent.fast.mailbox import COUNT
-from apps.chains.agent.fast.parking import FRAME, SIZE
+from apps.chains.agent.fast.parking import FRAME, SIZE, TOKEN
+from apps.chains.agent.fast.reply_punts import punt_reply
 from apps.chains.agent.fast.routes import (
     CAME_OUT,
     FOR_PYTHON,
@@ -147,6 +160,8 @@ def release(desk: int, work: int, ring: int, first: int, count: int, sides: int,
         side = sides if load64(record + IS_RETURN) else sides + SIDE_BYTES
         entry, flags = parked_for(record, id_of(shim)), load8(shim + FLAGS_AT)
         is_first_layer = load64(record + NEXT_RULES) != 0
+        if flags & (REJECT | REPLY) and not (entry and load64(entry + TOKEN)):  # a probe has no sender
+            punt_reply(work, record, shim, size, now_us)
         if entry:
             if take_back(desk, work, record, entry, shim, size):
                 frame, size = entry + FRAME, load64(entry + SIZE)

@@ -10,8 +10,8 @@ empties them up to OUT. A process that dies has done a packet whole or not at al
 
 from typing import Final
 
-from apps.chains.agent.fast.exits import STAND_IN
-from apps.chains.agent.fast.functions import ASK, BALANCER, DROP, NAT, PASS, handle
+from apps.chains.agent.fast.exits import REJECT, STAND_IN
+from apps.chains.agent.fast.functions import ASK, BALANCER, DROP_AND_REJECT, NAT, PASS, handle
 from apps.chains.agent.fast.rooms import ROOM_BYTES, ROOM_STRIDE, page_up, room_at
 from apps.chains.engine.plane.shim import HEADER_BYTES, ShimFlag
 from nfvportal.plane.bursts import FREE_BEFORE
@@ -94,8 +94,10 @@ def work(host: int, slot: int) -> int:
             return ASK
         if flags & TIMED:
             store64(slot + TIMES + 8 * stage, now_ns(host + CLOCK))
-        if verdict == DROP:
+        if verdict != PASS:
             put64(journal, slot + FATE, stage)
+            if verdict == DROP_AND_REJECT:
+                put64(journal, slot + FLAGS, flags | REJECT)
             return PASS
         stage += 1
         if load64(instance) in (BALANCER, NAT):

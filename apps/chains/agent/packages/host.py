@@ -37,7 +37,7 @@ logger = logging.getLogger(__name__)
 SUSPEND_S, SUSPEND_MAX_S = 1.0, 60.0
 # A lasting fault is reported this often, which keeps its alarm open.
 REPORT_EVERY_S: Final = 30.0
-_FAULT_COUNTERS: Final = {"error": "errors", "state": "undeclared_state"}
+_FAULT_COUNTERS: Final = {"error": "errors", "state": "undeclared_state", "reply": "undeclared_replies"}
 
 
 class PackageHost(FunctionHost):

@@ -1,7 +1,8 @@
 """Firewall: ordered rules over the five-tuple, and a table of allowed flows whose replies pass.
 
-Parameters: ``rules``: list of ``{action: allow|deny, src, dst, proto, src_port, dst_port}``, the first that matches
-decides; ``default``: allow or deny (deny); ``is_stateful`` (true); ``flows_max`` (65536). Packets that are not IP pass:
+Parameters: ``rules``: list of ``{action: allow|deny|reject, src, dst, proto, src_port, dst_port}``, the first that
+matches decides; ``default``: an action (deny); ``is_stateful`` (true); ``flows_max`` (65536). ``reject`` also replies
+with a TCP reset or an ICMP error. Packets that are not IP pass:
 filtering them is the switch's task. Later fragments follow their first. Where a rule asks for ports of TCP or UDP that
 nobody can read (a lone fragment, a header that is cut), the packet is dropped (RFC 1858). ICMP errors pass with the
 flow that they are about, if it was allowed: else anybody could name a sender whom the rules trust.
@@ -9,16 +10,17 @@ flow that they are about, if it was allowed: else anybody could name a sender wh
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, FlowMatch, read_match, rule_name
 from apps.chains.engine.nfs.network_function import FLOWS_MAX, FlowFunction, FlowTable, reverse_key
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import WITH_PORTS, Packet
+from apps.chains.engine.packets.replies import REJECTION
 
 RULES_MAX = 4096
 _VERDICTS_MAX = 65_536
-_ACTIONS = ("allow", "deny")
+_ACTIONS = ("allow", "deny", "reject")
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,12 +29,17 @@ class Rule:
 
     name: str
     match: FlowMatch
-    is_allowing: bool
+    action: str
 
 
-_KNOWN: Final = Rule("established flows", ANY, True)
-_STRAY: Final = Rule("unrelated ICMP errors: deny", ANY, False)
-_HIDDEN: Final = Rule("unreadable ports: deny", ANY, False)
+_KNOWN: Final = Rule("established flows", ANY, "allow")
+_STRAY: Final = Rule("unrelated ICMP errors: deny", ANY, "deny")
+_HIDDEN: Final = Rule("unreadable ports: deny", ANY, "deny")
+
+
+def has_reject_action(params: Mapping[str, Any]) -> bool:
+    """Whether a firewall with these valid parameters may reply."""
+    return "reject" in (params.get("default"), *(rule.get("action") for rule in params.get("rules", ())))
 
 
 class Firewall(FlowFunction):
@@ -46,10 +53,10 @@ class Firewall(FlowFunction):
         settings = Settings(params, "params", ("rules", "default", "is_stateful", "flows_max"))
         default = settings.choice("default", _ACTIONS, "deny")
         self.rules = [
-            Rule(rule_name(index, row), read_match(row), row.choice("action", _ACTIONS, "allow") == "allow")
+            Rule(rule_name(index, row), read_match(row), row.choice("action", _ACTIONS, "allow"))
             for index, row in enumerate(settings.objects("rules", RULES_MAX, ("action", *MATCH_FIELDS)))
         ]
-        self.rules.append(Rule(f"default: {default}", ANY, default == "allow"))
+        self.rules.append(Rule(f"default: {default}", ANY, default))
         self.is_stateful = settings.flag("is_stateful", True)
         self.flows: FlowTable[int] = FlowTable(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
         self.counters.update({rule.name: 0 for rule in self.rules})
@@ -57,13 +64,14 @@ class Firewall(FlowFunction):
         self._verdicts: dict[tuple[bytes, bool], Rule] = {}
 
     def process(self, packet: Packet, at_us: int) -> bool:
-        """Pass or drop."""
+        """Pass, drop or reject."""
         key, has_ports = self.flow_of(packet)
         is_passing = True
         if key:
             rule = self._rule_for(packet, key, has_ports)
             self.counters[rule.name] += 1
-            is_passing = rule.is_allowing
+            is_passing = rule.action == "allow"
+            self.reply = REJECTION if rule.action == "reject" else None
         self.counters["passed" if is_passing else "denied"] += 1
         return is_passing
 
@@ -78,7 +86,7 @@ class Firewall(FlowFunction):
             if len(self._verdicts) >= _VERDICTS_MAX:
                 self._verdicts.clear()
             self._verdicts[key, has_ports] = rule
-        if rule.is_allowing and self.is_stateful:
+        if rule.action == "allow" and self.is_stateful:
             self.flows.put(key, 0)
         return rule
 

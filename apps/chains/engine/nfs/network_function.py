@@ -8,6 +8,7 @@ from typing import Any, ClassVar, Final, Protocol, TypeVar
 
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.packets.packet import Packet
+from apps.chains.engine.packets.replies import Reply
 
 State = dict[str, Any]
 Entry = TypeVar("Entry")
@@ -96,12 +97,14 @@ class BaseFunction:
     Attributes:
         alerts: the newest ``ALERTS_MAX`` alerts. The agent empties it after each packet, adds the verdict and applies
             the rate limit. It is not part of the state: ``process`` must not read it.
+        reply: what ``process`` wants sent to the sender of the packet that it dropped; see ``take_reply``.
     """
 
     def __init__(self) -> None:
         self.counters: Counter[str] = Counter()
         self.wait_us = 0
         self.alerts: deque[Alert] = deque(maxlen=ALERTS_MAX)
+        self.reply: Reply | None = None
 
     def prepare(self) -> dict[str, object]:
         """Do the slow part of the setup; return JSON values for the instance's entry in the server's status.
@@ -120,6 +123,14 @@ class BaseFunction:
         """
         if key:
             self.alerts.append(Alert(signature, key, has_ports, severity))
+
+
+def take_reply(nf: NetworkFunction) -> Reply | None:
+    """Remove and return an NF's reply to the packet that it has just processed."""
+    if not isinstance(nf, BaseFunction):
+        return None
+    reply, nf.reply = nf.reply, None
+    return reply
 
 
 class FlowFunction(BaseFunction):

@@ -18,6 +18,7 @@ class Parameter(NamedTuple):
 REQUIRED: Final = "required"
 _PROTOCOL: Final = "`tcp`, `udp`, `icmp`, `icmpv6`, `ah`, `esp`, `gre`, `sctp`, or 0 to 255"
 _PORTS: Final = 'a port, a range such as `"8000-8100"`, or a list of up to 64'
+_ACTION: Final = "`allow`, `deny` or `reject`"
 _FLAG: Final = "`true` or `false`"
 _MATCH: Final = (
     Parameter("rules[].src", "address or prefix", "any", "Source address."),
@@ -50,11 +51,14 @@ _SIGNATURES: Final = (
 PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
     "firewall": (
         Parameter("rules", "list of up to 4096", "empty", "The first matching rule applies."),
-        Parameter("rules[].action", "`allow` or `deny`", "`allow`", "Action for matching packets."),
-        *_MATCH,
         Parameter(
-            "default", "`allow` or `deny`", "`deny`", "Action if no rule matches. Non-IP frames always pass."
+            "rules[].action",
+            _ACTION,
+            "`allow`",
+            "`deny` drops the packet. `reject` also [replies](../chains/replies.md) with a TCP reset or an ICMP error.",
         ),
+        *_MATCH,
+        Parameter("default", _ACTION, "`deny`", "Action if no rule matches. Non-IP frames always pass."),
         Parameter("is_stateful", _FLAG, "`true`", "Allow the replies and ICMP errors of allowed flows."),
         _flows_max(65536),
     ),

@@ -4,7 +4,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
-from apps.chains.engine.nfs.firewall import Firewall
+from apps.chains.engine.chain import NfInstance
+from apps.chains.engine.nfs.firewall import Firewall, has_reject_action
 from apps.chains.engine.nfs.header_enrichment import HeaderEnrichment
 from apps.chains.engine.nfs.ids import SignatureDetector
 from apps.chains.engine.nfs.load_balancer import LoadBalancer
@@ -46,6 +47,11 @@ def type_names() -> list[str]:
 def maker_of(type: str) -> Maker:
     """Return what creates NFs of a type. A package is looked up and imported only when its NF starts."""
     return MAKERS.get(type) or partial(PackagedFunction, type)
+
+
+def may_reply(implementation: str, nf: NfInstance) -> bool:
+    """Whether an NF may reply to senders: a firewall by its rules, any other by its profile."""
+    return has_reject_action(nf.params) if implementation == "firewall" else nf.profile.replies
 
 
 def make_nf(type: str, params: Mapping[str, object]) -> NetworkFunction:

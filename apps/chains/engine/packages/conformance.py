@@ -1,7 +1,7 @@
 """Tests a package's NF against its action profile by running packets through it.
 
-Field accesses and drops are observed directly. State can hide in any Python object, so it is found by comparison: the
-result for a packet must not change when packets that the declared scope makes irrelevant are left out.
+Field accesses, drops and replies are observed directly. State can hide in any Python object, so it is found by
+comparison: the result for a packet must not change when packets that the declared scope makes irrelevant are left out.
 """
 
 import random
@@ -12,9 +12,10 @@ from ipaddress import IPv4Network
 from typing import Any, Final, NamedTuple
 
 from apps.chains.engine.nfs.alerts import Alert, flow_fields, flow_text
-from apps.chains.engine.nfs.network_function import reverse_key
+from apps.chains.engine.nfs.network_function import reverse_key, take_reply
 from apps.chains.engine.packages.function import PackagedFunction, fault_message
 from apps.chains.engine.packets.packet import parse
+from apps.chains.engine.packets.replies import Reply
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.profiles import Flag, StateScope
 from nfvportal.sdk.nf import NetworkFunction, ViewSource
@@ -26,6 +27,7 @@ _RATE_PPS: Final = 1000
 class _Outcome(NamedTuple):
     frame: bytes | None
     alerts: tuple[Alert, ...]
+    reply: Reply | None
 
 
 @dataclass(slots=True)
@@ -68,6 +70,7 @@ class ConformanceCheck:
         report.totals = {
             "packets": len(expected),
             "dropped": sum(one.frame is None for one in expected),
+            "replied to": sum(one.reply is not None for one in expected),
             "changed": sum(
                 one.frame not in (None, parse(frame).data)
                 for one, (_, frame) in zip(expected, self.packets, strict=True)
@@ -75,7 +78,8 @@ class ConformanceCheck:
             "alerts": sum(len(one.alerts) for one in expected),
         }
         profile = function.profile
-        for is_declared, total in ((profile.drops, "dropped"), (profile.writes, "changed")):
+        declared = {"replied to" if profile.replies else "dropped": profile.drops, "changed": profile.writes}
+        for total, is_declared in declared.items():
             if is_declared and not report.totals[total]:
                 report.notes.append(
                     f"no packet was {total}, so that code is untested; try --params, --views or --pcap"
@@ -132,7 +136,7 @@ class ConformanceCheck:
             reported.clear()
         at_us, frame = self.packets[index]
         is_kept = function.process(packet := parse(frame), at_us)
-        return _Outcome(bytes(packet.data) if is_kept else None, tuple(function.alerts))
+        return _Outcome(bytes(packet.data) if is_kept else None, tuple(function.alerts), take_reply(function))
 
     def _difference(
         self, function: PackagedFunction, indexes: Iterable[int], expected: Sequence[_Outcome]

@@ -9,6 +9,8 @@ from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable
 from apps.chains.engine.packages.guarded_packet import guarded_packet_class
 from apps.chains.engine.packages.loading import action_profile, error_text, load_class
 from apps.chains.engine.packets.packet import Packet
+from apps.chains.engine.packets.protocols import UDP
+from apps.chains.engine.packets.replies import REJECTION, Reply
 from apps.chains.engine.profiles import StateScope
 from nfvportal.sdk import nf as sdk
 from nfvportal.sdk.nf_state import ENTRIES_MAX, State
@@ -20,8 +22,19 @@ def fault_message(kind: str, detail: str) -> str:
     """Return an entry of ``PackagedFunction.faults`` as text that follows the NF's name."""
     if kind == "error":
         return f"raised {detail}"
-    action = {"read": "reads", "write": "writes", "drop": "drops", "state": "keeps"}[kind]
+    action = {"read": "reads", "write": "writes", "drop": "drops", "reply": "sends", "state": "keeps"}[kind]
     return f"{action} {detail}, which its action profile does not declare"
+
+
+def _reply_of(verdict: object, packet: Packet) -> Reply:
+    """Return the reply that a result of ``process`` stands for; raise if it is none, or does not fit the packet."""
+    if verdict is sdk.Verdict.REJECT:
+        return REJECTION
+    if not isinstance(verdict, sdk.Reply):
+        raise TypeError(f"process must return a Verdict or a Reply, not {verdict!r}")
+    if packet.proto != UDP:
+        raise ValueError("only a UDP packet can get a Reply; return Verdict.REJECT for others")
+    return Reply(verdict.payload)
 
 
 class PackagedFunction(FlowFunction):
@@ -75,8 +88,7 @@ class PackagedFunction(FlowFunction):
             self._commit()
         try:
             verdict = nf.process(self._packet_class(packet, at_us))
-            if verdict is not _PASS and verdict is not _DROP:
-                raise TypeError(f"process must return Verdict.PASS or Verdict.DROP, not {verdict!r}")
+            reply = None if verdict is _PASS or verdict is _DROP else _reply_of(verdict, packet)
         except BaseException as error:  # including SystemExit
             changes.clear()
             self.faults["error", error_text(error)] = error
@@ -88,6 +100,10 @@ class PackagedFunction(FlowFunction):
             if profile.state is StateScope.NONE:
                 self._report("state", "state")
             self._commit()
+        if reply and not profile.replies:
+            self._report("reply", "replies")
+            return not profile.drops
+        self.reply = reply
         if verdict is _DROP and not profile.drops:
             self._report("drop", "packets")
             return True

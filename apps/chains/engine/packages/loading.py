@@ -79,11 +79,14 @@ def action_profile(profile: object) -> ActionProfile:
         flags.add(Flag.WRITES_CHECKSUM)
     if writes & _LINK_FIELDS:
         flags.add(Flag.L2_REWRITE)
+    if flag_of("profile.replies", profile.replies):
+        flags.add(Flag.REPLIES)
+    drops = flag_of("profile.drops", profile.drops) or profile.replies
     return ActionProfile(
         reads=reads,
         writes=writes,
-        drops=flag_of("profile.drops", profile.drops),
-        drop_reads=reads if profile.drops else frozenset(),
+        drops=drops,
+        drop_reads=reads if drops else frozenset(),
         flags=frozenset(flags),
         state=StateScope(choice_of("profile.state", profile.state, StateScope)),
     )

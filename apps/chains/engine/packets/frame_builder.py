@@ -20,6 +20,7 @@ class FrameParts:
         tag: VLAN control information, ``None`` for no tag.
         fragment: IPv4 flags and offset (the 16 bits as on the wire).
         has_udp_checksum: ``False`` sends 0, "none".
+        icmp: type and code of ICMP or ICMPv6; ``None`` for an echo request.
     """
 
     src: bytes
@@ -43,6 +44,7 @@ class FrameParts:
     first_extension: int | None = None
     fragment: int = 0
     has_udp_checksum: bool = True
+    icmp: tuple[int, int] | None = None
 
 
 def build_frame(parts: FrameParts) -> bytes:
@@ -97,8 +99,9 @@ def _transport(parts: FrameParts) -> bytes:
         segment = ports + struct.pack("!HH", 8 + len(payload), 0) + payload
         return _summed(parts, segment, 6) if parts.has_udp_checksum else segment
     if proto == (ICMP if len(parts.src) == 4 else ICMPV6):
-        echo = struct.pack("!BBHHH", 8 if proto == ICMP else 128, 0, 0, parts.src_port, parts.seq & 0xFFFF)
-        return _summed(parts, echo + payload, 2)
+        kind, code = parts.icmp or (8 if proto == ICMP else 128, 0)
+        head = struct.pack("!BBHHH", kind, code, 0, parts.src_port, parts.seq & 0xFFFF)
+        return _summed(parts, head + payload, 2)
     return payload
 
 

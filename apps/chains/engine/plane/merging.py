@@ -15,6 +15,9 @@ branch as well), and makes every fate independent of who was first. What arrives
 of order in its branch, is ``late`` and ignored. Ids never come back: who carries them in fewer bits widens them
 first.
 
+The nil carries the reply of the NF that it names, so an earlier drop cancels a later reply. So does a nil that names no
+NF: an earlier one may have dropped that packet.
+
 Source: HybridSFC's merge. Deviation: fields are taken from declared write sets in chain order; combining differences
 by XOR is wrong when two network functions write one field.
 """
@@ -28,6 +31,7 @@ from typing import Final, NamedTuple
 from apps.chains.engine.fields import WRITABLE, Field
 from apps.chains.engine.packets.packet import Packet
 from apps.chains.engine.packets.packet_fields import GETTERS
+from apps.chains.engine.packets.replies import Reply
 from apps.chains.engine.plane.operators import MergeRule
 
 TIMEOUT_US: Final = 200_000
@@ -146,6 +150,7 @@ class Released(NamedTuple):
         packet: the merged packet, ``None`` for a nil.
         at_us: the classifier's time of the packet.
         dropped_by: index in the chain of the network function that dropped it, -1 otherwise or when unknown.
+        reply: what that network function replied.
     """
 
     packet_id: int
@@ -154,6 +159,7 @@ class Released(NamedTuple):
     fate: Fate
     dropped_by: int = -1
     conflict: Conflict | None = None
+    reply: Reply | None = None
 
 
 class _Entry(NamedTuple):
@@ -164,6 +170,7 @@ class _Entry(NamedTuple):
     at_us: int
     came_us: int
     dropped_by: int
+    reply: Reply | None
 
 
 class Merger:
@@ -204,13 +211,14 @@ class Merger:
         *,
         at_us: int = 0,
         dropped_by: int = -1,
+        reply: Reply | None = None,
     ) -> list[Released]:
         """Take a packet (``None``: a nil) of a branch; return what is decided now, in the order of ids.
 
         Args:
             now_us: any clock that never goes back; only ``expire`` compares with it.
             at_us: the classifier's time of the packet, handed through.
-            dropped_by: of a nil, the index of the network function that dropped it.
+            dropped_by, reply: of a nil, the index of the network function that dropped it, and its reply.
 
         Complexity: O(branches) per decided packet.
         """
@@ -218,7 +226,7 @@ class Merger:
         if packet_id <= self.last_id or (queue and packet_id <= queue[-1].packet_id):
             self.counters["late"] += 1
             return []
-        queue.append(_Entry(packet_id, packet, at_us, now_us, dropped_by))
+        queue.append(_Entry(packet_id, packet, at_us, now_us, dropped_by, reply))
         released: list[Released] = []
         self._decide_ready(released)
         return released
@@ -246,10 +254,12 @@ class Merger:
         heads = [queue.popleft() for queue in self._queues if queue and queue[0].packet_id == packet_id]
         packets = [head.packet for head in heads if head.packet is not None]
         merged: Packet | Conflict | None = None
-        dropped_by = -1
+        dropped_by, reply = -1, None
         if fate is Fate.MERGED and len(packets) < len(heads):
             fate = Fate.DROPPED
             dropped_by = min((head.dropped_by for head in heads if head.dropped_by >= 0), default=-1)
+            nils = (head for head in heads if head.packet is None)
+            reply = min(nils, key=lambda head: head.dropped_by).reply
         elif fate is Fate.MERGED:
             merged = merge_packets(self.rule, packets, is_checked=self.is_checked)
         conflict = merged if isinstance(merged, Conflict) else None
@@ -258,4 +268,4 @@ class Merger:
         self.last_id = packet_id
         self.counters[fate] += 1
         assert not isinstance(merged, Conflict)
-        return Released(packet_id, merged, heads[0].at_us, fate, dropped_by, conflict)
+        return Released(packet_id, merged, heads[0].at_us, fate, dropped_by, conflict, reply)

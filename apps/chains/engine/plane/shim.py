@@ -10,7 +10,8 @@
 
 A *nil* stands for a dropped packet, so that nobody waits for it; its body is one byte, the index of the network
 function that dropped it (255: unknown). Times are widened by who reads them, to the moment nearest to its own clock, so
-clocks may differ by years.
+clocks may differ by years. A nil with the flag ``REJECT`` or ``REPLY`` asks the classifier to reply to the sender; with
+``REPLY`` its body continues with the length of a UDP payload (16 bits) and that payload.
 
 A *stand-in* represents packets that the classifier or its kernel forwards. It has no valid transport checksum, and in
 place of MAC addresses it carries the number of those packets and their IP bytes.
@@ -22,6 +23,8 @@ operator tables have none.
 import struct
 from enum import IntFlag
 from typing import Final, NamedTuple
+
+from apps.chains.engine.packets.replies import Reply
 
 ETHER_TYPE: Final = 0x894F
 HEADER_BYTES: Final = 14 + 24
@@ -38,6 +41,8 @@ assert _SHIM.size == HEADER_BYTES
 BASE_AT, PATH_AT, FLAGS_AT, BRANCH_AT, EPOCH_AT, PACKET_ID_AT, TIME_AT = 14, 18, 22, 23, 24, 26, 32
 # In the body of a stand-in: 32 and 64 bits.
 PACKETS_AT, BYTES_AT = 0, 4
+# In the body of a nil with the flag REPLY.
+REPLY_LENGTH_AT, REPLY_PAYLOAD_AT = 1, 3
 
 
 class ShimFlag(IntFlag):
@@ -47,6 +52,8 @@ class ShimFlag(IntFlag):
     HEADER_ONLY = 2
     TRACED = 4
     STAND_IN = 8
+    REJECT = 16
+    REPLY = 32
 
 
 class Shim(NamedTuple):
@@ -90,6 +97,13 @@ def shim_encode(target_mac: bytes, own_mac: bytes, shim: Shim, body: bytes) -> b
         )
         + body
     )
+
+
+def reply_encode(reply: Reply) -> tuple[ShimFlag, bytes]:
+    """Return the flag and the body of a nil that carries a reply. The forwarder fills in the first byte."""
+    if reply.payload is None:
+        return ShimFlag.REJECT, b"\0"
+    return ShimFlag.REPLY, struct.pack("!BH", 0, len(reply.payload)) + reply.payload
 
 
 def shim_decode(frame: bytes, now_us: int) -> tuple[Shim, bytes] | Malformed:

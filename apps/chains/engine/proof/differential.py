@@ -7,15 +7,16 @@ A packet that changes its server is parsed again from its bytes, as it would be 
 
 import random
 from collections import deque
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from apps.chains.engine.analysis.pairs import decrements_ttl
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Copy, Node
-from apps.chains.engine.nfs.network_function import NetworkFunction, State
+from apps.chains.engine.nfs.network_function import NetworkFunction, State, take_reply
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.packet import Packet, parse
+from apps.chains.engine.packets.replies import Reply
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.merging import Merger
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind, OperatorTable
@@ -31,10 +32,12 @@ class Outcome:
     Args:
         outputs: per packet, in the order of release: its number, and its bytes or ``None`` when it was dropped.
         states: per network function of the chain.
+        replies: by the number of the dropped packet.
     """
 
     outputs: tuple[tuple[int, bytes | None], ...]
     states: tuple[State, ...]
+    replies: Mapping[int, Reply] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +45,8 @@ class Difference:
     """Where two outcomes part.
 
     Args:
-        kind: ``order`` (packets missing or in another order), ``drop`` (dropped in one only), ``bytes``, or ``state``.
+        kind: ``order`` (packets missing or in another order), ``drop`` (dropped in one only), ``bytes``, ``reply``,
+            or ``state``.
         index: number of the packet, or index of the network function for ``state``.
         detail: both sides, for people.
     """
@@ -55,11 +59,14 @@ class Difference:
 def run_sequential(nfs: Sequence[NetworkFunction], packets: Sequence[TimedFrame]) -> Outcome:
     """Return what the chain makes of packets, one after the other through all network functions."""
     outputs: list[tuple[int, bytes | None]] = []
+    replies: dict[int, Reply] = {}
     for number, (at_us, frame) in enumerate(packets, 1):
         packet = parse(frame)
-        is_kept = all(nf.process(packet, at_us) for nf in nfs)
-        outputs.append((number, bytes(packet.data) if is_kept else None))
-    return Outcome(tuple(outputs), tuple(nf.state() for nf in nfs))
+        dropper = next((nf for nf in nfs if not nf.process(packet, at_us)), None)
+        outputs.append((number, bytes(packet.data) if dropper is None else None))
+        if dropper is not None and (reply := take_reply(dropper)):
+            replies[number] = reply
+    return Outcome(tuple(outputs), tuple(nf.state() for nf in nfs), replies)
 
 
 @dataclass(slots=True)
@@ -71,6 +78,7 @@ class _Item:
     packet: Packet | None
     branch: int
     dropped_by: int = -1
+    reply: Reply | None = None
 
 
 class _TableRun:
@@ -88,6 +96,7 @@ class _TableRun:
         self.nfs = nfs
         self.rng = rng
         self.outputs: list[tuple[int, bytes | None]] = []
+        self.replies: dict[int, Reply] = {}
         self.queues: dict[int, deque[_Item]] = {operator.id: deque() for operator in table.operators}
         self.mergers = {
             operator.id: Merger(operator.merge, is_checked=not has_shared_buffers)
@@ -111,16 +120,24 @@ class _TableRun:
     def _step(self, operator: Operator, item: _Item) -> None:
         if operator.kind is OperatorKind.EGRESS:
             self.outputs.append((item.number, None if item.packet is None else bytes(item.packet.data)))
+            if item.reply:
+                self.replies[item.number] = item.reply
         elif operator.kind is OperatorKind.MERGE:
             packet = item.packet
             if packet is not None and self.has_shared_buffers:
                 # The merge writes into its base, and others may still be at work on that buffer.
                 packet = packet.copy()
             released = self.mergers[operator.id].push(
-                item.branch, item.number, packet, 0, at_us=item.at_us, dropped_by=item.dropped_by
+                item.branch,
+                item.number,
+                packet,
+                0,
+                at_us=item.at_us,
+                dropped_by=item.dropped_by,
+                reply=item.reply,
             )
             for one in released:
-                merged = _Item(one.packet_id, one.at_us, one.packet, 0, one.dropped_by)
+                merged = _Item(one.packet_id, one.at_us, one.packet, 0, one.dropped_by, one.reply)
                 self._send(operator.server, operator.next[0], merged)
         elif operator.kind is OperatorKind.MIRROR:
             self._mirror(operator, item)
@@ -128,6 +145,7 @@ class _TableRun:
             assert operator.nf_index is not None
             if item.packet is not None and not self.nfs[operator.nf_index].process(item.packet, item.at_us):
                 item.packet, item.dropped_by = None, operator.nf_index
+                item.reply = take_reply(self.nfs[operator.nf_index])
             self._send(operator.server, operator.next[0], item)
 
     def _mirror(self, operator: Operator, item: _Item) -> None:
@@ -143,7 +161,9 @@ class _TableRun:
                 packet = shared
             elif packet is not None and place != last:
                 packet = packet.copy()
-            self._send(operator.server, hop, _Item(item.number, item.at_us, packet, 0, item.dropped_by))
+            self._send(
+                operator.server, hop, _Item(item.number, item.at_us, packet, 0, item.dropped_by, item.reply)
+            )
 
     def _send(self, server: str, hop: Hop, item: _Item) -> None:
         item.branch = hop.branch
@@ -175,7 +195,7 @@ def run_table(
     rng = None if schedule_seed is None else random.Random(schedule_seed)  # noqa: S311 - not a secret
     run = _TableRun(table, nfs, rng, has_shared_buffers)
     run.run(packets)
-    return Outcome(tuple(run.outputs), tuple(nf.state() for nf in nfs))
+    return Outcome(tuple(run.outputs), tuple(nf.state() for nf in nfs), run.replies)
 
 
 def compare(
@@ -201,6 +221,10 @@ def compare(
             who = "hybrid" if found is None else "sequential"
             return Difference("drop", number, f"dropped only by the {who} chain")
         return Difference("bytes", number, f"sequential {expected.hex()}, hybrid {found.hex()}")
+    for number in sorted(sequential.replies.keys() | hybrid.replies.keys()):
+        replies = sequential.replies.get(number), hybrid.replies.get(number)
+        if replies[0] != replies[1]:
+            return Difference("reply", number, f"sequential {replies[0]}, hybrid {replies[1]}")
     for index, (left, right) in enumerate(zip(sequential.states, hybrid.states, strict=True)):
         if left != right and index not in ignored_states:
             return Difference("state", index, f"sequential {left}, hybrid {right}")

@@ -10,14 +10,14 @@ the only change to it; ``len_change`` makes the payload longer or shorter and ne
 """
 
 import hashlib
-from collections import Counter
 from typing import Final
 
 from apps.chains.engine.analysis.pairs import decrements_ttl, reads_of, writes_of
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.fields import FIVE_TUPLE, Field
-from apps.chains.engine.nfs.network_function import State
+from apps.chains.engine.nfs.network_function import BaseFunction, State
 from apps.chains.engine.packets.packet import Packet
+from apps.chains.engine.packets.replies import REJECTION, Reply
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
 
 _PACKED_ORDER: Final = {field: index for index, field in enumerate(Field)}
@@ -27,7 +27,7 @@ def _digest(*parts: object) -> bytes:
     return hashlib.blake2b(repr(parts).encode(), digest_size=16).digest()
 
 
-class SyntheticNf:
+class SyntheticNf(BaseFunction):
     """A network function that obeys its profile and uses all of it.
 
     Args:
@@ -37,10 +37,9 @@ class SyntheticNf:
     """
 
     def __init__(self, profile: ActionProfile, seed: int, pool: dict[str, str] | None = None) -> None:
+        super().__init__()
         self.profile = profile
         self.seed = seed
-        self.counters: Counter[str] = Counter()
-        self.wait_us = 0
         self._memory: dict[str, str] = {} if pool is None else pool
         self._reads = sorted(reads_of(profile), key=_PACKED_ORDER.__getitem__)
         self._keys = [field for field in self._reads if field in FIVE_TUPLE]
@@ -56,6 +55,8 @@ class SyntheticNf:
             tested = [packet.get(field) for field in self._drop_reads]
             if _digest(self.seed, tested, memory)[0] < 64:
                 self.counters["dropped"] += 1
+                if self.profile.replies:
+                    self.reply = (None, REJECTION, Reply(_digest(seen, memory)))[seen[0] % 3]
                 return False
         self._write(packet, seen, memory)
         self._restructure(packet, seen)

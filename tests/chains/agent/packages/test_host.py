@@ -86,7 +86,7 @@ GOOD, BAD = frame(), frame(8023)
 FAILURES = [
     ("raise", "raised KeyError: 'on\\x00purpose' (faulty_nfs.py, line"),
     ("exit", "raised SystemExit"),
-    ("none", "process must return Verdict.PASS or Verdict.DROP, not None"),
+    ("none", "process must return a Verdict or a Reply, not None"),
     ("crash", "crashed: its process ended on signal 9"),
 ]
 

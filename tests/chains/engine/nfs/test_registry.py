@@ -150,7 +150,7 @@ def test_unknown_parameters_are_refused(name: str, params: object) -> None:
 @pytest.mark.parametrize(
     ("name", "changes", "field"),
     [
-        ("firewall", {"rules": [{"action": "reject"}]}, "params.rules[0].action"),
+        ("firewall", {"rules": [{"action": "refuse"}]}, "params.rules[0].action"),
         ("firewall", {"rules": [{"src": "10.0.0.0/99"}]}, "params.rules[0].src"),
         ("firewall", {"rules": [{"dst_port": ["90-80"]}]}, "params.rules[0].dst_port"),
         ("firewall", {"rules": [{"proto": 256}]}, "params.rules[0].proto"),
