@@ -48,6 +48,7 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "keepalived": ("keepalived", "standby gateways are not tested"),
     "bird": ("bird2", "BGP on gateways is not tested"),
     "dnsmasq": ("dnsmasq-base", "DHCP on gateways is not tested"),
+    "dig": ("bind9-dnsutils", "the example DNS filter is not tested"),
     "iptables": ("iptables", "the diagnosis of iptables firewalls is not tested"),
     "initdb": ("postgresql", "backups of a PostgreSQL that requires TLS are not tested"),
     "redis-server": ("redis-server", "rediss:// is not tested"),

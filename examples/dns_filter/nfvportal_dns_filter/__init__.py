@@ -1,0 +1,1 @@
+"""An example network function for nfvportal."""
