@@ -72,6 +72,8 @@ CLASSIFIER_COUNTS: Final = (
     "offloaded",
     "offloaded_bytes",
     "offloaded_flows",
+    "replies_sent",
+    "replies_suppressed",
 )
 CLASSIFIER_OPTIONAL: Final = {
     **dict.fromkeys(CLASSIFIER_COUNTS, _count),
