@@ -1,12 +1,13 @@
 """URLs of pages, REST and health."""
 
 from django.contrib import admin
-from django.urls import include, path
+from django.urls import include, path, re_path
 from django.views.generic import RedirectView
 
 from nfvportal.accounts.views import admin_login
 from nfvportal.inventory.views import agent_archive_file, agent_signature_file, join_script
 from nfvportal.plugins.registry import registry
+from nfvportal.rest.problems import not_found
 
 api_v1 = [
     path("", include("nfvportal.accounts.api.urls")),
@@ -51,4 +52,6 @@ urlpatterns = [
     path("admin/", admin.site.urls),
     path("api/v1/", include(api_v1)),
     path("api/docs/", include("nfvportal.rest.docs_urls")),
+    path("api/docs", RedirectView.as_view(pattern_name="api_docs", permanent=True)),
+    re_path(r"^api/.*$", not_found, name="api_not_found"),
 ]

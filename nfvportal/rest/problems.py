@@ -10,6 +10,7 @@ from typing import Any
 from django.conf import settings
 from django.core.exceptions import PermissionDenied, RequestDataTooBig
 from django.http import Http404, HttpRequest, JsonResponse
+from django.views.decorators.csrf import csrf_exempt
 from rest_framework import exceptions, status
 from rest_framework.response import Response
 from rest_framework.views import set_rollback
@@ -146,6 +147,7 @@ def field_errors(path: str, detail: Any) -> Any:
         yield {"field": path, "limit": str(detail)}
 
 
+@csrf_exempt  # it changes nothing, and clients with a token send no CSRF token
 def not_found(request: HttpRequest, exception: Exception | None = None) -> JsonResponse:
     """Answer an address below ``/api/`` that does not exist."""
     body = problem(404, f"no such endpoint: {request.path}")

@@ -388,7 +388,14 @@ PAGES: dict[str, dict[str, Rule]] = {
 # Login and logout must be open; what is not an address answers 404 to everybody. They have tests of their own.
 CHAIN = "asked-for"
 DOORS = {
-    *("/login/", "/logout/", "/admin/login/", "/admin/logout/", "/admin/password_change/", "/api/v1/.*"),
+    *(
+        "/login/",
+        "/logout/",
+        "/admin/login/",
+        "/admin/logout/",
+        "/admin/password_change/",
+    ),
+    *("/api/.*", "/api/docs"),
     *(f"/login/{path}/" for path in ("again", "cancelled", "{provider_id}", "{provider_id}/callback")),
     *(f"/second-factor/{path}" for path in ("", "authenticate/", "reauthenticate/", "totp/activate/")),
     *(f"/second-factor/{path}/" for path in ("totp/deactivate", "recovery-codes", "recovery-codes/generate")),

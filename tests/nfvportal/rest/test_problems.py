@@ -126,6 +126,11 @@ class TestOverTheRealAddresses:
         for method in ("get", "post", "delete"):
             _is_problem(getattr(session_client("admin", name=f"{method}"), method)(path), 404)
 
+    @pytest.mark.parametrize("path", ["/api/v1/slices/slice/", "/api/v1/jobs", "/api/v2/jobs/", "/api/jobs/"])
+    def test_a_wrong_address_needs_no_csrf_token(self, path: str) -> None:
+        response = Client(enforce_csrf_checks=True).post(path, {}, "application/json")
+        assert _is_problem(response, 404)["detail"] == f"no such endpoint: {path}"
+
     def test_wrong_method_names_the_right_ones(self) -> None:
         answer = token_client("admin", can_write=True).delete("/api/v1/events/")
         _is_problem(answer, 405)
