@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from django.db.models import QuerySet
 
 from apps.slices.api.serializers import SliceSerializer
+from apps.slices.formats.request import request_warnings
 from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_delete, slice_save, slices_lock
 from nfvportal.config.section import Data, Section
@@ -36,6 +37,7 @@ class Slices(Section):
             raise InvalidInputError("", str(error)) from error
         if saved.plan is None and saved.problem:
             self.warnings.append(f"{saved} is {saved.state} ({saved.problem})")
+        self.warnings += [f"{saved}: {text}" for text in request_warnings(saved.request)]
         return saved
 
     def delete(self, row: Slice) -> None:

@@ -7,7 +7,6 @@ from typing import Any, Final
 from django import forms
 
 from apps.slices.formats.request import FIELDS, FIXED, Json
-from apps.slices.formats.window import DAYS
 from nfvportal.inventory.models import Site
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.fields import RateField
@@ -109,18 +108,6 @@ class SliceForm(forms.Form):
         if text.startswith(("[", "{")):
             return StrictJSONField().to_python(text)
         return [{"type": name} for name in text.replace(",", " ").split()]
-
-    def clean_days(self) -> list[str] | None:
-        """Expand ranges such as mon-fri."""
-        days: list[str] = []
-        for word in self.cleaned_data["days"].lower().replace(",", " ").split():
-            first, _, last = word.partition("-")
-            if first in DAYS and last in DAYS:
-                week = (DAYS * 2)[DAYS.index(first) :]
-                days += week[: week.index(last) + 1]
-            else:
-                days.append(word)
-        return days or None
 
     def slice_request(self) -> Json:
         """Return the request of a valid form."""

@@ -11,11 +11,14 @@ from nfvportal.lib.errors import InvalidInputError
 
 
 @contextmanager
-def _as_validation_error() -> Iterator[None]:
+def as_validation_error() -> Iterator[None]:
+    """Turn an ``InvalidInputError`` into the error that a serializer reports at its field."""
     try:
         yield
     except InvalidInputError as error:
-        raise serializers.ValidationError(error.limit) from error
+        raise serializers.ValidationError(
+            {error.field: [error.limit]} if error.field else error.limit
+        ) from error
 
 
 class RateField(serializers.IntegerField):
@@ -23,7 +26,7 @@ class RateField(serializers.IntegerField):
 
     def to_internal_value(self, data: Any) -> int:
         """Return bit/s."""
-        with _as_validation_error():
+        with as_validation_error():
             return parse_rate("", data) if isinstance(data, str) else super().to_internal_value(data)
 
 
@@ -36,7 +39,7 @@ class PortField(serializers.IntegerField):
 
     def to_internal_value(self, data: Any) -> int:
         """Return the port."""
-        with _as_validation_error():
+        with as_validation_error():
             return (
                 parse_port("", data, *self._range)
                 if isinstance(data, str)
@@ -49,5 +52,5 @@ class MacField(serializers.CharField):
 
     def to_internal_value(self, data: Any) -> str:
         """Return the address in lower case with colons."""
-        with _as_validation_error():
+        with as_validation_error():
             return parse_mac("", data)

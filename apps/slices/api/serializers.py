@@ -1,10 +1,14 @@
 """Slices in REST and configuration files. The services validate the request as a whole."""
 
+from typing import Any
+
 from rest_framework import serializers
 
 from apps.slices.formats.request import FIELDS
 from apps.slices.models import Slice, State
 from nfvportal.inventory.models import Site
+from nfvportal.plugins.typed_input import typed_fields
+from nfvportal.rest.fields import as_validation_error
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
 
 
@@ -32,6 +36,11 @@ class SliceSerializer(StrictModelSerializer):
                 for end in ("source", "destination")
             },
         }
+
+    def to_internal_value(self, data: Any) -> Any:
+        """Accept numbers with a unit."""
+        with as_validation_error():
+            return super().to_internal_value(typed_fields(FIELDS, data))
 
 
 class SliceRejectionSerializer(StrictSerializer):

@@ -7,13 +7,15 @@ from typing import Any, Final
 
 from apps.slices.engine.admission import JITTER_FACTORS, MIN_RATE_BPS
 from apps.slices.formats.window import window_parse
-from nfvportal.inputs.values import parse_port_range, parse_rate
-from nfvportal.lib.checks import choice_of, fields_of, object_of, text_of, whole_of
+from nfvportal.inputs.values import parse_choice, parse_port_range, parse_rate, parse_whole
+from nfvportal.lib.checks import fields_of, object_of, text_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plugins.schema import Field, checked_fields
+from nfvportal.plugins.typed_input import typed_fields
 
 Json = dict[str, Any]
 MAX_RATE_BPS: Final = 400 * 10**9
+_IMPLAUSIBLE_LOSS_RATIO: Final = 0.5
 _TEMPLATE_FIELDS: Final = (
     *("guaranteed_bps", "max_bps", "latency_ms", "latency_percentile"),
     *("loss_ratio", "priority", "packet_bytes"),
@@ -85,7 +87,7 @@ def request_parse(value: object, stored: Mapping[str, Any]) -> Json:
     Raises:
         InvalidInputError: names the field.
     """
-    given = dict(object_of("", value))
+    given = typed_fields(FIELDS, object_of("", value))
     for name in given:
         if name not in FIELDS:
             raise InvalidInputError(
@@ -95,8 +97,12 @@ def request_parse(value: object, stored: Mapping[str, Any]) -> Json:
             given[name] = parse_rate(name, given[name], MIN_RATE_BPS, MAX_RATE_BPS)
         if name in FIXED and stored and given[name] != stored[name]:
             raise InvalidInputError(name, "cannot be changed; create another slice")
-    if given.get("template") and given["template"] != stored.get("template"):
-        given = TEMPLATES[choice_of("template", given["template"], TEMPLATES)] | given
+    if given.get("template"):
+        given["template"] = parse_choice("template", given["template"], TEMPLATES)
+        if given["template"] != stored.get("template"):
+            given = TEMPLATES[given["template"]] | given
+    if isinstance(loss := given.get("loss_ratio"), int | float) and 1 < loss <= 100:
+        raise InvalidInputError("loss_ratio", f"must be from 0 to 1; for a percentage, write {loss:g}%")
     request = checked_fields(FIELDS, {**stored, **given})
     request["matches"] = [
         _match(f"matches[{at}]", each) for at, each in enumerate(request["matches"] or [{}])
@@ -123,9 +129,18 @@ def request_parse(value: object, stored: Mapping[str, Any]) -> Json:
     return request
 
 
+def request_warnings(request: Json) -> list[str]:
+    """Return what is valid in a complete request, but probably not meant."""
+    if (loss := request["loss_ratio"] or 0) < _IMPLAUSIBLE_LOSS_RATIO:
+        return []
+    return [f"A loss ratio of {loss:g} allows {100 * loss:g} % packet loss. For {loss:g} %, write {loss:g}%."]
+
+
 def _match(path: str, value: object) -> Json:
     given = fields_of(path, value, optional=("protocol", *PREFIXES, *_PORTS, "dscp"))
     match = {name: each for name, each in given.items() if each not in (None, "")}
+    if "protocol" in match:
+        match["protocol"] = parse_choice(f"{path}.protocol", match["protocol"], ("tcp", "udp", "icmp"))
     for name, each in match.items():
         field = f"{path}.{name}"
         if name in PREFIXES:
@@ -143,9 +158,7 @@ def _match(path: str, value: object) -> Json:
             first, last = parse_port_range(field, each)
             match[name] = str(first) if first == last else f"{first}-{last}"
         elif name == "dscp":
-            whole_of(field, each, 0, 63)
-        else:
-            choice_of(field, each, ("tcp", "udp", "icmp"))
+            match[name] = parse_whole(field, each, 0, 63)
     if len({":" in match[name] for name in PREFIXES if name in match}) > 1:
         raise InvalidInputError(path, "must not mix IPv4 and IPv6")
     return match

@@ -10,7 +10,7 @@ from django.utils import timezone
 
 from apps.slices.engine.admission import Demand, Link, Path, Place, Shortage, admit, shortages
 from apps.slices.engine.matches import covers, overlap
-from apps.slices.formats.request import Json, request_parse
+from apps.slices.formats.request import Json, request_parse, request_warnings
 from apps.slices.formats.window import window_of
 from apps.slices.models import Slice
 from apps.slices.services.network import (
@@ -101,6 +101,7 @@ class _Admission:
     def plan(self, current: Collection[str]) -> Json:
         network = self._network
         warnings = [text for leg in network.legs for text in self._check_matches(leg)]
+        warnings += request_warnings(self._request)
         path = self._choose(current)
         legs = [self._leg(at, link) for at, link in enumerate(path.links)]
         failures = [failure for at, leg in enumerate(legs) for failure in self._failures(path, at, leg)]
