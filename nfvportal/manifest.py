@@ -222,6 +222,16 @@ MANIFEST = AppManifest(
             description="A rule's action failed, or its hourly limit or loop protection stopped it. "
             "The alarm also closes when the rule succeeds or is saved.",
         ),
+        "automation.unknown_placeholder": AlarmKind(
+            "Unknown placeholder in a rule",
+            "warning",
+            0,
+            0,
+            "/automation/rules/{automation_rule}/",
+            flaps=0,
+            description="An enabled rule has a placeholder that is not a field of its event. The rule still runs, "
+            "and its action receives the placeholder as literal text. Correct the rule.",
+        ),
         "automation.undo_failed": AlarmKind(
             "Automatic undo failed",
             "warning",
@@ -248,6 +258,7 @@ MANIFEST = AppManifest(
     seeds=["nfvportal.automation.services:rules_seed"],
     subscriptions={"automation.process_event": "nfvportal.automation.selectors:is_awaited"},
     schedule=[
+        Periodic("automation.check_rules", 60, "control", "check stored rules for unknown placeholders"),
         Periodic("automation.undo", 5, "control", "undo the actions of rules that are due"),
         Periodic(
             "events.sweep",

@@ -5,9 +5,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from nfvportal.lib.checks import choice_of
+from nfvportal.automation.event_paths import UNTYPED, checked_field
+from nfvportal.inputs.documents import flag_or_text
+from nfvportal.inputs.values import parse_choice
+from nfvportal.lib.checks import list_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.nested import lookup, value_text
 from nfvportal.plugins.schema import Field, Fields, checked_value
+from nfvportal.plugins.typed_input import typed_value
 
 Condition = Mapping[str, Any]
 # Each compares the event's value with the rule's.
@@ -24,6 +29,8 @@ OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 
 def operators_for(field: Field) -> list[str]:
     """Return the operators that apply to a field."""
+    if field is UNTYPED:
+        return list(OPERATORS)
     if field.type == "object":
         return []
     if field.is_list:
@@ -36,15 +43,37 @@ def operators_for(field: Field) -> list[str]:
 
 def checked_condition(condition: Condition, fields: Fields, path: str) -> dict[str, Any]:
     """Return a condition in its stored form. Raises ``InvalidInputError`` if it does not fit the event's fields."""
-    comparable = [name for name, field in fields.items() if operators_for(field)]
-    name = choice_of(f"{path}.field", condition.get("field"), comparable)
-    operator = choice_of(f"{path}.operator", condition.get("operator", "equals"), operators_for(fields[name]))
+    name = str(condition.get("field"))
+    field = checked_field(fields, name, f"{path}.field")
+    if not (operators := operators_for(field)):
+        inner = f"{name}{'.0' if field.is_list else ''}.{next(iter(field.fields), 'NAME')}"
+        raise InvalidInputError(f"{path}.field", f"must be a value inside {name}, such as {inner}")
+    operator = parse_choice(f"{path}.operator", condition.get("operator", "equals"), operators)
+    value, at = condition.get("value"), f"{path}.value"
     if operator == "in_network":
-        value = _network(f"{path}.value", condition.get("value"))
+        value = _network(at, value)
+    elif operator == "one_of":
+        items = list_of(at, value, 0, field.max_items)
+        value = [_value(field, name, item, f"{at}[{index}]") for index, item in enumerate(items)]
     else:
-        spec = replace(fields[name], is_list=operator == "one_of", is_optional=False, default=None)
-        value = checked_value(spec, condition.get("value"), f"{path}.value")
+        is_number = field is UNTYPED and operator in ("at_least", "at_most")
+        value = _value(Field("number") if is_number else field, name, value, at)
     return {"field": name, "operator": operator, "value": value}
+
+
+def _value(field: Field, name: str, value: object, path: str) -> Any:
+    """Return one value to compare the field ``name`` with."""
+    spec = replace(field, is_list=False, is_optional=False, default=None)
+    if field is UNTYPED and isinstance(value, int | float):
+        checked_value(Field("boolean" if isinstance(value, bool) else "number"), value, path)
+        return value
+    if field.type == "string" and type(value) is int:  # such as a rule's ID without quotes
+        value = str(value)
+    try:
+        value = typed_value(spec, value, name)
+    except InvalidInputError as error:
+        raise InvalidInputError(path, error.limit) from None
+    return checked_value(spec, value, path)
 
 
 def _network(path: str, value: object) -> str:
@@ -57,10 +86,38 @@ def _network(path: str, value: object) -> str:
 def are_met(conditions: Sequence[Condition], values: Mapping[str, Any]) -> bool:
     """Whether all conditions hold. A field that the event lacks, as from an older agent, meets none."""
     try:
-        return all(
-            (actual := values.get(each["field"])) is not None
-            and OPERATORS[each["operator"]](actual, each["value"])
-            for each in conditions
-        )
+        return all(_is_met(each, lookup(values, each["field"])) for each in conditions)
     except (TypeError, ValueError):  # a device reported a value of another type
         return False
+
+
+def _is_met(condition: Condition, actual: Any) -> bool:
+    operator, wanted = condition["operator"], condition["value"]
+    if actual is None:
+        return False
+    if "." not in condition["field"]:
+        return OPERATORS[operator](actual, wanted)
+    # No declaration gives the type of a nested value, and the rule form sends 53 and yes as text.
+    match operator:
+        case "equals" | "not_equals":
+            return _is_same(actual, wanted) == (operator == "equals")
+        case "one_of":
+            return any(_is_same(actual, each) for each in wanted)
+        case "contains" if isinstance(actual, str):
+            return value_text(wanted) in actual
+        case "contains":
+            return any(_is_same(each, wanted) for each in actual)
+        case "in_network":
+            return OPERATORS[operator](str(actual), wanted)
+    return OPERATORS[operator](_untyped(actual), wanted)
+
+
+def _is_same(first: object, second: object) -> bool:
+    """Two texts must be identical. Otherwise, text counts as the number or boolean that it spells."""
+    if isinstance(first, str) and isinstance(second, str):
+        return first == second
+    return bool(_untyped(first) == _untyped(second))
+
+
+def _untyped(value: object) -> Any:
+    return flag_or_text(value) if isinstance(value, str) else value

@@ -4,10 +4,13 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from nfvportal.automation.arguments import filled_arguments
 from nfvportal.automation.conditions import are_met
 from nfvportal.automation.models import Match, Outcome, Rule
 from nfvportal.events.models import Event
 from nfvportal.events.words import event_sentence
+from nfvportal.interfaces.catalogue import action_named, event_named
+from nfvportal.lib.nested import lookup
 from nfvportal.plugins import EventType
 from nfvportal.plugins.schema import Field, Fields
 
@@ -43,6 +46,12 @@ def event_values(event: Event) -> dict[str, Any]:
     return {**event.data, "subject": event.subject, "device": event.device_name}
 
 
+def action_input(rule: Rule, event: Event) -> dict[str, Any]:
+    """Return what a valid rule's action receives for an event."""
+    inputs, fields = action_named(rule.action).input, event_fields(event_named(rule.event))
+    return filled_arguments(rule.arguments, inputs, fields, event_values(event))
+
+
 def match_of(rule: Rule, event: Event) -> Match | None:
     """Return an unsaved match without an outcome if the event meets the rule's conditions."""
     values = event_values(event)
@@ -55,7 +64,7 @@ def match_of(rule: Rule, event: Event) -> Match | None:
         event_message=event_sentence(event)[:500],
         occurred_at=min(event.at, event.created_at),
         received_at=event.created_at,
-        group={name: values.get(name) for name in rule.group_by},
+        group={name: lookup(values, name) for name in rule.group_by},
     )
 
 

@@ -8,10 +8,9 @@ from typing import Any, Final
 
 from django.utils import timezone
 
-from nfvportal.automation.arguments import filled_arguments
-from nfvportal.automation.decisions import HOUR, History, event_values, match_of, reason_to_skip
+from nfvportal.automation.decisions import HOUR, History, action_input, match_of, reason_to_skip
 from nfvportal.automation.models import Match, Outcome, Rule
-from nfvportal.automation.validation import rule_validate
+from nfvportal.automation.validation import check_placeholders, rule_validate
 from nfvportal.events.models import Event
 from nfvportal.interfaces.catalogue import action_named
 from nfvportal.lib.errors import InvalidInputError
@@ -44,6 +43,8 @@ class DryRun:
 def dry_run(rule: Rule, hours: int) -> DryRun:
     """Return what a rule, which need not be saved, would have done. Raises ``InvalidInputError``."""
     rule_validate(rule)
+    if rule.pk is None:
+        check_placeholders(rule)
     past = Event.objects.filter(type=rule.event, created_at__gte=timezone.now() - hours * HOUR)
     events = list(past.order_by("-id")[:MAX_EVENTS])
     replay = _Replay(rule)
@@ -74,7 +75,7 @@ class _Replay:
                 self._counted[group].append(match.occurred_at)
             return Prediction(match)
         self._attempts.append(match.received_at)
-        arguments = filled_arguments(self._rule.arguments, self._inputs, event_values(event))
+        arguments = action_input(self._rule, event)
         try:
             arguments = checked_fields(self._inputs, arguments)
         except InvalidInputError as error:

@@ -11,14 +11,12 @@ from django.db import transaction
 from django.db.models import Q
 
 from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.automation.arguments import filled_arguments
-from nfvportal.automation.decisions import HOUR, History, event_values, match_of, reason_to_skip
+from nfvportal.automation.decisions import HOUR, History, action_input, match_of, reason_to_skip
 from nfvportal.automation.failures import failure_message
 from nfvportal.automation.models import Match, Outcome, Rule
 from nfvportal.automation.undoing import undo_schedule, undos_trigger
 from nfvportal.automation.validation import rule_problem
 from nfvportal.events.models import Event
-from nfvportal.interfaces.catalogue import action_named
 from nfvportal.interfaces.contract import Caller
 from nfvportal.interfaces.services import action_run, announce_change
 from nfvportal.plugins.registry import registry
@@ -61,7 +59,7 @@ def _apply(rule: Rule, event: Event) -> None:
 def _run(rule: Rule, match: Match, event: Event) -> tuple[Outcome, str]:
     if problem := rule_problem(rule):
         return Outcome.FAILED, problem[:500]
-    arguments = filled_arguments(rule.arguments, action_named(rule.action).input, event_values(event))
+    arguments = action_input(rule, event)
     caller = Caller(
         rule.owner, via=f"rule {rule.name}", reporter_id=event.device_id if event.source_key else None
     )

@@ -11,7 +11,7 @@ from nfvportal.alarms.services import alarms_clear_where
 from nfvportal.audit.services import audit_record
 from nfvportal.automation.models import Rule
 from nfvportal.automation.secrets import arguments_with_secrets, shown_arguments
-from nfvportal.automation.validation import rule_validate
+from nfvportal.automation.validation import check_placeholders, rule_validate
 from nfvportal.config.section import SystemActor
 from nfvportal.interfaces.catalogue import check_permission, is_provided
 from nfvportal.interfaces.contract import Caller
@@ -47,6 +47,7 @@ def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
         setattr(rule, name, value)
     if before is None or _definition(rule) != {**before, "is_enabled": False}:
         rule_validate(rule)
+        check_placeholders(rule)
         _check_actor(rule, actor)
         rule.owner = actor if isinstance(actor, User) else None
         rule.runs_as_portal = isinstance(actor, SystemActor)

@@ -2,6 +2,7 @@
 
 from celery import shared_task
 
+from nfvportal.automation.placeholder_alarms import placeholder_alarms_update
 from nfvportal.automation.runner import event_process
 from nfvportal.automation.undoing import undos_run
 from nfvportal.events.models import Event
@@ -18,3 +19,9 @@ def process_event(event_id: int) -> None:
 def undo() -> None:
     """Run the undos that are due."""
     undos_run()
+
+
+@shared_task(name="automation.check_rules")
+def check_rules() -> None:
+    """Raise an alarm for each stored rule with an unknown placeholder."""
+    placeholder_alarms_update()

@@ -16,6 +16,7 @@ from nfvportal.automation.models import Match, Rule
 from nfvportal.events.models import Event
 from nfvportal.interfaces.contract import Caller
 from nfvportal.interfaces.services import action_undo, announce_change
+from nfvportal.lib.nested import lookup
 
 RETRY_AFTER: Final = timedelta(seconds=30)
 MAX_ATTEMPTS: Final = 10
@@ -79,4 +80,4 @@ def _undo(match: Match) -> None:
 
 def _is_in_group(event: Event, match: Match) -> bool:
     values = event_values(event)
-    return all(values.get(name) == value for name, value in match.group.items())
+    return all(lookup(values, name) == value for name, value in match.group.items())

@@ -4,13 +4,14 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from nfvportal.accounts.access import Role, has_role
-from nfvportal.automation.arguments import check_arguments
+from nfvportal.automation.arguments import checked_arguments, unknown_placeholders
 from nfvportal.automation.conditions import checked_condition
 from nfvportal.automation.decisions import event_fields
+from nfvportal.automation.event_paths import checked_field, field_at
 from nfvportal.automation.models import Rule
+from nfvportal.automation.secrets import shown_arguments
 from nfvportal.interfaces.catalogue import action_named, denial, event_named
 from nfvportal.interfaces.contract import Caller, NotProvidedError
-from nfvportal.lib.checks import choice_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plugins import Action
 
@@ -18,7 +19,7 @@ T = TypeVar("T")
 
 
 def rule_validate(rule: Rule) -> None:
-    """Bring the conditions into their stored form. Raises ``InvalidInputError`` with the field that is wrong."""
+    """Bring conditions and arguments into their stored form. Raises ``InvalidInputError`` with the wrong field."""
     fields = event_fields(_declared("event", event_named, rule.event))
     action = _declared("action", action_named, rule.action)
     rule.conditions = [
@@ -32,9 +33,27 @@ def rule_validate(rule: Rule) -> None:
                 f"choose at least one {condition['field']} before you enable the rule",
             )
     for index, name in enumerate(rule.group_by):
-        choice_of(f"group_by[{index}]", name, fields)
-    check_arguments(rule.arguments, action.input, fields)
+        checked_field(fields, name, f"group_by[{index}]")
+    rule.arguments = checked_arguments(rule.arguments, action.input, fields)
     _check_undo(rule, action)
+
+
+def check_placeholders(rule: Rule) -> None:
+    """Raise ``InvalidInputError`` for an unknown placeholder. Only new input must pass; stored rules still run."""
+    fields = event_fields(event_named(rule.event))
+    for error in unknown_placeholders(shown_arguments(rule.arguments), fields):
+        raise error
+
+
+def rule_warning(rule: Rule) -> str:
+    """Return which placeholder a stored rule passes on as literal text; empty if none."""
+    try:
+        check_placeholders(rule)
+    except InvalidInputError as error:
+        return f"A placeholder is passed on as literal text. {error}"
+    except NotProvidedError:
+        pass  # ``rule_problem`` reports a disabled app
+    return ""
 
 
 def _check_undo(rule: Rule, action: Action) -> None:
@@ -46,7 +65,7 @@ def _check_undo(rule: Rule, action: Action) -> None:
     if rule.undo_event == rule.event:
         raise InvalidInputError("undo_event", "must differ from the event that triggers the rule")
     fields = event_fields(_declared("undo_event", event_named, rule.undo_event))
-    if missing := [name for name in rule.group_by if name not in fields]:
+    if missing := [name for name in rule.group_by if field_at(fields, name) is None]:
         raise InvalidInputError("undo_event", f"has no field {missing[0]}, by which the rule groups events")
 
 

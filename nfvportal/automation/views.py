@@ -9,7 +9,7 @@ from nfvportal.accounts.access import Role, role_required
 from nfvportal.automation.api.serializers import AutomationRuleSerializer
 from nfvportal.automation.models import Match, Outcome, Rule
 from nfvportal.automation.selectors import editor_catalogue
-from nfvportal.automation.validation import rule_problem
+from nfvportal.automation.validation import rule_problem, rule_warning
 from nfvportal.interfaces.contract import Caller
 from nfvportal.interfaces.selectors import action_run_list
 from nfvportal.pages.listing import Choice, Column, listing_of
@@ -71,5 +71,6 @@ def _editor(request: HttpRequest, rule: Rule) -> HttpResponse:
     assert isinstance(request.user, User)
     data = AutomationRuleSerializer(rule).data
     state = {"rule": data, "etag": entity_tag(data), **editor_catalogue(Caller(request.user))}
-    context = {"rule": rule, "state": state, "problem": rule_problem(rule) if rule.pk else ""}
+    problem, warning = (rule_problem(rule), rule_warning(rule)) if rule.pk else ("", "")
+    context = {"rule": rule, "state": state, "problem": problem, "warning": warning}
     return render(request, "automation/editor.html", context)

@@ -1,14 +1,17 @@
 """Title, severity and message of an event, from its ``EventType``."""
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
 from nfvportal.events.models import Event
+from nfvportal.lib.nested import value_text
 from nfvportal.plugins.manifest import EventSeverity
 from nfvportal.plugins.registry import registry
 
 EVENT_TYPES = registry().events
+_DOUBLED_FULL_STOP = re.compile(r"\.\.(?= |$)")
 
 
 def severity_of(event_type: str) -> EventSeverity:
@@ -38,7 +41,7 @@ def event_sentence(event: Event) -> str:
         told[who] = told[who] or "The portal"
     with suppress(KeyError):
         if known:
-            return known.message.format_map(told).replace("..", ".")
+            return _DOUBLED_FULL_STOP.sub(".", known.message.format_map(told))
     return f"{event_title(event.type)}: {event.subject or event.device_name}"
 
 
@@ -46,5 +49,5 @@ def _plain(value: Any) -> str:
     if isinstance(value, float):
         return f"{value:.1f}".removesuffix(".0")
     if isinstance(value, list | Mapping):
-        return ", ".join(map(str, value))
+        return value_text(value) or ("none" if isinstance(value, Mapping) else "")
     return "none" if value is None else str(value)

@@ -5,6 +5,7 @@ from typing import Any
 from django.db import models
 
 from nfvportal.accounts.sealing import without_secrets
+from nfvportal.lib.nested import value_text
 
 
 class ActionRun(models.Model):
@@ -40,6 +41,11 @@ class ActionRun(models.Model):
     def public_input(self) -> Any:
         """The input without the values of fields that are named like secrets."""
         return without_secrets(self.input)
+
+    @property
+    def input_texts(self) -> dict[str, str]:
+        """The given fields of ``public_input``, as the action log shows them."""
+        return {name: value_text(value) for name, value in self.public_input.items() if value is not None}
 
     @property
     def can_undo(self) -> bool:

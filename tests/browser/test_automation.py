@@ -51,3 +51,32 @@ def test_write_dry_run_enable_and_undo_a_rule(admin_page, watched, portal):
     expect(page.locator("#history")).to_contain_text("freeze (deleted)")
     page.get_by_role("link", name="Action log").click()
     expect(page.locator("#runs")).to_contain_text("rule freeze")
+
+
+def test_a_rule_uses_a_nested_value(admin_page, watched, portal):
+    page = admin_page
+    emit = (
+        'publish("c", "chains.nf_event", instance="dns", name="n", details={"domain": "<b>ads", "port": 53})'
+    )
+    portal.manage("shell", "--command", f"from tests.support.automation import publish; {emit}")
+    watched.open("/automation/")
+    page.get_by_role("link", name="Add rule").click()
+    page.wait_for_url("**/add/")
+    page.get_by_label("Name", exact=True).fill("nested")
+    expect(page.get_by_label("Group by nested fields")).to_be_hidden()
+    page.get_by_label("Event", exact=True).select_option("chains.nf_event")
+    page.get_by_role("button", name="Add condition").click()
+    page.get_by_label("Condition 1 field").select_option("details.")
+    page.get_by_label("Condition 1 key").fill("port")
+    page.get_by_label("Condition 1 operator").select_option("one_of")
+    page.get_by_label("Condition 1 value").fill("53, 853")
+    page.get_by_label("Group by nested fields").fill("details.domain")
+    page.get_by_label("Action", exact=True).select_option("chains.hold_changes")
+    page.locator("#argument-reason").fill("{details.domain}")
+    page.get_by_role("button", name="Start dry run").click()
+    expect(page.locator("#dry-run-result")).to_contain_text("reason <b>ads")
+    expect(page.locator("#dry-run-result")).to_contain_text("domain=<b>ads")
+    page.get_by_role("button", name="Save").click()
+    page.locator("#rules").get_by_role("link", name="nested").click()
+    expect(page.get_by_label("Condition 1 key")).to_have_value("port")
+    expect(page.get_by_label("Group by nested fields")).to_have_value("details.domain")

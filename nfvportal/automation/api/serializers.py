@@ -1,6 +1,6 @@
 """REST shapes of automation rules."""
 
-from typing import Any
+from typing import Any, Final
 
 from rest_framework import serializers
 
@@ -10,15 +10,26 @@ from nfvportal.automation.models import Match, Outcome, Rule
 from nfvportal.automation.secrets import shown_arguments
 from nfvportal.automation.services import EDITABLE
 from nfvportal.interfaces.api.serializers import ActionRunSerializer
+from nfvportal.plugins.schema import Field
+from nfvportal.plugins.typed_input import typed_fields
+from nfvportal.rest.fields import as_validation_error
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
+
+_DURATIONS: Final = dict.fromkeys(("within_s", "cooldown_s", "undo_after_s"), Field("integer"))
+_OPERATOR: Final = {"operator": Field("string", choices=list(OPERATORS))}
 
 
 class AutomationConditionSerializer(StrictSerializer):
     """Compares a field of the event with a value."""
 
-    field = serializers.CharField(max_length=64)
+    field = serializers.CharField(max_length=64, help_text="A field of the event, such as details.domain.")
     operator = serializers.ChoiceField(choices=list(OPERATORS), required=False, help_text="Default: equals.")
     value = serializers.JSONField(error_messages={"null": "is required"})
+
+    def to_internal_value(self, data: Any) -> Any:
+        """Accept the operator in any case."""
+        with as_validation_error():
+            return super().to_internal_value(typed_fields(_OPERATOR, data))
 
 
 class ArgumentsField(serializers.DictField):
@@ -49,6 +60,11 @@ class AutomationRuleSerializer(StrictModelSerializer):
     class Meta:
         model = Rule
         fields = ("id", *EDITABLE, "owner", "runs_as_portal")
+
+    def to_internal_value(self, data: Any) -> Any:
+        """Accept durations with a unit."""
+        with as_validation_error():
+            return super().to_internal_value(typed_fields(_DURATIONS, data))
 
 
 class AutomationDraftSerializer(AutomationRuleSerializer):

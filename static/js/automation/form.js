@@ -7,13 +7,35 @@ const OPERATORS = { equals: "is", not_equals: "is not", one_of: "is one of", con
 const NUMBERS = ["min_events", "within_s", "cooldown_s", "max_runs_per_hour", "undo_after_s"];
 // Stands in for a field whose app is disabled or no longer declares it.
 const UNDECLARED = { type: "string", choices: [], keys: [], suggestions: [], operators: [] };
+// A value inside an object. The portal converts the text to the value's type.
+const NESTED = { ...UNDECLARED, operators: Object.keys(OPERATORS) };
 
 export const state = JSON.parse(find("#editor-state").textContent);
 const { rule, events, actions } = state;
 
 const eventFields = () => events[rule.event]?.fields ?? {};
-const comparableNames = () => Object.keys(eventFields()).filter((name) => eventFields()[name].operators.length);
-const newCondition = (field) => ({ field, operator: eventFields()[field].operators[0], value: null });
+const rootOf = (name) => name.split(".")[0];
+const isNested = (name) => name.includes(".");
+const hasField = (name) => rootOf(name) in eventFields();
+const fieldOf = (name) => (isNested(name) ? { ...NESTED, description: eventFields()[rootOf(name)]?.description } : (eventFields()[name] ?? UNDECLARED));
+const objectNames = () => Object.keys(eventFields()).filter((name) => eventFields()[name].type === "object");
+const comparableNames = () => [...Object.keys(eventFields()).filter((name) => eventFields()[name].operators.length), ...objectNames().map((name) => `${name}.`)];
+const newCondition = (field) => ({ field, operator: fieldOf(field).operators[0], value: null });
+
+/** What follows an object's name and a dot, as an example. */
+function exampleKey(name) {
+  const { keys, is_list: isList } = eventFields()[name] ?? UNDECLARED;
+  return `${isList ? "0." : ""}${keys[0] ?? "NAME"}`;
+}
+
+const nestedExamples = () => objectNames().map((name) => `${name}.${exampleKey(name)}`);
+
+/** The input for the part of a condition's field that follows the object's name. */
+function keyInput(condition, attributes) {
+  const root = rootOf(condition.field);
+  const oninput = ({ target }) => (condition.field = `${root}.${target.value.trim()}`);
+  return make("input", { ...attributes, type: "text", value: condition.field.slice(root.length + 1), placeholder: exampleKey(root), spellcheck: "false", oninput });
+}
 
 function referencesFor(target) {
   const fits = ({ type, is_list: isList }) => isList === target.is_list && (type === target.type || (type === "integer" && target.type === "number"));
@@ -21,7 +43,8 @@ function referencesFor(target) {
 }
 
 function conditionRow(condition, index) {
-  const field = eventFields()[condition.field] ?? UNDECLARED;
+  const field = fieldOf(condition.field);
+  const hasKey = isNested(condition.field);
   const named = (part) => ({ id: `condition-${index}-${part}`, "aria-label": `Condition ${index + 1} ${part}` });
   const specFor = (operator) => ({ ...field, is_list: operator === "one_of" });
   const replaceWith = (replacement) => ({ target }) => {
@@ -32,7 +55,12 @@ function conditionRow(condition, index) {
   const setField = replaceWith((name) => [newCondition(name)]);
   const setOperator = replaceWith((operator) => [{ ...condition, operator, value: valueOf(specFor(operator), textOf(condition.value)) }]);
   const controls = [
-    select(comparableNames().map((name) => [name, name]), condition.field, { ...named("field"), onchange: setField }),
+    make(
+      "div",
+      { class: "rule-field" },
+      select(comparableNames().map((name) => [name, isNested(name) ? `${name}…` : name]), hasKey ? `${rootOf(condition.field)}.` : condition.field, { ...named("field"), onchange: setField }),
+      hasKey && keyInput(condition, named("key")),
+    ),
     select(field.operators.map((name) => [name, OPERATORS[name]]), condition.operator, { ...named("operator"), onchange: setOperator }),
     ...valueInput(specFor(condition.operator), condition.value, named("value"), (value) => (condition.value = value)),
     make("button", { class: "button button-quiet", type: "button", "aria-label": `Remove condition ${index + 1}`, onclick: replaceWith(() => []) }, "Remove"),
@@ -46,8 +74,11 @@ function showConditions() {
 }
 
 function showGroups() {
-  const onchange = () => (rule.group_by = findAll("#group_by :checked").map((box) => box.value));
-  const names = [...new Set([...Object.keys(eventFields()), ...rule.group_by])];
+  const nested = find("#group_by_nested");
+  const onchange = () => (rule.group_by = [...findAll("#group_by :checked").map((box) => box.value), ...nested.value.split(/[\s,]+/).filter(Boolean)]);
+  const names = [...new Set([...Object.keys(eventFields()), ...rule.group_by.filter((name) => !isNested(name))])];
+  Object.assign(nested, { value: rule.group_by.filter(isNested).join(", "), placeholder: `Nested fields, such as ${nestedExamples()[0]}`, oninput: onchange });
+  nested.hidden = !objectNames().length && !nested.value;
   const box = (name) => make("input", { type: "checkbox", value: name, checked: rule.group_by.includes(name), onchange });
   find("#group_by").replaceChildren(...names.map((name) => make("label", { class: "field-check", title: eventFields()[name]?.description }, box(name), name)));
 }
@@ -67,7 +98,7 @@ function argumentRow(name) {
 
 function showAction() {
   const action = actions[rule.action];
-  const references = Object.keys(eventFields()).map((name) => `{${name}}`);
+  const references = [...Object.keys(eventFields()), ...nestedExamples()].map((name) => `{${name}}`);
   find("#arguments").replaceChildren(...Object.keys({ ...action?.fields, ...rule.arguments }).map(argumentRow));
   setText(find("#action-help"), action?.description ?? "");
   setText(find("#references"), action && references.length ? `Values from the event: ${references.join(" ")}` : "");
@@ -83,8 +114,8 @@ function proposeArguments() {
 }
 
 function eventChanged() {
-  rule.conditions = rule.conditions.filter(({ field }) => field in eventFields());
-  if (!rule.group_by.every((name) => name in eventFields())) rule.group_by = ["subject"];
+  rule.conditions = rule.conditions.filter(({ field }) => hasField(field));
+  if (!rule.group_by.every(hasField)) rule.group_by = ["subject"];
   showConditions();
   showGroups();
   proposeArguments();

@@ -2,7 +2,7 @@
 
 import { make } from "../dom.js";
 
-const REFERENCE = /^\{\w+\}$/;
+const REFERENCE = /^\{\w+(\.[\w-]+)*\}$/;
 let listCount = 0;
 
 function parsed(text) {

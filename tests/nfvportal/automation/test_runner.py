@@ -23,6 +23,7 @@ from nfvportal.events.models import Event
 from nfvportal.interfaces.models import ActionRun
 from nfvportal.inventory.models import Site
 from nfvportal.plugins.registry import registry
+from nfvportal.plugins.schema import Field
 from tests.support.automation import deliver, publish, rule_make
 from tests.support.interfaces import act
 from tests.support.web import user_make
@@ -72,7 +73,8 @@ def test_operators(operator, value, matching, others):
 def test_references_keep_their_type_in_nested_values_and_messages_are_shortened():
     inputs = registry().actions["mptcp.block_connection"].input
     arguments = {"subflows": [{"src_port": "{port}"}], "tokens": "{missing}", "reason": "{port} {text}"}
-    filled = filled_arguments(arguments, inputs, {"port": 80, "text": "x" * 5000})
+    event = dict.fromkeys(("port", "missing", "text"), Field("string"))
+    filled = filled_arguments(arguments, inputs, event, {"port": 80, "text": "x" * 5000})
     assert filled == {"subflows": [{"src_port": 80}], "tokens": None, "reason": "80 " + "x" * 997}
 
 

@@ -1,0 +1,21 @@
+"""The alarm for enabled rules that were stored with a placeholder that new input may not have."""
+
+from typing import Final
+
+from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.automation.models import Rule
+from nfvportal.automation.validation import rule_warning
+
+ALARM: Final = "automation.unknown_placeholder"
+
+
+def placeholder_alarms_update() -> None:
+    """Raise the alarm of each such rule, and clear the others."""
+    ended = set(Alarm.objects.filter(kind=ALARM, lasts=True).values_list("key", flat=True))
+    for rule in Rule.objects.filter(is_enabled=True):
+        if warning := rule_warning(rule):
+            ended.discard(key := f"automation_rule:{rule.pk}")
+            alarm_report(kind=ALARM, key=key, subject=rule.name, words=warning)
+    for key in ended:
+        alarm_clear(kind=ALARM, key=key)
