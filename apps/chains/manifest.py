@@ -414,6 +414,16 @@ MANIFEST = AppManifest(
             description="An NF raised an alert of high severity, or an alert about an MPTCP connection. There is one "
             "alarm per chain and rule. It names the latest connection, and closes 15 minutes after it.",
         ),
+        "chains.manifest_invalid": AlarmKind(
+            "Fault in a program manifest",
+            "warning",
+            0,
+            0,
+            "/devices/{device}/",
+            flaps=0,
+            description="A manifest on a chain server has an alert field or a counter that cannot work, such as an "
+            "unknown severity. Its NFs keep running. Correct the file, and test it with `nfvportal nf check`.",
+        ),
         "chains.overshadowed": AlarmKind(
             "Chain shadowed by another chain",
             "warning",

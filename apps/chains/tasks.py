@@ -17,6 +17,7 @@ from apps.chains.services import (
     failover,
     losses,
     managed,
+    manifest_alarms,
     nf_health,
     nf_reports,
     rule_set_job,
@@ -85,6 +86,7 @@ def reconcile() -> None:
     deployment_requests.requests_advance()
     managed.managed_reconcile()
     losses.attachments_check()
+    manifest_alarms.manifest_alarms_sweep()
     alarms.stacking_check()
 
 

@@ -12,7 +12,12 @@ from typing import Final
 
 from apps.chains.agent.confinement import UNCONFINED, confinement_status, needs_files, needs_for
 from apps.chains.agent.packages import probe
-from apps.chains.agent.programs.installed import device_manifests, manifest_errors, missing_program
+from apps.chains.agent.programs.installed import (
+    device_manifests,
+    manifest_errors,
+    manifest_warnings,
+    missing_program,
+)
 from apps.chains.engine.nfs.declaration import DECLARATION_MAX, declaration_of
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.nfs.shipped import shipped_types
@@ -36,6 +41,7 @@ class InstalledType:
         source: the package or manifest, with its version.
         declaration: see ``declaration_of``; empty for shipped types, which the portal knows.
         error: why it cannot run.
+        warning: a fault of its manifest, despite which it runs.
         confinement: see ``confinement_status``.
     """
 
@@ -45,6 +51,7 @@ class InstalledType:
     declaration: str = ""
     error: str = ""
     confinement: str = ""
+    warning: str = ""
 
 
 class TypeScanner:
@@ -118,9 +125,11 @@ def _programs() -> Iterator[InstalledType]:
         yield InstalledType("nftables", "program", confinement=confinement_status(Needs()))
     except ProgramMissingError as error:
         yield InstalledType("nftables", "program", error=error.reason)
+    warnings = manifest_warnings()
     for name, manifest in device_manifests().items():
         missing = missing_program(manifest)
         found = InstalledType(name, "program", error=f"{missing} is not installed" if missing else "")
+        found = replace(found, warning=warnings.get(name, "")[:1000])
         found = _with_confinement(found, has_needs=manifest.needs is not None)
         source = f"{manifest.source} {manifest.version}".strip()
         is_shipped = name in shipped_types()

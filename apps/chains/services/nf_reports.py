@@ -10,6 +10,7 @@ from apps.chains.engine.nfs.declaration import DECLARATION_MAX
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.models import Chain, NfType, ServerReport
 from apps.chains.services.alarms import key_of
+from apps.chains.services.manifest_alarms import manifest_alarm_update
 from apps.chains.services.nf_types import declared_fields, nf_type_create, nf_type_update, profiles_follow
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.alarms.services import alarm_report
@@ -26,6 +27,7 @@ _LENGTHS: Final = {
     "kind": 16,
     "source": 200,
     "error": 1000,
+    "warning": 1000,
     "confinement": 500,
     "declaration": DECLARATION_MAX,
 }
@@ -46,6 +48,7 @@ def installed_types_record(*, event: Event) -> None:
     before = {row["name"]: row["declaration"] for row in report.types or () if not row["error"]}
     report.types = [_row(item) for item in items[:TYPES_MAX] if isinstance(item, dict)]
     report.save(update_fields=["types"])
+    manifest_alarm_update(device, report.types)
     for row in report.types:
         if row["declaration"] and _may_define(
             device, row, is_new=row["declaration"] != before.get(row["name"])

@@ -8,7 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from apps.chains.engine.catalogue import CATALOGUE
-from apps.chains.engine.programs.library import MANIFEST_BYTES_MAX, read_manifest, shipped_manifests
+from apps.chains.engine.programs.library import (
+    MANIFEST_BYTES_MAX,
+    read_installed_manifest,
+    read_manifest,
+    shipped_manifests,
+)
 from apps.chains.engine.programs.manifest import Manifest
 from nfvportal.inputs.text import read_bytes
 from nfvportal.lib.errors import InvalidInputError
@@ -16,7 +21,8 @@ from nfvportal.linux.commands import ProgramMissingError, find_program
 
 DEFAULT_FOLDER: Final = "/etc/nfvportal/programs"
 SUFFIXES: Final = (".yaml", ".yml")
-_read_once: Final = lru_cache(maxsize=256)(read_manifest)
+# A manifest stays the same object while its content stays the same.
+_read_once: Final = lru_cache(maxsize=256)(read_installed_manifest)
 
 
 def programs_folder() -> Path:
@@ -25,12 +31,12 @@ def programs_folder() -> Path:
 
 
 def read_manifest_file(path: Path) -> Manifest:
-    """Return the manifest in a file; the same object while the content stays the same.
+    """Return the manifest in a file, checked more strictly than an installed one.
 
     Raises:
         InvalidInputError: the file is unreadable or invalid.
     """
-    return _read_once(read_bytes(path, MANIFEST_BYTES_MAX), path.name)
+    return read_manifest(read_bytes(path, MANIFEST_BYTES_MAX), path.name)
 
 
 def device_manifests() -> dict[str, Manifest]:
@@ -48,6 +54,11 @@ def manifest_named(nf_type: str, code: str = "") -> Manifest | None:
 def manifest_errors() -> dict[str, str]:
     """Return why files in the programs folder are ignored, by file name."""
     return _scan()[1]
+
+
+def manifest_warnings() -> dict[str, str]:
+    """Return the faults of manifests that are used despite them, by type."""
+    return _scan()[2]
 
 
 def missing_program(manifest: Manifest) -> str | None:
@@ -72,22 +83,24 @@ def require_protected(path: Path) -> None:
             raise InvalidInputError(path.name, "the file and its folder must not be world-writable")
 
 
-def _scan() -> tuple[dict[str, Manifest], dict[str, str]]:
-    manifests, errors = dict(shipped_manifests()), {}
+def _scan() -> tuple[dict[str, Manifest], dict[str, str], dict[str, str]]:
+    manifests, errors, warnings = dict(shipped_manifests()), {}, {}
     try:
         paths = sorted(programs_folder().glob("[!.]*"))
     except OSError as error:
-        return manifests, {programs_folder().name: str(error)}
+        return manifests, {programs_folder().name: str(error)}, {}
     for path in paths:
         if path.suffix.lower() not in SUFFIXES:
             continue
         try:
             require_protected(path)
-            manifest = read_manifest_file(path)
+            manifest, fault = _read_once(read_bytes(path, MANIFEST_BYTES_MAX), path.name)
             slug = manifest.nf_type.slug
             if slug in manifests or slug in CATALOGUE:
                 raise InvalidInputError(path.name, f"the type {slug} already exists; choose another name")
             manifests[slug] = manifest
+            if fault:
+                warnings[slug] = str(fault)
         except (InvalidInputError, OSError) as error:
             errors[path.name] = str(error)
-    return manifests, errors
+    return manifests, errors, warnings

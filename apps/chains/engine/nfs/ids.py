@@ -13,11 +13,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
-from apps.chains.engine.nfs.alerts import SEVERITIES
 from apps.chains.engine.nfs.flow_match import ports_of
 from apps.chains.engine.nfs.matchers import Matcher, matcher_for
 from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable
 from apps.chains.engine.nfs.settings import PortSet, Settings
+from apps.chains.engine.nfs.severities import parse_severity
 from apps.chains.engine.packets.packet import Packet
 
 SIGNATURES_MAX = 1024
@@ -49,7 +49,7 @@ def read_signatures(params: Settings) -> tuple[Signature, ...]:
             _read_pattern(item),
             item.protocol("proto"),
             item.ports("dst_port"),
-            item.choice("severity", SEVERITIES, "medium"),
+            parse_severity(f"{item.path}.severity", item.values.get("severity", "medium")),
         )
     return tuple(found.values())
 

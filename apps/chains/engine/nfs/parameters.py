@@ -43,7 +43,7 @@ _SIGNATURES: Final = (
     Parameter("signatures[].pattern_hex", "1 to 128 bytes", "none", "The pattern in hexadecimal."),
     Parameter("signatures[].proto", _PROTOCOL, "any", "Match only this IP protocol."),
     Parameter("signatures[].dst_port", _PORTS, "any", "Match only these destination ports."),
-    Parameter("signatures[].severity", "`low`, `medium` or `high`", "`medium`", "Severity of its alerts."),
+    Parameter("signatures[].severity", "`low`, `medium` or `high`", "`medium`", "`critical` means `high`."),
     _flows_max(16384),
 )
 

@@ -6,9 +6,12 @@ from importlib.resources import files
 from typing import Any, Final
 
 from apps.chains.engine.programs.manifest import Manifest
+from apps.chains.engine.programs.output_checks import check_output
 from apps.chains.engine.programs.parsing import manifest_of
+from apps.chains.engine.programs.spelling import respelled
 from nfvportal.inputs.documents import Converter, Document, flag_or_text, number_or_text, read_document
 from nfvportal.lib.checks import choice_of, object_of
+from nfvportal.lib.errors import InvalidInputError
 
 MANIFEST_BYTES_MAX: Final = 1 << 20
 SHIPPED: Final = ("suricata_ids", "suricata_ips", "ndpi", "ngrep")
@@ -22,9 +25,22 @@ def read_manifest(content: bytes | str, source: str) -> Manifest:
     Raises:
         InvalidInputError: names the file, the line, the field and its limit.
     """
+    manifest, fault = read_installed_manifest(content, source)
+    if fault:
+        raise fault
+    return manifest
+
+
+def read_installed_manifest(content: bytes | str, source: str) -> tuple[Manifest, InvalidInputError | None]:
+    """Like ``read_manifest``, but return a fault in ``output`` with the manifest, which can run despite it."""
     document = _document(content, source)
     with document.locating_errors():
-        return manifest_of(_extended(document.value), source)
+        manifest = manifest_of(_extended(respelled(document.value)), source)
+    try:
+        check_output(manifest.output)
+    except InvalidInputError as error:
+        return manifest, document.error(error.field, error.limit)
+    return manifest, None
 
 
 @cache

@@ -9,13 +9,16 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
 
-from apps.chains.engine.nfs.alerts import SEVERITIES, SIGNATURE_LENGTH_MAX, Alert
+from apps.chains.engine.nfs.alerts import SIGNATURE_LENGTH_MAX, Alert
 from apps.chains.engine.nfs.settings import PROTOCOLS
+from apps.chains.engine.nfs.severities import parse_severity
 from apps.chains.engine.packets.protocols import ICMP, ICMPV6
 from apps.chains.engine.programs.rule_text import stated_severity
-from apps.chains.engine.programs.templates import lookup, regex_of, render_text, template_of
+from apps.chains.engine.programs.templates import regex_of, render_text, template_of
+from nfvportal.inputs.documents import flag_or_text
 from nfvportal.lib.checks import fields_of, object_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.nested import lookup
 
 COUNTERS_MAX: Final = 512
 RECENT_ALERTS_MAX: Final = 4096
@@ -29,8 +32,8 @@ RESERVED_COUNTERS: Final = frozenset({
 _REQUIRED: Final = ("signature", "proto", "src", "dst")
 _OPTIONAL: Final = ("src_port", "dst_port", "severity", "rule_id", "is_blocked", "rule")
 _UNKNOWN_PROTOCOL: Final = 255
-_COUNTER_NAME: Final = re.compile(r"[!-~][ -~]*")
-_COUNT: Final = re.compile(r"[0-9]{1,19}")
+COUNTER_NAME: Final = re.compile(r"[!-~][ -~]*")
+COUNT: Final = re.compile(r"[0-9]{1,19}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +112,7 @@ class OutputParser:
         for name_template, template in templates.items():
             name, count = render_text(name_template, values)[:NAME_LENGTH_MAX], render_text(template, values)
             is_valid = (
-                _COUNTER_NAME.fullmatch(name) and name not in RESERVED_COUNTERS and _COUNT.fullmatch(count)
+                COUNTER_NAME.fullmatch(name) and name not in RESERVED_COUNTERS and COUNT.fullmatch(count)
             )
             if is_valid and (name in self.counters or len(self.counters) < COUNTERS_MAX):
                 self.counters[name] = int(count) + (self.counters.get(name, 0) if is_added else 0)
@@ -165,7 +168,14 @@ def _alert(rule: OutputRule, values: Mapping[str, Any]) -> tuple[Alert, bool]:
         (texts["signature"] or f"rule {texts['rule_id']}")[:SIGNATURE_LENGTH_MAX],
         src.packed + dst.packed + struct.pack("!HHB", *ports, proto),
         has_ports,
-        texts["severity"] if texts["severity"] in SEVERITIES else "medium",
+        _severity(texts["severity"]),
         texts["rule_id"][:NAME_LENGTH_MAX],
     )
-    return alert, texts["is_blocked"] == "true"
+    return alert, flag_or_text(texts["is_blocked"]) is True
+
+
+def _severity(text: str) -> str:
+    try:
+        return parse_severity("", text)
+    except InvalidInputError:
+        return "medium"

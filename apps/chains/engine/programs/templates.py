@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from nfvportal.lib.checks import text_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.nested import lookup
 
 TEMPLATE_LENGTH_MAX: Final = 1 << 20
 _PLACEHOLDER: Final = re.compile(r"\{\{ *([\w.-]+) *(\| *raw *)?\}\}")
@@ -36,22 +37,6 @@ def template_of(field: str, value: object, known: Collection[str] | None) -> str
 def placeholders(template: str) -> list[str]:
     """Return the names that a template uses."""
     return [name for name, _ in _PLACEHOLDER.findall(template)]
-
-
-def lookup(values: Any, name: str) -> Any:
-    """Return the value at a dotted name, or ``None``.
-
-    >>> lookup({"engines": [{"rules": 3}]}, "engines.0.rules")
-    3
-    """
-    for step in name.split("."):
-        if isinstance(values, dict):
-            values = values.get(step)
-        elif isinstance(values, list) and step.isdecimal() and int(step) < len(values):
-            values = values[int(step)]
-        else:
-            return None
-    return values
 
 
 def as_text(value: object) -> str:
