@@ -58,7 +58,7 @@ function conditionRow(condition, index) {
     make(
       "div",
       { class: "rule-field" },
-      select(comparableNames().map((name) => [name, isNested(name) ? `${name}…` : name]), hasKey ? `${rootOf(condition.field)}.` : condition.field, { ...named("field"), onchange: setField }),
+      select(comparableNames().map((name) => [name, isNested(name) ? `${name}NAME` : name]), hasKey ? `${rootOf(condition.field)}.` : condition.field, { ...named("field"), onchange: setField }),
       hasKey && keyInput(condition, named("key")),
     ),
     select(field.operators.map((name) => [name, OPERATORS[name]]), condition.operator, { ...named("operator"), onchange: setOperator }),
