@@ -100,7 +100,7 @@ def _is_met(condition: Condition, actual: Any) -> bool:
     # No declaration gives the type of a nested value, and the rule form sends 53 and yes as text.
     match operator:
         case "equals" | "not_equals":
-            return _is_same(actual, wanted) == (operator == "equals")
+            return _is_same(actual, wanted) is (operator == "equals")
         case "one_of":
             return any(_is_same(actual, each) for each in wanted)
         case "contains" if isinstance(actual, str):

@@ -43,7 +43,7 @@ class DryRun:
 def dry_run(rule: Rule, hours: int) -> DryRun:
     """Return what a rule, which need not be saved, would have done. Raises ``InvalidInputError``."""
     rule_validate(rule)
-    if rule.pk is None:
+    if not rule.pk:
         check_placeholders(rule)
     past = Event.objects.filter(type=rule.event, created_at__gte=timezone.now() - hours * HOUR)
     events = list(past.order_by("-id")[:MAX_EVENTS])
