@@ -1,6 +1,7 @@
 """Between rows and the engine's values: the one file that knows both."""
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any, Final, cast
 
 from apps.chains.engine.analysis.overlap import Rule
@@ -54,12 +55,12 @@ def declared_profile(row: NfType) -> dict[str, Any] | None:
     return dict(profile_to_json(profile_parse("profile", row.declared["profile"])))
 
 
-def is_planned_as_declared(nf: NfInstance, row: NfType) -> bool:
-    """Whether an NF of a plan has the profile that its code declares now, if it declares one."""
-    if (declared := declared_profile(row)) is None:
-        return True
+def as_declared(nf: NfInstance, row: NfType | None) -> NfInstance:
+    """Return an NF of a plan with the profile that its code declares now, if it declares one."""
+    if row is None or (declared := declared_profile(row)) is None:
+        return nf
     own = profile_parse("profile", declared)
-    return nf.profile == (with_reassembly("is_mptcp_aware", own) if nf.is_mptcp_aware else own)
+    return replace(nf, profile=with_reassembly("is_mptcp_aware", own) if nf.is_mptcp_aware else own)
 
 
 def engine_chain(definition: Mapping[str, object], types: Iterable[NfType]) -> EngineChain:

@@ -9,7 +9,7 @@ from apps.chains.engine.hybrid import leaves
 from apps.chains.engine.nfs.declaration import class_declaration
 from apps.chains.engine.nfs.shipped import LEGACY_TYPES
 from apps.chains.mapping import planned_root
-from apps.chains.models import NfType, ServerReport
+from apps.chains.models import Deployment, NfType, ServerReport
 from apps.chains.selectors import nf_type_data
 from apps.chains.selectors.nf_reports import installed_types, params_check, servers_lacking
 from apps.chains.services.nf_reports import installed_types_record
@@ -22,7 +22,7 @@ from apps.chains.services.nf_types import (
 )
 from apps.chains.services.nf_views import views_refresh
 from apps.chains.services.placements import PlacementAsk, placement_make
-from apps.chains.services.plans import plan_make
+from apps.chains.services.plans import plan_make, plan_without_servers
 from apps.chains.specs import server_spec
 from nfvportal.config.render import document_yaml
 from nfvportal.config.services import config_export
@@ -157,7 +157,12 @@ def test_a_type_keeps_the_profile_of_its_code(fabric):
     assert nf_type("guard").profile["drops"] is nf_type("alias").profile["drops"] is True
     with pytest.raises(InvalidInputError, match="profile of guard has changed since this plan was made"):
         deployed(old_plan.chain, old_plan)
-    deployed(old_plan.chain)
+    moved = plan_without_servers(
+        row=Deployment(chain=old_plan.chain, plan=old_plan, device_ids={"classifier": 0}),
+        excluded=(),
+        reason="",
+    )
+    deployed(moved.chain, moved)
     assert server_spec(server)["nfs"][0]["profile"]["drops"]
 
 

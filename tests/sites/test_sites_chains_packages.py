@@ -39,16 +39,16 @@ def rows_with(operator, path, text):
     )
 
 
-def restart_agent(operator):
+def restart_agent(operator, device=DEVICE):
     def processes():
-        return run("ip", "netns", "pids", f"{PREFIX}{DEVICE}").split()
+        return run("ip", "netns", "pids", f"{PREFIX}{device}").split()
 
     commands = {pid: Path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1] for pid in processes()}
     ((pid, command),) = [one for one in commands.items() if "nfvportal.agent" in one[1]]
     os.kill(int(pid), signal.SIGTERM)
     wait_until(lambda: not processes(), "the agent ends")
-    archive = operator._folder / DEVICE / "agent.zip"
-    operator.start(DEVICE, "env", *variables(Path(command[0])), f"PYTHONPATH={archive}", *command)
+    archive = operator._folder / device / "agent.zip"
+    operator.start(device, "env", *variables(Path(command[0])), f"PYTHONPATH={archive}", *command)
 
 
 def variables(python):
@@ -75,7 +75,7 @@ def edge(operator, tmp_path_factory):
     write_distribution(environment.packages, {"passive": FAULTY["passive"], "no_import": BROKEN["no_import"]})
     environment.install(CHECKOUT / "examples/link_guard")
     rows_with(operator, "chains/nf-types/", "link_guard")
-    yield
+    yield environment
     submit(operator, f"/chains/classifiers/{device}/remove/")
 
 
@@ -150,6 +150,35 @@ def test_a_manifest_on_the_device_becomes_a_type(operator):
     alerts = "/api/v1/chains/chains/searched/alerts/"
     wait_until(lambda: answers(OPEN) and operator.browser.rows(alerts), "it reports a match", every_s=0.3)
     operator.run_job("chains/chains/searched/remove")
+
+
+def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
+    code, metadata = edge.packages / "faulty_nfs.py", edge.packages / "faulty-1.0.dist-info/METADATA"
+    working = code.read_text()
+    deploy(operator, "upgraded", DEVICE, {"passive": {}})
+    try:
+        code.write_text("import a_missing_library\n")
+        metadata.write_text(metadata.read_text().replace("1.0", "1.1"))
+        os.utime(edge.packages)  # as pip's new folder does
+        rows_with(operator, "alarms/", "keeps running faulty 1.0")
+        page.reload()
+        expect(page.locator('tr[data-type="passive"]')).to_contain_text(
+            "runs faulty 1.0; faulty 1.1 is installed"
+        )
+    finally:
+        code.write_text(working)
+        os.utime(edge.packages)
+
+    def passive():
+        servers = operator.browser.get_json("/api/v1/chains/installed-types/")["servers"]
+        return next(one for server in servers for one in server["types"] if one["name"] == "passive")
+
+    wait_until(lambda: not passive()["error"], "the correction is seen", every_s=0.3)
+    assert passive()["running"] == [{"instance": "upgraded/passive", "source": "faulty 1.0"}]
+    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/upgraded/plan')['plan']}/apply")
+    wait_until(lambda: passive()["running"][0]["source"] == "faulty 1.1", "the new version runs", every_s=0.3)
+    assert answers(OPEN)
+    operator.run_job("chains/chains/upgraded/remove")
 
 
 def test_a_deployment_fails_if_its_nf_does_not_start(operator):

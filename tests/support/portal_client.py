@@ -52,6 +52,10 @@ class PortalClient:
     def run_job(self, path: str, body: dict[str, Any] | None = None) -> Any:
         """Start a job, wait until it has succeeded, and return its result."""
         headers, _ = self.post(f"/api/v1/{path}/", body or {})
+        return self.job_result(headers, path)
+
+    def job_result(self, headers: dict[str, str], path: str) -> Any:
+        """Wait until the job of a response has succeeded, and return its result."""
         ended = ("succeeded", "failed", "cancelled")
         # Hundreds of rows take minutes on a busy machine, and each question takes from its time.
         wait_until(

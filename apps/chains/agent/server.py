@@ -62,7 +62,7 @@ class Server(PlaneRole):
             progress = asyncio.create_task(self._keep_showing_progress(), name="chains progress")
             try:
                 await self._apply_all(spec)
-            except (InvalidInputError, OSError):
+            except Exception:
                 await self._restore(spec)
                 raise
             finally:

@@ -17,7 +17,7 @@ from django.utils import timezone
 
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_MAX
-from apps.chains.mapping import is_planned_as_declared, planned_chain, planned_table
+from apps.chains.mapping import as_declared, planned_chain, planned_table
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentStatus, HopLatest, NfType, Plan
 from apps.chains.selectors import ports_shared_of
 from apps.chains.selectors.attachments import classifier_of_plan, servers_reached
@@ -63,7 +63,7 @@ def plan_check(plan: Plan) -> dict[str, int]:
                 f"nfs[{index}].type", f"{nf.type} is a model only: it can be planned but not deployed"
             )
         params_check(f"nfs[{index}]", implementation, dict(nf.params))
-        if not is_planned_as_declared(nf, types[nf.type]):
+        if as_declared(nf, types[nf.type]) != nf:
             limit = (
                 f"the action profile of {nf.type} has changed since this plan was made; plan the chain again"
             )

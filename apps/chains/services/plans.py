@@ -27,6 +27,7 @@ from apps.chains.formats.plan_json import (
     with_hazards,
 )
 from apps.chains.mapping import (
+    as_declared,
     definition_of,
     engine_chain,
     planned_chain,
@@ -34,7 +35,7 @@ from apps.chains.mapping import (
     planned_routes,
     server_of,
 )
-from apps.chains.models import Chain, Deployment, Plan
+from apps.chains.models import Chain, Deployment, NfType, Plan
 from apps.chains.selectors import implementations_by_type
 from apps.chains.selectors.attachments import classifier_for, servers_reached
 from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_servers
@@ -141,9 +142,10 @@ def plan_without_servers(*, row: Deployment, excluded: Collection[str], reason: 
     """Plan a deployed version without some servers.
 
     NFs on other servers stay there if the rest then fits, because they keep their state. The latency target is not
-    enforced: a slow chain is better than none.
+    enforced: a slow chain is better than none. An NF that was upgraded on the servers gets its new profile.
     """
-    planned = planned_chain(row.plan)
+    planned, types = planned_chain(row.plan), NfType.objects.in_bulk(field_name="slug")
+    planned = replace(planned, nfs=tuple(as_declared(nf, types.get(nf.type)) for nf in planned.nfs))
     at_hand = servers_at_hand(Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first())
     servers = tuple(server for server in at_hand if server.name not in excluded)
     free = replace(planned, slo_p99_us=None)

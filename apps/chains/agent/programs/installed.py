@@ -46,9 +46,11 @@ def device_manifests() -> dict[str, Manifest]:
 
 def manifest_named(nf_type: str, code: str = "") -> Manifest | None:
     """Return the manifest of a type, or the copy at ``code`` that a deployment runs; ``None`` for other NFs."""
-    if code:
-        return read_manifest_file(Path(code)) if code.lower().endswith(SUFFIXES) else None
-    return device_manifests().get(nf_type)
+    if not code:
+        return device_manifests().get(nf_type)
+    if (path := Path(code)).suffix.lower() not in SUFFIXES:
+        return None
+    return _read_once(read_bytes(path, MANIFEST_BYTES_MAX), path.name)[0]
 
 
 def manifest_errors() -> dict[str, str]:

@@ -114,10 +114,11 @@ class AlertLimiter:
 
     def admit(self, signature: str, now_s: float, severity: str = "medium") -> bool:
         """Return whether to report an alert, and count it if so. ``now_s`` never goes back."""
-        reports, matches = self._signatures[signature] = self._signatures.pop(signature, None) or (
+        reports, matches = self._signatures[signature] = self._signatures.get(signature) or (
             TokenBucket(SIGNATURE_BURST, SIGNATURE_EVERY_S),
             TokenBucket(SIGNATURE_BURST, FORGET_EVERY_S),
         )
+        self._signatures.move_to_end(signature)
         if len(self._signatures) > SIGNATURES_TRACKED:
             self._signatures.popitem(last=False)
         is_new, is_noisy = matches.full_at_s <= now_s, not matches.has_token(now_s)
