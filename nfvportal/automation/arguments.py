@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import Any, Final
 
 from nfvportal.automation.event_paths import PATH, UNTYPED, field_at, field_names
+from nfvportal.inputs.nested import lookup
 from nfvportal.lib.checks import fields_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.nested import lookup
 from nfvportal.plugins.schema import Field, Fields, checked_value
 from nfvportal.plugins.typed_input import typed_value
 

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from nfvportal.automation.event_paths import UNTYPED, checked_field
 from nfvportal.inputs.documents import flag_or_text
+from nfvportal.inputs.nested import lookup, value_text
 from nfvportal.inputs.values import parse_choice
 from nfvportal.lib.checks import list_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.nested import lookup, value_text
 from nfvportal.plugins.schema import Field, Fields, checked_value
 from nfvportal.plugins.typed_input import typed_value
 

@@ -9,8 +9,8 @@ from nfvportal.automation.conditions import are_met
 from nfvportal.automation.models import Match, Outcome, Rule
 from nfvportal.events.models import Event
 from nfvportal.events.words import event_sentence
+from nfvportal.inputs.nested import lookup
 from nfvportal.interfaces.catalogue import action_named, event_named
-from nfvportal.lib.nested import lookup
 from nfvportal.plugins import EventType
 from nfvportal.plugins.schema import Field, Fields
 

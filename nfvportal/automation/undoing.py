@@ -14,9 +14,9 @@ from nfvportal.automation.decisions import event_values
 from nfvportal.automation.failures import failure_message
 from nfvportal.automation.models import Match, Rule
 from nfvportal.events.models import Event
+from nfvportal.inputs.nested import lookup
 from nfvportal.interfaces.contract import Caller
 from nfvportal.interfaces.services import action_undo, announce_change
-from nfvportal.lib.nested import lookup
 
 RETRY_AFTER: Final = timedelta(seconds=30)
 MAX_ATTEMPTS: Final = 10

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Any
 
 from nfvportal.events.models import Event
-from nfvportal.lib.nested import value_text
+from nfvportal.inputs.nested import value_text
 from nfvportal.plugins.manifest import EventSeverity
 from nfvportal.plugins.registry import registry
 

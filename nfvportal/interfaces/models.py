@@ -5,7 +5,7 @@ from typing import Any
 from django.db import models
 
 from nfvportal.accounts.sealing import without_secrets
-from nfvportal.lib.nested import value_text
+from nfvportal.inputs.nested import value_text
 
 
 class ActionRun(models.Model):
