@@ -490,7 +490,10 @@ MANIFEST = AppManifest(
             "apps.chains.services.rollouts:rollout_run", "Roll out chain", about="chain"
         ),
         "chains.rule_set": JobKind(
-            "apps.chains.services.rule_set_job:rule_set_run", "Update rule set", about="rule_set"
+            "apps.chains.services.rule_set_job:rule_set_run",
+            "Update rule set",
+            minimum="admin",
+            about="rule_set",
         ),
         "chains.split_demo": JobKind("apps.chains.services.split_demo:demo_run", "Send a split signature"),
         "chains.trace": JobKind("apps.chains.services.traces:trace_run", "Trace packet", about="chain"),

@@ -203,7 +203,7 @@ def vendor(settings):
         content, missing_bytes, location = rules(10), 0, "/open.rules"
 
         def do_GET(self):
-            self.send_response(302 if self.path == "/code" else 200)
+            self.send_response(302 if self.path == "/subscription-code" else 200)
             self.send_header("Location", self.location)
             self.send_header("Content-Length", str(len(self.content) + self.missing_bytes))
             self.end_headers()
@@ -212,7 +212,7 @@ def vendor(settings):
     settings.WEBHOOK_NETWORKS = [ip_network("127.0.0.1/32")]
     with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        fields = {"name": "open", "url": f"http://127.0.0.1:{server.server_port}/code"}
+        fields = {"name": "open", "url": f"http://127.0.0.1:{server.server_port}/subscription-code"}
         rule_set_save(row=RuleSet(), fields=fields, actor=None)
         yield Handler
         server.shutdown()
@@ -246,4 +246,4 @@ def test_nightly_fetches_never_replace_good_rules_with_bad_ones(vendor, admin):
     assert admin.post(f"/api/v1/chains/rule-sets/{first.rule_set_id}/fetch/").status_code == 409
     run_job(job["id"])
     assert next_night() == (10, "")
-    assert "/code" not in session_client("viewer").get("/chains/suricata/rule-sets/").text
+    assert "/subscription-code" not in session_client("viewer").get("/chains/suricata/rule-sets/").text

@@ -187,7 +187,7 @@ def _chain_things() -> dict[str, Any]:
     return {
         "/api/v1/chains/rule-sets/": rule_set,
         "/api/v1/chains/rule-set-versions/": rule_set.versions.create(
-            content=b"", rule_count=0, skipped_count=0
+            sha256="1", content=b"", rule_count=0, skipped_count=0
         ),
         "/api/v1/chains/signature-overrides/": override,
         "/chains/suricata/rule-sets/": rule_set,

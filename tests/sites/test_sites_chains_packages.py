@@ -16,7 +16,7 @@ from playwright.sync_api import expect
 from apps.wan.engine.pair_verdict import WORKING
 from nfvportal.plane.jit.directory import cache_directory
 from tests.browser.watch import watched_page
-from tests.sites.network import PREFIX, run, shop_wire, unplugged
+from tests.sites.network import PREFIX, inside, run, shop_wire, unplugged
 from tests.sites.site_operator import TRAFFIC
 from tests.sites.test_sites_chains import BOX, CLOSED, OPEN, deploy, seen_as, submit, wait_ready
 from tests.support.chromium import chromium, chromium_path
@@ -150,6 +150,31 @@ def test_a_manifest_on_the_device_becomes_a_type(operator):
     alerts = "/api/v1/chains/chains/searched/alerts/"
     wait_until(lambda: answers(OPEN) and operator.browser.rows(alerts), "it reports a match", every_s=0.3)
     operator.run_job("chains/chains/searched/remove")
+
+
+@pytest.mark.skipif(not shutil.which("dig"), reason="needs dig")
+def test_a_rule_acts_on_the_domain_that_the_dns_filter_blocked(operator, edge):
+    edge.install(CHECKOUT / "examples/dns_filter")
+    rows_with(operator, "chains/nf-types/", "dns_filter")
+    nf = {"name": "dns", "type": "dns_filter", "params": {"domains": ["ads.example"]}}
+    operator.post(
+        "/api/v1/chains/chains/", {"name": "dns", "attachment": DEVICE, "rate_pps": 100, "nfs": [nf]}
+    )
+    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/dns/plan')['plan']}/apply")
+    rule = {
+        "name": "trackers",
+        "event": "chains.nf_event",
+        "conditions": [{"field": "details.domain", "value": "tracker.ads.example"}],
+        "action": "chains.hold_changes",
+        "arguments": {"reason": "looked up {details.domain}"},
+    }
+    path = f"/api/v1/automation/rules/{json.loads(operator.post('/api/v1/automation/rules/', rule)[1])['id']}"
+    operator.post(f"{path}/enable/", {})
+    assert "NXDOMAIN" in run(*inside(f"{DEVICE}-client", "dig", "-r", "@10.1.0.20", "tracker.ads.example"))
+    (held,) = rows_with(operator, "interfaces/runs/", "looked up tracker.ads.example")
+    operator.post(f"{path}/disable/", {})
+    operator.post(f"/api/v1/interfaces/runs/{held['id']}/undo/", {})
+    operator.run_job("chains/chains/dns/remove")
 
 
 def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):

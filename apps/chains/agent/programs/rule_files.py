@@ -152,7 +152,7 @@ def _sources(request: RuleRequest) -> Iterator[tuple[str, bytes, bool]]:
     for name in dict.fromkeys(request.params.get("rule_files", ())):
         path = programs_folder() / "suricata" / name
         try:
-            yield name, path.read_bytes().removeprefix(b"\xef\xbb\xbf"), True
+            yield name.replace("/", "_"), path.read_bytes().removeprefix(b"\xef\xbb\xbf"), True
         except OSError as error:
             raise InvalidInputError("", f"cannot read the rule file {path}: {error.strerror}") from error
     for reference, file in request.rule_sets.items():
