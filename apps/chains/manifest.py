@@ -19,6 +19,7 @@ from nfvportal.plugins import (
     Retention,
     Setting,
     Topic,
+    UserRole,
 )
 
 _CONNECTION = {
@@ -492,7 +493,7 @@ MANIFEST = AppManifest(
         "chains.rule_set": JobKind(
             "apps.chains.services.rule_set_job:rule_set_run",
             "Update rule set",
-            minimum="admin",
+            minimum=UserRole.ADMIN,
             about="rule_set",
         ),
         "chains.split_demo": JobKind("apps.chains.services.split_demo:demo_run", "Send a split signature"),

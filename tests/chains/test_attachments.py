@@ -152,6 +152,8 @@ def test_lost_packets_are_an_alarm_with_the_cause(fabric):
     assert f"the agent of {row.servers[0]} is offline" in second(3, out=200, timed_out=90)[0]
     assert second(4, out=200, timed_out=90), "without packets, nothing says that it works again"
     assert second(5, out=210, timed_out=90) == []
+    deployed(row.chain, plan_of(row.chain))
+    assert second(6, out=210, timed_out=150) == [], "the old epoch's losses are not blamed on the new servers"
 
 
 def test_a_live_chain_without_a_working_classifier_is_an_alarm():

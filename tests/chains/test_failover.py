@@ -116,7 +116,7 @@ def test_a_server_without_power_is_left_and_the_lost_state_is_named(queued):
     new = completed(moving(row))
     assert (new.status, ONE in new.servers) == ("live", False)
     state = "firewall (tracked connections), nat (NAT mappings)"
-    message = f"Lost {ONE}; the chain now runs on {new.servers[0]}. State lost: {state}."
+    message = f"Lost {ONE}; the chain moved to {new.servers[0]}. State lost: {state}."
     assert alarm("failed_over") == message
     assert event_sentence(Event.objects.get(type="chains.failed_over")).endswith(message)
     assert new.reason == f"failover from {ONE}; state lost: {state}"

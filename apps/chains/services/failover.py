@@ -95,7 +95,7 @@ def failover_run(job: JobHandle) -> dict[str, Any]:
     result = deployment_carry(row, job.progress, job.checkpoint)
     servers, state = job.params["lost_servers"], job.params["lost_state"]
     message = (
-        f"Lost {', '.join(servers)}; the chain now runs on {', '.join(row.servers)}. "
+        f"Lost {', '.join(servers)}; the chain moved to {', '.join(row.servers)}. "
         f"State lost: {', '.join(state) or 'none'}."
     )
     data = {**job.params, "servers": row.servers}

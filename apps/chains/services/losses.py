@@ -23,7 +23,8 @@ def loss_check(chain: Chain, before: LatencySample, now: LatencySample) -> None:
         return max(0, sum((now.counters.get(name) or 0) - (before.counters.get(name) or 0) for name in names))
 
     lost, passed = grown("timed_out"), grown("out", "dropped")
-    if lost > passed and (row := chain.deployments.filter(is_active=True).first()):
+    # Losses from before a switchover say nothing about the servers of the new epoch.
+    if lost > passed and (row := chain.deployments.filter(is_active=True, epoch=before.epoch).first()):
         alarm_report(
             kind=PACKETS_LOST,
             key=key_of(chain),
