@@ -176,7 +176,7 @@ def test_a_header_in_front_moves_a_field() -> None:
 
 def test_every_field_and_refusing_flag_has_words() -> None:
     assert set(FIELD_WORDS) == set(Field)
-    harmless = {Flag.TTL_DEC, Flag.LEN_CHANGE, Flag.WRITES_CHECKSUM, Flag.BOTH_WAYS}
+    harmless = {Flag.TTL_DEC, Flag.LEN_CHANGE, Flag.WRITES_CHECKSUM, Flag.BOTH_WAYS, Flag.REPLIES}
     assert set(FLAG_WORDS) == frozenset(Flag) - harmless
 
 
