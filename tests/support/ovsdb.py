@@ -6,7 +6,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +18,8 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 DATABASE = "Controllers"
 SCHEMA = {"name": DATABASE, "version": "1.0.0", "tables": {"T": {"columns": {"v": {"type": "integer"}}}}}
+# An election while a server joins can leave it joining for good, so the short timer applies only afterwards.
+JOIN_TIMER_MS, TIMER_MS = 10_000, 500
 _PATH = os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin", "/sbin"])
 
 
@@ -72,7 +74,14 @@ def ovsdb_run(
         for index in range(2, count + 2):
             data, own = f"{folder}/{index}.db", f"tcp:{prefix}.{index}:{peer_port}"
             if own == first:
-                _run("ovsdb-tool", "--election-timer=500", "create-cluster", data, str(schema), own)
+                _run(
+                    "ovsdb-tool",
+                    f"--election-timer={JOIN_TIMER_MS}",
+                    "create-cluster",
+                    data,
+                    str(schema),
+                    own,
+                )
             else:
                 _run("ovsdb-tool", "join-cluster", data, DATABASE, own, first)
             control = Path(folder, f"{index}.ctl")
@@ -90,12 +99,23 @@ def ovsdb_run(
                 )
             servers.append(Server(f"{scheme}://{prefix}.{index}:{port}", control, process))
             stack.callback(servers[-1].kill)
-        wait_until(
-            lambda: all(one.control.exists() and one.status().count(" at tcp:") == count for one in servers),
-            "all servers have joined",
-            every_s=0.05,
-        )
+            _wait_for_all(servers, lambda status: status.count(" at tcp:") == len(servers), "have joined")
+
+        def has_short_timer(status: str) -> bool:
+            servers[0].tell("cluster/change-election-timer", str(TIMER_MS))
+            return f"Election timer: {TIMER_MS}\n" in status
+
+        _wait_for_all(servers, has_short_timer, "have the short timer")
         yield servers
+
+
+def _wait_for_all(servers: Sequence[Server], condition: Callable[[str], bool], what: str) -> None:
+    try:
+        wait_until(
+            lambda: all(condition(one.status()) for one in servers), f"all servers {what}", every_s=0.05
+        )
+    except AssertionError as error:
+        raise AssertionError("\n".join([str(error), *(one.status() for one in servers)])) from None
 
 
 def _run(*command: str) -> str:
