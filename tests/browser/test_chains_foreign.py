@@ -68,5 +68,5 @@ def test_suricata_has_a_form_from_its_schema(board: Page, watched: WatchedPage) 
     board.locator("#save").click()
     board.wait_for_url("**/chains/inspected/")
     stored = call(board, "GET", "chains/inspected/")["nfs"][0]["params"]
-    assert stored == {"rules": rules, "home_net": ["10.0.0.0/8", "fc00::/7"]}
+    assert stored == {"rules": rules, "home_net": ["10.0.0.0/8", "fc00::/7"], "applies_to_open_flows": True}
     chain_delete(board, "inspected")
