@@ -109,10 +109,16 @@ def _make() -> None:
     run("ip", "link", "set", MANAGEMENT, "up")
     for number, (device, port) in enumerate(PORTS.items(), 11):
         run(*f"ip link add {port} type veth peer name mgmt0 netns {PREFIX}{device}".split())
-        run(*f"ip link set {port} master {MANAGEMENT} up".split())
+        _join_management(port)
         ip(device, f"address add 10.255.7.{number}/24 dev mgmt0")
         ip(device, "link set mgmt0 up")
     queues_set("50ms")
+
+
+def _join_management(port: str) -> None:
+    """The port gets no link-local address: Chromium aborts its requests whenever this machine's addresses change."""
+    run(*f"ip link set {port} addrgenmode none".split(), may_fail=True)  # IPv6 may be off
+    run(*f"ip link set {port} master {MANAGEMENT} up".split())
 
 
 def second_gateway_wire(site: str) -> None:
@@ -151,7 +157,8 @@ def shop_wire(name: str, number: int) -> None:
     for port, host, last in (("lan0", f"{name}-client", 10), ("wan0", f"{name}-web", 20)):
         wire(name, port, host, "eth0")
         ip(host, f"address add 10.1.0.{last}/24 dev eth0")
-    run(*f"ip link add nfv{name} up master {MANAGEMENT} type veth peer mgmt netns {PREFIX}{name}".split())
+    run(*f"ip link add nfv{name} type veth peer mgmt netns {PREFIX}{name}".split())
+    _join_management(f"nfv{name}")
     ip(name, f"address add 10.255.7.{100 + number}/24 dev mgmt")
     ip(name, "link set mgmt up")
 
