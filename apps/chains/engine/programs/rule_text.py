@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-ACTIONS: Final = ("disabled", "alert", "drop")
 # Suricata reads lines in pieces of this size, and would take the rest of a longer one for another rule.
 RULE_BYTES_MAX: Final = 8190
 _RULE: Final = re.compile(r"(alert|drop|pass|reject\w*|config)[ \t]+\S[^(]*\(")
@@ -78,7 +77,7 @@ def stated_severity(rule: str) -> str:
 
 
 def with_action(rule: str, action: str) -> str:
-    """Return a rule with one of ``ACTIONS``; empty if it is disabled.
+    """Return a rule with the action ``alert`` or ``drop``; empty for ``disabled``.
 
     A disabled rule that sets bits for other rules keeps doing so, without an alert.
     """
