@@ -5,6 +5,7 @@ up to 25 ms late. Links and gateways that share the machine then pause together.
 """
 
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.linux.realtime import use_precedence
 
 LEAST_PRECEDENCE = 19
+_spinners: list[subprocess.Popen[bytes]] = []
 
 
 class StealMeter:
@@ -43,8 +45,20 @@ def processors_awake() -> Iterator[list[int]]:
             argv = [sys.executable, "-m", __name__, str(processor), str(os.getpid())]
             process = stack.enter_context(subprocess.Popen(argv, cwd=IMPORT_ROOT, start_new_session=True))
             stack.callback(process.kill)
+            _spinners.append(process)
+            stack.callback(_spinners.remove, process)
             ids.append(process.pid)
         yield ids
+
+
+@contextmanager
+def processors_may_halt() -> Iterator[None]:
+    """Suspend ``processors_awake``, whose processes would count in a measurement of the machine's CPU time."""
+    with ExitStack() as stack:
+        for process in _spinners:
+            process.send_signal(signal.SIGSTOP)
+            stack.callback(process.send_signal, signal.SIGCONT)
+        yield
 
 
 def _ticks() -> tuple[int, int]:

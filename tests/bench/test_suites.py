@@ -9,7 +9,7 @@ import pytest
 
 from nfvportal.bench.results import result_read, result_write
 from nfvportal.bench.rows import BenchOptions
-from nfvportal.bench.steal import processors_awake
+from nfvportal.bench.steal import processors_awake, processors_may_halt
 from nfvportal.bench.suites import SUITES, suite_run
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.waiting import wait_until
@@ -38,3 +38,13 @@ def test_who_keeps_a_processor_awake_gives_way_and_ends_with_the_run() -> None:
         wait_until(lambda: {os.sched_getscheduler(each) for each in ids} == {os.SCHED_IDLE}, "all give way")
         assert [os.sched_getaffinity(each) for each in ids] == [{each} for each in os.sched_getaffinity(0)]
     assert not any(Path(f"/proc/{each}").exists() for each in ids)
+
+
+def test_processors_may_halt_during_a_measurement_of_cpu_time() -> None:
+    def stopped() -> set[bool]:
+        return {"State:\tT" in Path(f"/proc/{each}/status").read_text() for each in ids}
+
+    with processors_awake() as ids:
+        with processors_may_halt():
+            wait_until(lambda: stopped() == {True}, "all are stopped")
+        wait_until(lambda: stopped() == {False}, "all run again")

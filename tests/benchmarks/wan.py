@@ -27,6 +27,7 @@ from tests.benchmarks.wan_bed import HOME, HOST, Arrivals, WanBed, wait_for, wan
 from tests.benchmarks.wan_branches import branches_rows
 from tests.benchmarks.wan_cellular import cellular_rows
 from tests.benchmarks.wan_classes import classes_rows
+from tests.benchmarks.wan_gigabit import gigabit_rows
 from tests.benchmarks.wan_internet import bufferbloat_rows, internet_rows
 from tests.benchmarks.wan_link_types import link_type_rows
 from tests.benchmarks.wan_probing import probing_rows
@@ -401,6 +402,7 @@ PARTS = {
     "links": link_type_rows,
     "pipe": pipe_rows,
     "proxy": proxy_rows,
+    "gigabit": gigabit_rows,
     "disjoint": disjoint_rows,
     "disjoint_failover": disjoint_failover_rows,
     "classes": classes_rows,
