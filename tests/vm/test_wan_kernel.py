@@ -17,7 +17,12 @@ LIMIT_S = 1800
 SELECTED = "not (black_hole or any_answer or dns_tells)"
 # Scenario -> its files in tests/wan/agent.
 SCENARIOS = {
-    "tcp_proxy": ("test_proxy_download.py", "test_proxy_faults.py", "test_tcp_relay.py"),
+    "tcp_proxy": (
+        "test_proxy_download.py",
+        "test_proxy_faults.py",
+        "test_tcp_relay.py",
+        "test_relay_streams.py",
+    ),
     "mptcp_host": ("test_host.py", "test_mptcp_netlink.py"),
     "qos_with_fq_codel": ("test_class_queues.py",),
 }

@@ -60,6 +60,7 @@ class Carried:
         self.listen_errors: dict[Address, str] = {}
         self.has_news = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._buffer = memoryview(bytearray(CHUNK_BYTES))
 
     async def listen(self, place: Address, protocol: int, serve: Serve) -> None:
         """Serve every connection that comes to a place, which may come later than we."""
@@ -104,16 +105,15 @@ class Carried:
     async def relay(self, number: int, one: socket.socket, other: socket.socket) -> None:
         """Carry both ways until both have ended; an error resets both halves."""
         self.counts[number] += 1
-        ways = [asyncio.create_task(_carry(one, other)), asyncio.create_task(_carry(other, one))]
+        pumps = _Pump(one, other, self._buffer), _Pump(other, one, self._buffer)
         try:
-            await asyncio.gather(*ways)
+            await asyncio.gather(*(pump.start() for pump in pumps))
             for each in (one, other):
                 each.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER)
         finally:
             self.counts[number] -= 1
-            for way in ways:
-                way.cancel()
-            await asyncio.gather(*ways, return_exceptions=True)  # before their sockets are closed
+            for pump in pumps:
+                pump.stop()
 
 
 def _listening(place: Address, protocol: int) -> socket.socket:
@@ -156,15 +156,79 @@ async def connect_as(source: Address, target: Address) -> socket.socket:
     return made
 
 
-async def _carry(source: socket.socket, sink: socket.socket) -> None:
-    loop, carried_bytes = asyncio.get_running_loop(), 0
-    while data := await loop.sock_recv(source, CHUNK_BYTES):
-        if carried_bytes < TRANSFER_BYTES <= carried_bytes + len(data):
-            _widen(source)
-        carried_bytes += len(data)
-        await loop.sock_sendall(sink, data)
-        await asyncio.sleep(0)  # a socket that is always ready would never let others have their turn
-    sink.shutdown(socket.SHUT_WR)
+class _Pump:
+    """Copies one direction of a connection, at most one chunk per turn of the event loop.
+
+    It waits either for the source, or for the sink while that has not taken all of the last chunk. The socket stays
+    registered between chunks: ``sock_recv`` and ``sock_sendall`` register it for each, which costs more than the copy.
+    ``splice`` would save little, and for Multipath TCP Linux 6.1 implements it by copying.
+
+    Args:
+        buffer: shared by all pumps of the event loop, so it holds nothing between turns.
+    """
+
+    def __init__(self, source: socket.socket, sink: socket.socket, buffer: memoryview) -> None:
+        self._source, self._sink, self._buffer = source, sink, buffer
+        self._loop = asyncio.get_running_loop()
+        self._ended: asyncio.Future[None] = self._loop.create_future()
+        self._unsent: memoryview | None = None
+        self._carried_bytes = 0
+
+    def start(self) -> asyncio.Future[None]:
+        """Return a future that is done when the end of the stream is passed on, or that has the error."""
+        self._loop.add_reader(self._source.fileno(), self._turn)
+        return self._ended
+
+    def stop(self) -> None:
+        """Stop copying. Call it before either socket is closed."""
+        self._unregister()
+        self._ended.cancel()
+
+    def _unregister(self) -> None:
+        self._loop.remove_reader(self._source.fileno())
+        self._loop.remove_writer(self._sink.fileno())
+
+    def _turn(self) -> None:
+        if self._ended.done():  # failed or cancelled, and about to be stopped
+            return
+        try:
+            was_blocked = self._unsent is not None
+            if self._unsent is not None:
+                self._unsent = self._unsent[self._send(self._unsent) :] or None
+            if self._unsent is None and not self._copy():
+                self._sink.shutdown(socket.SHUT_WR)
+                self._unregister()
+                self._ended.set_result(None)
+            elif was_blocked and self._unsent is None:
+                self._loop.remove_writer(self._sink.fileno())
+                self._loop.add_reader(self._source.fileno(), self._turn)
+            elif not was_blocked and self._unsent is not None:
+                self._loop.remove_reader(self._source.fileno())
+                self._loop.add_writer(self._sink.fileno(), self._turn)
+        except Exception as error:  # the event loop would only log it, and the stream would go on with a gap
+            self._ended.set_exception(error)
+
+    def _copy(self) -> bool:
+        """Pass on a chunk if there is one; return whether the stream goes on."""
+        try:
+            size_bytes = self._source.recv_into(self._buffer)
+        except BlockingIOError:
+            return True
+        if not size_bytes:
+            return False
+        if self._carried_bytes < TRANSFER_BYTES <= self._carried_bytes + size_bytes:
+            _widen(self._source)
+        self._carried_bytes += size_bytes
+        chunk = self._buffer[:size_bytes]
+        if rest := chunk[self._send(chunk) :]:
+            self._unsent = memoryview(bytes(rest))
+        return True
+
+    def _send(self, data: memoryview) -> int:
+        try:
+            return self._sink.send(data)
+        except BlockingIOError:
+            return 0
 
 
 def _widen(source: socket.socket) -> None:
