@@ -15,6 +15,7 @@ from nfvportal.bench.rows import BenchOptions, Row
 from tests.benchmarks.chains_bulk import bulk_rows
 from tests.benchmarks.chains_calibration import calibration_rows
 from tests.benchmarks.chains_differential import differential_rows
+from tests.benchmarks.chains_memory import memory_rows
 from tests.benchmarks.chains_mirror import mirror_rows
 from tests.benchmarks.chains_operated import operated_rows
 from tests.benchmarks.chains_placement import placement_rows
@@ -62,6 +63,7 @@ PARTS = {
     "plane": plane_rows,
     "speed": speed_rows,
     "bulk": bulk_rows,
+    "memory": memory_rows,
     "reassembly": stream_rows,
     "programs": program_rows,
     "mixed": mixed_rows,
