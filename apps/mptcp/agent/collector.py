@@ -5,24 +5,40 @@ Spec: ``{"address": "0.0.0.0", "sflow_port": 6343, "ipfix_port": 4739, "datagram
 first that fits counts; what comes from others is dropped. A port that is ``null`` is not listened at.
 """
 
-from collections.abc import Callable, Mapping
-from ipaddress import ip_address, ip_network
+from collections.abc import Mapping
+from dataclasses import dataclass
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, Final
 
-from apps.mptcp.agent.collector_worker import CollectorSpec, CollectorWorker, Exporter, open_listener
 from apps.mptcp.agent.sensor import OBSERVER_MAX
-from apps.mptcp.agent.source_process import SourceRole, serve_source
-from apps.mptcp.engine.packets.ipfix import IpfixDecoder
-from apps.mptcp.engine.packets.sflow import SflowDecoder
+from apps.mptcp.agent.source_process import SourceRole
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.checks import list_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.confinement import Confinement
 
 SFLOW_PORT, IPFIX_PORT = 6343, 4739
 EXPORTERS_MAX: Final = 256
 RATE_MAX: Final = 100_000
 FIELDS: Final = frozenset({"address", "sflow_port", "ipfix_port", "datagram_rate_max", "exporters"})
+
+
+@dataclass(frozen=True, slots=True)
+class Exporter:
+    """Who may send, and which observation point its samples are of."""
+
+    network: IPv4Network | IPv6Network
+    observer: int
+
+
+@dataclass(frozen=True, slots=True)
+class CollectorSpec:
+    """Where to listen and to whom. A port is ``None`` where nothing listens."""
+
+    address: str
+    sflow_port: int | None
+    ipfix_port: int | None
+    exporters: tuple[Exporter, ...]
+    datagram_rate_max: int = 2000
 
 
 def parse_collector_spec(spec: Mapping[str, Any]) -> CollectorSpec | None:
@@ -73,24 +89,4 @@ class Collector(SourceRole):
     """The role."""
 
     def __init__(self, context: RoleContext) -> None:
-        super().__init__(context, parse_collector_spec, {"ports": {}})
-
-
-def _open(given: Mapping[str, Any]) -> Callable[[RoleContext], CollectorWorker]:
-    spec = parse_collector_spec(given)
-    assert spec is not None
-    # Loaded before datagrams wait, see the sensor.
-    SflowDecoder().feed(b"", 0)
-    IpfixDecoder().feed(b"", "", 0)
-    listeners = []
-    for name, port in (("sflow_port", spec.sflow_port), ("ipfix_port", spec.ipfix_port)):
-        try:
-            if port is not None:
-                listeners.append(open_listener(spec.address, port, is_sflow=name == "sflow_port"))
-        except OSError as error:
-            raise InvalidInputError(name, f"cannot listen on {spec.address} port {port}: {error}") from error
-    return lambda context: CollectorWorker(context, spec, listeners)
-
-
-if __name__ == "__main__":
-    serve_source(_open, Confinement("mptcp.collector", 1024))
+        super().__init__(context, "apps.mptcp.agent.collector_worker", parse_collector_spec, {"ports": {}})

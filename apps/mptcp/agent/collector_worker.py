@@ -1,4 +1,4 @@
-"""The collector's thread: takes datagrams of sFlow and IPFIX from exporters that are allowed, and decodes them.
+"""The collector's process: takes datagrams of sFlow and IPFIX from exporters that are allowed, and decodes them.
 
 Who sends a datagram is known only by its address, which on an open network anybody can forge: the list of exporters
 keeps out mistakes and noise, rates and sizes bound what the rest can cost.
@@ -10,16 +10,20 @@ import struct
 import threading
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from ipaddress import IPv4Network, IPv6Address, IPv6Network, ip_address
-from typing import Final
+from ipaddress import IPv6Address, ip_address
+from typing import Any, Final
 
+from apps.mptcp.agent.collector import CollectorSpec, Exporter, parse_collector_spec
 from apps.mptcp.agent.record_outlet import RecordOutlet, SourceCounts
+from apps.mptcp.agent.source_process import serve_source
 from apps.mptcp.engine.packets.ipfix import IpfixDecoder
 from apps.mptcp.engine.packets.records import PacketRecords
 from apps.mptcp.engine.packets.sflow import SflowDecoder
 from nfvportal.agent.role import RoleContext
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.confinement import Confinement
 
 DATAGRAM_BYTES_MAX: Final = 16_384
 BURST: Final = 256
@@ -29,25 +33,6 @@ SENDERS_KNOWN: Final = 4096
 NOT_ALLOWED, OVER_RATE, TOO_LONG = "not_allowed", "over_rate", "too_long"
 _RECEIVE_BYTES: Final = 8 << 20
 _SO_RXQ_OVFL, _SO_RCVBUFFORCE = 40, 33
-
-
-@dataclass(frozen=True, slots=True)
-class Exporter:
-    """Who may send, and which observation point its samples are of."""
-
-    network: IPv4Network | IPv6Network
-    observer: int
-
-
-@dataclass(frozen=True, slots=True)
-class CollectorSpec:
-    """Where to listen and to whom; see ``collector``. A port is ``None`` where nothing listens."""
-
-    address: str
-    sflow_port: int | None
-    ipfix_port: int | None
-    exporters: tuple[Exporter, ...]
-    datagram_rate_max: int = 2000
 
 
 @dataclass(slots=True)
@@ -253,3 +238,23 @@ class CollectorWorker:
         if listener.is_sflow:
             return self._sflow.feed(data, at_us, sender.observer)
         return self._ipfix.feed(data, sender.name, at_us, sender.observer, port=port)
+
+
+def _open(given: Mapping[str, Any]) -> Callable[[RoleContext], CollectorWorker]:
+    spec = parse_collector_spec(given)
+    assert spec is not None
+    # Loaded before datagrams wait.
+    SflowDecoder().feed(b"", 0)
+    IpfixDecoder().feed(b"", "", 0)
+    listeners = []
+    for name, port in (("sflow_port", spec.sflow_port), ("ipfix_port", spec.ipfix_port)):
+        try:
+            if port is not None:
+                listeners.append(open_listener(spec.address, port, is_sflow=name == "sflow_port"))
+        except OSError as error:
+            raise InvalidInputError(name, f"cannot listen on {spec.address} port {port}: {error}") from error
+    return lambda context: CollectorWorker(context, spec, listeners)
+
+
+if __name__ == "__main__":
+    serve_source(_open, Confinement("mptcp.collector", 1024))

@@ -5,27 +5,32 @@ stops. The first field is required.
 ``mptcp_only`` lets the kernel pass over what makes no record. Of several sensors each has its own ``observer``.
 """
 
-from collections.abc import Callable, Mapping
-from dataclasses import fields
+from collections.abc import Mapping
+from dataclasses import dataclass, fields
 from typing import Any, Final
 
 from apps.mptcp.agent.packet_filter import SNAPLEN_MAX
-from apps.mptcp.agent.pcap_stream import LINK_RAW, pcap_head
-from apps.mptcp.agent.sensor_worker import SensorSpec, SensorWorker, open_ring
-from apps.mptcp.agent.source_process import SourceRole, serve_source
-from apps.mptcp.engine.packets.capture import CaptureDecoder
+from apps.mptcp.agent.source_process import SourceRole
 from nfvportal.agent.role import RoleContext
 from nfvportal.inputs.config_text import interface_of
 from nfvportal.lib.checks import flag_of, number_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.confinement import Confinement
 
 # IPv4 with options and TCP with options: what a sample must hold to be worth anything.
 SNAPLEN_MIN: Final = 100
 SAMPLING_RATIO_MIN: Final = 1e-6
 OBSERVER_MAX: Final = 65_535
-# It opens its ring again when the interface returns.
-CONFINEMENT: Final = Confinement("mptcp.sensor", 1024, ("net_raw",), ("packet", "inet"))
+
+
+@dataclass(frozen=True, slots=True)
+class SensorSpec:
+    """What to sample."""
+
+    interface: str
+    sampling_ratio: float = 0.01
+    mptcp_only: bool = True
+    snaplen: int = 128
+    observer: int = 0
 
 
 def parse_sensor_spec(spec: Mapping[str, Any]) -> SensorSpec | None:
@@ -51,20 +56,4 @@ class Sensor(SourceRole):
     """The role."""
 
     def __init__(self, context: RoleContext) -> None:
-        super().__init__(context, parse_sensor_spec, {"interface": None})
-
-
-def _open(given: Mapping[str, Any]) -> Callable[[RoleContext], SensorWorker]:
-    spec = parse_sensor_spec(given)
-    assert spec is not None
-    # The first packet a process decodes loads the decoder: not with a ring open.
-    CaptureDecoder().feed(pcap_head(LINK_RAW, spec.snaplen) + bytes(16))
-    try:
-        ring = open_ring(spec)
-    except OSError as error:
-        raise InvalidInputError("interface", f"{spec.interface} cannot be sampled: {error}") from error
-    return lambda context: SensorWorker(context, spec, ring)
-
-
-if __name__ == "__main__":
-    serve_source(_open, CONFINEMENT)
+        super().__init__(context, "apps.mptcp.agent.sensor_worker", parse_sensor_spec, {"interface": None})

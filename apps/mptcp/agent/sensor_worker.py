@@ -1,34 +1,31 @@
-"""The sensor's thread: takes what the kernel sampled on an interface, decodes it and hands it on."""
+"""The sensor's process: takes what the kernel sampled on an interface, decodes it and hands it on."""
 
 import logging
 import select
 import socket
 import threading
 import time
-from dataclasses import asdict, dataclass
-from typing import Final
+from collections.abc import Callable, Mapping
+from dataclasses import asdict
+from typing import Any, Final
 
 from apps.mptcp.agent.packet_filter import sampling_program
-from apps.mptcp.agent.pcap_stream import LINK_RAW, pcap_head, pcap_take
+from apps.mptcp.agent.pcap_stream import BLOCKS_AT_ONCE, pcap_take
 from apps.mptcp.agent.record_outlet import RecordOutlet, SourceCounts
-from apps.mptcp.engine.packets.capture import CaptureDecoder
+from apps.mptcp.agent.sensor import SensorSpec, parse_sensor_spec
+from apps.mptcp.agent.source_process import serve_source
+from apps.mptcp.engine.packets.sampled import SampledDecoder
 from nfvportal.agent.role import RoleContext
-from nfvportal.plane.packet_ring import PacketRing
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.confinement import Confinement
+from nfvportal.plane.jit.kernels import load_all
+from nfvportal.plane.packet_ring import BLOCK_BYTES, PacketRing
 
 logger = logging.getLogger(__name__)
 TURN_MS: Final = 100
 LOOK_EVERY_S: Final = 0.5
-
-
-@dataclass(frozen=True, slots=True)
-class SensorSpec:
-    """What to sample; see ``sensor``."""
-
-    interface: str
-    sampling_ratio: float = 0.01
-    mptcp_only: bool = True
-    snaplen: int = 128
-    observer: int = 0
+# It opens its ring again when the interface returns.
+CONFINEMENT: Final = Confinement("mptcp.sensor", 1024, ("net_raw",), ("packet", "inet"))
 
 
 def open_ring(spec: SensorSpec) -> PacketRing:
@@ -55,7 +52,7 @@ class SensorWorker:
         self._context = context
         self._ring: PacketRing | None = ring
         self._before = (0, 0)  # counts of rings that are gone
-        self._decoder = CaptureDecoder(spec.observer)
+        self._decoder = SampledDecoder(spec.observer, BLOCKS_AT_ONCE * BLOCK_BYTES)
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name=f"sensor {spec.interface}", daemon=True)
         self._thread.start()
@@ -63,7 +60,7 @@ class SensorWorker:
     @property
     def malformed_count(self) -> int:
         """Broken packets and options so far."""
-        return self._decoder.report.malformed_count
+        return self._decoder.malformed_count
 
     @property
     def is_alive(self) -> bool:
@@ -88,7 +85,6 @@ class SensorWorker:
         self._thread.join()
 
     def _run(self) -> None:
-        self._decoder.feed(pcap_head(LINK_RAW, self.spec.snaplen))
         looked_s = time.monotonic()
         while not self._stop.is_set():
             self._take()
@@ -110,7 +106,7 @@ class SensorWorker:
         events = poll.poll(TURN_MS)
         taken = pcap_take(self._ring)
         if taken:
-            self.outlet.add(self._decoder.feed(taken), self.counts, time.monotonic())
+            self.outlet.add(self._decoder.decode(taken), self.counts, time.monotonic())
         elif events and events[0][1] & select.POLLERR:
             self._lose("the interface went down")
 
@@ -154,3 +150,18 @@ class SensorWorker:
     def _tell(self, event: str, reason: str) -> None:
         data = {"interface": self.spec.interface, "observer": self.spec.observer, "reason": reason}
         self._context.emit(event, data)
+
+
+def _open(given: Mapping[str, Any]) -> Callable[[RoleContext], SensorWorker]:
+    spec = parse_sensor_spec(given)
+    assert spec is not None
+    load_all()  # before the ring fills
+    try:
+        ring = open_ring(spec)
+    except OSError as error:
+        raise InvalidInputError("interface", f"{spec.interface} cannot be sampled: {error}") from error
+    return lambda context: SensorWorker(context, spec, ring)
+
+
+if __name__ == "__main__":
+    serve_source(_open, CONFINEMENT)

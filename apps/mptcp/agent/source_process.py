@@ -1,4 +1,4 @@
-"""Runs a sensor or a collector in a confined process, so that the agent parses no packet.
+"""Runs a sensor or a collector in a confined process, so that the agent parses no packet and imports no decoder.
 
 The process gets its spec as an argument, and stops when its input ends. It writes JSON lines, each with one of the keys
 ``error``, ``state``, ``event`` and ``samples``.
@@ -13,6 +13,7 @@ import sys
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -22,7 +23,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import at_normal_priority
 from nfvportal.linux.confinement import Confinement
 from nfvportal.linux.descriptors import readable
-from nfvportal.plane.jit.builds import is_ready
+from nfvportal.linux.mapped_files import release_library
 from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.plane.sources import child_environment
 
@@ -50,14 +51,25 @@ class SourceRole:
     """Keeps the process of a spec running; see ``nfvportal.agent.role.Role``.
 
     Args:
-        parse: checks a spec; returns ``None`` for one that stops the role. Its module calls ``serve_source``.
+        module: the program of the process; it calls ``serve_source``.
+        parse: checks a spec; returns ``None`` for one that stops the role.
         idle: the state without a process.
+
+    Raises:
+        ModuleNotFoundError: a library that the process needs is not installed.
     """
 
     def __init__(
-        self, context: RoleContext, parse: Callable[[Mapping[str, Any]], object], idle: Mapping[str, object]
+        self,
+        context: RoleContext,
+        module: str,
+        parse: Callable[[Mapping[str, Any]], object],
+        idle: Mapping[str, object],
     ) -> None:
-        self._context, self._parse = context, parse
+        for library in ("numpy", "numba", "llvmlite"):
+            if find_spec(library) is None:
+                raise ModuleNotFoundError(f"No module named {library!r}", name=library)
+        self._context, self._module, self._parse = context, module, parse
         self._state = self._idle = idle
         self._running: object = None
         self._process: Process | None = None
@@ -70,8 +82,6 @@ class SourceRole:
         await self.close()
         if wanted is None:
             return
-        while not is_ready(engine.KERNEL_SET):  # noqa: ASYNC110  # another process compiles the decoders
-            await asyncio.sleep(COMPILED_EVERY_S)
         await self._start(spec)
         self._running, self._keeper = wanted, asyncio.create_task(self._keep(spec))
 
@@ -87,7 +97,7 @@ class SourceRole:
 
     async def _start(self, spec: Mapping[str, Any]) -> None:
         self._process = await asyncio.create_subprocess_exec(
-            *at_normal_priority(sys.executable, "-P", "-m", self._parse.__module__, json.dumps(spec)),
+            *at_normal_priority(sys.executable, "-P", "-m", self._module, json.dumps(spec)),
             stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, env=child_environment(),
             limit=LINE_BYTES_MAX,
         )  # fmt: skip
@@ -174,13 +184,19 @@ def serve_source(
     Args:
         open_source: opens the sockets of a spec, still as root, and returns what starts the worker.
     """
+    from nfvportal.plane.jit.builds import is_ready  # loads LLVM, which the agent does not need
+
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    while not is_ready(engine.KERNEL_SET):  # another process compiles the decoders
+        if readable([sys.stdin.fileno()], COMPILED_EVERY_S):
+            return
     output = _Output()
     try:
         start = open_source(json.loads(sys.argv[1]))
     except InvalidInputError as error:
         output.write(error=[error.field, error.limit])
         return
+    release_library("libllvmlite")
     replace(confinement, reads=(str(cache_directory()),)).apply()
     worker, reported = start(output), None
     while worker.is_alive:

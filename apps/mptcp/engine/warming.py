@@ -6,6 +6,7 @@ from apps.mptcp.engine.answers.values import FlowKey
 from apps.mptcp.engine.connections.associator import Associator
 from apps.mptcp.engine.packets import capture
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag, address_text
+from apps.mptcp.engine.packets.sampled import SampledDecoder
 from apps.mptcp.engine.thresholds import AssociatorConfig
 from nfvportal.plane.jit.kernels import build
 
@@ -18,6 +19,7 @@ _WIDE: Final = _NARROW | Has.DSN_64 | Has.DATA_ACK_64
 def warm_up() -> None:
     """Run decoders and association once over a few made packets that need every compiled function."""
     capture.warm_up()
+    SampledDecoder(0, 0).decode(b"")
     machine = Associator(AssociatorConfig(forget_s=120.0))
     for turn in range(3):
         at = 1 + 1000 * turn

@@ -8,8 +8,7 @@ from typing import Any
 import pytest
 
 from apps.mptcp.agent.record_outlet import RecordOutlet, SourceCounts
-from apps.mptcp.agent.sensor import Sensor, parse_sensor_spec
-from apps.mptcp.agent.sensor_worker import SensorSpec
+from apps.mptcp.agent.sensor import Sensor, SensorSpec, parse_sensor_spec
 from apps.mptcp.engine.packets.record_batch import BATCH_RECORDS_MAX, columns_to_records
 from apps.mptcp.engine.packets.records import PacketRecords
 from nfvportal.lib.errors import InvalidInputError

@@ -13,7 +13,7 @@ from tests.support.mptcp_scene import capture_of, whole
 
 
 def entries() -> dict[str, Kernel]:
-    """Return compiled functions that no compiled one calls, by name: those that Python calls."""
+    """Return the array kernels that no compiled one calls, by name: those that Python calls."""
     found, called = {}, set()
     for module in pkgutil.walk_packages(engine.__path__, f"{engine.__name__}."):
         own = importlib.import_module(module.name)
@@ -21,7 +21,7 @@ def entries() -> dict[str, Kernel]:
             if isinstance(one, Kernel) and one.__module__ == module.name:
                 found[label] = one
                 called.update(one.py_func.__code__.co_names)
-    return {name: one for name, one in found.items() if name not in called}
+    return {name: one for name, one in found.items() if name not in called and not one.is_standalone}
 
 
 def test_everything_that_python_calls_is_compiled_once() -> None:

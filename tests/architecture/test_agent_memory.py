@@ -1,0 +1,60 @@
+"""Each process on a device loads only the large libraries that it needs."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+from apps.mptcp.engine import KERNEL_SET
+from nfvportal.plane.jit.builds import wait_until_ready
+
+ROOT = Path(__file__).resolve().parents[2]
+LARGE = {"numpy", "numba", "llvmlite", "hyperscan", "highspy"}
+ALL_ROLES = """
+import pkgutil, nfvportal.agent.__main__
+for implementation in nfvportal.agent.roles.ROLES.values():
+    pkgutil.resolve_name(implementation)
+"""
+SENSOR = """
+from apps.mptcp.agent import sensor_worker
+sensor_worker.load_all()
+sensor_worker.SampledDecoder(0, 16).decode(bytes(16))
+"""
+# Prints the resident kB of LLVM before and after the release, and whether it still works.
+RELEASE = r"""
+import re, llvmlite.binding as llvm
+from nfvportal.linux.mapped_files import release_library
+def resident_kb():
+    return sum(map(int, re.findall(r"libllvmlite.*\n(?:.*\n)*?Rss: +(\d+)", open("/proc/self/smaps").read())))
+triple, before_kb = llvm.get_process_triple(), resident_kb()
+release_library("libllvmlite")
+print(before_kb, resident_kb(), llvm.get_process_triple() == triple)
+"""
+
+
+def printed(code: str) -> list[str]:
+    done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.split()
+
+
+def large_libraries(code: str) -> set[str]:
+    return LARGE.intersection(printed(f"{code}\nimport sys; print(*sys.modules)"))
+
+
+def test_the_agent_with_every_role_and_the_proxy_load_none() -> None:
+    assert large_libraries(f"{ALL_ROLES}\nimport apps.wan.agent.proxy.process") == set()
+
+
+def test_a_forwarder_loads_only_the_linker() -> None:
+    assert large_libraries("import apps.chains.agent.forwarder") == {"llvmlite"}
+
+
+def test_a_sensor_decodes_without_numba() -> None:
+    wait_until_ready(KERNEL_SET)
+    assert large_libraries(SENSOR) == {"numpy", "llvmlite"}
+
+
+def test_a_released_library_is_hardly_resident_and_still_works() -> None:
+    before_kb, after_kb, works = printed(RELEASE)
+    assert int(after_kb) < int(before_kb) / 2
+    assert works == "True"
