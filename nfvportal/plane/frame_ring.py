@@ -58,7 +58,9 @@ _LISTED_BYTES: Final = PACKET_MAX + 320
 # The kernel wants whole pages. Loops want no gap between blocks: every slot size divides 63 pages of 4 KiB or more.
 _BLOCK_PAGES: Final = 63
 # A deep ring holds a tenth of a second at 150 000 frames a second.
-_RING_BYTES, _DEEP_RING_BYTES = 6_000_000, 37_000_000
+_RING_BYTES, _DEEP_RING_SLOTS = 6_000_000, 16_128
+# Its slots are smaller where the MTU allows. If the MTU grows later, frames that do not fit are read as long ones.
+_SMALL_SLOT_BYTES, _SMALL_MTU = 1792, 1600
 # Before each frame, for headers that loops put there.
 _HEAD_ROOM: Final = 64
 SLOTS, COUNT, NEXT, HELD, HAS_BUNDLES, BYTES, HAS_OFFLOADS, HELD_FRAMES, DONE, DESCRIPTOR, FRAMES = range(
@@ -112,12 +114,14 @@ class RingSocket(PacketSocket):
             self._sender.bind((interface, 0))
             self._sender.setblocking(False)
             self.out = self._sender.fileno()
-        slot_bytes = SLOT_BYTES
+        slot_bytes = (
+            _SMALL_SLOT_BYTES if is_deep and not has_bundles and self.mtu <= _SMALL_MTU else SLOT_BYTES
+        )
         if has_bundles and self.mtu + 14 > FRAME_MAX:
             self.frame_max = min(self.mtu + 14, HELD_MAX)
             slot_bytes = next(size for size in _JUMBO_SLOT_BYTES if size >= _BEFORE_FRAME + self.frame_max)
         block_bytes = _BLOCK_PAGES * mmap.PAGESIZE
-        blocks = math.ceil((_DEEP_RING_BYTES if is_deep else _RING_BYTES) / block_bytes)
+        blocks = math.ceil((_DEEP_RING_SLOTS * slot_bytes if is_deep else _RING_BYTES) / block_bytes)
         count = block_bytes // slot_bytes * blocks
         request = struct.pack("=4I", block_bytes, blocks, slot_bytes, count)
         self._socket.setsockopt(SOL_PACKET, _RX_RING, request)

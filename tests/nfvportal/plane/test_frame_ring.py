@@ -110,6 +110,41 @@ def test_rings_work_with_every_page_size(page_bytes: int, monkeypatch: pytest.Mo
         assert sorted(taken) == frames
 
 
+@pytest.mark.parametrize(("mtu", "size_mb"), [(1500, 29), (1600, 29), (2000, 37)])
+@in_namespace
+def test_a_deep_ring_holds_a_burst_of_16_000_full_frames(mtu: int, size_mb: int) -> None:
+    ip(f"link add near mtu {mtu} type veth peer name far mtu {mtu}")
+    for end in ("near", "far"):
+        ip(f"link set {end} up")
+    reader, sender, taken = RingSocket("near", is_deep=True), PacketSocket("far", 0), []
+    assert round(len(reader._slots) / 1e6) == size_mb
+    frame = READER + OTHER + b"\x88\xb5" + random.Random(mtu).randbytes(mtu)
+    for _ in range(16_000):
+        sender.send(frame)
+
+    def take() -> int:
+        while count := receive(reader.ring):
+            taken.extend(frame_copy(reader.ring, number) for number in range(count))
+            give_back(reader.ring)
+        return taken.count(frame)
+
+    wait_until(lambda: take() == 16_000, "all frames arrive whole")
+
+
+@in_namespace
+def test_a_deep_ring_reads_frames_that_a_later_mtu_allows() -> None:
+    ip("link add near type veth peer name far mtu 2000")
+    ip("link set near mtu 1500")
+    for end in ("near", "far"):
+        ip(f"link set {end} addrgenmode none")
+        ip(f"link set {end} up")
+    reader, frame = RingSocket("near", is_deep=True), READER + OTHER + b"\x88\xb5" + bytes(range(200)) * 10
+    ip("link set near mtu 2000")
+    PacketSocket("far", 0).send(frame)
+    wait_until(lambda: receive(reader.ring), "the frame arrives")
+    assert reader.long_frame(0) == [frame]
+
+
 def test_tags_are_put_back() -> None:
     ring, frame = FakeRing(has_bundles=False), bytes(range(60))
     ring.put(frame, TAG_VALID, 7)
