@@ -70,9 +70,10 @@ class SentPacket:
 
 
 def block_count(rate_bps: int) -> int:
-    """Return how many blocks hold what leaves at a rate: a power of two, so that one more site rarely changes it."""
+    """Return how many blocks hold what leaves at a rate: in coarse steps, so that one more site rarely changes it."""
     blocks = int(rate_bps / 8 * KEEP_S * 2 / BLOCK_BYTES) + MIN_BLOCKS
-    return min(MAX_BLOCKS, 1 << (blocks - 1).bit_length())
+    step = 1 << blocks.bit_length() - 3  # four sizes between two powers of two
+    return min(MAX_BLOCKS, -(-blocks // step) * step)
 
 
 class ReplayRing(PacketRing):
