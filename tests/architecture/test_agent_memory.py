@@ -4,8 +4,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+from apps.mptcp.agent.sensor import Sensor
 from apps.mptcp.engine import KERNEL_SET
 from nfvportal.plane.jit.builds import wait_until_ready
+from tests.mptcp.agent.test_sensor import Context
 
 ROOT = Path(__file__).resolve().parents[2]
 LARGE = {"numpy", "numba", "llvmlite", "hyperscan", "highspy"}
@@ -52,6 +56,12 @@ def test_a_forwarder_loads_only_the_linker() -> None:
 def test_a_sensor_decodes_without_numba() -> None:
     wait_until_ready(KERNEL_SET)
     assert large_libraries(SENSOR) == {"numpy", "llvmlite"}
+
+
+def test_a_sensor_names_a_missing_library_although_the_agent_does_not_import_it(monkeypatch) -> None:
+    monkeypatch.setitem(sys.modules, "numpy", None)
+    with pytest.raises(ModuleNotFoundError, match="No module named 'numpy'"):
+        Sensor(Context())
 
 
 def test_a_released_library_is_hardly_resident_and_still_works() -> None:

@@ -6,8 +6,8 @@ firewall, an MPTCP-aware Suricata and the monitor of a slice; an MPTCP sensor an
 Counted is the PSS of every process in the gateway's network namespace and of their descendants:
 
 - Packet rings are included: the kernel allocates them, and the processes map them.
-- Third-party daemons (Suricata, wireguard-go) have a row of their own, because their rules and the kernel decide on it.
-- Socket buffers, nftables, BPF maps that are not mapped and other kernel memory are not included.
+- Third-party daemons have a row of their own: Suricata, and wireguard-go where the kernel has no WireGuard.
+- Socket buffers, nftables, other kernel memory, and page cache that no process maps are not included.
 - A page of a file counts in full unless another of these processes maps it too. The kernel's own PSS would share it
   with the portal and the other agents, which on a real gateway run elsewhere.
 """
@@ -20,9 +20,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from apps.mptcp.engine import KERNEL_SET
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.commands import ProgramMissingError, find_program
+from nfvportal.plane.jit.builds import wait_until_ready
 from tests.benchmarks.process_memory import Usage, descendants, usage_of
 from tests.internet.conftest import InternetOperator
 from tests.internet.features import DENIED, GATEWAY, SLICE, SLICE_HOST, Features
@@ -65,6 +67,7 @@ def memory_rows(options: BenchOptions) -> list[Row]:
 def full_gateway() -> Iterator[InternetOperator]:
     """Yield the operator of a company whose first branch has every app on."""
     loops_ensure()
+    wait_until_ready(KERNEL_SET)
     with entered_sites(InternetOperator, make_internet) as operator:
         ip("hq-host", f"address add {SLICE_HOST}/24 dev eth0")
         operator.change_pair(
