@@ -78,6 +78,9 @@ link show dev out
 class Space:
     """A new namespace, into which this process moves for good.
 
+    Args:
+        cpu_number: selects the CPU of the calling thread, modulo their count.
+
     Attributes:
         is_inline: whether a program joins the ports instead of a bridge.
         cpus: those that the calling thread could use before it was pinned.
@@ -86,11 +89,11 @@ class Space:
         OSError: the kernel forbids it, or lacks something it takes.
     """
 
-    def __init__(self, *, is_inline: bool = False) -> None:
+    def __init__(self, *, is_inline: bool = False, cpu_number: int = 0) -> None:
         self.is_inline, self.cpus = is_inline, os.sched_getaffinity(0)
         unshare(CLONE_NEWNET)
         # Packets stay in order where one processor handles them one after the other.
-        os.sched_setaffinity(0, {secrets.choice(sorted(self.cpus))})
+        os.sched_setaffinity(0, {sorted(self.cpus)[cpu_number % len(self.cpus)]})
         write_sysctls(_SYSCTLS)
         run_command(["ip", "-batch", "-"], _LINKS if is_inline else _LINKS + _BRIDGE)
         for port in PORTS:

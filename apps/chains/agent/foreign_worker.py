@@ -163,7 +163,9 @@ class ForeignHost(FunctionHost):
 
     def run(self, end: socket.socket) -> None:
         """Start the program in a new namespace, and serve until the socket closes."""
-        space = Space(is_inline=self._is_inline)
+        # Neighbours in a chain get different CPUs, or their parallel branches would wait for each other.
+        position = self._spec.path + self._spec.route + max(self._spec.indexes.values(), default=0)
+        space = Space(is_inline=self._is_inline, cpu_number=position)
         if self._workspace:
             self._start_supervised(end, space, self._workspace)
         else:

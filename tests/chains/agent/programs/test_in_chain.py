@@ -5,11 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.linux.realtime import PRECEDENCE
 from tests.chains.agent.attachment.box import SERVER, running_box, specs_of
-from tests.chains.agent.foreign_bed import with_tool
+from tests.chains.agent.foreign_bed import OPEN, with_tool
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
 
@@ -52,3 +53,16 @@ def test_new_rules_apply_in_place_and_bad_ones_change_nothing(tmp_path: Path, ca
         states = [state["nfs"]["tested/suricata_ips"] for state in box.events("chains.server.state")]
         assert len({state["pid"] for state in states}) == 1
         wait_until(lambda: box.events("chains.nf_alert")[-1]["signature"] == "port 7002", "it is reported")
+
+
+@with_tool("nft")
+def test_neighbouring_programs_get_different_cpus(tmp_path: Path) -> None:
+    loops_ensure()
+    nft = CATALOGUE["nftables"]
+    nfs = tuple(NfInstance(name, nft.slug, nft.profile, nft.service, {"ruleset": OPEN}) for name in "ab")
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(Chain("tested", nfs, rate_pps=1000))
+        box.wait_passes()
+        states = box.events("chains.server.state")[-1]["nfs"].values()
+        cpus = {cpu for state in states for cpu in os.sched_getaffinity(state["pid"])}
+    assert len(cpus) == min(2, len(os.sched_getaffinity(0)))
