@@ -159,3 +159,22 @@ def test_only_live_parameters_share_a_process_between_epochs() -> None:
         ({"rules": "new"}, [1, 2]),
         ({"pattern": "new"}, [2]),
     ]
+
+
+@with_tool("suricata")
+def test_the_audit_example_reports_drop_rules_and_passes_everything(folder: Path) -> None:
+    shutil.copyfile(EXAMPLE.with_name("suricata_audit.yaml"), folder / "suricata_audit.yaml")
+    bed = Bed(
+        "suricata_audit", {"rules": 'drop ip any any -> any any (msg:"found"; content:"MARKER"; sid:1;)'}
+    )
+    connection, retransmitted = Connection(5000), Connection(5000)
+    retransmitted.handshake()
+    frames = [
+        *connection.handshake(),
+        connection.send(b"first"),
+        retransmitted.send(b"other"),
+        datagram(b"MARKER"),
+    ]
+    assert bed.passed(frames) == frames
+    assert [(one["signature"], one["is_blocked"]) for one in bed.alerts(1)] == [("found", False)]
+    bed.close()
