@@ -8,7 +8,7 @@ from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance, Server
 from apps.chains.engine.hybrid import Node
-from apps.chains.engine.nfs.shipped import shipped_types
+from apps.chains.engine.nfs.shipped import shipped_attachment, shipped_types
 from apps.chains.engine.plane.compile import compile_plan
 from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.engine.plane.shim import PATH_MAX
@@ -43,8 +43,12 @@ _BEFORE: Final[dict[str, object]] = {
 
 def known_type_of(row: NfType) -> KnownType:
     """Return what the engine needs of a catalogue row."""
+    declared = row.declared.get("attachment")
     return KnownType(
-        profile_parse("profile", row.profile), service_from_json("service", row.service), row.implementation
+        profile_parse("profile", row.profile),
+        service_from_json("service", row.service),
+        row.implementation,
+        shipped_attachment(row.implementation) or (declared if declared in ("passive", "inline") else ""),
     )
 
 

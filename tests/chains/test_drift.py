@@ -136,6 +136,14 @@ def test_the_first_plan_has_the_median_of_the_servers_newest_trials(fabric: Devi
     assert 740 < plan.content["prediction"]["p50_us"] < 900
 
 
+def test_a_trial_gives_parallel_blocks_the_cost_of_a_wake_up(fabric: Devices) -> None:
+    chain = runnable(types=("ids", "dpi"))
+    assert plan_make(chain=chain).content["obligations"]
+    tell_trial("dc-server-1", {"local_hop_us": 200, "ids.service_us_p50": 20, "dpi.service_us_p50": 20})
+    plan = plan_make(chain=chain).content
+    assert (plan["constants"]["wake_us"], plan["obligations"]) == (200, [])
+
+
 def test_trials_neither_overrule_the_operator_nor_bring_nonsense_in(fabric: Devices) -> None:
     nonsense = {"hop_us": -1, "local_hop_us": "soon", "margin_ratio": 1, "firewall.local_hop_us": 1e300}
     tell_trial("dc-server-1", {**nonsense, "vpn.service_us_p50": 40})

@@ -6,8 +6,9 @@ import pytest
 from django.utils import timezone
 
 from apps.chains.engine.hybrid import leaves
-from apps.chains.engine.nfs.declaration import class_declaration
+from apps.chains.engine.nfs.declaration import class_declaration, declaration_of
 from apps.chains.engine.nfs.shipped import LEGACY_TYPES
+from apps.chains.engine.programs.library import read_manifest
 from apps.chains.mapping import planned_root
 from apps.chains.models import Deployment, NfType, ServerReport
 from apps.chains.selectors import nf_type_data
@@ -70,6 +71,18 @@ def test_plans_and_placements_use_only_servers_with_the_type(fabric):
     message = "guard needs the NF type guard, which is not installed on any available server"
     assert message in plan_make(chain=chain).content["witness"]
     assert message in json.dumps(placement_make(ask=PlacementAsk()).content)
+
+
+@pytest.mark.parametrize(("attachment", "is_parallel"), [("inline", True), ("passive", False)])
+def test_an_installed_program_runs_in_parallel_only_if_it_is_inline(fabric, attachment, is_parallel):
+    text = f"{{type: watch, title: Watch, command: [cat], attachment: {attachment}, profile: {{drops: no}}}}"
+    report(fabric["dc-server-1"], watch=declaration_of(read_manifest(text, "watch.yaml").nf_type))
+    plan = plan_make(chain=chain_make(types=("watch", "ids")))
+    assert bool(plan.content["obligations"]) == is_parallel
+
+
+def test_a_shipped_passive_program_stays_in_sequence(fabric):
+    assert not plan_make(chain=chain_make(types=("ngrep", "ids"))).content["obligations"]
 
 
 def test_older_agents_keep_their_types(fabric):

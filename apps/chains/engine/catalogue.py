@@ -24,6 +24,7 @@ class NfType:
         provenance: where the profile is from.
         implementation: which code runs it; empty: can be planned, but not run.
         parameters: JSON Schema of ``params``; empty where the implementation validates them itself.
+        attachment: ``passive`` or ``inline`` for the program of a manifest, else empty.
     """
 
     slug: str
@@ -34,6 +35,7 @@ class NfType:
     provenance: str
     implementation: str = ""
     parameters: Mapping[str, Any] = field(default_factory=dict)
+    attachment: str = ""
 
 
 _IPS: Final = frozenset({Field.IP_SRC, Field.IP_DST})

@@ -1,5 +1,6 @@
 """Chains and what they may run on, as the planner takes them."""
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -39,6 +40,7 @@ class NfInstance:
         is_mptcp_aware: whether it sees reassembled streams; ``profile`` then covers the reassembler too.
         local_hop_us: as measured for its type; ``None``: that of ``CostConstants``.
         excluded_servers: servers on which its type is not installed.
+        attachment: ``passive`` or ``inline`` for the program of a manifest, else empty.
     """
 
     name: str
@@ -51,6 +53,12 @@ class NfInstance:
     local_hop_us: float | None = None
     is_mptcp_aware: bool = False
     excluded_servers: frozenset[str] = frozenset()
+    attachment: str = ""
+
+    @property
+    def is_passive(self) -> bool:
+        """Whether packets wait only for the hand-over to it. They do wait for a reassembler."""
+        return self.attachment == "passive" and not self.is_mptcp_aware
 
     def may_run_on(self, server: str) -> bool:
         """Whether its pin and the server's installed types allow it there."""
@@ -101,6 +109,11 @@ class Server:
     cores: float
     link_bps: float = 10e9
 
+    @property
+    def concurrency(self) -> float:
+        """How many NFs can use a CPU at the same moment: its cores, rounded up."""
+        return max(1, math.ceil(self.cores)) if math.isfinite(self.cores) else math.inf
+
 
 @dataclass(frozen=True, slots=True)
 class CostConstants:
@@ -115,6 +128,7 @@ class CostConstants:
         margin_ratio: a parallel block must be better than the sequence by this share to be taken.
         tail_us: what the 99th percentile has beyond the queues' model, of whatever graph: packets wait for processors
             and for pauses of the machine as well. 0 until it was measured.
+        wake_us: what a parallel block takes to wake another core and collect its results. 0 until it was measured.
     """
 
     hop_us: float = 30.0
@@ -126,7 +140,11 @@ class CostConstants:
     merge_branch_us: float = 1.0
     margin_ratio: float = 0.05
     tail_us: float = 0.0
+    wake_us: float = 0.0
 
     def local_hop_us_of(self, nf: NfInstance) -> float:
         """Return what a packet spends at a network function besides its queue and its service."""
-        return self.local_hop_us if nf.local_hop_us is None else nf.local_hop_us
+        if nf.local_hop_us is not None:
+            return nf.local_hop_us
+        # A packet passes two processes: the proxy, and the inline program behind it.
+        return self.local_hop_us * (2 if nf.attachment == "inline" else 1)

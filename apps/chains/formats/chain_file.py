@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from apps.chains.engine.chain import CostConstants, ServiceTime
+from apps.chains.engine.nfs.shipped import shipped_attachment
 from apps.chains.formats.definition import (
     Definition,
     KnownType,
@@ -167,7 +168,9 @@ def types_parse(data: object) -> dict[str, KnownType]:
         if implementation != "":
             implementation = type_slug(f"{field}.implementation", implementation)
         profile = profile_parse(f"{field}.profile", fields.get("profile", {}))
-        types[type_slug(field, slug)] = KnownType(profile, service, implementation)
+        types[type_slug(field, slug)] = KnownType(
+            profile, service, implementation, shipped_attachment(implementation)
+        )
     return types
 
 

@@ -288,6 +288,7 @@ class KnownType:
     profile: ActionProfile
     service: ServiceTime
     implementation: str = ""
+    attachment: str = ""
 
 
 def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
@@ -315,6 +316,7 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
                 pinned_server=nf["pinned_server"],
                 is_state_advisory=nf["is_state_advisory"],
                 is_mptcp_aware=is_mptcp_aware,
+                attachment=known.attachment,
             )
         )
     slo = definition["slo_p99_ms"]

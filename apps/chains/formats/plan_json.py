@@ -115,6 +115,7 @@ def chain_to_json(chain: Chain) -> JsonObject:
             "is_state_advisory": nf.is_state_advisory,
             "local_hop_us": nf.local_hop_us,
             **({"is_mptcp_aware": True} if nf.is_mptcp_aware else {}),
+            **({"attachment": nf.attachment} if nf.attachment else {}),
         }
         for nf in chain.nfs
     ]
@@ -290,8 +291,8 @@ def split_to_json(chain: Chain, split: Split) -> JsonObject:
 
 
 def constants_from_json(data: Mapping[str, float]) -> CostConstants:
-    """Return constants that we wrote ourselves."""
-    return CostConstants(**data)
+    """Return constants that we wrote ourselves. Those stored without ``wake_us`` get it as from a trial."""
+    return CostConstants(**{"wake_us": data["local_hop_us"], **data})
 
 
 def servers_from_json(rows: Iterable[Mapping[str, Any]]) -> tuple[Server, ...]:

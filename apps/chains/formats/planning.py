@@ -86,7 +86,8 @@ class VerifyReport:
 def known_types(own: Mapping[str, KnownType]) -> dict[str, KnownType]:
     """Return the types that come with the product, with those of a file in front."""
     types = {
-        slug: KnownType(row.profile, row.service, row.implementation) for slug, row in shipped_types().items()
+        slug: KnownType(row.profile, row.service, row.implementation, row.attachment)
+        for slug, row in shipped_types().items()
     }
     return {**types, **own}
 

@@ -116,9 +116,9 @@ class Tried:
     @property
     def constants(self) -> CostConstants:
         """What plumbing costs; the engine's values before the first trial."""
-        return CostConstants(
-            **{name: self.figures[name] for name in self.figures.keys() & {"hop_us", "local_hop_us"}}
-        )
+        tried = {name: self.figures[name] for name in self.figures.keys() & {"hop_us", "local_hop_us"}}
+        # Waking a core for a parallel branch takes about as long as waking a process for a hand-over.
+        return CostConstants(**tried, wake_us=tried.get("local_hop_us", 0.0))
 
     def chain(self, chain: EngineChain) -> EngineChain:
         """Return a chain with these figures; service times that an operator stated, of function or type, stay."""

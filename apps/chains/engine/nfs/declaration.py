@@ -16,7 +16,10 @@ DECLARATION_MAX: Final = 32_768
 
 def declaration_of(nf_type: NfType, queries: Iterable[str] = ()) -> str:
     """Return JSON text. It stays text, because PostgreSQL would reorder the parameters of an object."""
-    return json.dumps({**asdict(nf_type), "queries": sorted(queries)}, default=sorted)
+    fields = asdict(nf_type)
+    if not nf_type.attachment:
+        del fields["attachment"]  # the text is compared with what agents without this field report
+    return json.dumps({**fields, "queries": sorted(queries)}, default=sorted)
 
 
 def class_declaration(name: str, nf_class: type[NetworkFunction]) -> str:

@@ -15,3 +15,9 @@ LEGACY_TYPES: Final = frozenset({
 def shipped_types() -> dict[str, NfType]:
     """Return the types by slug."""
     return CATALOGUE | {slug: manifest.nf_type for slug, manifest in shipped_manifests().items()}
+
+
+def shipped_attachment(implementation: str) -> str:
+    """Return whether a shipped program is ``passive`` or ``inline``; empty for any other implementation."""
+    manifest = shipped_manifests().get(implementation)
+    return manifest.nf_type.attachment if manifest else ""

@@ -47,20 +47,20 @@ def structure_of(chain: Chain, constants: CostConstants) -> Node:
 
     Complexity: that of ``hybridize``; chains that differ in settings, rate and target alone are planned once.
     """
-    nfs = tuple((nf.profile, nf.service, nf.is_state_advisory) for nf in chain.nfs)
+    nfs = tuple((nf.profile, nf.service, nf.is_state_advisory, nf.attachment) for nf in chain.nfs)
     return _structure(nfs, chain.packet_bytes, chain.header_bytes, constants)
 
 
 @lru_cache(maxsize=1024)
 def _structure(
-    nfs: tuple[tuple[ActionProfile, ServiceTime, bool], ...],
+    nfs: tuple[tuple[ActionProfile, ServiceTime, bool, str], ...],
     packet_bytes: float,
     header_bytes: float,
     constants: CostConstants,
 ) -> Node:
     row = tuple(
-        NfInstance(f"nf-{index}", "", profile, service, is_state_advisory=is_advisory)
-        for index, (profile, service, is_advisory) in enumerate(nfs)
+        NfInstance(f"nf-{index}", "", profile, service, is_state_advisory=is_advisory, attachment=attachment)
+        for index, (profile, service, is_advisory, attachment) in enumerate(nfs)
     )
     rate_pps = 0.5e6 / max(nf.service.mean_us for nf in row)
     chain = Chain("alone", row, rate_pps, packet_bytes, header_bytes)

@@ -94,7 +94,7 @@ def fixed_us(structure: Node, constants: CostConstants, packet_bytes: float) -> 
         return constants.local_hop_us
     if isinstance(structure, Parallel):
         count = len(structure.branches)
-        around_us = constants.mirror_us + constants.merge_us
+        around_us = constants.mirror_us + constants.merge_us + constants.wake_us
         around_us += count * (constants.mirror_branch_us + constants.merge_branch_us)
         around_us += count * constants.copy_us_per_kib * packet_bytes / 1024
         return around_us + max(fixed_us(branch, constants, packet_bytes) for branch in structure.branches)

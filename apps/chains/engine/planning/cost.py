@@ -17,6 +17,9 @@ same by the margin. Every branch is charged the time of a copy of its own, since
 copies' bytes must pay as well is asked of whole plans (``planner``), not of blocks: a further factor for blocks with
 copies would break the associativity, since splitting a block in two could escape it.
 
+A passive program costs nothing here, so no block is built for its sake. Packets do not wait for its analysis, which
+takes a core from the other branches; overlapping only its hand-over gains too little to be reliable.
+
 Where a block lives: it is mirrored and merged on one machine, its *home* (``Parallel.server``); each branch
 runs wholly on the home or wholly away from it; if all are on one server, that is the home. Branches that are
 away on one and the same server go there as one or each by itself, whichever counts less (the table sends them
@@ -48,9 +51,9 @@ class PlanningCost:
     """The figures the planner counts with, microseconds.
 
     Args:
-        nf_us: per network function, in queue and service and to it and back on one server.
+        nf_us: per network function, in queue and service and to it and back on one server; 0 if passive.
         hop_us: from one machine to another.
-        block_us: mirror and merge of a block; header_us, full_us: per branch, with its copy.
+        block_us: mirror, merge and wake-up of a block; header_us, full_us: per branch, with its copy.
         exponent: p of the norm; inflation: 1 / (1 - margin_ratio).
         needs_payload: per network function, whether a branch with it needs a full copy.
         refused, copied: pairs (i, j), i < j, that may not run side by side, and that need a copy to.
@@ -106,9 +109,12 @@ def planning_cost(chain: Chain, constants: CostConstants) -> PlanningCost:
     per_branch = constants.mirror_branch_us + constants.merge_branch_us
     per_byte = constants.copy_us_per_kib / 1024
     return PlanningCost(
-        nf_us=tuple(time + constants.local_hop_us_of(nf) for time, nf in zip(times, chain.nfs, strict=True)),
+        nf_us=tuple(
+            0.0 if nf.is_passive else time + constants.local_hop_us_of(nf)
+            for time, nf in zip(times, chain.nfs, strict=True)
+        ),
         hop_us=constants.hop_us,
-        block_us=constants.mirror_us + constants.merge_us,
+        block_us=constants.mirror_us + constants.merge_us + constants.wake_us,
         header_us=per_branch + per_byte * chain.header_bytes,
         full_us=per_branch + per_byte * chain.packet_bytes,
         exponent=min(32.0, math.log(2) / math.log1p(added)) if added > 0 else 32.0,

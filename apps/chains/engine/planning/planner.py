@@ -20,6 +20,7 @@ from typing import Final
 from apps.chains.engine.chain import NFS_MAX, Chain, CostConstants, Server, not_installed_message
 from apps.chains.engine.hybrid import Infeasible, Node, Plan, Prediction
 from apps.chains.engine.planning.blocks import obligations
+from apps.chains.engine.planning.cores import without_single_core_blocks
 from apps.chains.engine.planning.cost import PlanningCost, cost_us, planning_cost
 from apps.chains.engine.planning.latency import utilization_of
 from apps.chains.engine.planning.prediction import predict
@@ -179,6 +180,23 @@ def _no_room(
 
 
 def _search(room: Room, costs: PlanningCost, sequential: Node) -> Found:
+    """Return the best plan without blocks that would share a single core.
+
+    The search assumes a core for each branch. Where it uses a server that has only one, the better of two is taken:
+    the same plan with those blocks in sequence, or the best plan on the other servers.
+    """
+    found = _search_with_copies(room, costs, sequential)
+    root = without_single_core_blocks(room.chain, found.root, room.single_core)
+    if root == found.root:
+        return found
+    found = replace(found, root=root, cost_us=cost_us(costs, root))
+    others = room.without(room.single_core)
+    if not others.free_cores or (elsewhere := sequential_root(others)) is None:
+        return found
+    return min(found, _search_with_copies(others, costs, elsewhere), key=lambda one: one.cost_us)
+
+
+def _search_with_copies(room: Room, costs: PlanningCost, sequential: Node) -> Found:
     """Return the best plan that needs no copies, unless one with copies is better by the margin once more."""
     plain = _search_once(room, costs.without_copies(), sequential)
     if not costs.copied:

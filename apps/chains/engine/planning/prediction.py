@@ -1,12 +1,13 @@
 """What a hybrid chain is predicted to do: latency stage by stage, bytes, processor time.
 
 The graph is walked as ``compile`` lays it out: a block's mirror is where the packet is, branches on one other server
-are mirrored and merged there first. The processor's capacity is not modelled beyond its limit: each network function
-is a queue of its own.
+are mirrored and merged there first. Each network function is a queue of its own. Where a block has more CPU-bound
+branches on a server than that has cores, some of them run one after the other.
 """
 
 import math
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from statistics import fmean
 
@@ -15,6 +16,7 @@ from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Prediction, Stag
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan, exit_server, groups_of
 from apps.chains.engine.plane.operators import OperatorKind, OperatorTable
 from apps.chains.engine.planning import latency
+from apps.chains.engine.planning.cores import busy_server
 from apps.chains.engine.planning.latency import Latency, Wait
 
 
@@ -34,6 +36,7 @@ class _Walk:
     constants: CostConstants
     drop_ratios: Sequence[float]
     step_us: float
+    concurrency: Mapping[str, float]
     stages: list[Stage] = field(default_factory=list)
 
     def part(self, node: Node, flow: _Flow) -> tuple[Latency, _Flow]:
@@ -58,6 +61,8 @@ class _Walk:
         before_us = self.hop_us(flow.where, node.server)
         wait, behind = _waits(nf, flow)
         time = latency.queue(nf.service.mean_us, nf.service.scv, behind, self.step_us)
+        if nf.is_passive:
+            time, wait = latency.constant(0.0, self.step_us), Wait(0.0, 0.0, 0.0)
         time = time.plus(self.constants.local_hop_us_of(nf))
         rho = latency.utilization_of(flow.rate_pps, nf.service.mean_us)
         self.stages.append(Stage(nf.name, time.mean_us, rho))
@@ -70,27 +75,53 @@ class _Walk:
         home = flow.where if len(groups) > 1 else groups[0][0]
         end = exit_server(node)
         before_us = self.hop_us(flow.where, home) + self._mirror(node, home, range(len(node.branches)))
+        before_us += self._wake(home)
         starts = _Flow(home, flow.rate_pps, flow.waited_us, flow.waited_scv)
         times: dict[str, list[Latency]] = {}
         flows: list[_Flow] = []
         for server, members in groups:
             is_remote = server != home and len(members) > 1
             local_us = self._mirror(node, server, members) if is_remote else 0.0
+            busy: list[Latency] = []
             for member in members:
                 time, after = self.part(node.branches[member], starts)
-                times.setdefault(after.where, []).append(time.plus(local_us))
+                is_busy = busy_server(self.chain, node.branches[member]) == server
+                (busy if is_busy else times.setdefault(after.where, [])).append(time.plus(local_us))
                 flows.append(after)
+            if busy:
+                arrival_us = local_us + (self.constants.hop_us if server != home else 0.0)
+                times.setdefault(server, []).extend(self._on_cores(busy, server, arrival_us))
+        counts = Counter(after.where for after in flows)
         arrivals: list[Latency] = []
         for server, branches in times.items():
             if server == end:
                 arrivals += branches
                 continue
-            merge_us = self._merge(server, len(branches)) if len(branches) > 1 else 0.0
+            merge_us = self._merge(server, counts[server]) if counts[server] > 1 else 0.0
             arrivals.append(self._join(node, branches).plus(merge_us + self.hop_us(server, end)))
-        merged = self._join(node, arrivals).plus(before_us + self._merge(end, len(arrivals)))
+        inputs = counts[end] + len(counts.keys() - {end})
+        merged = self._join(node, arrivals).plus(before_us + self._merge(end, inputs))
         survivors = math.prod(after.rate_pps / flow.rate_pps for after in flows)
         longest = max((after.waited_us, after.waited_scv) for after in flows)
         return merged, _Flow(end, flow.rate_pps * survivors, *longest)
+
+    def _on_cores(self, branches: list[Latency], server: str, arrival_us: float) -> list[Latency]:
+        """Return when each core is done, if the longest branch left always takes the least busy core.
+
+        Args:
+            arrival_us: the part of each branch before it reaches the server.
+        """
+        count = self.concurrency.get(server, math.inf)
+        if len(branches) <= count:
+            return branches
+        cores: list[Latency] = []
+        for branch in sorted(branches, key=lambda one: -one.mean_us):
+            if len(cores) < count:
+                cores.append(branch)
+            else:
+                cores.sort(key=lambda one: one.mean_us)
+                cores[0] = latency.in_series([cores[0], branch.plus(-arrival_us)])
+        return cores
 
     def _join(self, node: Parallel, branches: list[Latency]) -> Latency:
         if len(branches) < 2:
@@ -112,6 +143,11 @@ class _Walk:
         took_us += costs.copy_us_per_kib * copied / 1024
         self.stages.append(Stage(f"mirror on {server}", took_us))
         return took_us
+
+    def _wake(self, server: str) -> float:
+        if self.constants.wake_us:
+            self.stages.append(Stage(f"wake-up on {server}", self.constants.wake_us))
+        return self.constants.wake_us
 
     def _merge(self, server: str, count: int) -> float:
         took_us = self.constants.merge_us + self.constants.merge_branch_us * count
@@ -153,7 +189,7 @@ def predict(
 
     Args:
         chain, root: what runs, and where.
-        servers: those that ``root`` names; their capacity is the planner's to keep.
+        servers: those that ``root`` names; their cores limit how many branches run at once.
         constants: what the plumbing costs.
         drop_ratios: share of packets each network function drops, 0..1, in chain order; those after it have less to
             do, those beside it have not. Empty for none.
@@ -175,7 +211,9 @@ def predict(
             if math.isinf(mg1_of(chain, nf).mean_us)
         )
         return Prediction(math.inf, math.inf, math.inf, stages, wire, copied, cpu_us, crossed)
-    walk = _Walk(chain, constants, drop_ratios, _step_us(chain))
+    walk = _Walk(
+        chain, constants, drop_ratios, _step_us(chain), {one.name: one.concurrency for one in servers}
+    )
     time, flow = walk.part(root, _Flow(CLASSIFIER, chain.rate_pps))
     time = time.plus(walk.hop_us(flow.where, CLASSIFIER))
     return Prediction(

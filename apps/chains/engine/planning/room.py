@@ -1,8 +1,8 @@
 """What servers have left for one chain: cores and links, and which parts of the chain fit where."""
 
 import math
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 import numpy as np
 from numpy.typing import NDArray
@@ -28,11 +28,13 @@ class Room:
         chain: what asks.
         free_cores: per server whose link can carry the chain at all, fullest first, so that chains share servers.
         link_bps: per server.
+        single_core: servers on which only one NF can use a CPU at a time.
     """
 
     chain: Chain
     free_cores: dict[str, float]
     link_bps: dict[str, float]
+    single_core: frozenset[str] = frozenset()
 
     def item(self, mask: int) -> Item | None:
         """Return what a region needs of a server; ``None`` where pins or missing types leave it none."""
@@ -42,6 +44,12 @@ class Room:
         if len(pins) > 1 or (len(nfs) > 1 and excluded and excluded.issuperset(pins or self.free_cores)):
             return None
         return Item(sum(cores_of(self.chain, nf) for nf in nfs), pins.pop() if pins else "", excluded)
+
+    def without(self, servers: Collection[str]) -> "Room":
+        """Return the room on the other servers."""
+        return replace(
+            self, free_cores={name: free for name, free in self.free_cores.items() if name not in servers}
+        )
 
     def kinds(self) -> dict[str, object]:
         """Return what distinguishes servers besides their free cores: link rate and missing types."""
@@ -110,6 +118,7 @@ def room_of(chain: Chain, servers: Sequence[Server], usage: Mapping[str, float])
         chain,
         {server.name: free for free, _, server in left},
         {server.name: server.link_bps for _, _, server in left},
+        frozenset(server.name for _, _, server in left if server.concurrency == 1),
     )
 
 

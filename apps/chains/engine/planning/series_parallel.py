@@ -95,7 +95,7 @@ class SubsetGraphs:
     def __init__(self, costs: PlanningCost) -> None:
         self.costs = costs
         self.count = len(costs.nf_us)
-        self.scale_us = max(costs.nf_us)
+        self.scale_us = max(costs.nf_us) or 1.0
         self.joins = [Joins(self.count, costs.refused, costs.inflation)]
         size = 1 << self.count
         full = np.zeros(size, dtype=bool)

@@ -119,6 +119,7 @@ def _nf_type(row: Mapping[str, Any], source: str, is_inline: bool) -> NfType:
         else "Passive capture, which cannot modify packets",
         slug,
         parameters=checked_schema("parameters", row.get("parameters", {})),
+        attachment="inline" if is_inline else "passive",
     )
 
 
