@@ -91,8 +91,8 @@ INSPECTION: Functions = (
 HYBRID, SEQUENTIAL = "inspection", "inspection-sequential"
 # TABLE: the chains that the topology ``demo`` deploys: name -> title, clients. Each gets about a sixth of the packets.
 LIVE_CHAINS = {
-    HYBRID: ("Inspection, hybrid (the lookups only sleep 1 ms)", "10.1.128.0/18"),
-    SEQUENTIAL: ("Inspection, sequential baseline (the lookups only sleep 1 ms)", "10.1.64.0/18"),
+    HYBRID: ("Inspection with sleeping NFs, hybrid", "10.1.128.0/18"),
+    SEQUENTIAL: ("Inspection with sleeping NFs, sequential", "10.1.64.0/18"),
 }
 # The rate changes whenever a page opens or closes, and a new plan would make the baseline hybrid.
 LIVE_SETTINGS: dict[str, Any] = {"rate_pps": 175.0, "slo_p99_ms": 50.0, "replan": "off"}
