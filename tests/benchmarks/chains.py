@@ -18,6 +18,7 @@ from tests.benchmarks.chains_differential import differential_rows
 from tests.benchmarks.chains_memory import memory_rows
 from tests.benchmarks.chains_mirror import mirror_rows
 from tests.benchmarks.chains_operated import operated_rows
+from tests.benchmarks.chains_parallel import parallel_rows
 from tests.benchmarks.chains_placement import placement_rows
 from tests.benchmarks.chains_plane import plane_rows
 from tests.benchmarks.chains_planner import planner_rows
@@ -66,6 +67,7 @@ PARTS = {
     "memory": memory_rows,
     "reassembly": stream_rows,
     "programs": program_rows,
+    "parallel": parallel_rows,
     "mixed": mixed_rows,
     "calibration": calibration_rows,
     "operated": operated_rows,

@@ -1,4 +1,4 @@
-"""Suricata in a chain against Suricata alone, and Suricata with nDPI in parallel against in sequence.
+"""Suricata in a chain against Suricata alone.
 
 Alone: ``python -m tests.benchmarks.chains_programs [--quick]``. The two sides of each comparison take turns.
 """
@@ -14,25 +14,20 @@ from statistics import median
 from unittest.mock import patch
 
 from apps.chains.agent.programs.launch import launch, write_files
-from apps.chains.engine.hybrid import Copy, Nf, Parallel
 from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.linux.syscalls import inside_network, offloads_off
-from tests.benchmarks.chains_bulk import isolated, latency_us, median_row, served_box, transfer
+from tests.benchmarks.chains_bulk import isolated, median_row, served_box, transfer
 from tests.chains.agent.programs.test_in_chain import program_chain
 from tests.nfvportal.agent.in_namespace import ip
 from tests.support.foreign import missing_tool
-from tests.support.rack import SERVERS
 
 SHARE_GOAL = 0.7
-PAPER_SAVING_PERCENT = 37.7
 RULE_COUNTS = (1, 10_000)
-SERVER = SERVERS[0]
-IN_PARALLEL = Parallel((Nf(0, SERVER), Nf(1, SERVER)), (Copy.SHARED, Copy.SHARED), SERVER)
 
 
 def program_rows(options: BenchOptions) -> list[Row]:
-    """Return the throughput and latency comparisons."""
+    """Return the throughput comparisons."""
     if reason := missing_tool("suricata") or missing_tool("ndpiReader"):
         return [Row("programs: not measured", None, "ratio", detail={"why": reason})]
     return isolated("programs", _measure, options)
@@ -41,10 +36,7 @@ def program_rows(options: BenchOptions) -> list[Row]:
 def _measure(options):
     rounds = 2 if options.quick else 5
     with rule_files():
-        rows = [row for count in RULE_COUNTS for row in _throughput_rows(count, rounds)]
-        return rows + [
-            row for slug in ("suricata_ids", "suricata_ips") for row in _latency_rows(slug, rounds)
-        ]
+        return [row for count in RULE_COUNTS for row in _throughput_rows(count, rounds)]
 
 
 @contextlib.contextmanager
@@ -92,9 +84,9 @@ def _alone(params):
 
 
 @contextlib.contextmanager
-def _chained(chain, root=None):
+def _chained(chain):
     with _wire_box() as box:
-        box.deploy(chain, root=root)
+        box.deploy(chain)
         box.wait_passes()
         yield box
         assert not box.events("chains.nf_restarted")
@@ -112,19 +104,6 @@ def _throughput_rows(count, rounds):
         ),
         median_row(f"{name}, in a chain", rates, "Gbit/s", None, "higher", cores_per_gbps=median(costs)),
         median_row(f"{name}, chain / alone", shares, "ratio", SHARE_GOAL, "higher"),
-    ]
-
-
-def _latency_rows(slug, rounds):
-    name = f"programs: ndpi and {slug}"
-    chain = program_chain(ndpi={}, **{slug: {"rule_files": [f"{max(RULE_COUNTS)}.rules"]}})
-    with _chained(chain) as sequence, _chained(chain, IN_PARALLEL) as parallel:
-        runs = [(latency_us(sequence), latency_us(parallel)) for _ in range(rounds)]
-    savings = [100 * (1 - parallel_us / sequence_us) for sequence_us, parallel_us in runs]
-    return [
-        median_row(f"{name}, latency in sequence", [run[0] for run in runs], "us"),
-        median_row(f"{name}, latency in parallel", [run[1] for run in runs], "us"),
-        median_row(f"{name}, latency saved", savings, "%", None, "higher", paper_up_to=PAPER_SAVING_PERCENT),
     ]
 
 
