@@ -24,7 +24,8 @@ def without_single_core_blocks(chain: Chain, root: Node, single_core: frozenset[
         if isinstance(node, Series):
             return series(map(visit, node.parts))
         if busy_server(chain, node) in single_core:
-            return series(sorted(leaves(node), key=lambda leaf: leaf.index))
+            in_order = sorted(leaves(node), key=lambda leaf: leaf.index)
+            return series(in_order)
         return replace(node, branches=tuple(map(visit, node.branches)))
 
     changed = visit(root)
