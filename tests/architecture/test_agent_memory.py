@@ -1,5 +1,6 @@
 """Each process on a device loads only the large libraries that it needs."""
 
+import platform
 import subprocess
 import sys
 from pathlib import Path
@@ -12,7 +13,8 @@ from nfvportal.plane.jit.builds import wait_until_ready
 from tests.mptcp.agent.test_sensor import Context
 
 ROOT = Path(__file__).resolve().parents[2]
-LARGE = {"numpy", "numba", "llvmlite", "hyperscan", "highspy"}
+LARGE = {"numpy", "numba", "llvmlite.binding", "hyperscan", "highspy"}
+LINKER = set() if platform.machine() == "x86_64" else {"llvmlite.binding"}
 ALL_ROLES = """
 import pkgutil, nfvportal.agent.__main__
 for implementation in nfvportal.agent.roles.ROLES.values():
@@ -49,13 +51,14 @@ def test_the_agent_with_every_role_and_the_proxy_load_none() -> None:
     assert large_libraries(f"{ALL_ROLES}\nimport apps.wan.agent.proxy.process") == set()
 
 
-def test_a_forwarder_loads_only_the_linker() -> None:
-    assert large_libraries("import apps.chains.agent.forwarder") == {"llvmlite"}
+def test_a_forwarder_needs_none_for_its_kernels() -> None:
+    wait_until_ready("apps.chains.agent.fast.warming")
+    assert large_libraries("from apps.chains.agent.forwarder import load_all; load_all()") == LINKER
 
 
 def test_a_sensor_decodes_without_numba() -> None:
     wait_until_ready(KERNEL_SET)
-    assert large_libraries(SENSOR) == {"numpy", "llvmlite"}
+    assert large_libraries(SENSOR) == {"numpy", *LINKER}
 
 
 def test_a_sensor_names_a_missing_library_although_the_agent_does_not_import_it(monkeypatch) -> None:

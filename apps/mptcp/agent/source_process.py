@@ -184,7 +184,7 @@ def serve_source(
     Args:
         open_source: opens the sockets of a spec, still as root, and returns what starts the worker.
     """
-    from nfvportal.plane.jit.builds import is_ready  # loads LLVM, which the agent does not need
+    from nfvportal.plane.jit.builds import is_ready  # imports llvmlite, which may be missing in the agent
 
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     while not is_ready(engine.KERNEL_SET):  # another process compiles the decoders

@@ -1,7 +1,7 @@
 """The JIT pipeline: declares, compiles, caches and loads kernels. ``../README.md`` has an example.
 
-Kernels (``kernels.py``) neither hold the GIL nor allocate memory. Standalone ones are loaded with llvmlite alone, which
-saves each process the start-up time and memory of numba. ``kernel_of(function).py_func`` is a kernel as plain Python.
+Kernels (``kernels.py``) neither hold the GIL nor allocate memory. Standalone ones are loaded without numba and, on
+x86-64, without LLVM, which saves their memory. ``kernel_of(function).py_func`` is a kernel as plain Python.
 
 A package with kernels has a module ``warming`` that imports them all: its *kernel set*. An app lists that module under
 ``kernels`` in its manifest. A kernel that is called before it is cached is compiled then.

@@ -15,9 +15,9 @@ from typing import Final
 from uuid import uuid4
 
 import llvmlite
-import llvmlite.binding as llvm
 
 from nfvportal.plane.jit.directory import cache_directory
+from nfvportal.plane.jit.host_cpu import host_cpu
 from nfvportal.plane.sources import source_digest
 
 # During an update or a rollback two versions use the cache.
@@ -59,5 +59,5 @@ def _toolchain() -> str:
     numba_version = (
         source_digest(str(Path(numba.origin).with_name("_version.py"))) if numba and numba.origin else ""
     )
-    cpu = llvm.get_host_cpu_name(), llvm.get_host_cpu_features().flatten()
+    cpu = host_cpu()
     return "\n".join((*map(source_digest, _COMPILER), sys.version, numba_version, llvmlite.__version__, *cpu))

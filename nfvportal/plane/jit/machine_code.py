@@ -1,15 +1,17 @@
-"""Loads standalone kernels with llvmlite alone: about 12 MB, where numba takes 100 MB.
+"""Loads standalone kernels without numba: with ``linker.py``, or with LLVM where that does not support the file.
 
 A file holds the symbol of the function, a newline, and an object file.
 """
 
 import ctypes
+import logging
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-import llvmlite.binding as llvm
+from nfvportal.plane.jit.linker import UnsupportedObjectError, link
 
+logger = logging.getLogger(__name__)
 _engines: list[Any] = []  # own the machine code
 
 
@@ -45,6 +47,16 @@ def load_function(path: Path, parameters: Sequence[Any]) -> Callable[..., int]:
 
 def _load(path: Path) -> int:
     symbol, _, code = path.read_bytes().partition(b"\n")
+    try:
+        return link(code, symbol)
+    except UnsupportedObjectError as error:
+        logger.debug("LLVM links %s because of %s", path.name, error)
+        return _link_with_llvm(code, symbol)
+
+
+def _link_with_llvm(code: bytes, symbol: bytes) -> int:
+    import llvmlite.binding as llvm
+
     llvm.initialize_native_target()
     llvm.initialize_native_asmprinter()
     machine = llvm.Target.from_default_triple().create_target_machine()
