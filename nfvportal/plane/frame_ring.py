@@ -44,6 +44,7 @@ from nfvportal.plane.packet_socket import (
     PacketSocket,
     add_tag,
     enlarge_buffers,
+    mtu_of,
 )
 from nfvportal.plane.shared_memory import SharedMemory
 
@@ -59,7 +60,7 @@ _LISTED_BYTES: Final = PACKET_MAX + 320
 _BLOCK_PAGES: Final = 63
 # A deep ring holds a tenth of a second at 150 000 frames a second.
 _RING_BYTES, _DEEP_RING_SLOTS = 6_000_000, 16_128
-# Its slots are smaller where the MTU allows. If the MTU grows later, frames that do not fit are read as long ones.
+# Its slots are smaller where the MTU allows. Frames that do not fit are read as long ones; see ``is_outgrown``.
 _SMALL_SLOT_BYTES, _SMALL_MTU = 1792, 1600
 # Before each frame, for headers that loops put there.
 _HEAD_ROOM: Final = 64
@@ -120,6 +121,7 @@ class RingSocket(PacketSocket):
         if has_bundles and self.mtu + 14 > FRAME_MAX:
             self.frame_max = min(self.mtu + 14, HELD_MAX)
             slot_bytes = next(size for size in _JUMBO_SLOT_BYTES if size >= _BEFORE_FRAME + self.frame_max)
+        self._has_small_slots = slot_bytes == _SMALL_SLOT_BYTES
         block_bytes = _BLOCK_PAGES * mmap.PAGESIZE
         blocks = math.ceil((_DEEP_RING_SLOTS * slot_bytes if is_deep else _RING_BYTES) / block_bytes)
         count = block_bytes // slot_bytes * blocks
@@ -133,6 +135,14 @@ class RingSocket(PacketSocket):
             0, struct.pack("=7q", slots, count, 0, 0, has_bundles, slot_bytes, not has_bundles)
         )
         self._record.write(DESCRIPTOR, struct.pack("=q", self.fileno()))
+
+    @property
+    def is_outgrown(self) -> bool:
+        """Whether the MTU has grown so far that a new socket would have larger slots."""
+        try:
+            return self._has_small_slots and mtu_of(self.interface) > _SMALL_MTU
+        except OSError:  # the interface is gone
+            return False
 
     def long_frame(self, number: int) -> list[bytes]:
         """Return the packets of a long frame; to be asked once for each, in their order.

@@ -48,7 +48,7 @@ class ClassifierLoop:
         self._siblings: dict[int, SiblingRoutes] = {}
         # By side, then by layer.
         self._rules = self._next_rules = (layers_of((), (), INGRESS), layers_of((), (), EGRESS))
-        self._sides: list[PacketSocket | None] = [None, None]
+        self._sides: list[RingSocket | None] = [None, None]
         self._trace: Trace | None = None
         self._trace_left = 0
         self._overflows, self._ring_waits_until_s = 0, 0.0
@@ -70,16 +70,16 @@ class ClassifierLoop:
         """Note the longest frame that each neighbour announced."""
         self._plane.use_readers(readers)
 
-    def apply(self, spec: PlaneSpec) -> list[tuple[PacketSocket, int]]:
+    def apply(self, spec: PlaneSpec) -> list[tuple[RingSocket, int]]:
         """Follow a spec; return sockets that were opened, each with the descriptor it replaces or -1.
 
         Raises:
             OSError: an interface cannot be used.
         """
-        changes: list[tuple[PacketSocket, int]] = []
+        changes: list[tuple[RingSocket, int]] = []
         for side, wanted in enumerate((spec.ingress, spec.egress)):
             old = self._sides[side]
-            if old is not None and old.interface == wanted:
+            if old is not None and old.interface == wanted and not old.is_outgrown:
                 continue
             opened = RingSocket(wanted, is_promiscuous=True, is_deep=True)
             changes.append((opened, old.fileno() if old is not None else -1))
@@ -116,7 +116,12 @@ class ClassifierLoop:
         return changes
 
     @property
-    def _opened(self) -> list[PacketSocket]:
+    def is_outgrown(self) -> bool:
+        """Whether ``apply`` would replace a ring because its interface's MTU has grown."""
+        return any(opened.is_outgrown for opened in self._opened)
+
+    @property
+    def _opened(self) -> list[RingSocket]:
         return [opened for opened in self._sides if opened is not None]
 
     @property
@@ -144,7 +149,7 @@ class ClassifierLoop:
         self.offload.take_results()
         return True
 
-    def reader(self, opened: PacketSocket) -> Callable[[], None]:
+    def reader(self, opened: RingSocket) -> Callable[[], None]:
         """Return what reads a socket when it has frames."""
         return lambda: self._read(opened, self._sides.index(opened))
 

@@ -209,8 +209,9 @@ class Forwarder:
         self._greet()
 
     def _follow_fabric(self) -> None:
-        """Open the fabric again if it was recreated or got another MAC address or MTU."""
-        if self._applied is not None and self._fabric is not None and not self._fabric.is_current:
+        """Open the fabric again if it was recreated or got another MAC address or MTU; likewise outgrown rings."""
+        is_outgrown = self._classifier is not None and self._classifier.is_outgrown
+        if self._applied is not None and self._fabric and (is_outgrown or not self._fabric.is_current):
             with contextlib.suppress(InvalidInputError, OSError):  # still missing; the portal sees the losses
                 self._apply(self._applied)
 

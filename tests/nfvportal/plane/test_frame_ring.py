@@ -139,10 +139,15 @@ def test_a_deep_ring_reads_frames_that_a_later_mtu_allows() -> None:
         ip(f"link set {end} addrgenmode none")
         ip(f"link set {end} up")
     reader, frame = RingSocket("near", is_deep=True), READER + OTHER + b"\x88\xb5" + bytes(range(200)) * 10
+    assert not reader.is_outgrown
     ip("link set near mtu 2000")
+    assert reader.is_outgrown
+    assert not RingSocket("near", is_deep=True).is_outgrown
     PacketSocket("far", 0).send(frame)
     wait_until(lambda: receive(reader.ring), "the frame arrives")
     assert reader.long_frame(0) == [frame]
+    ip("link delete near")
+    assert not reader.is_outgrown
 
 
 def test_tags_are_put_back() -> None:

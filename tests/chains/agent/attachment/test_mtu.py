@@ -1,0 +1,51 @@
+"""A running classifier follows the MTU of its interfaces."""
+
+import random
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from nfvportal.linux.syscalls import inside_network
+from tests.chains.agent.attachment.box import SERVER, running_box
+from tests.chains.agent.attachment.test_bulk import FIREWALL, FLOWS, _prerequisites  # noqa: F401  # a fixture
+from tests.chains.agent.attachment.wire import Wire
+from tests.chains.agent.test_plane_in_lab import chain_of
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.lab
+
+
+def ring_sizes_mb(pid: int) -> list[int]:
+    lines = Path(f"/proc/{pid}/maps").read_text().splitlines()
+    ranges = (line.split()[0].split("-") for line in lines if "socket:" in line)
+    return sorted(round((int(end, 16) - int(start, 16)) / 1e6) for start, end in ranges)
+
+
+@in_namespace
+def test_rings_are_replaced_when_the_mtu_outgrows_their_slots(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain := chain_of(FIREWALL), waits_for_samples=False)
+        box.wait_passes()
+        pid = box.forwarder_pid()
+        assert ring_sizes_mb(pid) == [6, 29, 29]
+
+        for host, name, sizes_mb in ((box.client, "lan0", [6, 29, 37]), (box.server, "wan0", [6, 37, 37])):
+            ip(f"link set {name} mtu 2000")
+            with inside_network(host):
+                ip("link set eth0 mtu 2000")
+            wait_until(
+                lambda sizes_mb=sizes_mb: ring_sizes_mb(pid) == sizes_mb, "only the new ring is mapped"
+            )
+
+        box.wait_passes()
+        wire, rng = Wire(box, chain), random.Random(1)
+        for size_bytes in range(1500, 1961, 20):
+            wire.send(parts := replace(FLOWS[0], payload=rng.randbytes(size_bytes)))
+            reply = wire.reply_to(parts)
+            wire.check()
+            wire.send(reply, side=1)
+            wire.check()
+        assert not box.arrivals(SERVER, 23), "the firewall still applies"
+        assert box.forwarder_pid() == pid
