@@ -45,6 +45,13 @@ NFS = [
 ]
 
 
+class _ArchiveOperator(InternetOperator):
+    """Its agents import from their archive, as installed ones do. That takes more heap than a checkout's bytecode."""
+
+    def join(self, device: str, line: str, *variables: str) -> None:
+        super().join(device, line, *variables, "PYTHONSAFEPATH=1")  # or the working directory comes first
+
+
 def memory_rows(options: BenchOptions) -> list[Row]:
     """Return the memory of the agent's processes, and that of third-party daemons."""
     try:
@@ -68,7 +75,7 @@ def full_gateway() -> Iterator[InternetOperator]:
     """Yield the operator of a company whose first branch has every app on."""
     loops_ensure()
     wait_until_ready(KERNEL_SET)
-    with entered_sites(InternetOperator, make_internet) as operator:
+    with entered_sites(_ArchiveOperator, make_internet) as operator:
         ip("hq-host", f"address add {SLICE_HOST}/24 dev eth0")
         operator.change_pair(
             "b1",
