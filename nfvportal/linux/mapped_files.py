@@ -1,4 +1,4 @@
-"""Takes the pages of a library that was needed only at start-up out of this process's resident set."""
+"""Takes the pages that were needed only at start-up out of this process's resident set."""
 
 import mmap
 import re
@@ -10,6 +10,13 @@ from nfvportal.linux.syscalls import libc_call
 
 # In smaps: the addresses and the file of a read-only mapping, and how much of it the dynamic linker has changed.
 _READ_ONLY: Final = re.compile(rb"^(\w+)-(\w+) r-.p .* (/.*)\n(?:.*\n)*?Anonymous: +(\d+)", re.MULTILINE)
+
+
+def release_startup_memory() -> None:
+    """Release the code of LLVM, if it is loaded, and the heap that was freed after compiling the agent's sources."""
+    release_library("libllvmlite")
+    with suppress(AttributeError):  # only glibc has it
+        libc_call("malloc_trim", 0)
 
 
 def release_library(name: str) -> None:

@@ -28,12 +28,21 @@ sensor_worker.SampledDecoder(0, 16).decode(bytes(16))
 # Prints the resident kB of LLVM before and after the release, and whether it still works.
 RELEASE = r"""
 import re, llvmlite.binding as llvm
-from nfvportal.linux.mapped_files import release_library
+from nfvportal.linux.mapped_files import release_startup_memory
 def resident_kb():
     return sum(map(int, re.findall(r"libllvmlite.*\n(?:.*\n)*?Rss: +(\d+)", open("/proc/self/smaps").read())))
 triple, before_kb = llvm.get_process_triple(), resident_kb()
-release_library("libllvmlite")
+release_startup_memory()
 print(before_kb, resident_kb(), llvm.get_process_triple() == triple)
+"""
+# Prints the resident pages before and after the release. The last block keeps free() from shrinking the heap.
+TRIM = """
+from nfvportal.linux.mapped_files import release_startup_memory
+def resident():
+    return open("/proc/self/statm").read().split()[1]
+last, before = [b"x" * 10_000 for _ in range(4000)][-1], resident()
+release_startup_memory()
+print(before, resident())
 """
 
 
@@ -71,3 +80,8 @@ def test_a_released_library_is_hardly_resident_and_still_works() -> None:
     before_kb, after_kb, works = printed(RELEASE)
     assert int(after_kb) < int(before_kb) / 2
     assert works == "True"
+
+
+def test_freed_heap_is_returned_to_the_kernel() -> None:
+    before, after = map(int, printed(TRIM))
+    assert after < before / 2

@@ -38,7 +38,7 @@ from apps.chains.agent.specs import (
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.plane.shim import ETHER_TYPE, Malformed, shim_decode
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.mapped_files import release_library
+from nfvportal.linux.mapped_files import release_startup_memory
 from nfvportal.linux.realtime import use_precedence
 from nfvportal.linux.syscalls import die_with_parent, wait_precisely
 from nfvportal.plane.bundles import Neighbours, hello, is_bundle
@@ -327,7 +327,7 @@ def main() -> None:
     control.setblocking(True)
     wait_until_ready("apps.chains.agent.fast.warming")
     load_all()
-    release_library("libllvmlite")
+    release_startup_memory()
     forwarder = Forwarder(kind, name, control)
     gc.freeze()
     # Traffic can keep this loop busy, and commands must still run. ``match_tunnel_priority`` is the one exception.

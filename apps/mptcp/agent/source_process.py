@@ -23,7 +23,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import at_normal_priority
 from nfvportal.linux.confinement import Confinement
 from nfvportal.linux.descriptors import readable
-from nfvportal.linux.mapped_files import release_library
+from nfvportal.linux.mapped_files import release_startup_memory
 from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.plane.sources import child_environment
 
@@ -196,7 +196,7 @@ def serve_source(
     except InvalidInputError as error:
         output.write(error=[error.field, error.limit])
         return
-    release_library("libllvmlite")
+    release_startup_memory()
     replace(confinement, reads=(str(cache_directory()),)).apply()
     worker, reported = start(output), None
     while worker.is_alive:
