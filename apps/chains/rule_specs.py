@@ -7,7 +7,13 @@ from typing import Any, Final
 from apps.chains.models import Chain, NfType, RuleSet, SignatureOverride
 from nfvportal.lib.errors import InvalidInputError
 
-_NEW_PARAMETERS: Final = ("rule_sets", "applies_to_open_flows", "signature_actions")
+_NEW_PARAMETERS: Final = (
+    "rule_sets",
+    "applies_to_open_flows",
+    "signature_actions",
+    "releases_flows",
+    "stream_depth_kb",
+)
 
 
 def has_rule_parameters(nf_type: NfType) -> bool:

@@ -23,6 +23,7 @@ Packets have running numbers. Fingerprints lie where who calls has them, until t
 Matching is by FIFO order and a fingerprint of the fields that the NF does not write; markers reveal drops.
 """
 
+import ctypes
 import struct
 from typing import Final
 
@@ -62,6 +63,11 @@ class FifoIdentity:
     def depth(self) -> int:
         """Packets inside, and places held."""
         return self.word(NEXT) - self.word(FIRST)
+
+    def oldest(self) -> bytes:
+        """Return the fingerprint of the oldest packet inside; there must be one."""
+        at = _place(0, self.word(FIRST))
+        return ctypes.string_at(self.word(at), self.word(at + _SIZE))
 
     def counters(self) -> dict[str, int]:
         """Return all counters."""

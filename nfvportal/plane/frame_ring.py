@@ -250,6 +250,13 @@ def receive(ring: int) -> int:
 
 
 @inlined
+def has_more(ring: int) -> int:
+    """Whether a frame has arrived behind those that we hold."""
+    place = (load64(ring + NEXT) + load64(ring + HELD)) % load64(ring + COUNT)
+    return load_shared(load64(ring + SLOTS) + place * load64(ring + BYTES)) & TO_US
+
+
+@inlined
 def leave_off(ring: int, number: int) -> None:
     """Let Python go on with a frame, by ``left_off``: what is held stays so."""
     store64(ring + DONE, number)
@@ -258,6 +265,11 @@ def leave_off(ring: int, number: int) -> None:
 def left_off(ring: int) -> int:
     """Return the number of the first frame that we hold and that no loop is done with."""
     return int.from_bytes(ctypes.string_at(ring + DONE, 8), "little")
+
+
+def skip_frame(ring: int) -> None:
+    """Let the loop that left off at a frame go on with the next one."""
+    ctypes.c_int64.from_address(ring + DONE).value += 1
 
 
 @compiled

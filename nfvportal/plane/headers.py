@@ -118,6 +118,23 @@ def header_bytes(frame: int, seen: int) -> int:
 
 
 @inlined
+def is_syn(frame: int, seen: int) -> int:
+    """Whether a plain packet is a TCP SYN or SYN-ACK."""
+    return load8(frame + load64(seen + L4) + 13) & 2 if load64(seen + PROTO) == TCP else 0
+
+
+@inlined
+def tcp_option(frame: int, seen: int, kind: int) -> int:
+    """Return the address of a plain packet's first TCP option of a kind; 0 if it has none."""
+    at, end = frame + load64(seen + L4) + 20, frame + header_bytes(frame, seen)
+    while at + 2 < end and load8(at):
+        if load8(at) == kind:
+            return at
+        at += 1 if load8(at) == 1 else max(2, load8(at + 1))
+    return 0
+
+
+@inlined
 def _write_keys(ip: int, version: int, ports: int, proto: int, seen: int) -> None:
     """Write the keys of both directions: addresses, ports, protocol, zeros, length."""
     back = seen + BACK
@@ -170,7 +187,7 @@ def write_address(journal: int, frame: int, seen: int, is_destination: int, addr
 
 @inlined
 def write_port(journal: int, frame: int, seen: int, is_destination: int, port: int) -> None:
-    """Write a port of a plain packet over IPv4, or the identifier of ICMP."""
+    """Write a port of a plain packet, or the identifier of ICMP over IPv4."""
     l4, l4_sum = load64(seen + L4), load64(seen + L4_SUM)
     place = frame + l4 + 2 * is_destination
     if load64(seen + PROTO) == ICMP:

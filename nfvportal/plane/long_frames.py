@@ -95,7 +95,7 @@ def mss_of(frame: int) -> int:
 
 
 @compiled
-def cut_long(frame: int, size: int, seen: int, at: int, length: int, to: int) -> None:
+def cut_long(frame: int, size: int, seen: int, mss: int, at: int, length: int, to: int) -> None:
     """Write the packet that has ``length`` bytes of the payload from ``at`` on, without a TCP checksum."""
     headers, ip, tcp = header_bytes(frame, seen), to + load64(seen + L3), to + load64(seen + L4)
     memcpy(to, frame, headers)
@@ -103,7 +103,7 @@ def cut_long(frame: int, size: int, seen: int, at: int, length: int, to: int) ->
     end = to + headers + length
     if load64(seen + VERSION) == 4:
         store_net16(ip + 2, end - ip)
-        store_net16(ip + 4, net16(ip + 4) + at // mss_of(frame))
+        store_net16(ip + 4, net16(ip + 4) + at // mss)
         store16(ip + 10, 0)
         store16(ip + 10, -sum_of(ip, tcp) % 0xFFFF)
     else:

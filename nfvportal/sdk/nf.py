@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final, Literal, NamedTuple
 
 from nfvportal.lib.checks import choice_of, text_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.sdk.nf_parameters import Schema, checked_params, store_names
+from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, Schema, checked_params, store_names
 from nfvportal.sdk.nf_state import State
 from nfvportal.sdk.store.contract import KEY_MAX
 from nfvportal.sdk.store.view import StoreView
@@ -214,6 +214,7 @@ class NetworkFunction:
         service_us: estimated time per packet, for the first plan.
         state: survives a restart of the NF's process. Other attributes do not.
         counters, alerts, events: what the NF reported, for unit tests. An agent empties them after each packet.
+        is_flow_released: whether ``release_flow`` took effect. An agent resets it after each packet.
 
     Args:
         views: in unit tests, query name -> its output, and store name -> its keys and values.
@@ -238,6 +239,7 @@ class NetworkFunction:
         self.counters: Counter[str] = Counter()
         self.alerts: list[RaisedAlert] = []
         self.events: list[tuple[str, dict[str, Any]]] = []
+        self.is_flow_released = False
         self.__views = views if isinstance(views, ViewSource) else ViewSource({} if views is None else views)
         self.__counter_names: set[str] = set()
         self.__is_set_up = False
@@ -276,6 +278,16 @@ class NetworkFunction:
         if len(text.encode()) > EVENT_BYTES_MAX or "\\u0000" in text:
             raise ValueError(f"an event has at most {EVENT_BYTES_MAX} bytes of JSON, without NUL")
         self.events.append((_name_of("event", name), json.loads(text)))
+
+    def release_flow(self) -> None:
+        """Declare that this NF would pass the rest of the current packet's connection unchanged, and need not see it.
+
+        It takes effect only if this packet passes, and the parameter ``releases_flows`` is true. The NF may still get
+        packets of the connection.
+        """
+        if RELEASES_FLOWS not in self.parameters.get("properties", ()):
+            raise ValueError(f"release_flow needs the boolean parameter {RELEASES_FLOWS}")
+        self.is_flow_released = self.params.get(RELEASES_FLOWS) is True
 
     def view(self, query: str, /, **arguments: Any) -> View:
         """Return a view of another app's query. One made in ``process`` ends after a minute without use."""

@@ -25,6 +25,8 @@ from nfvportal.lib.errors import InvalidInputError
 
 Schema = Mapping[str, Any]
 
+# The boolean parameter by which an operator allows an NF to release flows.
+RELEASES_FLOWS: Final = "releases_flows"
 DEPTH_MAX: Final = 6
 LENGTH_MAX: Final = 1 << 24
 _NUMBER_MAX: Final = sys.float_info.max

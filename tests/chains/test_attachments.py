@@ -8,6 +8,8 @@ import pytest
 from apps.chains import tasks
 from apps.chains.agent.local_fabric import local_fabric_of
 from apps.chains.agent.specs import parse_classifier_spec, parse_server_spec
+from apps.chains.engine.plane.bulk import bulk_to_json
+from apps.chains.engine.plane.operators import Operator, OperatorKind, OperatorTable
 from apps.chains.models import AttachmentPoint
 from apps.chains.selectors import overlaps_of
 from apps.chains.selectors.devices import chain_devices
@@ -264,6 +266,25 @@ def test_paths_get_the_shortcuts_that_their_nfs_allow(kind, is_on, wanted):
     deployed(runnable("edge", ["monitor", kind]))
     paths = desired_spec("box", "chains.classifier")["paths"]
     assert [(path["long_frames"], path["is_offloadable"]) for path in paths] == [wanted] * 2
+
+
+@pytest.mark.parametrize(
+    ("params", "is_on"), [({}, True), ({"releases_flows": True}, True), ({"releases_flows": True}, False)]
+)
+def test_a_program_gets_pieces_and_may_let_the_kernel_have_its_released_flows(params, is_on):
+    nfs = [
+        {"type": "nat", "params": {"port_low": 60_000}},
+        {"type": "suricata_ips", "params": params, "writes": []},
+    ]
+    table = OperatorTable(1, tuple(Operator(n + 1, OperatorKind.NF, "a", nf_index=n) for n in range(2)))
+    released = {"offloads_released": True, "table_flows": 5536} if params and is_on else {}
+    assert bulk_to_json(table, nfs, offloads_flows=is_on) == {
+        "long_frames": "segments", "is_offloadable": False, "takes_pieces": True, **released
+    }  # fmt: skip
+    for needs_segments in ({"writes": ["ip_tos"]}, {"may_reply": True}, {"reassembly": "inline"}):
+        assert "takes_pieces" not in bulk_to_json(
+            table, [nfs[0], nfs[1] | needs_segments], offloads_flows=is_on
+        )
 
 
 def test_the_device_list_says_why_flows_are_not_offloaded():

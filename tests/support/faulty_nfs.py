@@ -100,3 +100,15 @@ class Searcher(NetworkFunction):
             return Verdict.PASS
         self.alert("marker", "high", "7")
         return Verdict.DROP
+
+
+class Sampler(NetworkFunction):
+    """Drops what contains BAD, until a connection says DONE."""
+
+    profile = Profile(reads=["payload"], drops=True, flags=["both_ways"])
+    parameters = {"properties": {"releases_flows": {"type": "boolean", "default": False}}}
+
+    def process(self, packet):
+        if b"DONE" in packet.payload:
+            self.release_flow()
+        return Verdict.DROP if b"BAD" in packet.payload else Verdict.PASS

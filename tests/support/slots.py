@@ -16,13 +16,14 @@ from apps.chains.agent.fast.slots import (
     FULL,
     JOURNAL,
     KEPT,
+    NIL,
     OUT,
     QUESTION,
-    slot_at,
 )
 from apps.chains.agent.foreign_programs import is_foreign
 from apps.chains.agent.foreign_worker import ForeignHost
 from apps.chains.agent.specs import NfSpec
+from nfvportal.plane.jit.kernels import load_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
@@ -36,7 +37,7 @@ class _Taking(FunctionHost):
         last = self.word(DONE)
         (instance,) = self.instances
         for number in range(self.word(OUT), last):
-            at = slot_at(0, number)
+            at = self.slot(number)
             size, fate, _, _, _, flags, _ = SLOT.unpack(self.memory.read(at, SLOT.size))
             data = self.memory.read(at + FRAME, size)
             if flags & QUESTION:
@@ -44,7 +45,7 @@ class _Taking(FunctionHost):
                 continue
             instance.handled_count += 1
             instance.counters["drop"] += fate != KEPT
-            self.done.append(data if fate == KEPT else None)
+            self.done.append(data if fate == KEPT and not flags & NIL else None)
         self.memory.write(OUT, last.to_bytes(8, "little"))
 
 
@@ -65,6 +66,7 @@ class SlotBench:
     """One function. ``done``: packets, and ``None`` for dropped ones, in the order they came back."""
 
     def __init__(self, spec: NfSpec, *, has_process: bool = True) -> None:
+        load_all()  # as a forwarder does: a process that had to compile a test's kernel would seem to hang
         self.events: list[tuple[str, dict[str, object]]] = []
         emit = lambda event, data: self.events.append((event, data))  # noqa: E731
         self.host: _Taking

@@ -4,7 +4,7 @@ Both sides are alike: what comes in at one may take a path, and leaves by the ot
 """
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, Final
 
 from apps.chains.agent.classifying import EGRESS, INGRESS, KNOWN_MAX, PathFlow, Rules, layers_of, try_switch
@@ -66,6 +66,10 @@ class ClassifierLoop:
             return True
         return any(flow.in_flight or flow.epoch != flow.wanted for flow in self._flows.values())
 
+    def use_current(self, macs: Collection[bytes]) -> None:
+        """Note the neighbours that have our protocol version, before ``use_readers``."""
+        self._plane.current = macs
+
     def use_readers(self, readers: Mapping[bytes, int]) -> None:
         """Note the longest frame that each neighbour announced."""
         self._plane.use_readers(readers)
@@ -86,7 +90,8 @@ class ClassifierLoop:
             self._sides[side] = opened
             if old is not None:
                 old.close()
-        self.offload.attach(self._opened, is_wanted=any(path.is_offloadable for path in spec.paths))
+        is_wanted = any(path.is_offloadable or path.offloads_released for path in spec.paths)
+        self.offload.attach(self._opened, is_wanted=is_wanted)
         self._plane.frame_max = max(FRAME_MAX, min(self._fabric().frame_max - HEADER_BYTES, PACKET_MAX))
         self._next_rules = (
             layers_of(spec.rules, spec.stacked, INGRESS),
@@ -146,7 +151,7 @@ class ClassifierLoop:
         if ingress is None or egress is None or self._trace_left or is_waiting:
             return False
         self._plane.carry(self._waiter, self._fabric(), (ingress, egress))
-        self.offload.take_results()
+        self.offload.after_burst()
         return True
 
     def reader(self, opened: RingSocket) -> Callable[[], None]:
@@ -211,7 +216,6 @@ class ClassifierLoop:
         ingress, egress = self._sides
         if ingress is not None and egress is not None:
             yield from self._plane.fabric(self._fabric(), ingress, egress, now_us)
-            self.offload.take_results()
         for path, flow in self._flows.items():
             if flow.epoch != flow.wanted and not flow.in_flight:
                 self._switch(path, flow)

@@ -36,7 +36,7 @@ from apps.chains.agent.specs import (
     parse_server_spec,
 )
 from apps.chains.engine.nfs.registry import make_nf
-from apps.chains.engine.plane.shim import ETHER_TYPE, Malformed, shim_decode
+from apps.chains.engine.plane.shim import ETHER_TYPE, PROTOCOL_VERSION, Malformed, shim_decode
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.mapped_files import release_startup_memory
 from nfvportal.linux.realtime import use_precedence
@@ -257,7 +257,9 @@ class Forwarder:
         own_mac, limit = self._fabric.mac, self._fabric.frame_max
         readers = self._neighbours.readers(time.monotonic())
         for mac in {mac for run in self._device.runs.values() for mac in run.spec.peers.values()} - {own_mac}:
-            self._fabric.send(hello(mac, own_mac, ETHER_TYPE, limit))
+            self._fabric.send(hello(mac, own_mac, ETHER_TYPE, limit, PROTOCOL_VERSION))
+        if self._classifier is not None:
+            self._classifier.use_current(self._neighbours.with_version(PROTOCOL_VERSION))
         self._plane.use_readers({mac: min(size_max, limit) for mac, size_max in readers.items()})
 
     def _report(self) -> None:

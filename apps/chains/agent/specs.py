@@ -10,7 +10,7 @@ from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, FlowMatch, read_match
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.plane.addresses import ChainAddress, addresses_from_json
-from apps.chains.engine.plane.bulk import LongFrames
+from apps.chains.engine.plane.bulk import TABLE_MIN, LongFrames
 from apps.chains.engine.plane.operators import (
     ROUTES_MAX,
     OperatorKind,
@@ -59,7 +59,7 @@ class PathSpec:
     """One epoch of one path. ``peers``: name in the table -> MAC; ``groups``: mirror operator -> group MAC.
 
     ``is_return``: for replies, which come in at the egress and leave by the ingress. ``split``: with several routes.
-    ``may_reply``: whether an NF on it may reply to senders.
+    ``may_reply``: whether an NF on it may reply to senders. For the shortcuts, see ``bulk_to_json``.
     """
 
     path: int
@@ -76,6 +76,9 @@ class PathSpec:
     long_frames: LongFrames = LongFrames.SEGMENTS
     is_offloadable: bool = False
     may_reply: bool = False
+    takes_pieces: bool = False
+    offloads_released: bool = False
+    table_flows: int = TABLE_MIN
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,6 +269,9 @@ def _path(at: str, value: object) -> PathSpec:
         ),
         is_offloadable=flag_of(f"{at}.is_offloadable", row.get("is_offloadable", False)),
         may_reply=flag_of(f"{at}.may_reply", row.get("may_reply", False)),
+        takes_pieces=flag_of(f"{at}.takes_pieces", row.get("takes_pieces", False)),
+        offloads_released=flag_of(f"{at}.offloads_released", row.get("offloads_released", False)),
+        table_flows=whole_of(f"{at}.table_flows", row.get("table_flows", TABLE_MIN), 1, 1 << 32),
     )
 
 

@@ -18,6 +18,7 @@ function factsOf(nf, type) {
   const facts = [service ? `${duration(service.mean_us)}${nf.service ? " (override)" : ""}` : "unknown type"];
   if (nf.pinned_server) facts.push(`on ${nf.pinned_server}`);
   if (nf.is_mptcp_aware) facts.push("MPTCP-aware");
+  if (nf.params.releases_flows === true) facts.push("releases flows");
   if (nf.is_state_advisory) facts.push("state advisory");
   return facts.join(" · ");
 }

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from apps.chains.agent import foreign_space, foreign_worker, server
+from apps.chains.agent import foreign_proxy, foreign_space, server
+from apps.chains.agent.foreign_proxy import fingerprint_of
 from apps.chains.agent.foreign_space import FRAME_MIN, MARKER_TYPE, Space
-from apps.chains.agent.foreign_worker import fingerprint_of
 from apps.chains.engine.fields import WRITABLE, Field
 from apps.chains.engine.nfs.firewall import Firewall
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
@@ -136,7 +136,7 @@ def test_what_looks_like_a_marker_does_not_pass_the_rules() -> None:
 @with_tool("nft")
 def test_without_markers_packets_behind_and_the_time_tell_of_drops() -> None:
     Space.markers_probe = lambda self: False  # type: ignore[method-assign]
-    foreign_worker.TIMEOUT_US = 50_000  # type: ignore[misc]
+    foreign_proxy.TIMEOUT_US = 50_000  # type: ignore[misc]
     bed = Bed("nftables", {"ruleset": RULESET})
     frames = FRAMES[:300]
     assert bed.passed(frames) == twin_of(frames)

@@ -1,5 +1,6 @@
 """The BPF programs and the packet ring, without an agent or compiled loops: quick enough for an emulated machine."""
 
+import ctypes
 import os
 import socket
 import struct
@@ -8,7 +9,8 @@ from contextlib import closing
 
 import pytest
 
-from apps.chains.agent.offload.kernel import KernelFlows, action_of, key_of
+from apps.chains.agent.fast.kernel_entries import ACTION, FIRST_LEASE, IS_ACTIVE, PACKETS
+from apps.chains.agent.offload.kernel import KernelFlows, key_of
 from apps.chains.agent.offload.segmenter import ring_takes_offloaded_udp
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, new_network, open_network
@@ -113,18 +115,22 @@ def test_a_flow_is_rewritten_and_forwarded_only_during_its_lease(family: int) ->
         bed.socket_of(2, PORT + 1) as server,
     ):
         (frame,) = bed.frames(bed.send(100)[0])
-        entry = kernel.add(key_of(0, frame))
+        entry = kernel.entry_at(kernel.add(key_of(0, frame), FIRST_LEASE))
         port_at = len(frame) - 100 - 6
-        kernel.set_action(
-            entry, action_of(frame, frame[:port_at] + (PORT + 1).to_bytes(2) + frame[port_at + 2 :])
+        addresses = frame[port_at - 2 - (8 if family == socket.AF_INET else 32) : port_at]
+        (port_sum,) = struct.unpack("=H", (1).to_bytes(2))
+        action = struct.pack(
+            "=4I36s6s", 0, port_sum, port_at + 4, 0x20, addresses + (PORT + 1).to_bytes(2), frame[:6]
         )
-        forever_ns = time.monotonic_ns() + 10**13
-        kernel.lease(entry, forever_ns, forever_ns)
+        ctypes.memmove(entry + ACTION, action, len(action))
+        word = ctypes.c_int64.from_address
+        word(entry + IS_ACTIVE).value = 1
+        word(kernel.clocks).value = word(kernel.clocks + 8 * FIRST_LEASE).value = time.monotonic_ns() + 10**13
         sent = bed.send(100) + bed.send(5000)
         assert [server.recv(2000) for _ in sent] == sent
-        assert kernel.counts(entry)[0] == len(sent)
+        assert word(entry + PACKETS).value == len(sent)
 
-        kernel.lease(entry, 0, 0)
+        kernel.end_leases()
         sent = bed.send(5000)
         assert bed.payloads(sent[-1]) == sent
         server.setblocking(False)

@@ -25,13 +25,13 @@ from apps.chains.agent.fast.exits import (
 )
 from apps.chains.agent.fast.lanes import enter, leave
 from apps.chains.agent.fast.merges import IS_ASKED, decide, give_up, head_id, join, release
+from apps.chains.agent.fast.pieces import flags_of, trailer_bytes
 from apps.chains.agent.fast.slots import DONE, FLAGS, OUT, QUESTION, RUNG, fetch_ahead, slot_at, wake
 from apps.chains.engine.plane.shim import (
     BASE,
     BASE_AT,
     BASE_MASK,
     EPOCH_AT,
-    FLAGS_AT,
     HEADER_BYTES,
     PATH_AT,
 )
@@ -98,13 +98,13 @@ def _take(desk: int, frame: int, size: int) -> int:
     if record == 0 or record == NOT_MINE:
         return record
     kind = record & _KINDS
-    place = record - kind
+    place, flags = record - kind, flags_of(frame, size)
+    size = max(HEADER_BYTES + 1, size - trailer_bytes(flags))
     if kind == LANE:
-        enter(desk, place, frame, size)
+        enter(desk, place, frame, size, flags)
     elif kind == MERGE:
-        join(desk, place, frame, size)
+        join(desk, place, frame, size, flags)
     else:
-        flags = load8(frame + FLAGS_AT)
         store64(place + 8, load64(place + 8) + 1)
         if flags & TRACED:
             tell(desk, place, frame, flags)

@@ -5,6 +5,7 @@ back to ``classifier_loop`` one by one, in order.
 """
 
 import struct
+from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
@@ -23,8 +24,10 @@ from apps.chains.agent.fast.exits import (
     Told,
 )
 from apps.chains.agent.fast.functions import rule_table
+from apps.chains.agent.fast.handover import HandoverTable
 from apps.chains.agent.fast.mailbox import Mailbox
 from apps.chains.agent.fast.next_hops import Segment
+from apps.chains.agent.fast.probes import launch_probes
 from apps.chains.agent.fast.reply_punts import take_punted_reply
 from apps.chains.agent.fast.routes import RECORD_BYTES, ROUTES, Route
 from apps.chains.agent.fast.sides import FABRIC_AT, SIDE_BYTES, carry, classify, launch, release
@@ -32,13 +35,11 @@ from apps.chains.agent.fast.stacking import take_punted
 from apps.chains.agent.fast.stand_ins import (
     CANDIDATES,
     FAILED,
-    HEAD,
     LONG,
     PUNTED_BYTES,
     SEGMENT_MAX,
     UNTOUCHED,
     WORKSPACE_BYTES,
-    launch_probe,
 )
 from apps.chains.agent.runs import Device, Emit, trace_hop
 from apps.chains.engine.packets.replies import reply_frame
@@ -83,7 +84,8 @@ class ClassifierPlane:
         frame_max: length of the longest frame that a path takes, at most ``PACKET_MAX``.
         segments: the hosts at ingress and egress.
         is_offloading: whether busy flows become ``candidates``, from the next ``hold`` on.
-        probes: the token of each probe that returned, and its headers then; none if it was dropped.
+        handover: the flows that are offloaded, or about to be.
+        current: the neighbours that know pieces and probes, from the next ``use_readers`` on.
     """
 
     def __init__(
@@ -103,8 +105,10 @@ class ClassifierPlane:
         self._table, self._cut = FrameTable(), FrameList()
         self.desk.put(TABLE, self._table.address)
         self._work, self._sides = SharedMemory(WORKSPACE_BYTES), SharedMemory(FABRIC_AT + SIDE_BYTES)
-        self.is_offloading, self._candidates, self.probes = False, Mailbox(32), Mailbox(2 * FRAMES_MAX)
-        self._work.write(CANDIDATES, struct.pack("=2q", self._candidates.address, self.probes.address))
+        self.is_offloading, self._candidates, self.handover = False, Mailbox(FRAMES_MAX), HandoverTable()
+        self._work.write(CANDIDATES, struct.pack("=2q", self._candidates.address, self.handover.address))
+        self.current: Collection[bytes] = ()
+        self._bound: Sequence[PacketSocket] = ()
         self._readers: Mapping[bytes, int] = {}
         # By path and route.
         self._paths: dict[tuple[int, int], Route] = {}
@@ -151,8 +155,12 @@ class ClassifierPlane:
         for record in self._paths.values():
             spec = record.run.spec
             servers = {operator.server for operator in spec.table.operators} - {self._device.name}
-            longest = min((readers.get(spec.peers.get(name, b""), 0) for name in servers), default=0)
-            record.allow_stand_ins(max(0, longest - HEADER_BYTES), self.is_offloading)
+            macs = [spec.peers.get(name, b"") for name in servers]
+            record.allow_stand_ins(
+                max(0, min((readers.get(mac, 0) for mac in macs), default=0) - HEADER_BYTES),
+                is_offloading=self.is_offloading,
+                is_current=all(mac in self.current for mac in macs),
+            )
 
     def hold(self) -> None:
         """Follow other epochs or addresses."""
@@ -227,22 +235,28 @@ class ClassifierPlane:
                 self._emit("trace_hop", trace_hop(record.run, record.numbers.next_id - 1, mirror, 0.0, False))
         return True
 
-    def candidates(self) -> list[tuple[int, bytes]]:
-        """Return the path and the headers of flows that became busy since the last call."""
-        paths = {record.address: path for (path, _), record in self._paths.items()}
-        return [(paths[record], headers) for record, headers in self._candidates.take() if record in paths]
+    def candidates(self) -> list[tuple[Route, bytes]]:
+        """Return the route and the headers of flows that became busy since the last call."""
+        found = self._candidates.take()
+        routes = {record.address: record for record in self._paths.values()} if found else {}
+        return [(routes[record], headers) for record, headers in found if record in routes]
 
-    def probe(self, path: int, headers: bytes, packets: int, ip_bytes: int, token: int, now_us: int) -> None:
-        """Send a flow's headers onto its path, in place of packets that the kernel forwarded."""
-        if (record := self._record(path, headers)) is not None:
-            self._work.write(HEAD, headers)
-            record.give(True, self.stepped)
-            addresses = self.desk.address, self._work.address, record.address
-            launch_probe(*addresses, len(headers), packets, ip_bytes, token, now_us)
-            record.take(now_us)
+    def fork_of(self, route: Route) -> int:
+        """Return the address of the fork that leads to a route."""
+        return self._forks[route.run.spec.path].address
+
+    def probe(self, flows: Sequence[int], task: int, now_us: int) -> Sequence[int]:
+        """Do a task of ``launch_probes`` with the flows at these addresses; return their states."""
+        words = array("q", flows)
+        if words:
+            self._give()
+            launch_probes(self.desk.address, self._work.address, *words.buffer_info(), task, now_us)
+            self._take(now_us)
+        return words
 
     def _bind(self, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
         """Give the fast path its sockets."""
+        self._bound = sides
         words: list[int] = []
         for side, first, second, burst in zip(
             sides, self._rules, self._second_rules, self._bursts, strict=True
@@ -277,9 +291,12 @@ class ClassifierPlane:
             if frame:
                 self._send_reply(route.run.spec.path, frame, now_us)
             return
-        side, packets = take_punted(self._work)
+        side, is_leaving, packets = take_punted(self._work)
         for packet in packets:
-            self._hand_on(side, packet, now_us)
+            if is_leaving:
+                self._bound[1 - side].send(packet)
+            else:
+                self._hand_on(side, packet, now_us)
 
     def _settle(self, fabric: PacketSocket, now_us: int) -> None:
         """Learn what loops did, and tell what traced packets met."""

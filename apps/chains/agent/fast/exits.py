@@ -1,6 +1,6 @@
 """Where packets go behind an operator: a frame for each hop, to other devices or back to this one.
 
-    exit     number of hops; for each: how its frames begin, whether it leads back here, whether it takes headers alone
+    exit     number of hops; for each: how its frames begin, whether it leads back here, what it takes as headers alone
     desk     what is sent by one call of a loop: words, then copies, frames to ourselves, and what traced packets met
 
 Mirrors of this device are no place of their own: their hops belong to the exit that leads there. A frame to ourselves
@@ -11,24 +11,35 @@ import struct
 from collections.abc import Container, Sequence
 from typing import Final, NamedTuple
 
+from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE
 from apps.chains.agent.runs import Device, PathRun
 from apps.chains.engine.hybrid import Copy
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind
-from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PACKET_ID_AT, Shim, ShimFlag, shim_encode
+from apps.chains.engine.plane.shim import (
+    FLAGS_AT,
+    HEADER_BYTES,
+    PACKET_ID_AT,
+    TRAILER_BYTES,
+    Shim,
+    ShimFlag,
+    shim_encode,
+)
 from nfvportal.plane.bursts import FRAMES_MAX, Burst, put_frame, send_frames
 from nfvportal.plane.frame_ring import HELD_MAX
 from nfvportal.plane.headers import SEEN_BYTES, header_bytes, read_plain
 from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load64, net16, net32, store8, store64
+from nfvportal.plane.memory import load64, net16, net32, store8, store64, store_net32
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 from nfvportal.plane.waiting import now_ns
 
 NIL, HEADER_ONLY, TRACED = int(ShimFlag.NIL), int(ShimFlag.HEADER_ONLY), int(ShimFlag.TRACED)
-STAND_IN: Final = int(ShimFlag.STAND_IN)
+STAND_IN, PROBE = int(ShimFlag.STAND_IN), int(ShimFlag.PROBE)
 REJECT, REPLY = int(ShimFlag.REJECT), int(ShimFlag.REPLY)
 _HOP = struct.Struct("=40sqq")
-_IS_HERE, _IS_HEADER = 40, 48
+_IS_HERE, _CUTS = 40, 48
+# What a hop takes without its payload. The classifier has that of a piece, and an NF needs it to cut segments.
+_PACKETS, _PIECES = 1, 2
 BURST, DESCRIPTOR, COUNT, HEAD, TAIL, OWN_MAC, TABLE = range(0, 56, 8)
 REFUSED, LOST, ASKED, TOLD, NOW_US, NOW_NS, IS_LONE, CLOCK = range(56, 120, 8)
 SEEN: Final = 128
@@ -75,11 +86,16 @@ def pass_on(desk: int, exit: int, shim: int, size: int, flags: int) -> None:
         shim: where the frame begins; of its shim, epoch, id and time count.
     """
     hops = load64(exit)
+    flags = flags & ~PIECE if flags & NIL else flags
     for hop in range(hops):
         start = exit + 8 + 56 * hop
         length, marks, is_here = size, flags, load64(start + _IS_HERE)
-        is_cut = load64(start + _IS_HEADER) != 0 and not flags & (NIL | HEADER_ONLY)
-        if is_cut and read_plain(shim + HEADER_BYTES, size - HEADER_BYTES, desk + SEEN):
+        is_cut = load64(start + _CUTS) == (_PIECES if flags & PIECE else _PACKETS)
+        if (
+            is_cut
+            and not flags & (NIL | HEADER_ONLY)
+            and read_plain(shim + HEADER_BYTES, size - HEADER_BYTES, desk + SEEN)
+        ):
             length = HEADER_BYTES + header_bytes(shim + HEADER_BYTES, desk + SEEN)
             marks |= HEADER_ONLY
         if load64(desk + COUNT) == FRAMES_MAX:
@@ -97,7 +113,10 @@ def pass_on(desk: int, exit: int, shim: int, size: int, flags: int) -> None:
             memcpy(frame, shim, length)
         for at in range(0, FLAGS_AT + 2, 8):
             store64(frame + at, load64(start + at))
-        store8(frame + FLAGS_AT, marks)
+        store8(frame + FLAGS_AT, marks & 0xFF)
+        if flags & PIECE:
+            store_net32(frame + length, flags >> MSS_SHIFT)
+            length += TRAILER_BYTES
         if is_here:
             store64(frame - FREE, length)
             store64(desk + TAIL, tail + 1)
@@ -226,7 +245,9 @@ class Exit:
 
     def _row(self, mac: bytes, hop: Hop, *, is_here: bool, is_header: bool) -> bytes:
         shim = Shim(self._run.spec.path, hop.operator, self._run.spec.epoch, 0, 0, hop.branch)
-        return _HOP.pack(shim_encode(mac, self._device.own_mac, shim, b""), is_here, is_header)
+        is_egress = self._run.by_id[hop.operator].kind is OperatorKind.EGRESS
+        cuts = _PIECES if is_egress else _PACKETS if is_header else 0
+        return _HOP.pack(shim_encode(mac, self._device.own_mac, shim, b""), is_here, cuts)
 
     def count(self, packets: int) -> None:
         """Count packets and nils that went this way at the mirrors on it."""

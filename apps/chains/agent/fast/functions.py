@@ -11,17 +11,19 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 from zlib import crc32
 
+from apps.chains.agent.fast.pieces import PIECE, weight_of
 from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.firewall import Firewall
 from apps.chains.engine.nfs.flow_match import FlowMatch
 from apps.chains.engine.nfs.header_enrichment import HeaderEnrichment
+from apps.chains.engine.nfs.ids import PATTERN_BYTES_MAX, SignatureDetector
 from apps.chains.engine.nfs.load_balancer import LoadBalancer, backend_score
 from apps.chains.engine.nfs.monitor import Monitor
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.engine.nfs.network_function import FlowFunction
 from apps.chains.engine.nfs.registry import maker_of
 from apps.chains.engine.packets.protocols import ICMP, TCP, UDP
-from apps.chains.engine.plane.shim import BYTES_AT, PACKETS_AT
+from apps.chains.engine.plane.shim import BYTES_AT, PACKETS_AT, ShimFlag
 from nfvportal.plane.flow_table import (
     KEY_BYTES,
     OLDEST,
@@ -74,18 +76,24 @@ _NUMBER: Final[Codec] = (
     lambda number: struct.pack("=q", number),
     lambda value: int(struct.unpack_from("=q", value)[0]),
 )
-# Whatever else functions remember of a flow; the longest is the end of a payload.
+# What a signature detector keeps of a flow, behind its length; see ``signatures``.
+_TAIL: Final[Codec] = (lambda tail: bytes((len(tail),)) + tail, lambda value: value[1 : 1 + value[0]])
+TAIL_BYTES: Final = PATTERN_BYTES_MAX + 8
+# Whatever else functions remember of a flow.
 _ANY: Final[Codec] = (marshal.dumps, marshal.loads)
 _ANY_BYTES: Final = 144
+_STAND_IN: Final = int(ShimFlag.STAND_IN)
 
 
 @inlined
-def handle(journal: int, instance: int, frame: int, seen: int, at_us: int, is_stand_in: int) -> int:
+def handle(journal: int, instance: int, frame: int, seen: int, at_us: int, flags: int) -> int:
     """Do what a network function does with a plain packet; return a verdict, or ASK when its twin must say."""
     kind = load64(instance)
     if kind == MONITOR:
         packets, size = 1, load64(seen + IP_BYTES)
-        if is_stand_in:
+        if flags & PIECE:
+            packets, size = weight_of(frame, seen, flags)
+        elif flags & _STAND_IN:
             packets, size = (
                 net32(frame + PACKETS_AT),
                 net32(frame + BYTES_AT) << 32 | net32(frame + BYTES_AT + 4),
@@ -263,7 +271,8 @@ class HostedFunction:
     Attributes:
         nf: the twin.
         told: fields that it wrote although it must not.
-        instance: address of what compiled loops know of it.
+        instance: address of what compiled loops know of it; ``flows``: that of its flow table.
+        kind: which compiled form it has, or ``OTHER``.
 
     Raises:
         InvalidInputError: a parameter breaks its limit.
@@ -304,6 +313,8 @@ class HostedFunction:
                 self.nf.owners = owners
                 settings = (owners.address, self.nf.port_low, self.nf.inside.network, self.nf.inside.mask)
                 self._memory.write(PUBLIC, self.nf.public)
+            case SignatureDetector():
+                kind, codec, value_bytes = OTHER, _TAIL, TAIL_BYTES
             case FlowFunction():
                 kind, codec, value_bytes = OTHER, _ANY, _ANY_BYTES
             case _:
@@ -314,6 +325,7 @@ class HostedFunction:
         if codec is not None:
             twin.flows = SharedFlowTable(twin.flows.size_max, journal, *codec, value_bytes)
             flows = twin.flows.address
+        self.kind, self.flows = kind, flows
         words = (kind, flows, *settings)
         self._memory.write(0, struct.pack(f"={len(words)}q", *words))
         self._memory.write(NUMBERS, self.numbers())

@@ -21,10 +21,13 @@ from apps.chains.agent.alert_reports import AlertReports
 from apps.chains.agent.confinement import BUILT_IN
 from apps.chains.agent.fast.arrivals import depart
 from apps.chains.agent.fast.confining import confine
-from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
-from apps.chains.agent.fast.functions import NUMBERS, HostedFunction
+from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, Desk
+from apps.chains.agent.fast.functions import NUMBERS, OTHER, HostedFunction
 from apps.chains.agent.fast.lanes import Lane
+from apps.chains.agent.fast.pieces import PIECE
+from apps.chains.agent.fast.signatures import SignatureIndex
 from apps.chains.agent.fast.slots import (
+    BASE,
     DONE,
     FATE,
     FLAGS,
@@ -33,16 +36,21 @@ from apps.chains.agent.fast.slots import (
     IS_ALONE,
     JOURNAL,
     KEPT,
+    NIL,
     OUT,
     QUESTION,
     RING_MASK,
     RUNG,
+    SEGMENT_FATES,
+    SIGNATURES,
     SIZE,
     STAGE,
+    STOPS_PROBES,
     TAIL,
     TIMES,
+    segment_of,
     serve,
-    slot_at,
+    slot_offset,
     wake,
     write_back,
 )
@@ -50,12 +58,13 @@ from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
 from apps.chains.agent.worker_process import exit_reason, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
+from apps.chains.engine.nfs.ids import SignatureDetector
 from apps.chains.engine.nfs.network_function import BaseFunction, state_digest, take_reply
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.plane.merging import undeclared_writes
-from apps.chains.engine.plane.shim import reply_encode
+from apps.chains.engine.plane.shim import PIECE_SEGMENTS_MAX, reply_encode
 from nfvportal.linux.confinement import cgroup
-from nfvportal.plane.frame_ring import PACKET_MAX
+from nfvportal.plane.frame_ring import HELD_MAX, PACKET_MAX
 from nfvportal.plane.journal import undo
 from nfvportal.plane.shared_memory import SharedMemory
 
@@ -144,6 +153,8 @@ class FunctionHost:
     """
 
     still_s = STILL_S
+    # Whether the function sees the packets themselves, so that ``work_alone`` may decide for it.
+    is_direct = True
 
     def __init__(self, name: str, desk: Desk, emit: Emit, *, is_alone: bool = False) -> None:
         self.name, self.is_alone = name, is_alone
@@ -171,6 +182,10 @@ class FunctionHost:
     def word(self, at: int) -> int:
         """Return a word of the host's memory."""
         return int(_WORD.unpack(self.memory.read(at, 8))[0])
+
+    def slot(self, number: int) -> int:
+        """Return the offset of a packet's slot in ``memory``."""
+        return slot_offset(self.word(BASE), number)
 
     @property
     def depth(self) -> int:
@@ -218,8 +233,9 @@ class FunctionHost:
     def put(self, program: int, flags: int, at_us: int, data: bytes) -> None:
         """Put a packet into the next slot."""
         tail = self.word(TAIL)
-        at = slot_at(0, tail)
+        at = self.slot(tail)
         self.memory.write(at, SLOT.pack(len(data), KEPT, at_us, program, 0, flags, 0))
+        self.memory.write(at + SEGMENT_FATES, bytes(8))
         self.memory.write(at + FRAME, data)
         self.memory.write(TAIL, _WORD.pack(tail + 1))
 
@@ -335,8 +351,61 @@ class FunctionHost:
         }
         for function in functions.values():
             self._prepare(function, end)
+        inspector = next((one for one in functions.values() if one.kind == OTHER), None)
+        self._segment = SharedMemory(HELD_MAX)
+        if inspector and self.is_direct:
+            self._use_fast_path(inspector)
         while slot := serve(self.address, end.fileno()):
-            self._ask_twins(functions, slot - self.address, end)
+            at = slot - self.address
+            flags = self.word(at + FLAGS)
+            if inspector and flags & PROBE:
+                self._take_probe(at)
+            elif inspector and flags & PIECE:
+                self._cut_piece(inspector, at, end)
+            else:
+                self._ask_twins(functions, at, end)
+
+    def _use_fast_path(self, function: HostedFunction) -> None:
+        """Let ``work_alone`` decide what it can for a function without a compiled form."""
+        self.memory.write(STOPS_PROBES, _WORD.pack(1))
+        if isinstance(function.nf, SignatureDetector):
+            self._index = SignatureIndex([one.pattern for one in function.nf.signatures], function.flows)
+            self.memory.write(SIGNATURES, _WORD.pack(self._index.address))
+
+    def _is_released(self, frame: bytes) -> bool:
+        """Whether the function has released a packet's connection."""
+        return False
+
+    def _take_probe(self, at: int) -> None:
+        if not self._is_released(self.memory.read(at + FRAME, self.word(at + SIZE))):
+            self._change(self.address + at + FLAGS, _WORD.pack(self.word(at + FLAGS) | NIL))
+        self._finish_alone(at)
+
+    def _cut_piece(self, function: HostedFunction, at: int, end: socket.socket) -> None:
+        """Show a function the segments of a piece. Each is a step of its own in the journal, which has room for one."""
+        slot, at_us = self.address + at, SLOT.unpack(self.memory.read(at, SLOT.size))[2]
+        first, dropped = divmod(self.word(at + SEGMENT_FATES), 256)
+        present = 0
+        for number in range(PIECE_SEGMENTS_MAX):
+            size = segment_of(self.address, slot, number, self._segment.address)
+            present |= bool(size) << number
+            if not size or number < first:
+                continue
+            frame = self._segment.read(0, size)
+            is_kept = self._is_released(frame) or self._process(function, parse(frame), at_us, end)
+            take_reply(function.nf)
+            if isinstance(function.nf, BaseFunction) and function.nf.alerts:
+                self._send_alerts(function.instance, function.nf.alerts, not is_kept, end)
+            dropped |= (not is_kept) << number
+            self._change(slot + SEGMENT_FATES, _WORD.pack(256 * (number + 1) + dropped))
+            self.memory.write(JOURNAL, bytes(8))
+        if dropped == present:
+            self._change(slot + FATE, _WORD.pack(0))
+        self._finish_alone(at)
+
+    def _finish_alone(self, at: int) -> None:
+        self.memory.write(at + TIMES, _WORD.pack(time.monotonic_ns()))
+        self._change(self.address + at + STAGE, _WORD.pack(1))
 
     def _prepare(self, function: HostedFunction, end: socket.socket) -> None:
         """Make a function ready for packets, in each new process."""

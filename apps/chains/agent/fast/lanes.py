@@ -16,12 +16,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from apps.chains.agent.fast.exits import (
-    HEADER_ONLY,
     IS_LONE,
     NIL,
     NOW_NS,
     NOW_US,
-    REJECT,
     REPLY,
     STAND_IN,
     TRACED,
@@ -32,8 +30,10 @@ from apps.chains.agent.fast.exits import (
     tell,
 )
 from apps.chains.agent.fast.functions import ASK
+from apps.chains.agent.fast.pieces import DROPPED_SHIFT, DROPPER_SHIFT
 from apps.chains.agent.fast.slots import (
     AT_US,
+    BASE,
     ENTERED_NS,
     FATE,
     FLAGS,
@@ -45,6 +45,7 @@ from apps.chains.agent.fast.slots import (
     OUT,
     PROGRAM,
     PROGRAM_MAX,
+    SEGMENT_FATES,
     SHIM,
     SIZE,
     SLOTS,
@@ -59,10 +60,10 @@ from apps.chains.agent.fast.slots import (
 from apps.chains.agent.runs import PathRun
 from apps.chains.engine.plane.merging import Fate
 from apps.chains.engine.plane.operators import Operator
-from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, TIME_AT, TIME_SPAN
+from apps.chains.engine.plane.shim import HEADER_BYTES, TIME_AT, TIME_SPAN
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.journal import NO_STEP, begin
-from nfvportal.plane.memory import fetch, load8, load64, net16, net32, store8, store64, store_shared
+from nfvportal.plane.memory import add64, fetch, load64, net16, net32, store8, store64, store_shared
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 
@@ -70,9 +71,9 @@ _STAGES: Final = 8 * PROGRAM_MAX
 HOST = 8 + _STAGES
 EXIT = HOST + 8
 NF_INDEXES = EXIT + 8
-# Packets and nils that came, that left; nils of the latter; what found no room.
-ARRIVED, LEFT, NILS, OVERFLOW = range(NF_INDEXES + _STAGES, NF_INDEXES + _STAGES + 32, 8)
-DROPS = OVERFLOW + 8
+# Packets and nils that came, that left; nils of the latter; what found no room; pieces that lost some segments.
+ARRIVED, LEFT, NILS, OVERFLOW, PARTLY_DROPPED = range(NF_INDEXES + _STAGES, NF_INDEXES + _STAGES + 40, 8)
+DROPS = PARTLY_DROPPED + 8
 TIMED_COUNT = DROPS + _STAGES
 LATENCIES = TIMED_COUNT + 8
 # Of each second's packets, the newest of those measured.
@@ -92,19 +93,20 @@ def time_of(frame: int, now_us: int) -> int:
 
 
 @inlined
-def enter(desk: int, lane: int, frame: int, size: int) -> None:
+def enter(desk: int, lane: int, frame: int, size: int, flags: int) -> None:
     """Put a frame into the next slot of the lane's host; beyond the limit it becomes a nil."""
     store64(lane + ARRIVED, load64(lane + ARRIVED) + 1)
     host = load64(lane + HOST)
     tail = load64(host + TAIL)
     depth = tail - load64(host + OUT)
-    flags = load8(frame + FLAGS_AT)
     if depth >= FULL and not flags & NIL:
         store64(lane + OVERFLOW, load64(lane + OVERFLOW) + 1)
         flags |= NIL
         store8(frame + HEADER_BYTES, load64(lane + NF_INDEXES))
     if depth >= SLOTS:
         return
+    if not depth:
+        store64(host + BASE, tail)
     slot = slot_at(host, tail)
     fetch(slot_at(host, tail + 2), SHIM + size)
     memcpy(slot + SHIM, frame, size)
@@ -113,6 +115,7 @@ def enter(desk: int, lane: int, frame: int, size: int) -> None:
     store64(slot + AT_US, time_of(frame, load64(desk + NOW_US)))
     store64(slot + PROGRAM, lane)
     store64(slot + STAGE, 0)
+    store64(slot + SEGMENT_FATES, 0)
     # With flow offload, a few stand-ins may be all that the NFs get.
     is_timed = flags & (TRACED | STAND_IN) or load64(lane + ARRIVED) % TIMED_EVERY == 1
     store64(slot + FLAGS, flags | TIMED if is_timed else flags)
@@ -153,6 +156,11 @@ def leave(desk: int, slot: int) -> None:
         store8(slot + FRAME, load64(lane + NF_INDEXES + 8 * fate))
         flags |= NIL
         size = size if flags & REPLY else 1
+    elif load64(slot + SEGMENT_FATES) & 0xFF:
+        add64(lane + PARTLY_DROPPED, 1)
+        flags |= (load64(slot + SEGMENT_FATES) & 0xFF) << DROPPED_SHIFT
+        if not flags >> DROPPER_SHIFT:
+            flags |= load64(lane + NF_INDEXES) + 1 << DROPPER_SHIFT
     elif flags & TIMED:
         timed = load64(lane + TIMED_COUNT)
         row = lane + LATENCIES + timed % TIMED_MAX * _ROW_BYTES
@@ -160,13 +168,7 @@ def leave(desk: int, slot: int) -> None:
         memcpy(row + 8, slot + TIMES, _STAGES)
         _since(row, 1 + load64(lane), load64(slot + ENTERED_NS))
         store64(lane + TIMED_COUNT, timed + 1)
-    pass_on(
-        desk,
-        load64(lane + EXIT),
-        slot + SHIM,
-        HEADER_BYTES + size,
-        flags & (NIL | HEADER_ONLY | TRACED | STAND_IN | REJECT | REPLY),
-    )
+    pass_on(desk, load64(lane + EXIT), slot + SHIM, HEADER_BYTES + size, flags & ~TIMED)
 
 
 @inlined
@@ -232,14 +234,14 @@ class Lane:
         free = [0] * (PROGRAM_MAX - len(stages))
         words = (len(stages), *stages, *free, instances[0].host.address, exit.address, *indexes)
         self._memory.write(0, struct.pack(f"={len(words)}q", *words))
-        self._counted = [0] * (4 + PROGRAM_MAX + 1)
+        self._counted = [0] * (5 + PROGRAM_MAX + 1)
 
     def count(self) -> None:
         """Add what happened since the last call to the counters and latencies of operators and functions."""
         now = list(
             struct.unpack(f"={len(self._counted)}q", self._memory.read(ARRIVED, 8 * len(self._counted)))
         )
-        arrived, left, nils, overflow, *drops, timed = (
+        arrived, left, nils, overflow, partly_dropped, *drops, timed = (
             new - old for new, old in zip(now, self._counted, strict=True)
         )
         self._counted = now
@@ -258,9 +260,9 @@ class Lane:
             passed -= drops[stage]
             passed_before.append(passed)
             counters["out"] += passed
-            if drops[stage]:
-                instance.counters["drop"] += drops[stage]
-            if dropped := drops[stage] + (0 if stage else overflow):
+            if own_drops := drops[stage] + partly_dropped:  # an NF that cuts pieces has a lane of its own
+                instance.counters["drop"] += own_drops
+            if dropped := own_drops + (0 if stage else overflow):
                 counters["drop"] += dropped
             self.run.latencies_us[operator.id] += [
                 (row[1 + stage] + (0 if stage else row[0])) / 1000 for row in times

@@ -37,6 +37,8 @@ class Mailbox:
     def take(self) -> list[tuple[int, bytes]]:
         """Remove and return everything, oldest first."""
         (count,) = struct.unpack("=q", self._memory.read(COUNT, 8))
+        if not count:
+            return []
         self._memory.write(COUNT, bytes(8))
         rows = _ROW.iter_unpack(self._memory.read(_ROWS, count * _ROW_BYTES))
         return [(number, frame[:size]) for number, size, frame in rows]

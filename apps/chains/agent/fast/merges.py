@@ -1,7 +1,7 @@
 """Merges by compiled loops: the branches of a packet become one again, as ``engine.merging`` says.
 
     merge    words below, fates, waits, then the queue of each branch: first and next place, newest id
-    entry    length, id, when it came, then the frame with room before it
+    entry    length, id, when it came, flags, then the frame with room before it
 
 The loop decides where all branches hold the same bytes, or differ in addresses, ports and service class as declared.
 Else ``merge_packets`` does: the loop leaves the merge on the desk as asked, and goes on with it after ``settle``.
@@ -24,6 +24,7 @@ from apps.chains.agent.fast.exits import (
     pass_on,
     tell,
 )
+from apps.chains.agent.fast.pieces import DROPPED_SHIFT, DROPPER_SHIFT, dropped_of
 from apps.chains.agent.fast.rooms import ROOM_BYTES, ROOM_STRIDE, page_up, room_at
 from apps.chains.agent.runs import PathRun
 from apps.chains.engine.fields import Field
@@ -70,7 +71,7 @@ _ENTRIES: Final = page_up(QUEUES + NEXT_MAX * _QUEUE_BYTES)
 _PLACES: Final = 4096
 # What was sent lately may still lie in the places before the first.
 _DEPTH_MAX: Final = _PLACES - FRAMES_MAX - 1
-_ID, _CAME_NS, _SHIM = 8, 16, 64
+_ID, _CAME_NS, _FLAGS, _SHIM = 8, 16, 24, 64
 assert _SHIM + HELD_MAX <= ROOM_BYTES
 _NO_ID: Final = 1 << 62
 
@@ -89,7 +90,7 @@ def head_id(merge: int, branch: int) -> int:
 
 
 @inlined
-def join(desk: int, merge: int, shim: int, size: int) -> None:
+def join(desk: int, merge: int, shim: int, size: int, flags: int) -> None:
     """Take a frame of a branch."""
     branch, packet_id = load8(shim + BRANCH_AT), id_of(shim)
     queue = merge + QUEUES + branch * _QUEUE_BYTES
@@ -106,6 +107,7 @@ def join(desk: int, merge: int, shim: int, size: int) -> None:
     entry = _entry_at(merge, branch, place)
     store64(entry, size)
     store64(entry + _ID, packet_id)
+    store64(entry + _FLAGS, flags)
     store64(entry + _CAME_NS, load64(desk + NOW_NS))
     memcpy(entry + _SHIM, shim, size)
     store64(queue + NEWEST, packet_id)
@@ -227,13 +229,16 @@ def release(desk: int, merge: int, packet_id: int, fate: int) -> None:
     chosen, dropped_by, traced = 0, DROPPED_BY_UNKNOWN, 0
     first_nil, is_cause_unknown = 0, False
     first_ns, last_ns = _NO_ID, 0
+    dropped_segments = segment_dropper = 0
     for branch in range(load64(merge + BRANCHES)):
         if head_id(merge, branch) != packet_id:
             continue
         queue = merge + QUEUES + branch * _QUEUE_BYTES
         entry = _entry_at(merge, branch, load64(queue))
         store64(queue, load64(queue) + 1)
-        flags, came_ns = load8(entry + _SHIM + FLAGS_AT), load64(entry + _CAME_NS)
+        flags, came_ns = load64(entry + _FLAGS), load64(entry + _CAME_NS)
+        dropped_segments |= dropped_of(flags)
+        segment_dropper = segment_dropper or flags >> DROPPER_SHIFT
         first_ns, last_ns, traced = min(first_ns, came_ns), max(last_ns, came_ns), traced | (flags & TRACED)
         if fate == DROPPED and flags & NIL:
             nf_index = load8(entry + _SHIM + HEADER_BYTES)
@@ -244,8 +249,9 @@ def release(desk: int, merge: int, packet_id: int, fate: int) -> None:
             chosen = entry
     store64(merge + LAST_ID, packet_id)
     shim, size = chosen + _SHIM, load64(chosen)
-    flags = load8(shim + FLAGS_AT) | traced
+    flags = load64(chosen + _FLAGS) & (1 << DROPPED_SHIFT) - 1 | traced
     if fate == MERGED:
+        flags |= dropped_segments << DROPPED_SHIFT | segment_dropper << DROPPER_SHIFT
         merged = load64(merge + FATES + 8 * MERGED)
         store64(merge + WAITS + 8 * (merged % WAITS_MAX), last_ns - first_ns)
     elif first_nil and not is_cause_unknown:  # it may carry a reply

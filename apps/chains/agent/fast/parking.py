@@ -9,15 +9,19 @@ An empty queue starts again at its first byte, so light traffic touches little m
 from typing import Final
 
 from nfvportal.plane.jit.kernels import inlined
-from nfvportal.plane.memory import load64, store64
+from nfvportal.plane.memory import add64, load64, store64
 
 # More than the 4 MB that Linux lets one TCP sender have in flight.
 QUEUE_BYTES: Final = 6 << 20
-_OLDEST, _NEWEST, _ENTRIES = 0, 8, 64
+# Also how many entries it has had, and how many of those have left.
+_OLDEST, _NEWEST, PARKED_COUNT, UNPARKED_COUNT, _ENTRIES = 0, 8, 16, 24, 64
 # The packet ids of its stand-ins, how many returned, the NF that dropped one, and its segments; a probe has a token.
 FIRST_PIECE, LAST_PIECE, RETURNED, DROPPER, SEGMENTS, TOKEN, SIZE, _NEXT = range(0, 64, 8)
-FRAME: Final = 80
-NOT_DROPPED: Final = -1
+# The segments per piece, or 0 if the frame has one verdict; when a probe was sent; then who dropped each segment.
+PER_PIECE, SENT_NS, DROPPERS = 64, 72, 80
+SEGMENTS_MAX: Final = 128
+FRAME: Final = DROPPERS + SEGMENTS_MAX + 16
+NOT_DROPPED: Final = 254
 
 
 @inlined
@@ -30,6 +34,7 @@ def oldest(queue: int) -> int:
 def unpark(queue: int) -> None:
     """Remove the oldest entry. It can be read until the next ``room_for``."""
     store64(queue + _OLDEST, load64(oldest(queue) + _NEXT))
+    add64(queue + UNPARKED_COUNT, 1)
 
 
 @inlined
@@ -56,6 +61,8 @@ def park(queue: int, entry: int, size: int, first_id: int, pieces: int, segments
     store64(entry + SEGMENTS, segments)
     store64(entry + TOKEN, token)
     store64(entry + SIZE, size)
+    store64(entry + PER_PIECE, 0)
     store64(entry + _NEXT, 0)
+    add64(queue + PARKED_COUNT, 1)
     store64(load64(queue + _NEWEST) + _NEXT if oldest(queue) else queue + _OLDEST, entry)
     store64(queue + _NEWEST, entry)

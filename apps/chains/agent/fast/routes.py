@@ -34,7 +34,7 @@ from apps.chains.engine.plane.shim import (
 from apps.chains.engine.streams.segments import MP_JOIN, MPTCP_KIND
 from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, key_crc
 from nfvportal.plane.headers import ASKED, L4, VERSION, header_bytes
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import add64, load8, load64, store64, store_net16, store_net32
 from nfvportal.plane.rule_table import rule_value
 from nfvportal.plane.shared_memory import SharedMemory
@@ -44,9 +44,11 @@ if TYPE_CHECKING:
 
 # A record: what holds now; what was counted since the last look; how long packets took; which function dropped them.
 NEXT_ID, LAST_ID, IS_OPEN, START_US, STEP_US = range(0, 40, 8)
-IN, CAME_OUT, DROPPED, LATE, LOST, COUNTED_END = range(40, 88, 8)
-EXIT, EPOCH, IS_RETURN, LONG_FRAMES, PIECE_MAX, IS_OFFLOADING = range(COUNTED_END, COUNTED_END + 48, 8)
-NEXT_RULES: Final = IS_OFFLOADING + 8  # the rule table for packets that come out; 0 if they leave
+IN, CAME_OUT, DROPPED, LATE, LOST, OFFLOADED, OFFLOADED_BYTES, FLOWS_SEEN, COUNTED_END = range(40, 112, 8)
+EXIT, EPOCH, IS_RETURN, LONG_FRAMES, PIECE_MAX, BUSY_PACKETS, IS_FULL = range(
+    COUNTED_END, COUNTED_END + 56, 8
+)
+NEXT_RULES: Final = IS_FULL + 8  # the rule table for packets that come out; 0 if they leave
 TIMED: Final = NEXT_RULES + 8
 DROPPED_BY = TIMED + 8
 BINS_AT = DROPPED_BY + 8 * 256
@@ -54,14 +56,19 @@ LATENCIES_US = BINS_AT + 8 * BINS
 NOTES = LATENCIES_US + 8 * LATENCIES_MAX  # see ``next_hops``
 REPLIES: Final = NOTES + NOTES_BYTES  # see ``replies``
 PARKED: Final = REPLIES + REPLIES_BYTES
-RECORD_BYTES: Final = PARKED + QUEUE_BYTES
-AS_SEGMENTS, AS_PAYLOAD, AS_HEADERS = range(3)
+HELD: Final = PARKED + QUEUE_BYTES  # see ``handover``
+RECORD_BYTES: Final = HELD + QUEUE_BYTES
+AS_SEGMENTS, AS_PAYLOAD, AS_HEADERS, AS_PIECES = range(4)
+# BUSY_PACKETS: a flow with this many packets within a second is worth offloading; 0 if none is. Where NFs must release
+# it first, the many short flows that they never release are not worth asking about. IS_FULL: no more may be.
+_BUSY, _BUSY_IF_RELEASED = 64, 250
 _MODES: Final = {
     LongFrames.SEGMENTS: AS_SEGMENTS,
     LongFrames.PAYLOAD: AS_PAYLOAD,
     LongFrames.HEADERS: AS_HEADERS,
 }
-_COUNTERS: Final = ("in", "out", "dropped", "late", "lost")
+_COUNTERS: Final = ("in", "out", "dropped", "late", "lost", "offloaded", "offloaded_bytes", "flows_seen")
+_WORDS: Final = struct.Struct(f"={COUNTED_END // 8}q")
 # A fork: its routes (0: frames pass by), buckets, known connections, which key counts, whether Python steers
 # Multipath TCP handshakes, its masks for IPv4 and IPv6; then the routes' records, and the route of each bucket.
 ROUTE_COUNT, BUCKET_COUNT, KNOWN, KEY_AT, KEEPS_SIBLINGS, MASKS = range(0, 48, 8)
@@ -83,7 +90,12 @@ def _is_mptcp_handshake(frame: int, seen: int) -> int:
 @inlined
 def route_of(rules: int, frame: int, seen: int) -> int:
     """Return the record of the route that a plain packet takes; 0 if it has no path, or ``FOR_PYTHON``."""
-    fork = rule_value(0, rules, seen)
+    return route_in(rule_value(0, rules, seen), frame, seen)
+
+
+@compiled
+def route_in(fork: int, frame: int, seen: int) -> int:
+    """Like ``route_of``, for a packet whose path is known."""
     if not fork or not load64(fork + ROUTE_COUNT):
         return 0
     count, known, connection = load64(fork + ROUTE_COUNT), load64(fork + KNOWN), seen + ASKED
@@ -187,26 +199,37 @@ class Route:
         """Match the packets that come out against the rule table at this address; with 0, let them leave."""
         self._memory.write(NEXT_RULES, struct.pack("=q", rules))
 
-    def allow_stand_ins(self, piece_max: int, is_offloading: bool) -> None:
-        """Use the shortcuts of the path's spec, with stand-ins up to this length; with 0, use none."""
+    def allow_stand_ins(self, piece_max: int, *, is_offloading: bool, is_current: bool) -> None:
+        """Use the shortcuts of the path's spec, with stand-ins up to this length; with 0, use none.
+
+        Args:
+            is_current: whether all servers of the path know pieces and probes.
+        """
         spec = self.run.spec
-        words = (_MODES[spec.long_frames], piece_max, is_offloading and spec.is_offloadable)
-        self._memory.write(LONG_FRAMES, struct.pack("=3q", *(words if piece_max else (AS_SEGMENTS, 0, 0))))
+        mode = AS_PIECES if is_current and spec.takes_pieces else _MODES[spec.long_frames]
+        is_offloadable = spec.is_offloadable or (is_current and spec.offloads_released)
+        busy_packets = (_BUSY if spec.is_offloadable else _BUSY_IF_RELEASED) * (
+            is_offloading and is_offloadable
+        )
+        words = (mode, piece_max, busy_packets) if piece_max else (AS_SEGMENTS, 0, 0)
+        self._memory.write(LONG_FRAMES, struct.pack("=3q", *words))
+
+    def set_full(self, is_full: bool) -> None:
+        """Stop proposing flows for offload, or start again."""
+        self._memory.write(IS_FULL, struct.pack("=q", is_full))
 
     def give(self, is_open: bool, stepped: "Stepped | None") -> None:
         """Let the record know what holds now."""
         times = (stepped.start_us, stepped.step_us) if stepped is not None else (0, 0)
         numbers = self.numbers
-        words = struct.pack("=10q", numbers.next_id, numbers.last_id, is_open, *times, 0, 0, 0, 0, 0)
+        words = _WORDS.pack(numbers.next_id, numbers.last_id, is_open, *times, *[0] * len(_COUNTERS))
         self._memory.write(0, words)
 
     def take(self, now_us: int) -> None:
         """Learn from the record what happened."""
         numbers = self.numbers
         known_id = numbers.next_id
-        numbers.next_id, numbers.last_id, _, _, _, *counts = struct.unpack(
-            "=10q", self._memory.read(0, COUNTED_END)
-        )
+        numbers.next_id, numbers.last_id, _, _, _, *counts = _WORDS.unpack(self._memory.read(0, COUNTED_END))
         for name, count in zip(_COUNTERS, counts, strict=True):
             if count:
                 self.flow.counters[name] += count

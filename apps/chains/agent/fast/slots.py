@@ -10,9 +10,12 @@ empties them up to OUT. A process that dies has done a packet whole or not at al
 
 from typing import Final
 
-from apps.chains.agent.fast.exits import REJECT, STAND_IN
-from apps.chains.agent.fast.functions import ASK, BALANCER, DROP_AND_REJECT, NAT, PASS, handle
+from apps.chains.agent.fast.exits import PROBE, REJECT
+from apps.chains.agent.fast.functions import ASK, BALANCER, DROP, DROP_AND_REJECT, NAT, PASS, handle
+from apps.chains.agent.fast.pieces import cut_segment, dropped_of
+from apps.chains.agent.fast.releases import IS_RELEASED, release_of
 from apps.chains.agent.fast.rooms import ROOM_BYTES, ROOM_STRIDE, page_up, room_at
+from apps.chains.agent.fast.signatures import detect
 from apps.chains.engine.plane.shim import HEADER_BYTES, ShimFlag
 from nfvportal.plane.bursts import FREE_BEFORE
 from nfvportal.plane.frame_ring import HELD_MAX
@@ -27,7 +30,11 @@ SLOTS: Final = 4096
 # Beyond, packets become nils; those still need room.
 FULL: Final = SLOTS - 512
 TAIL, DONE, ASLEEP, RUNG, OUT = range(0, 320, 64)
-BELL, CLOCK, IS_ALONE, RING_MASK, SEEN = 320, 336, 352, 360, 384
+BELL, CLOCK, IS_ALONE, RING_MASK = 320, 336, 352, 360
+# The number of a packet in the first slot. An empty queue starts there again, so light traffic touches little memory.
+BASE: Final = TAIL + 8
+# Of a function that is alone: whether probes end there, and its ``releases`` and ``signatures``; 0 for none.
+STOPS_PROBES, RELEASES, SIGNATURES, SEEN = range(368, 400, 8)
 JOURNAL: Final = 1024
 assert SEEN + SEEN_BYTES <= JOURNAL
 FIRST_SLOT: Final = page_up(JOURNAL + JOURNAL_BYTES)
@@ -35,6 +42,8 @@ FIRST_SLOT: Final = page_up(JOURNAL + JOURNAL_BYTES)
 SIZE, FATE, AT_US, PROGRAM, STAGE, FLAGS, ENTERED_NS, TIMES = range(0, 64, 8)
 PROGRAM_MAX: Final = 16
 STARTED_NS: Final = TIMES + 8 * PROGRAM_MAX
+# Of a piece: a bit for each segment that this function dropped, and from bit 8 on how many segments it has had.
+SEGMENT_FATES: Final = STARTED_NS + 8
 SHIM: Final = STARTED_NS + 16 + FREE_BEFORE  # an IP header begins at a multiple of 16
 FRAME: Final = SHIM + HEADER_BYTES
 assert FRAME + HELD_MAX <= ROOM_BYTES
@@ -48,9 +57,15 @@ _DONT_WAIT, _NO_SIGNAL = 0x40, 0x4000
 
 
 @inlined
+def slot_offset(base: int, number: int) -> int:
+    """Return where in its host the slot of a packet lies, by the packet's running number."""
+    return FIRST_SLOT + room_at((number - base) & (SLOTS - 1))
+
+
+@inlined
 def slot_at(host: int, number: int) -> int:
-    """Return the slot of a packet by its running number; with ``host`` 0, its offset."""
-    return host + FIRST_SLOT + room_at(number & (SLOTS - 1))
+    """Return the slot of a packet."""
+    return host + slot_offset(load64(host + BASE), number)
 
 
 @inlined
@@ -69,6 +84,41 @@ def ring(host: int, flag: int, bell: int, is_wanted: int) -> None:
         send(bell, host + BELL, 1, _DONT_WAIT | _NO_SIGNAL)
 
 
+@compiled
+def work_alone(host: int, slot: int) -> int:
+    """Do what takes no Python for a function that is alone; return ASK for the rest."""
+    journal, seen, flags = host + JOURNAL, host + SEEN, load64(slot + FLAGS)
+    frame, size, releases = slot + FRAME, load64(slot + SIZE), load64(host + RELEASES)
+    verdict = ASK
+    if flags & QUESTION or load64(slot + SEGMENT_FATES):
+        return ASK
+    if releases and release_of(releases, frame, size, load64(slot + ENTERED_NS)) == IS_RELEASED:
+        verdict = PASS
+    elif flags & PROBE and load64(host + STOPS_PROBES):
+        put64(journal, slot + FLAGS, flags | NIL)
+        verdict = PASS
+    elif load64(host + SIGNATURES) and not dropped_of(flags) and read_plain(frame, size, seen):
+        verdict = detect(journal, load64(host + SIGNATURES), frame, size, seen)
+    if verdict == ASK:
+        return ASK
+    if verdict == DROP:
+        put64(journal, slot + FATE, 0)
+    if flags & TIMED:
+        store64(slot + TIMES, now_ns(host + CLOCK))
+    return PASS
+
+
+@compiled
+def segment_of(host: int, slot: int, number: int, to: int) -> int:
+    """Write a segment of the piece in a slot; return its length, or 0 if it is dropped or there is none."""
+    frame, size, seen = slot + FRAME, load64(slot + SIZE), host + SEEN
+    return (
+        cut_segment(frame, size, seen, load64(slot + FLAGS), number, to)
+        if read_plain(frame, size, seen)
+        else 0
+    )
+
+
 @inlined
 def work(host: int, slot: int) -> int:
     """Lead a packet through what is left of its program; return ASK where a twin must go on."""
@@ -79,7 +129,7 @@ def work(host: int, slot: int) -> int:
     if flags & TIMED and not stage:
         store64(slot + STARTED_NS, now_ns(host + CLOCK))
     if load64(host + IS_ALONE):
-        return PASS if stage else ASK
+        return PASS if stage else work_alone(host, slot)
     count = load64(program)
     frame, size = slot + FRAME, load64(slot + SIZE)
     is_plain = 0
@@ -88,7 +138,7 @@ def work(host: int, slot: int) -> int:
         if not is_plain and not flags & QUESTION:
             is_plain = read_plain(frame, size, seen)
         if is_plain:
-            verdict = handle(journal, instance, frame, seen, load64(slot + AT_US), flags & STAND_IN)
+            verdict = handle(journal, instance, frame, seen, load64(slot + AT_US), flags)
         if verdict == ASK:
             put64(journal, slot + STAGE, stage)
             return ASK

@@ -1,12 +1,14 @@
 """Hands a packet that came out of a first-layer path to the second layer; see ``classifying.layers_of``.
 
 What the fast path cannot hand on is *punted*: copied to the workspace's ``LONG``, for Python. There is room for one
-frame, so the caller returns to Python at once, which also keeps the packets in order.
+frame, so the caller returns to Python at once, which also keeps the packets in order. So is a long frame of which NFs
+dropped some segments.
 """
 
 import struct
 
 from apps.chains.agent.fast.exits import SEEN
+from apps.chains.agent.fast.parking import DROPPERS, FRAME, NOT_DROPPED, SEGMENTS_MAX, SIZE
 from apps.chains.agent.fast.routes import (
     FOR_PYTHON,
     IN,
@@ -23,6 +25,7 @@ from apps.chains.agent.fast.stand_ins import (
     LONG_SEEN,
     PIECES,
     PUNTED_BYTES,
+    PUNTED_DROPPERS,
     PUNTED_FLAGS,
     launch_long,
     piece_for,
@@ -34,7 +37,7 @@ from nfvportal.plane.memory import add64, load64, store64
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 
-_IS_RETURN, _IS_LONG = 1, 2
+_IS_RETURN, _IS_LONG, _HAS_DROPS, _IS_LEAVING = 1, 2, 8, 16
 
 
 @compiled
@@ -68,6 +71,18 @@ def hand_on(desk: int, work: int, record: int, frame: int, size: int, is_long: i
 
 
 @compiled
+def punt_partly(desk: int, work: int, record: int, entry: int) -> None:
+    """Punt a parked frame of which some segments were dropped. The desk's ``SEEN`` has its layout."""
+    size = load64(entry + SIZE)
+    memcpy(work + LONG_SEEN, desk + SEEN, SEEN_BYTES)
+    memcpy(work + LONG - OFFLOAD_BYTES, entry + FRAME - OFFLOAD_BYTES, OFFLOAD_BYTES + size)
+    memcpy(work + PUNTED_DROPPERS, entry + DROPPERS, SEGMENTS_MAX)
+    flags = load64(record + IS_RETURN) * _IS_RETURN | _IS_LONG | _HAS_DROPS
+    store64(work + PUNTED_BYTES, size)
+    store64(work + PUNTED_FLAGS, flags if load64(record + NEXT_RULES) else flags | _IS_LEAVING)
+
+
+@compiled
 def cut_punted(work: int, size: int, number: int) -> int:
     """Write one segment of the punted long frame to ``PIECES``; return its length, or 0 after the last."""
     frame, seen = work + LONG, work + LONG_SEEN
@@ -75,21 +90,29 @@ def cut_punted(work: int, size: int, number: int) -> int:
     length = min(mss_of(frame), size - headers - at)
     if length <= 0:
         return 0
-    cut_long(frame, size, seen, at, length, work + PIECES)
+    cut_long(frame, size, seen, mss_of(frame), at, length, work + PIECES)
     write_checksum(work + PIECES, headers + length, seen)
     return headers + length
 
 
-def take_punted(work: SharedMemory) -> tuple[int, list[bytes]]:
-    """Remove the punted frame; return the side that it came in at, and its packets. The desk must be flushed."""
+def take_punted(work: SharedMemory) -> tuple[int, bool, list[bytes]]:
+    """Remove the punted frame; return the side that it came in at, whether it has passed all layers, and its packets.
+
+    The desk must be flushed.
+    """
     size, flags = struct.unpack("=2q", work.read(PUNTED_BYTES, 16))
     if not size:
-        return 0, []
+        return 0, False, []
     work.write(PUNTED_BYTES, bytes(16))
     side = flags & _IS_RETURN
     if not flags & _IS_LONG:
-        return side, [work.read(LONG, size)]
+        return side, False, [work.read(LONG, size)]
     packets: list[bytes] = []
     while length := cut_punted(work.address, size, len(packets)):
         packets.append(work.read(PIECES, length))
-    return side, packets
+    if flags & _HAS_DROPS:
+        droppers = work.read(PUNTED_DROPPERS, len(packets))
+        packets = [
+            packet for packet, dropper in zip(packets, droppers, strict=True) if dropper == NOT_DROPPED
+        ]
+    return side, bool(flags & _IS_LEAVING), packets

@@ -1,25 +1,30 @@
 """The kernel's table of offloaded flows. All that forwards belongs to descriptors, so it ends with the forwarder."""
 
+import ctypes
 import logging
+import mmap
 import os
 import socket
 import struct
-import sys
 from collections import deque
 from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Final
 
+from apps.chains.agent.fast.handover import FLOWS_MAX
+from apps.chains.agent.fast.kernel_entries import ACTION, ENTRY_BYTES, FIRST_LEASE
 from apps.chains.agent.offload import programs
 from apps.chains.agent.offload.segmenter import Segmenter, remove_pair
+from apps.chains.agent.specs import PATHS_MAX
 from apps.chains.engine.packets.packet import parse
-from apps.chains.engine.packets.protocols import UDP
+from apps.chains.engine.plane.operators import ROUTES_MAX
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import bpf, bpf_ingress
 from nfvportal.plane.packet_socket import PacketSocket
 
 logger = logging.getLogger(__name__)
-FLOWS_MAX: Final = 2048
+_FREE_MIN: Final = 64
+_CLOCK_COUNT: Final = FIRST_LEASE + PATHS_MAX * ROUTES_MAX
 
 
 def key_of(side: int, headers: bytes) -> bytes | None:
@@ -32,18 +37,6 @@ def key_of(side: int, headers: bytes) -> bytes | None:
     return programs.KEY.pack(link, packet.proto, side, headers[12:type_at], packet.flow_key()[:-1])
 
 
-def action_of(before: bytes, after: bytes) -> bytes:
-    """Return the action that changes a flow's packets as these headers were changed."""
-    old, new = (parse(headers, is_header_only=True).flow_key() for headers in (before, after))
-    sums = [
-        (int.from_bytes(new[part], sys.byteorder) - int.from_bytes(old[part], sys.byteorder)) % 0xFFFF
-        for part in (slice(-5), slice(-5, -1))
-    ]
-    l4 = 34 if len(old) == 13 else 54
-    checksum = (l4 + 6, programs.KEEPS_ZERO_SUM) if old[-1] == UDP else (l4 + 16, 0)
-    return programs.ACTION.pack(*sums, *checksum, new[:-1], after[:6])
-
-
 def remove_leftovers() -> None:
     """Remove the tc filters and interfaces of a forwarder that has ended. They no longer affect packets."""
     try:
@@ -54,11 +47,14 @@ def remove_leftovers() -> None:
 
 
 class KernelFlows:
-    """Entries by number. A new entry forwards nothing until it has an action and a lease.
+    """Entries by number. A new entry forwards nothing; see ``fast/kernel_entries``.
 
     Args:
         sides: the classifier's sockets at ingress and egress.
         is_segmenting: whether to add a ``Segmenter`` for the frames that stay in user space.
+
+    Attributes:
+        clocks: the address of the clocks, 8 bytes each.
 
     Raises:
         OSError: a privilege or a kernel feature is missing, or another tc filter is in the way.
@@ -67,16 +63,15 @@ class KernelFlows:
 
     def __init__(self, sides: Sequence[PacketSocket], *, is_segmenting: bool) -> None:
         self.sides = list(sides)
-        self._free = deque(range(1, FLOWS_MAX + 1))
+        self._free, self._used = deque[int](), 0
         with ExitStack() as self._resources:
             self._flows = bpf.BpfMap.create("nfv_flows", programs.KEY.size, 4, FLOWS_MAX)
             self._resources.callback(self._flows.close)
-            entries, self._memory = bpf.shared_memory("nfv_entries", programs.ENTRY_BYTES, FLOWS_MAX + 1)
-            self._resources.callback(self._memory.close)
-            self._words = self._resources.enter_context(memoryview(self._memory).cast("q"))
-            maps = programs.Maps(
-                self._flows.descriptor, self._own(entries), self._own(bpf.per_cpu_array("nfv_choices", 4, 2))
-            )
+            entries, self._entries = self._shared("nfv_entries", ENTRY_BYTES, FLOWS_MAX + 1)
+            clocks, self._clocks = self._shared("nfv_clocks", 8, _CLOCK_COUNT)
+            self._entries_at, self.clocks = _address_of(self._entries), _address_of(self._clocks)
+            choices = self._own(bpf.per_cpu_array("nfv_choices", 4, 2))
+            maps = programs.Maps(self._flows.descriptor, entries, choices, clocks)
             indexes = [socket.if_nametoindex(side.interface) for side in sides]
             segmenter = Segmenter(indexes, self._resources) if is_segmenting else None
             self._checks = list(segmenter.checks) if segmenter else []
@@ -87,6 +82,10 @@ class KernelFlows:
     def _own(self, descriptor: int) -> int:
         self._resources.callback(os.close, descriptor)
         return descriptor
+
+    def _shared(self, name: str, size_bytes: int, count: int) -> tuple[int, mmap.mmap]:
+        descriptor, memory = bpf.shared_memory(name, size_bytes, count)
+        return self._own(descriptor), self._resources.enter_context(memory)
 
     def _attach(
         self, maps: programs.Maps, side: int, indexes: Sequence[int], segmenter: Segmenter | None
@@ -104,35 +103,32 @@ class KernelFlows:
         """Whether all tc programs are still on their interfaces."""
         return all(check() for check in self._checks)
 
-    def add(self, key: bytes) -> int | None:
+    def add(self, key: bytes, lease: int) -> int | None:
         """Return the number of a new entry; ``None`` if the table is full or the kernel is out of memory."""
+        # A CPU may still be forwarding a packet with an entry that was just removed.
+        if len(self._free) < _FREE_MIN and self._used < FLOWS_MAX:
+            self._used += 1
+            self._free.appendleft(self._used)
         if not self._free:
             return None
-        at = self._free[0] * programs.ENTRY_BYTES
-        self._memory[at : at + programs.ACTION_AT] = bytes(programs.ACTION_AT)
+        at = self._free[0] * ENTRY_BYTES
+        self._entries[at : at + ACTION] = struct.pack("=2q", 0, lease).ljust(ACTION, b"\0")
         try:
             self._flows.set(key, struct.pack("=I", self._free[0]))
         except OSError:
             return None
         return self._free.popleft()
 
-    def set_action(self, entry: int, action: bytes) -> None:
-        """Set the action, before the first lease."""
-        at = entry * programs.ENTRY_BYTES + programs.ACTION_AT
-        self._memory[at : at + len(action)] = action
+    def entry_at(self, entry: int) -> int:
+        """Return the address of an entry."""
+        return self._entries_at + entry * ENTRY_BYTES
 
-    def lease(self, entry: int, until_ns: int, drained_ns: int) -> None:
-        """Forward the flow until ``until_ns``, unless one of its packets went to user space after ``drained_ns``."""
-        drained = _word(entry, programs.DRAINED_NS)
-        self._words[drained] = max(self._words[drained], drained_ns)
-        self._words[_word(entry, programs.UNTIL_NS)] = until_ns
-
-    def counts(self, entry: int) -> tuple[int, int]:
-        """Return the packets and IP bytes forwarded so far; after ``remove``, until the next ``add``."""
-        return self._words[_word(entry, programs.PACKETS)], self._words[_word(entry, programs.BYTES)]
+    def end_leases(self) -> None:
+        """Forward no flow until its lease is renewed."""
+        self._clocks[8 * FIRST_LEASE :] = bytes(len(self._clocks) - 8 * FIRST_LEASE)
 
     def remove(self, key: bytes, entry: int) -> None:
-        """Return a flow to user space."""
+        """Forget a flow."""
         self._flows.delete(key)
         self._free.append(entry)
 
@@ -141,5 +137,5 @@ class KernelFlows:
         self._resources.close()
 
 
-def _word(entry: int, at: int) -> int:
-    return (entry * programs.ENTRY_BYTES + at) // 8
+def _address_of(memory: mmap.mmap) -> int:
+    return ctypes.addressof(ctypes.c_char.from_buffer(memory))

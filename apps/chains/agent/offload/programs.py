@@ -9,6 +9,19 @@ import socket
 import struct
 from typing import Final, NamedTuple
 
+from apps.chains.agent.fast.kernel_entries import (
+    ADDRESS_SUM,
+    BYTES,
+    IS_ACTIVE,
+    LEASE,
+    NEW_FLOW,
+    NEW_MAC,
+    PACKETS,
+    PORT_SUM,
+    PUNTED_NS,
+    SUM_AT,
+    SUM_FLAGS,
+)
 from apps.chains.agent.offload.segmenter import Segmenter
 from apps.chains.engine.packets.protocols import TCP, UDP
 from nfvportal.linux import bpf_code as op
@@ -19,15 +32,6 @@ from nfvportal.linux.numbers import ATTACHMENT_MARK
 # Ethernet header without a tag, protocol, side, VLAN tag, then addresses and ports.
 KEY: Final = struct.Struct("=14sBB4s36s")
 _KEY_PROTO, _KEY_SIDE, _KEY_TAG, _KEY_FLOW = 14, 15, 16, 20
-# An entry. Times are monotonic nanoseconds: the end of its lease; all packets before which have left user space; the
-# last packet that went there. Then what the kernel forwarded, and the action.
-UNTIL_NS, DRAINED_NS, PUNTED_NS, PACKETS, BYTES, ACTION_AT = range(0, 48, 8)
-# What addresses and ports add to checksums, the transport checksum's offset and flags, new addresses and ports, MAC.
-ACTION: Final = struct.Struct("=4I36s6s")
-_ADDRESS_SUM, _PORT_SUM, _SUM_AT, _SUM_FLAGS, _FLOW = range(ACTION_AT, ACTION_AT + 20, 4)
-_MAC: Final = _FLOW + 36
-ENTRY_BYTES: Final = 128
-KEEPS_ZERO_SUM: Final = 0x20  # BPF_F_MARK_MANGLED_0
 
 # linux/bpf.h: helpers, their flags, and fields of __sk_buff.
 _LOOKUP, _NOW, _STORE_BYTES, _L3_SUM, _L4_SUM, _REDIRECT, _LOAD_BYTES = 1, 5, 9, 10, 11, 23, 26
@@ -37,15 +41,20 @@ _NEXT_PROGRAM, _DROP, _WHOLE_PACKET = -1, 2, -1
 _IPV4, _IPV6 = socket.htons(0x0800), socket.htons(0x86DD)
 # Registers that calls keep, and places on the stack.
 _SKB, _ENTRY, _IP_BYTES, _HEADER_BYTES, _STACK = 6, 7, 8, 9, 10
-_KEY, _IP, _INDEX, _CHOICE = -56, -72, -80, -88
+_KEY, _IP, _INDEX, _CHOICE, _NOW_NS, _CLOCK = -56, -72, -80, -88, -96, -104
+_TCP_FLAGS, _SYN = _IP + 1, 2
 
 
 class Maps(NamedTuple):
-    """Descriptors. ``flows``: key -> number of an entry. ``choices``: side -> that number per CPU, 0 for none."""
+    """Descriptors. ``flows``: key -> number of an entry. ``choices``: side -> that number per CPU, 0 for none.
+
+    For ``entries`` and ``clocks``, see ``fast/kernel_entries``.
+    """
 
     flows: int
     entries: int
     choices: int
+    clocks: int
 
 
 def lookup_program(maps: Maps, side: int, segmenter: Segmenter | None) -> list[Instruction]:
@@ -63,19 +72,15 @@ def lookup_program(maps: Maps, side: int, segmenter: Segmenter | None) -> list[I
     _look_up(code, maps.flows, _KEY)
     code.do(op.LOAD_32, 1, 0)
     _find_entry(code, maps)
-    code.call(_NOW)
-    code.do(op.LOAD_64, 1, _ENTRY, UNTIL_NS)
-    code.jump_if(op.IF_ABOVE_THAT, 0, "punt", 1)
-    code.do(op.LOAD_64, 1, _ENTRY, DRAINED_NS)
-    code.do(op.LOAD_64, 2, _ENTRY, PUNTED_NS)
-    code.jump_if(op.IF_AT_MOST_THAT, 1, "punt", 2)
+    _punt_unless_active(code, maps, side)
     _count(code)
     code.do(op.LOAD_64, 1, _STACK, _CHOICE)
     code.do(op.LOAD_32, 2, _STACK, _INDEX)
     code.do(op.STORE_32, 1, 2)
     code.leave(0)
     code.place("punt")
-    code.do(op.STORE_64, _ENTRY, 0, PUNTED_NS)
+    code.do(op.LOAD_64, 1, _STACK, _NOW_NS)
+    code.do(op.STORE_64, _ENTRY, 1, PUNTED_NS)
     code.place("miss")
     if segmenter is not None:
         segmenter.add_to_filter(code, side)
@@ -91,22 +96,22 @@ def forward_program(maps: Maps, side: int, target: int, segmenter: Segmenter | N
     code.jump_if(op.IF_EQUAL, 1, "miss", value=0)
     code.do(op.PUT_32, 0, value=0)
     _find_entry(code, maps)
-    _store(code, 0, _MAC, 6)
+    _store(code, 0, NEW_MAC, 6)
     code.do(op.LOAD_32, 1, _SKB, _PROTOCOL)
     code.jump_if(op.IF_EQUAL, 1, "ipv6", value=_IPV6)
-    _store(code, 26, _FLOW, 12)
+    _store(code, 26, NEW_FLOW, 12)
     code.do(op.SET, 2, value=24)
     code.do(op.SET, 5, value=0)
-    _add_to_checksum(code, _L3_SUM, _ADDRESS_SUM)
+    _add_to_checksum(code, _L3_SUM, ADDRESS_SUM)
     code.jump("transport")
     code.place("ipv6")
     # No IP checksum cancels this change in the sum that the NIC computed.
-    _store(code, 22, _FLOW, 32, _RECOMPUTE_SUM)
-    _store(code, 54, _FLOW + 32, 4)
+    _store(code, 22, NEW_FLOW, 32, _RECOMPUTE_SUM)
+    _store(code, 54, NEW_FLOW + 32, 4)
     code.place("transport")
-    for change, flags in ((_ADDRESS_SUM, _PSEUDO_HEADER), (_PORT_SUM, 0)):
-        code.do(op.LOAD_32, 2, _ENTRY, _SUM_AT)
-        code.do(op.LOAD_32, 5, _ENTRY, _SUM_FLAGS)
+    for change, flags in ((ADDRESS_SUM, _PSEUDO_HEADER), (PORT_SUM, 0)):
+        code.do(op.LOAD_32, 2, _ENTRY, SUM_AT)
+        code.do(op.LOAD_32, 5, _ENTRY, SUM_FLAGS)
         code.do(op.ADD, 5, value=flags)
         _add_to_checksum(code, _L4_SUM, change)
     # An open bypass drops unmarked frames from the forwarder, and never sees the original of this one.
@@ -144,6 +149,28 @@ def _find_entry(code: Code, maps: Maps) -> None:
     code.do(op.STORE_32, _STACK, 1, _INDEX)
     _look_up(code, maps.entries, _INDEX)
     code.do(op.COPY, _ENTRY, 0)
+
+
+def _punt_unless_active(code: Code, maps: Maps, side: int) -> None:
+    """Fall through if the kernel may forward the packet; see ``fast/handover``."""
+    code.call(_NOW)
+    code.do(op.STORE_64, _STACK, 0, _NOW_NS)
+    code.do(op.LOAD_8, 1, _STACK, _TCP_FLAGS)
+    code.jump_if(op.IF_ANY_BIT, 1, "punt", value=_SYN)
+    # Before ``IS_ACTIVE``, because the classifier writes them in the opposite order.
+    code.do(op.PUT_32, _STACK, offset=_CLOCK, value=side)
+    _look_up(code, maps.clocks, _CLOCK)
+    code.do(op.LOAD_64, 1, 0)
+    code.do(op.LOAD_64, 2, _ENTRY, PUNTED_NS)
+    code.jump_if(op.IF_AT_MOST_THAT, 1, "punt", 2)
+    code.do(op.LOAD_64, 1, _ENTRY, IS_ACTIVE)
+    code.jump_if(op.IF_EQUAL, 1, "punt", value=0)
+    code.do(op.LOAD_64, 1, _ENTRY, LEASE)
+    code.do(op.STORE_32, _STACK, 1, _CLOCK)
+    _look_up(code, maps.clocks, _CLOCK)
+    code.do(op.LOAD_64, 1, 0)
+    code.do(op.LOAD_64, 2, _STACK, _NOW_NS)
+    code.jump_if(op.IF_ABOVE_THAT, 2, "punt", 1)
 
 
 def _load(code: Code, at: int | None, to: int, size: int) -> None:
@@ -204,10 +231,11 @@ def _read_ip(code: Code) -> None:
 def _read_transport(code: Code) -> None:
     """Add the transport header's length. A truncated packet misses, because the NFs may treat it differently."""
     code.do(op.SET, 2, value=8)
+    code.do(op.PUT_8, _STACK, offset=_TCP_FLAGS)
     code.jump_if(op.IF_EQUAL, 1, "measured", value=UDP)
     code.jump_if(op.IF_UNLIKE, 1, "miss", value=TCP)
     code.point(2, _HEADER_BYTES, 14 + 12)
-    _load(code, None, _IP, 1)
+    _load(code, None, _IP, 2)
     code.do(op.LOAD_8, 2, _STACK, _IP)
     code.do(op.SHIFT_RIGHT_32, 2, value=4)
     code.do(op.SHIFT_LEFT_32, 2, value=2)

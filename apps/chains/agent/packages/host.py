@@ -10,6 +10,7 @@ import logging
 import math
 import os
 import socket
+import struct
 import sys
 import time
 from collections import deque
@@ -22,7 +23,8 @@ from apps.chains.agent.fast.exits import Desk
 from apps.chains.agent.fast.functions import HostedFunction
 from apps.chains.agent.fast.host import RESTARTS_MAX, RESTARTS_WITHIN_S, FunctionHost, Instance, say
 from apps.chains.agent.fast.lanes import Lane
-from apps.chains.agent.fast.slots import DONE, JOURNAL, TAIL
+from apps.chains.agent.fast.releases import IS_RELEASED, Releases
+from apps.chains.agent.fast.slots import DONE, JOURNAL, RELEASES, TAIL
 from apps.chains.agent.packages.shared import SharedCounters, StateTable
 from apps.chains.agent.packages.store_folders import STORE_VIEW
 from apps.chains.agent.packages.views import EXPIRE_S, DeviceViews, ViewBoard
@@ -32,6 +34,7 @@ from apps.chains.engine.nfs.alerts import AlertLimiter
 from apps.chains.engine.packages.function import PackagedFunction, fault_message
 from apps.chains.engine.packages.loading import HANG_S, START_WITHIN_S, class_needs, error_text, load_class
 from apps.chains.engine.packets.packet import Packet
+from apps.chains.engine.plane.bulk import releases_flows
 
 logger = logging.getLogger(__name__)
 SUSPEND_S, SUSPEND_MAX_S = 1.0, 60.0
@@ -62,6 +65,7 @@ class PackageHost(FunctionHost):
         self._is_started, self._start_error = False, ""
         self._resume_at_s: float | None = None
         self._suspend_s = SUSPEND_S
+        self._releases: Releases | None = None
 
     def hold(self, instances: Sequence[Instance], lanes: Sequence[Lane]) -> None:
         """Run this NF; restart it if its new plan allows it something else."""
@@ -74,6 +78,9 @@ class PackageHost(FunctionHost):
             self.reap()
         nf.planned_writes, nf.may_drop = allowed
         nf.flows = cast(Any, self._state)
+        if releases_flows(spec.params) and self._releases is None:
+            self._releases = Releases(self.address + JOURNAL)
+            self.memory.write(RELEASES, struct.pack("=q", self._releases.address if self.is_direct else 0))
         super().hold(instances, lanes)
 
     def open(self) -> None:
@@ -239,6 +246,8 @@ class PackageHost(FunctionHost):
             return self._is_passive or not packet.ip_version or packet.is_for_neighbours
         nf = self._nf
         is_kept = nf.process(packet, at_us)
+        if nf.released:
+            self._release(nf.released)
         if nf.counters:
             self._counters.add(nf.counters)
             nf.counters.clear()
@@ -247,6 +256,13 @@ class PackageHost(FunctionHost):
         if nf.events:
             self._send_events(end)
         return is_kept
+
+    def _release(self, key: bytes) -> None:
+        if self._releases:
+            self._releases.add(key)
+
+    def _is_released(self, frame: bytes) -> bool:
+        return self._releases is not None and self._releases.of(frame) == IS_RELEASED
 
     def _send_faults(self, end: socket.socket) -> None:
         for (kind, detail), error in self._nf.faults.items():

@@ -27,6 +27,7 @@ class ProgramProcess:
     Args:
         params: have passed ``Manifest.checked``.
         on_alert: receives each alert, and whether its packet was blocked, in a separate thread.
+        on_release: receives the flow key of each connection that the program releases, in that thread.
 
     Raises:
         OSError: the program cannot be executed.
@@ -38,8 +39,10 @@ class ProgramProcess:
         params: Mapping[str, Any],
         directory: Path,
         on_alert: Callable[[Alert, bool], None],
+        on_release: Callable[[bytes], None] = lambda key: None,
     ) -> None:
         self._manifest, self._directory, self._on_alert = manifest, directory, on_alert
+        self._on_release = on_release
         self._parser = OutputParser(manifest.output, params)
         self._recent = Deduplicator(manifest.deduplicate_s)
         self._log: deque[str] = deque(maxlen=_LINES_KEPT)
@@ -123,7 +126,10 @@ class ProgramProcess:
     def _take(self, line: str, *, is_log: bool) -> None:
         if self._awaited is not None and self._awaited.search(line):
             self._awaited = None
-        if found := self._parser.parse(line):
+        found = self._parser.parse(line)
+        if self._parser.released:
+            self._on_release(self._parser.released)
+        if found:
             alert, is_blocked = found
             if self._recent.admit(found, time.monotonic()):
                 self._on_alert(alert, is_blocked and self._manifest.is_inline)

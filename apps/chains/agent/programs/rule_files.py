@@ -18,6 +18,7 @@ from typing import Any, Final, NoReturn
 
 from apps.chains.agent.programs.installed import programs_folder
 from apps.chains.agent.worker_process import exit_reason
+from apps.chains.engine.plane.bulk import releases_flows
 from apps.chains.engine.programs import rule_text
 from apps.chains.engine.programs.manifest import Manifest
 from nfvportal.lib.errors import InvalidInputError
@@ -94,6 +95,7 @@ class _Rewriter:
     def __init__(self, manifest: Manifest, params: Mapping[str, Any], initial: set[str] | None) -> None:
         self._manifest, self._initial = manifest, initial
         self._is_for_open_flows = bool(params.get("applies_to_open_flows")) and manifest.is_inline
+        self._releases_flows = releases_flows(params)
         # A passive Suricata stops inspecting a connection that a drop rule has matched.
         self._actions = {
             sid: "alert" if action == "drop" and not manifest.is_inline else action
@@ -121,6 +123,8 @@ class _Rewriter:
     def _changed(self, rule: str) -> str:
         if self._actions and (action := self._actions.get(rule_text.sid_of(rule))):
             rule = rule_text.with_action(rule, action)
+        if self._releases_flows:
+            rule = rule_text.announcing(rule)
         if not rule_text.drops_at_flow_start(rule):
             return rule
         digest = hashlib.sha256(rule.encode(errors="surrogateescape")).hexdigest()[:16]
@@ -139,6 +143,8 @@ def _prepared(request: RuleRequest) -> dict[str, Any]:
         params = dict(request.params)
         if "rules" in params:
             params["rules"] = rewriter.rewrite("portal.rules", params["rules"], is_trusted=True)
+            if releases_flows(params):
+                params["rules"] += rule_text.release_rules(1000 * params.get("stream_depth_kb", 0))
         if request.rule_sets or params.get("rule_files"):
             params["rule_files"] = _write(directory, rewriter, _sources(request))
         record.write_text("\n".join(rewriter.unchanged))

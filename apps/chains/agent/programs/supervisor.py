@@ -41,11 +41,12 @@ class Supervisor(threading.Thread):
         space: Space,
         on_alert: Callable[[Alert, bool], None],
         report: Callable[[dict[str, Any]], None],
+        on_release: Callable[[bytes], None],
     ) -> None:
         super().__init__(daemon=True)
         self.ready = threading.Event()
         self._workspace, self._manifest, self._space = workspace, workspace.manifest, space
-        self._on_alert, self._report = on_alert, report
+        self._on_alert, self._report, self._on_release = on_alert, report, on_release
         self._figures: dict[str, Any] = {}
         self._files, self._files_changed_s = self._watched_files(), 0.0
         # The digest of the parameters and the watched files: as last tried, and as the program has them.
@@ -73,7 +74,11 @@ class Supervisor(threading.Thread):
         configuration = self._configuration_at_start()
         with self._loading(configuration):
             process = ProgramProcess(
-                self._manifest, configuration.params, self._workspace.directory, self._on_alert
+                self._manifest,
+                configuration.params,
+                self._workspace.directory,
+                self._on_alert,
+                self._on_release,
             )
             process.wait_until(process.is_ready, "start")
         if self._manifest.is_inline:

@@ -7,12 +7,14 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from apps.chains.agent.fast.exits import Desk
+from apps.chains.agent.fast.exits import PROBE, Desk
 from apps.chains.agent.fast.host import SLOT, say
+from apps.chains.agent.fast.releases import IS_RELEASED, count_passed
 from apps.chains.agent.fast.slots import (
     ASLEEP,
     DONE,
     FATE,
+    FLAGS,
     FRAME,
     NIL,
     QUESTION,
@@ -20,7 +22,6 @@ from apps.chains.agent.fast.slots import (
     TIMES,
     answer,
     fall_asleep,
-    slot_at,
 )
 from apps.chains.agent.foreign_space import FRAME_MIN, Space
 from apps.chains.agent.foreign_verdicts import VerdictError, Verdicts
@@ -28,6 +29,7 @@ from apps.chains.agent.foreign_worker import ForeignHost
 from apps.chains.agent.runs import Emit
 from apps.chains.agent.specs import NfSpec
 from apps.chains.agent.streams.stage import StreamStage
+from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.streams.batches import take_batch
 from nfvportal.plane.packet_socket import FRAME_MAX
 
@@ -45,23 +47,38 @@ class ProgramStreamHost(ForeignHost):
     def serve(self, end: socket.socket, space: Space) -> None:
         """Serve until the socket closes."""
         self._stage.start(self.instances[0], end)
-        program, done = Verdicts(space), self.word(DONE)
+        program, done, self._releases = Verdicts(space), self.word(DONE), self._new_releases()
         while fall_asleep(self.address, done) or end.recv(64):
             self.memory.write(ASLEEP, bytes(8))
-            slots = [slot_at(0, number) for number in range(done, min(self.word(TAIL), done + BATCH))]
+            self._take_announcements()
+            slots = [self.slot(number) for number in range(done, min(self.word(TAIL), done + BATCH))]
             self._inspect(self._packets(slots, end), program)
             done += len(slots)
             answer(self.address, end.fileno(), done)
 
+    def _take_announcements(self) -> None:
+        while self._releases and self._announced.keys:
+            if not self._stage.reassembler.release(key := self._announced.keys.popleft()):
+                self._releases.add(key, after_packets=1)
+
     def _packets(self, slots: Sequence[int], end: socket.socket) -> dict[int, bytes]:
-        """Return the frame of each slot that has one, and drop those that the program cannot take."""
+        """Return the frame of each slot that is to be inspected, and drop those that the program cannot take."""
         packets = {}
+        self._counted: dict[int, int] = {}
         for slot in slots:
             size, _, _, _, _, flags, _ = SLOT.unpack(self.memory.read(slot, SLOT.size))
             if flags & (NIL | QUESTION):
                 continue
-            if FRAME_MIN < size <= FRAME_MAX:
-                packets[slot] = self.memory.read(slot + FRAME, size)
+            frame = self.memory.read(slot + FRAME, size)
+            release = self._releases.of(frame) if self._releases else 0
+            if release == IS_RELEASED or flags & PROBE:
+                if release != IS_RELEASED and not self._stage.reassembler.is_released(
+                    parse(frame).flow_key()
+                ):
+                    self.memory.write(slot + FLAGS, _WORD.pack(flags | NIL))
+                self.memory.write(slot + TIMES, _WORD.pack(time.monotonic_ns()))
+            elif FRAME_MIN < size <= FRAME_MAX:
+                packets[slot], self._counted[slot] = frame, release
             else:
                 say(end, b"C", json.dumps({"error": 1}))
                 self.memory.write(slot + FATE, bytes(8))
@@ -79,6 +96,8 @@ class ProgramStreamHost(ForeignHost):
                 stage.block(connection)
             if is_dropped or not may_pass or (connection and connection.is_blocked):
                 self.memory.write(slot + FATE, bytes(8))
+            elif self._counted[slot]:
+                count_passed(self._counted[slot])
             self.memory.write(slot + TIMES, now)
 
 

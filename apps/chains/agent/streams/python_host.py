@@ -16,6 +16,8 @@ from apps.chains.engine.packets.packet import Packet, parse
 class StreamHost(FunctionHost):
     """Shows a built-in NF the reassembled packets in place of each original, and applies its verdict to that."""
 
+    is_direct = False
+
     def __init__(self, spec: NfSpec, desk: Desk, emit: Emit) -> None:
         super().__init__(spec.key, desk, emit, is_alone=True)
         self._stage = StreamStage(is_inline=spec.reassembly == "inline")
@@ -39,3 +41,14 @@ class StreamHost(FunctionHost):
 
 class PackageStreamHost(StreamHost, PackageHost):
     """The same for an NF from a package."""
+
+    def _process(self, function: HostedFunction, packet: Packet, at_us: int, end: socket.socket) -> bool:
+        is_released = self._releases is not None and super()._is_released(bytes(packet.data))
+        return is_released or super()._process(function, packet, at_us, end)
+
+    def _release(self, key: bytes) -> None:
+        if not self._stage.reassembler.release(key):
+            super()._release(key)
+
+    def _is_released(self, frame: bytes) -> bool:
+        return self._stage.reassembler.is_released(parse(frame).flow_key()) or super()._is_released(frame)

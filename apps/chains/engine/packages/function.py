@@ -13,6 +13,7 @@ from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.packets.replies import REJECTION, Reply
 from apps.chains.engine.profiles import StateScope
 from nfvportal.sdk import nf as sdk
+from nfvportal.sdk.nf_parameters import RELEASES_FLOWS
 from nfvportal.sdk.nf_state import ENTRIES_MAX, State
 
 _PASS, _DROP = sdk.Verdict.PASS, sdk.Verdict.DROP
@@ -44,6 +45,7 @@ class PackagedFunction(FlowFunction):
         views: where its views get their results.
         planned_writes, may_drop: what its plan allows; the class's own profile applies as well.
         faults: kind and detail of what it did wrong. Like ``events``, the caller empties it.
+        released: the flow key of the last packet, if the NF passed it and released its connection.
     """
 
     tables = ("flows",)
@@ -56,6 +58,7 @@ class PackagedFunction(FlowFunction):
         self.planned_writes: frozenset[Field] = WRITABLE
         self.may_drop = True
         self.faults: dict[tuple[str, str], BaseException | None] = {}
+        self.released = b""
         self._nf: sdk.NetworkFunction | None = None
 
     def prepare(self) -> dict[str, object]:
@@ -80,12 +83,14 @@ class PackagedFunction(FlowFunction):
 
     def process(self, packet: Packet, at_us: int) -> bool:
         """Run the NF on an IP packet. After an exception its state is unchanged, and only a passive NF passes it."""
+        self.released = b""
         if not packet.ip_version or packet.is_for_neighbours:
             return True
         nf = self._nf or self.start(load_class(self.name))
         changes, profile = self._state.changes, self.profile
         if changes:  # made by setup
             self._commit()
+        key = packet.flow_key() if self.params.get(RELEASES_FLOWS) and packet.has_ports else b""
         try:
             verdict = nf.process(self._packet_class(packet, at_us))
             reply = None if verdict is _PASS or verdict is _DROP else _reply_of(verdict, packet)
@@ -94,6 +99,7 @@ class PackagedFunction(FlowFunction):
             self.faults["error", error_text(error)] = error
             return not (profile.drops or profile.writes)
         finally:
+            is_released, nf.is_flow_released = nf.is_flow_released, False
             if self._raised:
                 self._take_alerts(packet)
         if changes:
@@ -103,7 +109,7 @@ class PackagedFunction(FlowFunction):
         if reply and not profile.replies:
             self._report("reply", "replies")
             return not profile.drops
-        self.reply = reply
+        self.reply, self.released = reply, key if is_released and verdict is _PASS else b""
         if verdict is _DROP and not profile.drops:
             self._report("drop", "packets")
             return True

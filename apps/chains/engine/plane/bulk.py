@@ -4,7 +4,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, Final
 
+from apps.chains.engine.nfs.network_function import FLOWS_MAX
 from apps.chains.engine.plane.operators import OperatorTable
+from nfvportal.sdk.nf_parameters import RELEASES_FLOWS
 
 
 class LongFrames(StrEnum):
@@ -20,8 +22,9 @@ _OFFLOADABLE: Final = frozenset({"firewall", "nat", "load_balancer", "monitor"})
 _HEADER_TYPES: Final = _OFFLOADABLE | {"header_enrichment"}
 # Not ``ips``: it would also drop the segments before a match.
 _PAYLOAD_TYPES: Final = _HEADER_TYPES | {"ids", "dpi"}
-# An NF sees an offloaded flow only twice a second. A smaller table could forget the flow in between.
+# An NF sees an offloaded flow only by its probes. In a smaller table, one burst of new flows could replace it.
 TABLE_MIN: Final = 4096
+RELEASED_FLOWS_MAX: Final = 65_536
 
 
 def long_frames_for(nfs: Iterable[Mapping[str, Any]]) -> LongFrames:
@@ -36,27 +39,52 @@ def long_frames_for(nfs: Iterable[Mapping[str, Any]]) -> LongFrames:
     return LongFrames.PAYLOAD if types <= _PAYLOAD_TYPES else LongFrames.SEGMENTS
 
 
-def is_offloadable(nf: Mapping[str, Any]) -> bool:
-    """Whether the kernel may forward an established flow in place of this NF.
+def table_flows(nf: Mapping[str, Any]) -> int:
+    """Return how many flows an NF on an offloaded path remembers.
 
-    >>> is_offloadable({"type": "nat", "params": {"port_low": 65000}})
-    False
+    >>> table_flows({"type": "nat", "params": {"port_low": 65000}})
+    536
     """
     if nf["type"] not in _OFFLOADABLE:
-        return False
+        return RELEASED_FLOWS_MAX
     params = nf["params"]
     ports = (params.get("port_high") or 65_535) - (params.get("port_low") or 1024) + 1
-    return min(ports, params.get("flows_max") or TABLE_MIN) >= TABLE_MIN
+    return int(min(ports if nf["type"] == "nat" else FLOWS_MAX, params.get("flows_max") or FLOWS_MAX))
+
+
+def is_offloadable(nf: Mapping[str, Any]) -> bool:
+    """Whether the kernel may forward any established flow in place of this NF."""
+    return nf["type"] in _OFFLOADABLE and not nf.get("reassembly") and table_flows(nf) >= TABLE_MIN
+
+
+def releases_flows(params: Mapping[str, Any]) -> bool:
+    """Whether an NF's parameters allow it to release flows."""
+    return params.get(RELEASES_FLOWS) is True
+
+
+def _takes_pieces(nf: Mapping[str, Any]) -> bool:
+    """Whether an NF's result for each segment is only to pass or drop it, or is the same for all segments."""
+    if nf.get("reassembly"):
+        return False
+    return nf["type"] in _PAYLOAD_TYPES or (nf.get("writes") == [] and not nf.get("may_reply"))
 
 
 def bulk_to_json(
     table: OperatorTable, nfs: Sequence[Mapping[str, Any]], *, offloads_flows: bool
 ) -> dict[str, object]:
-    """Return the fields of a path's spec; ``nfs`` are those of the whole chain."""
+    """Return the fields of a path's spec; ``nfs`` are those of the whole chain.
+
+    A classifier uses ``takes_pieces`` and ``offloads_released`` only if all servers of the path know pieces and probes.
+    """
     met = [nfs[operator.nf_index] for operator in table.operators if operator.nf_index is not None]
-    if any(nf.get("reassembly") for nf in met):
-        return {"long_frames": LongFrames.SEGMENTS.value, "is_offloadable": False}
-    return {
-        "long_frames": long_frames_for(met).value,
-        "is_offloadable": offloads_flows and all(map(is_offloadable, met)),
-    }
+    needed = LongFrames.SEGMENTS if any(nf.get("reassembly") for nf in met) else long_frames_for(met)
+    others = [nf for nf in met if not is_offloadable(nf)]
+    fields: dict[str, object] = {"long_frames": needed.value, "is_offloadable": offloads_flows and not others}
+    if needed is not LongFrames.HEADERS and all(map(_takes_pieces, met)):
+        fields["takes_pieces"] = True
+    if offloads_flows and all(releases_flows(nf["params"]) for nf in others):
+        fields |= {
+            "offloads_released": bool(others),
+            "table_flows": min(map(table_flows, met), default=FLOWS_MAX),
+        }
+    return fields

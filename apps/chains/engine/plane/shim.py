@@ -14,7 +14,11 @@ clocks may differ by years. A nil with the flag ``REJECT`` or ``REPLY`` asks the
 ``REPLY`` its body continues with the length of a UDP payload (16 bits) and that payload.
 
 A *stand-in* represents packets that the classifier or its kernel forwards. It has no valid transport checksum, and in
-place of MAC addresses it carries the number of those packets and their IP bytes.
+place of MAC addresses it carries the number of those packets and their IP bytes. With ``PROBE`` it has no payload, and
+an NF that reads payloads must turn it into a nil unless it has released the flow.
+
+A stand-in with ``PIECE`` keeps its MAC addresses, and is up to eight TCP segments as one. A trailer follows it: one
+more than the index of the NF that first dropped a segment, a bit for each dropped segment, and the MSS (16 bits).
 
 Source: RFC 8300. Deviation: the service index names an operator instead of counting down; loops cannot arise since
 operator tables have none.
@@ -27,6 +31,8 @@ from typing import Final, NamedTuple
 from apps.chains.engine.packets.replies import Reply
 
 ETHER_TYPE: Final = 0x894F
+# Devices announce it to each other. From 1 on, they know the flags PROBE and PIECE.
+PROTOCOL_VERSION: Final = 1
 HEADER_BYTES: Final = 14 + 24
 PATH_MAX: Final = (1 << 24) - 1
 EPOCH_MAX: Final = (1 << 16) - 1
@@ -41,6 +47,7 @@ assert _SHIM.size == HEADER_BYTES
 BASE_AT, PATH_AT, FLAGS_AT, BRANCH_AT, EPOCH_AT, PACKET_ID_AT, TIME_AT = 14, 18, 22, 23, 24, 26, 32
 # In the body of a stand-in: 32 and 64 bits.
 PACKETS_AT, BYTES_AT = 0, 4
+TRAILER_BYTES, PIECE_SEGMENTS_MAX = 4, 8
 # In the body of a nil with the flag REPLY.
 REPLY_LENGTH_AT, REPLY_PAYLOAD_AT = 1, 3
 
@@ -54,6 +61,8 @@ class ShimFlag(IntFlag):
     STAND_IN = 8
     REJECT = 16
     REPLY = 32
+    PROBE = 64
+    PIECE = 128
 
 
 class Shim(NamedTuple):

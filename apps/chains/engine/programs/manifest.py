@@ -82,6 +82,7 @@ class Manifest:
     needs: Needs | None
     has_rules: bool = False
     log: Log | None = None
+    release_after_packets: int = 0
 
     @property
     def program(self) -> str:

@@ -13,7 +13,7 @@ from apps.chains.engine.nfs.alerts import SIGNATURE_LENGTH_MAX, Alert
 from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.nfs.severities import parse_severity
 from apps.chains.engine.packets.protocols import ICMP, ICMPV6
-from apps.chains.engine.programs.rule_text import stated_severity
+from apps.chains.engine.programs.rule_text import has_bypass, stated_severity
 from apps.chains.engine.programs.templates import regex_of, render_text, template_of
 from nfvportal.inputs.documents import flag_or_text
 from nfvportal.inputs.nested import lookup
@@ -29,8 +29,9 @@ RESERVED_COUNTERS: Final = frozenset({
     "inferred_drops", "timed_out", "overtaken", "unmatched", "refused", "crossing", "overflow", "drops_known_by",
     "params_digest", "program_error",
 })  # fmt: skip
-_REQUIRED: Final = ("signature", "proto", "src", "dst")
-_OPTIONAL: Final = ("src_port", "dst_port", "severity", "rule_id", "is_blocked", "rule")
+_ENDS, _PORTS = ("proto", "src", "dst"), ("src_port", "dst_port")
+_REQUIRED: Final = ("signature", *_ENDS)
+_OPTIONAL: Final = (*_PORTS, "severity", "rule_id", "is_blocked", "rule")
 _UNKNOWN_PROTOCOL: Final = 255
 COUNTER_NAME: Final = re.compile(r"[!-~][ -~]*")
 COUNT: Final = re.compile(r"[0-9]{1,19}")
@@ -46,6 +47,7 @@ class OutputRule:
     translate: Mapping[str, Mapping[str, str]]
     add: Mapping[str, str]
     set: Mapping[str, str]
+    release: Mapping[str, str]
 
     def fields(self, line: str, record: dict[str, Any] | None) -> dict[str, Any] | None:
         """Return the fields of a line if it matches. ``record`` is the line as a JSON object, if it is one."""
@@ -61,7 +63,7 @@ def output_rule_of(field: str, value: object, parameters: Collection[str]) -> Ou
     Raises:
         InvalidInputError: names the field and its limit.
     """
-    row = fields_of(field, value, optional=("regex", "json", "alert", "translate", "add", "set"))
+    row = fields_of(field, value, optional=("regex", "json", "alert", "translate", "add", "set", "release"))
     if ("regex" in row) == ("json" in row):
         raise InvalidInputError(field, "must have either regex or json")
     regex = regex_of(f"{field}.regex", row["regex"]) if "regex" in row else None
@@ -75,32 +77,41 @@ def output_rule_of(field: str, value: object, parameters: Collection[str]) -> Ou
 
     if "alert" in row:
         fields_of(f"{field}.alert", row["alert"], required=_REQUIRED, optional=_OPTIONAL)
-    alert, added, assigned = (templates(key, row.get(key, {})) for key in ("alert", "add", "set"))
+    if "release" in row:
+        fields_of(f"{field}.release", row["release"], required=(*_ENDS, *_PORTS))
+    alert, added, assigned, release = (
+        templates(key, row.get(key, {})) for key in ("alert", "add", "set", "release")
+    )
     if reserved := RESERVED_COUNTERS & {*added, *assigned}:
         raise InvalidInputError(field, f"must not use the reserved counter name {min(reserved)}")
     tables = fields_of(f"{field}.translate", row.get("translate", {}), optional=alert)
     translate = {name: templates(f"translate.{name}", table) for name, table in tables.items()}
     return OutputRule(
-        regex, object_of(f"{field}.json", row.get("json", {})), alert, translate, added, assigned
+        regex, object_of(f"{field}.json", row.get("json", {})), alert, translate, added, assigned, release
     )
 
 
 class OutputParser:
-    """Applies the first matching rule to each line, and keeps the resulting ``counters``."""
+    """Applies the first matching rule to each line, and keeps the resulting ``counters``.
+
+    Attributes:
+        released: the flow key of the connection that the last line released; empty for none.
+    """
 
     def __init__(self, rules: Sequence[OutputRule], params: Mapping[str, Any]) -> None:
-        self._rules, self.params = rules, params
+        self._rules, self.params, self.released = rules, params, b""
         self.counters = {name: 0 for rule in rules for name in rule.add if "{{" not in name}
 
     def parse(self, line: str) -> tuple[Alert, bool] | None:
         """Count a line. Return its alert, if it has one, and whether the program blocked the packet."""
-        record = _json_object(line)
+        record, self.released = _json_object(line), b""
         for rule in self._rules:
             if (fields := rule.fields(line, record)) is None:
                 continue
             values = {**fields, "params": self.params}
             try:
                 alert = _alert(rule, values) if rule.alert else None
+                self.released = _released(rule, values, alert[0] if alert else None)
             except (ValueError, struct.error):
                 continue  # not an address or a port; a later rule may read the line differently
             self._count(rule.add, values, is_added=True)
@@ -155,6 +166,28 @@ def _alert(rule: OutputRule, values: Mapping[str, Any]) -> tuple[Alert, bool]:
         texts[name] = table.get(text, table.get("*", text))
     if texts["rule"]:
         texts["severity"] = stated_severity(texts["rule"]) or texts["severity"]
+    alert = Alert(
+        (texts["signature"] or f"rule {texts['rule_id']}")[:SIGNATURE_LENGTH_MAX],
+        *_flow(texts),
+        _severity(texts["severity"]),
+        texts["rule_id"][:NAME_LENGTH_MAX],
+    )
+    return alert, flag_or_text(texts["is_blocked"]) is True
+
+
+def _released(rule: OutputRule, values: Mapping[str, Any], alert: Alert | None) -> bytes:
+    """Return the flow key that a line releases: by ``release``, or as the alert of a Suricata rule with ``bypass``."""
+    if rule.release:
+        key, has_ports = _flow(
+            {name: render_text(template, values) for name, template in rule.release.items()}
+        )
+        return key if has_ports else b""
+    is_bypassed = alert and alert.has_ports and has_bypass(render_text(rule.alert.get("rule", ""), values))
+    return alert.key if alert and is_bypassed else b""
+
+
+def _flow(texts: Mapping[str, str]) -> tuple[bytes, bool]:
+    """Return a flow key, and whether it has ports."""
     src, dst = (ip_address(texts[name].strip("[]")) for name in ("src", "dst"))
     if src.version != dst.version:
         raise ValueError("addresses of different IP versions")
@@ -164,14 +197,7 @@ def _alert(rule: OutputRule, values: Mapping[str, Any]) -> tuple[Alert, bool]:
         proto = ICMPV6
     has_ports = bool(texts["src_port"] and texts["dst_port"]) and proto not in (ICMP, ICMPV6)
     ports = (int(texts["src_port"]), int(texts["dst_port"])) if has_ports else (0, 0)
-    alert = Alert(
-        (texts["signature"] or f"rule {texts['rule_id']}")[:SIGNATURE_LENGTH_MAX],
-        src.packed + dst.packed + struct.pack("!HHB", *ports, proto),
-        has_ports,
-        _severity(texts["severity"]),
-        texts["rule_id"][:NAME_LENGTH_MAX],
-    )
-    return alert, flag_or_text(texts["is_blocked"]) is True
+    return src.packed + dst.packed + struct.pack("!HHB", *ports, proto), has_ports
 
 
 def _severity(text: str) -> str:

@@ -48,6 +48,8 @@ def check_output(rules: Sequence[OutputRule]) -> None:
                 _check_alert_field(f"{at}.alert.{name}", name, template)
             for key, text in table.items():
                 _check_alert_field(f"{at}.translate.{name}.{key}", name, text)
+        for name, template in rule.release.items():
+            _check_alert_field(f"{at}.release.{name}", name, template)
         for key, counters in (("add", rule.add), ("set", rule.set)):
             for name, template in counters.items():
                 _check_counter(f"{at}.{key}.{name}", name, template)

@@ -22,7 +22,16 @@ from apps.chains.engine.programs.manifest import (
 )
 from apps.chains.engine.programs.output import output_rule_of
 from apps.chains.engine.programs.templates import placeholders, regex_of, template_of
-from nfvportal.lib.checks import choice_of, fields_of, flag_of, list_of, number_of, object_of, text_of
+from nfvportal.lib.checks import (
+    choice_of,
+    fields_of,
+    flag_of,
+    list_of,
+    number_of,
+    object_of,
+    text_of,
+    whole_of,
+)
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk.nf_parameters import checked_schema
 
@@ -30,7 +39,7 @@ _REQUIRED: Final = ("type", "title", "attachment", "command")
 _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
     "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
-    "needs", "rule_syntax", "log",
+    "needs", "rule_syntax", "log", "release_after_packets",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
@@ -65,6 +74,9 @@ def manifest_of(value: object, source: str) -> Manifest:
         command=command,
         has_rules=choice_of("rule_syntax", row.get("rule_syntax", "none"), ("none", "suricata")) != "none",
         log=_log(row["log"]) if row.get("log") else None,
+        release_after_packets=whole_of(
+            "release_after_packets", row.get("release_after_packets", 0), 0, 10**9
+        ),
         needs=needs_of("needs", row["needs"] or {}) if "needs" in row else None,
         check=_check(row["check"], names) if "check" in row else None,
         ready=regex_of("ready", row["ready"]) if "ready" in row else None,

@@ -16,6 +16,9 @@ _FLOW_KEYWORDS: Final = frozenset({
     "app-layer-protocol", "classtype", "flow", "flowbits", "gid", "geoip", "ip_proto", "iprep", "metadata", "msg",
     "priority", "reference", "rev", "sid", "tag", "target", "threshold", "xbits",
 })  # fmt: skip
+# The group of the alerts that only announce a release; ``shipped/suricata_ids.yaml`` has it too.
+RELEASE_GID: Final = 2_000_000_054
+_NO_ALERT: Final = re.compile(r"(?<=[^\\][;(])\s*(?:flowbits\s*:\s*)?noalert\s*;", re.IGNORECASE)
 
 
 class RuleLine(NamedTuple):
@@ -102,6 +105,38 @@ def drops_at_flow_start(rule: str) -> bool:
 def for_each_packet(rule: str) -> str:
     """Return a rule with a condition on the packet that always holds, so that Suricata checks every packet."""
     return _with_option(rule, "ttl:>0")
+
+
+def has_bypass(rule: str) -> bool:
+    """Whether a rule makes Suricata stop inspecting a flow."""
+    return "bypass" in rule.lower() and any(keyword == "bypass" for keyword, _ in options_of(rule))
+
+
+def announcing(rule: str) -> str:
+    """Return a rule that announces its ``bypass``, if it would do that without an alert.
+
+    >>> announcing("alert tcp any any -> any 873 (bypass; noalert; sid:1;)")
+    'alert tcp any any -> any 873 (gid:2000000054; bypass; sid:1;)'
+    """
+    if not (rule.startswith("alert") and has_bypass(rule)) or "gid" in dict(options_of(rule)):
+        return rule
+    loud = _NO_ALERT.sub("", rule)
+    return rule if loud == rule else _with_option(loud, f"gid:{RELEASE_GID}")
+
+
+def release_rules(depth_bytes: int) -> str:
+    """Return the rules that bypass a flow after its TLS handshake, and at a stream depth unless that is 0.
+
+    Suricata can do both by its configuration, but reports that only when the flow has ended. The handshake is over with
+    the server's first encrypted record, so a client cannot end the inspection by itself.
+    """
+    rules = {"tls": 'flow:to_client; frame:tls.pdu; content:"|17 03|"; startswith;'}
+    if depth_bytes:
+        rules["tcp"] = f"stream_size:either,>,{depth_bytes};"
+    return "".join(
+        f'alert {proto} any any -> any any (msg:"Flow released"; {test} bypass; gid:{RELEASE_GID}; sid:{sid};)\n'
+        for sid, (proto, test) in enumerate(rules.items(), RELEASE_GID)
+    )
 
 
 def _with_option(rule: str, option: str) -> str:

@@ -19,7 +19,10 @@ def _signal(field: str, text: str) -> str:
 
 _READERS: Final[Mapping[str, Reader]] = {
     **dict.fromkeys(("normalises", "profile.drops", "needs.network"), parse_flag),
-    **dict.fromkeys(("service_us", "timeout_s", "deduplicate_s", "needs.memory_mb"), parse_quantity),
+    **dict.fromkeys(
+        ("service_us", "timeout_s", "deduplicate_s", "release_after_packets", "needs.memory_mb"),
+        parse_quantity,
+    ),
     **dict.fromkeys(("attachment", "profile.reads", "profile.writes", "profile.flags"), _lower),
     "profile.state": _lower,
     "reload.signal": _signal,

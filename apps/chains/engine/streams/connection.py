@@ -52,6 +52,7 @@ class Connection:
         subflows: the flow key of each subflow's SYN; the first is that of ``plain``.
         tokens: token -> the side whose key it is from.
         is_answered: whether the SYN-ACK was seen.
+        is_released: whether the NF needs to see no more of it.
     """
 
     def __init__(self, syn: Segment, counters: Counter[str]) -> None:
@@ -59,7 +60,7 @@ class Connection:
         self.subflows: list[bytes] = []
         self.tokens: dict[int, int] = {}
         self.is_answered = self.is_established = self.is_fallback = self.is_reset = self.is_blocked = False
-        self.seen_at_us = 0
+        self.is_released, self.seen_at_us = False, 0
         self._counters = counters
 
     @property

@@ -18,6 +18,7 @@ COUNTERS: Final = {
     "fallbacks": "Fallbacks to TCP",
     "reassembled_bytes": "Bytes reassembled",
     "duplicate_bytes": "Duplicate bytes removed",
+    "released_connections": "Connections released",
     "blocked_connections": "Connections blocked",
     "blocked_packets": "Packets of blocked connections",
     "unreported_blocks": "Blocks that stayed on the device because of the rate limit",

@@ -59,13 +59,17 @@ class Outcome(NamedTuple):
 
 @dataclass(slots=True)
 class _Flow:
-    """One direction of a subflow. ``new_syn``: a SYN that reuses its ports, until the peer accepts it."""
+    """One direction of a subflow. ``new_syn``: a SYN that reuses its ports, until the peer accepts it.
+
+    ``is_member``: whether it is the first subflow, or its responder has accepted the join.
+    """
 
     connection: Connection
     sender: Sender
     peer: Sender
     seen_at_us: int = 0
     new_syn: Segment | None = None
+    is_member: bool = False
 
 
 class Reassembler:
@@ -112,6 +116,11 @@ class Reassembler:
         flow = self._flows.get(key)
         if flow is None:
             return self._take_unknown(frame, segment)
+        if segment.is_join and segment.flags & SYN and not segment.is_syn:
+            flow.is_member = self._flows[reverse_key(key)].is_member = True
+        if self.is_released(key):
+            flow.seen_at_us = at_us
+            return Outcome((), flow.connection)
         may_pass = self._take_known(segment, flow, at_us)
         frames, self._frames = self._frames, []
         return Outcome(frames, flow.connection, may_pass)
@@ -120,6 +129,27 @@ class Reassembler:
         """Return the connection of a flow in either direction."""
         flow = self._flows.get(key)
         return flow.connection if flow else None
+
+    def release(self, key: bytes) -> bool:
+        """Show no more of a flow's connection, on any current or future subflow; return whether it has one."""
+        connection = self.connection_of(key)
+        if connection is not None and not connection.is_blocked:
+            self.counters["released_connections"] += not connection.is_released
+            connection.is_released = True
+            for stream in connection.streams:
+                stream.buffer.clear()
+            self._collect(connection)
+        return connection is not None
+
+    def is_released(self, key: bytes) -> bool:
+        """Whether a flow is a subflow of a released connection. That connection then counts as used."""
+        flow = self._flows.get(key)
+        if flow is None or flow.connection.is_blocked or not (flow.connection.is_released and flow.is_member):
+            return False
+        self._inactive.pop(flow.connection, None)
+        self._active[flow.connection] = None
+        self._active.move_to_end(flow.connection)
+        return True
 
     def block(self, connection: Connection) -> None:
         """Drop all further packets of a connection's current and future subflows."""
@@ -167,6 +197,10 @@ class Reassembler:
         if connection.is_blocked:
             self.counters["blocked_packets"] += 1
             return False
+        if connection.is_released:
+            # A host that ignored the join would read this subflow as plain TCP, which nobody has inspected.
+            self.counters[Fault.UNMAPPED.value] += bool(segment.payload)
+            return not (segment.payload and self._is_inline)
         connection.seen_at_us = flow.seen_at_us = at_us
         fault = connection.take(segment, flow.sender, flow.peer, self._make_room(connection, at_us))
         if fault:
@@ -220,8 +254,8 @@ class Reassembler:
             self._mark_blocked(oldest)
         is_initial = not connection.subflows
         sender, peer = Sender(side, syn.seq, is_initial), Sender(1 - side, None, is_initial)
-        self._flows[reverse_key(key)] = _Flow(connection, peer, sender)
-        self._flows[key] = _Flow(connection, sender, peer)
+        self._flows[reverse_key(key)] = _Flow(connection, peer, sender, is_member=is_initial)
+        self._flows[key] = _Flow(connection, sender, peer, is_member=is_initial)
         connection.subflows.append(key)
         self.counters["subflows"] += 1
         return self._flows[key]
@@ -244,7 +278,8 @@ class Reassembler:
             self._flows.pop(key, None)
             self._flows.pop(reverse_key(key), None)
         # Inline, the connection can only continue on its first subflow, which the NF can follow as plain TCP.
-        for key in () if connection.is_ended and not connection.is_reset else connection.subflows[1:]:
+        is_done = connection.is_released or (connection.is_ended and not connection.is_reset)
+        for key in () if is_done else connection.subflows[1:]:
             self._mark_blocked(key)
         for token in connection.tokens:
             if self._tokens.get(token) is connection:

@@ -40,11 +40,16 @@ NO_CHAIN = {"fabric": "fabric0", "ingress": "lan0", "egress": "wan0", "paths": [
 
 
 class Box:
-    """This namespace is the machine, with ``lan0`` and ``wan0``. It routes, or has no addresses."""
+    """This namespace is the machine, with ``lan0`` and ``wan0``. It routes, or has no addresses.
+
+    Attributes:
+        source: the tree whose agent runs, if it is not this checkout.
+    """
 
     def __init__(self, directory: Path, *, is_router: bool) -> None:
         self.client, self.server = new_network(), new_network()
         self.agent: subprocess.Popen[bytes] | None = None
+        self.source: Path | None = None
         self._directory, self._is_router = directory, is_router
         self._desired: dict[str, Any] = {}
         self._numbers = itertools.count(1)
@@ -85,6 +90,7 @@ class Box:
         known = len(self.states())
         self.agent = subprocess.Popen(
             [*under, sys.executable, "-m", "nfvportal.agent", *words],
+            cwd=self.source,
             preexec_fn=die_with_parent,
         )
         wait_until(
@@ -131,6 +137,10 @@ class Box:
         (self._directory / "desired.tmp").replace(self._directory / "desired.json")
         if self.agent is not None:
             self.agent.send_signal(signal.SIGHUP)
+
+    def program_log(self) -> Path:
+        """Return the EVE log of the only Suricata."""
+        return next(self._directory.glob("**/eve.json"))
 
     def stored_spec(self) -> Any:
         """Return the classifier's spec in the agent's state directory."""
@@ -237,7 +247,10 @@ def specs_of(
     rack = Rack(None, Path())  # type: ignore[arg-type]
     interfaces = {key: NO_CHAIN[key] for key in ("fabric", "ingress", "egress")}
     classifier = rack.classifier_spec(runs) | interfaces
-    nfs = [{"type": nf.type, "params": nf.params, **reassembly_to_json(nf)} for nf in chain.nfs]
+    nfs = [
+        {"type": nf.type, "params": nf.params, "writes": sorted(nf.profile.writes), **reassembly_to_json(nf)}
+        for nf in chain.nfs
+    ]
     for path in classifier["paths"]:
         path |= bulk_to_json(operator_table_from_json(path), nfs, offloads_flows=offloads_flows)
     return rack.server_spec(device, runs) | {"fabric": "fabric1"}, classifier

@@ -101,7 +101,8 @@ def offload(box, wire, flows):
         pytest.param((FIREWALL, MONITOR, NAT, BALANCER, MARKING), None, 1600, 6, id="headers"),
         pytest.param((FIREWALL, IDS, NAT), IN_PARALLEL, 9254, 3, id="payload"),
         pytest.param((FIREWALL, NAT, IDS), None, 1600, 1, id="payload on a narrow fabric"),
-        pytest.param((FIREWALL, NAT, IPS), None, 9254, 1, id="segments"),
+        pytest.param((FIREWALL, NAT, IPS), None, 9254, 3, id="inline"),
+        pytest.param((FIREWALL, IPS, NAT, MONITOR), None, 1600, 1, id="inline on a narrow fabric"),
     ],
 )
 @in_namespace

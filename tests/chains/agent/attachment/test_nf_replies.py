@@ -123,10 +123,8 @@ def test_a_parallel_plan_replies_only_where_the_sequential_chain_does(tmp_path):
             replace(TCP_4, dst_port=24, payload=bytes(5000)),
         ):
             wire.send(parts, mss=1400)
-            segments = -(-len(parts.payload) // 1400) if parts.proto == 6 else 1
-            wire.expected[1].extend(
-                [bytes(parse(reply_frame(build_frame(parts), REJECTION)).data)] * segments
-            )
+            # An offloaded frame that fits one piece gets one reset.
+            wire.expected[1].append(bytes(parse(reply_frame(build_frame(parts), REJECTION)).data))
         wire.send(replace(rejected, fragment=4, ip_id=1))
         wire.send(UDP_4)
         wire.check()

@@ -19,15 +19,25 @@ PACKET_VNET_HDR = 15
 MAC_PREFIX = b"\x02\0\0\0\0"
 
 
+def offloaded_frame(parts, mss):
+    """Return a TCP frame that the kernel is to segment, and its ``virtio_net_hdr``."""
+    frame = bytearray(build_frame(parts))
+    l4 = len(frame) - len(parts.payload) - 20
+    pseudo_header = int.from_bytes(parts.src + parts.dst) + parts.proto + len(frame) - l4
+    frame[l4 + 16 : l4 + 18] = (pseudo_header % 0xFFFF).to_bytes(2)
+    return frame, HEADER.pack(*Offload(NEEDS_CHECKSUM, 1 if len(parts.src) == 4 else 4, l4 + 20, mss, l4, 16))
+
+
 class Wire:
     """Both ends of a box. Its kernel segments what leaves, so the receiver sees what a cable would carry."""
 
-    def __init__(self, box, chain):
+    def __init__(self, box, chain, *, segments=True):
         self.expected, self.found = ([], []), ([], [])
         self._senders, self._receivers = [], []
         self.follow(chain)
         for host, name in ((box.client, "lan0"), (box.server, "wan0")):
-            offloads_off(name)
+            if segments:
+                offloads_off(name)
             with inside_network(host):
                 self._receivers.insert(0, PacketSocket("eth0"))
                 sender = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
@@ -46,12 +56,7 @@ class Wire:
         if not mss or len(parts.payload) <= mss:
             self.send_frame(build_frame(parts), side)
             return
-        frame = bytearray(build_frame(parts))
-        l4 = len(frame) - len(parts.payload) - 20
-        pseudo_header = int.from_bytes(parts.src + parts.dst) + parts.proto + len(frame) - l4
-        frame[l4 + 16 : l4 + 18] = (pseudo_header % 0xFFFF).to_bytes(2)
-        offload = Offload(NEEDS_CHECKSUM, 1 if len(parts.src) == 4 else 4, l4 + 20, mss, l4, 16)
-        self._senders[side].send(HEADER.pack(*offload) + frame)
+        self.send_unchecked(*offloaded_frame(parts, mss), side=side)
         for number, at in enumerate(range(0, len(parts.payload), mss)):
             segment = replace(
                 parts,
@@ -62,8 +67,11 @@ class Wire:
             )
             self._expect(build_frame(segment), side)
 
+    def send_unchecked(self, frame, offload=bytes(HEADER.size), *, side=0):
+        self._senders[side].send(offload + frame)
+
     def send_frame(self, frame, side=0):
-        self._senders[side].send(bytes(HEADER.size) + frame)
+        self.send_unchecked(frame, side=side)
         self._expect(frame, side)
 
     def _expect(self, frame, side):

@@ -1,6 +1,7 @@
 """NFs from packages in their processes: what happens to packets, and what is reported, when they misbehave."""
 
 import json
+import random
 import time
 
 import pytest
@@ -16,9 +17,12 @@ from apps.chains.agent.streams.python_host import PackageStreamHost
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.capture_file import read_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
+from tests.chains.agent.programs.test_releases import passes_probe
+from tests.chains.agent.programs.traffic import Connection
 from tests.package.installation import CHECKOUT
 from tests.support.nf_packages import BROKEN, FAULTY, write_distribution
 from tests.support.slots import SlotBench, _Taking
+from tests.support.subflows import Peers, Subflow
 from tests.support.waiting import wait_until
 
 PATIENT_S = 1000
@@ -62,7 +66,7 @@ class Bench(SlotBench):
 
 @pytest.fixture
 def start(tmp_path, monkeypatch):
-    write_distribution(tmp_path, FAULTY | BROKEN)
+    write_distribution(tmp_path, FAULTY | BROKEN | {"sampler": "faulty_nfs:Sampler"})
     monkeypatch.syspath_prepend(tmp_path)
     benches = []
 
@@ -210,3 +214,28 @@ def test_an_mptcp_aware_package_finds_a_split_marker(start):
 
 def test_an_nf_that_got_no_packet_does_not_claim_to_drop_any(start):
     assert start("no_import").reasons()[0].endswith("No packet has reached it.")
+
+
+@pytest.mark.parametrize("reassembly", ["", "inline"])
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_a_released_connection_skips_the_nf_until_its_ports_are_used_again(start, is_allowed, reassembly):
+    bench = start("sampler", {"releases_flows": is_allowed}, reassembly=reassembly)
+    first, second = Connection(1), Connection(2)
+    bench.run(first.send(b"DONE"), second.send(b"DONE, but BAD"))
+    bench.kill()
+    assert [bool(one) for one in bench.run(first.send(b"BAD", True), second.send(b"BAD"))] == [
+        is_allowed,
+        False,
+    ]
+    assert [passes_probe(bench, one.send(b"")) for one in (first, second)] == [is_allowed, False]
+    assert bench.run(Connection(1).handshake()[0], first.send(b"BAD"))[1] is None
+
+
+@pytest.mark.parametrize("reassembly", ["", "inline"])
+def test_a_multipath_connection_is_released_as_a_whole_or_not_at_all(start, reassembly):
+    bench, peers = start("sampler", {"releases_flows": True}, reassembly=reassembly), Peers(random.Random(1))
+    subflows = first, second, later = [Subflow(peers) for _ in range(3)]
+    bench.run(*first.open(), *second.join(), first.data(0, 0, b"DONE"), *later.join())
+    for at, subflow in enumerate(subflows):
+        assert bool(bench.run(subflow.data(0, 4 + 3 * at, b"BAD"))[0]) == bool(reassembly)
+        assert passes_probe(bench, subflow.ack(1, 0)) == bool(reassembly)

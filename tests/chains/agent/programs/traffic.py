@@ -1,5 +1,9 @@
 """Frames for programs that track connections."""
 
+import contextlib
+import ssl
+import subprocess
+import tempfile
 from ipaddress import ip_address
 
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
@@ -32,3 +36,27 @@ class Connection:
         return build_frame(
             FrameParts(src, dst, TCP, payload, src_port, dst_port, seq=seq, ack=ack, tcp_flags=flags)
         )
+
+
+def tls_flights(version: str, name: str) -> list[tuple[bool, bytes]]:
+    """Return a real TLS handshake, request and response: for each flight, whether it is a reply, and its bytes."""
+    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    with tempfile.TemporaryDirectory() as folder:
+        create = f"openssl req -x509 -newkey ed25519 -nodes -subj /CN={name} -keyout key -out cert"
+        subprocess.run(create.split(), cwd=folder, check=True, capture_output=True)
+        server.load_cert_chain(f"{folder}/cert", f"{folder}/key")
+        client.load_verify_locations(f"{folder}/cert")
+    client.maximum_version = ssl.TLSVersion[version]
+    inputs, output, flights = (ssl.MemoryBIO(), ssl.MemoryBIO()), ssl.MemoryBIO(), []
+    ends = client.wrap_bio(inputs[0], output, server_hostname=name), server.wrap_bio(inputs[1], output, True)
+    unsent = [b"request", b"response"]
+    for turn in range(8):
+        side = turn % 2
+        with contextlib.suppress(ssl.SSLWantReadError):
+            ends[side].do_handshake()
+            if len(unsent) == 2 - side:
+                ends[side].write(unsent.pop(0))
+        if data := output.read():
+            inputs[1 - side].write(data)
+            flights.append((bool(side), data))
+    return flights

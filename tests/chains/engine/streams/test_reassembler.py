@@ -264,3 +264,15 @@ def test_damaged_packets_raise_nothing_and_leak_no_memory(is_inline):
     tap.reassembler.finish()
     assert tap.reassembler.size_bytes == 0
     assert tap.problems
+
+
+def test_a_join_that_nobody_accepts_is_not_part_of_a_released_connection():
+    tap = Tap()
+    first, second = tap.connect()
+    assert tap.reassembler.release(parse(first.ack(0, 0)).flow_key())
+    shown, stranger = list(tap.shown), Subflow(first.peers, server=2)
+    assert tap.passes(
+        second.data(0, 500, b"ahead of a gap"), stranger.join()[0], stranger.frame(1, SYN | ACK)
+    )
+    assert not tap.passes(stranger.frame(0, data=b"plain TCP"))
+    assert (tap.shown, tap.reassembler.size_bytes) == (shown, 0)

@@ -19,6 +19,16 @@ parameters:
       minimum: 1
       maximum: 25  # it discards a flow without a report after 30 idle seconds
       default: 10
+    releases_flows:
+      type: boolean
+      title: Release flows
+      description: >-
+        Faster. nDPI classifies a flow by its first 81 packets at most. Later ones are no longer inspected, so the bytes per
+        application count only the start of each flow.
+      default: false
+
+# ndpiReader gives up on a TCP flow after 80 packets, and on a UDP flow after 24.
+release_after_packets: 81
 
 command: [stdbuf, -oL, ndpiReader, -i, in, -v, 2, -m, "{{ params.interval_s }}"]
 ready: ^Running thread

@@ -54,6 +54,20 @@ parameters:
       description: Actions by sid, for this NF only. Overrides under Chains, Rule sets take precedence.
       additionalProperties: {type: string, enum: [disabled, alert, drop]}
       examples: [{"2012647": disabled}]
+    releases_flows:
+      type: boolean
+      title: Release flows
+      description: >-
+        Much faster. No longer inspected, also by new rules: a TLS connection after its handshake, a TCP connection beyond the
+        stream depth, and a flow that has matched a rule with the keyword bypass.
+      default: false
+    stream_depth_kb:
+      type: integer
+      title: Stream depth (kB)
+      description: With Release flows, inspection of a TCP connection ends once either side has sent this much. 0 means never.
+      minimum: 0
+      maximum: 1000000
+      default: 1000
 
 rule_syntax: suricata
 forbidden:
@@ -92,6 +106,9 @@ reload:
 # Suricata inspects a sliding window of each stream, so the next segments repeat a match.
 deduplicate_s: 5
 output:
+  # The agent adds the rules of this group.
+  - json: {event_type: alert, alert.gid: 2000000054}
+    release: {proto: "{{ proto }}", src: "{{ src_ip }}", src_port: "{{ src_port }}", dst: "{{ dest_ip }}", dst_port: "{{ dest_port }}"}
   - json: {event_type: alert}
     alert:
       signature: "{{ alert.signature }}"
@@ -116,7 +133,7 @@ output:
       capture_drops: "{{ stats.capture.kernel_drops }}"
       stream_gaps: "{{ stats.tcp.reassembly_gap }}"
       memcap_drops: "{{ stats.tcp.segment_memcap_drop }}"
-log: {file: eve.json, max_mb: 50, omit: '"event_type":"stats"'}
+log: {file: eve.json, max_mb: 50, omit: '"event_type":"stats"|"gid":2000000054,'}
 
 links:
   classification.config:

@@ -1,0 +1,86 @@
+"""The connections that one NF instance has released: their packets pass without it.
+
+    record   the table, the journal, after how many packets every connection is released (0: never), room to parse
+    value    when the connection was last seen, and how many of its packets the NF must still pass
+
+A SYN ends a release, and so does a pause: the same ports may then be another connection. A Multipath TCP subflow is
+never released here, because the rest of its connection is elsewhere; see ``streams/stage``.
+"""
+
+import ctypes
+import struct
+import time
+from typing import Final
+
+from apps.chains.engine.nfs.network_function import reverse_key
+from apps.chains.engine.plane.bulk import RELEASED_FLOWS_MAX
+from apps.chains.engine.streams.segments import MPTCP_KIND
+from nfvportal.plane.flow_table import VALUE, SharedFlowTable, flow_add, flow_get
+from nfvportal.plane.headers import BACK, PROTO, SEEN_BYTES, TCP, UDP, is_syn, read_plain, tcp_option
+from nfvportal.plane.jit.kernels import compiled
+from nfvportal.plane.journal import put64
+from nfvportal.plane.memory import load64, store64
+from nfvportal.plane.shared_memory import SharedMemory
+
+IS_RELEASED: Final = -1
+IDLE_NS: Final = 60_000_000_000
+_TABLE, _JOURNAL, _FIRST_PACKETS, _SEEN = range(0, 32, 8)
+_SEEN_NS, _LEFT = VALUE, VALUE + 8
+_NEVER: Final = 1 << 62
+_VALUE: Final = struct.Struct("=2q")
+
+
+@compiled
+def release_of(releases: int, frame: int, size: int, now_ns: int) -> int:
+    """Return ``IS_RELEASED`` if a packet passes without the NF. Otherwise 0, or an entry for ``count_passed``."""
+    table, journal, seen = load64(releases + _TABLE), load64(releases + _JOURNAL), releases + _SEEN
+    if not read_plain(frame, size, seen) or load64(seen + PROTO) not in (TCP, UDP):
+        return 0
+    first_packets = load64(releases + _FIRST_PACKETS)
+    entry = flow_get(journal, table, seen, 1) or flow_get(journal, table, seen + BACK, 1)
+    is_new = not entry or is_syn(frame, seen) != 0 or now_ns - load64(entry + _SEEN_NS) > IDLE_NS
+    if not entry:
+        if not first_packets:
+            return 0
+        entry = flow_add(journal, table, seen)
+    put64(journal, entry + _SEEN_NS, now_ns)
+    if tcp_option(frame, seen, MPTCP_KIND):
+        put64(journal, entry + _LEFT, _NEVER)
+    elif is_new:
+        put64(journal, entry + _LEFT, first_packets or _NEVER)
+    left = load64(entry + _LEFT)
+    return IS_RELEASED if left <= 0 else 0 if left > _NEVER // 2 else entry
+
+
+@compiled
+def count_passed(entry: int) -> None:
+    """Note that the NF has passed a packet."""
+    store64(entry + _LEFT, load64(entry + _LEFT) - 1)
+
+
+class Releases:
+    """``address``: what ``release_of`` takes. Only one thread may use it.
+
+    Args:
+        journal: of the NF's process; 0 if this ends with that process.
+        first_packets: release every connection after the NF has passed this many of its packets; 0 for never.
+    """
+
+    def __init__(self, journal: int = 0, first_packets: int = 0) -> None:
+        self._table: SharedFlowTable[tuple[int, ...]] = SharedFlowTable(
+            RELEASED_FLOWS_MAX, journal, lambda value: _VALUE.pack(*value), _VALUE.unpack, _VALUE.size
+        )
+        self._memory = SharedMemory(_SEEN + SEEN_BYTES)
+        self.address = self._memory.address
+        self._memory.write(0, struct.pack("=3q", self._table.address, journal, first_packets))
+
+    def add(self, key: bytes, *, after_packets: int = 0) -> None:
+        """Release the connection of a flow key, once the NF has passed some more of its packets."""
+        if self._table.get(reverse_key(key)) is not None:
+            key = reverse_key(key)
+        self._table.put(key, (time.monotonic_ns(), after_packets))
+
+    def of(self, frame: bytes) -> int:
+        """Return what ``release_of`` does."""
+        held = ctypes.create_string_buffer(frame, len(frame))
+        return release_of(self.address, ctypes.addressof(held), len(frame), time.monotonic_ns())

@@ -1,0 +1,90 @@
+"""Flows move into the kernel in order, by the thousand, and without being lost from the NFs' tables."""
+
+import os
+import signal
+from collections import defaultdict
+from dataclasses import replace
+from functools import cache
+
+import pytest
+
+from apps.chains.engine.packets.frame_builder import build_frame
+from apps.chains.engine.packets.packet import parse
+from tests.chains.agent.attachment.box import running_box
+from tests.chains.agent.attachment.test_bulk import FIREWALL, FLOWS, _prerequisites, needs_bpf, offload  # noqa: F401
+from tests.chains.agent.attachment.test_inline import NAT
+from tests.chains.agent.attachment.wire import Wire, offloaded_frame
+from tests.chains.agent.test_plane_in_lab import chain_of
+from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.lab, needs_bpf]
+
+
+@in_namespace
+def test_a_flow_that_never_pauses_moves_without_reordering(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain := chain_of(FIREWALL, NAT))
+        wire, found = Wire(box, chain), defaultdict(list)
+        (server,) = {nf["pid"] for nf in box.events("chains.server.state")[-1]["nfs"].values()}
+        os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})  # a veth keeps the order of one CPU only
+        for port in range(1, 21):
+            frames = [
+                build_frame(replace(FLOWS[4], src_port=port, payload=n.to_bytes(4))) for n in range(2500)
+            ]
+            for number, frame in enumerate(frames):
+                # With the NFs stopped, packets queue in the chain behind the first probe.
+                if port % 2 and number in (0, 600):
+                    os.kill(server, signal.SIGCONT if number else signal.SIGSTOP)
+                wire.send_unchecked(frame)
+            wait_until(lambda: wire.receive() and len(wire.found[0]) == 2500, "all arrive", every_s=0.001)
+            found[port] = [int.from_bytes(frame[-4:]) for frame in wire.found[0]]
+            wire.found[0].clear()
+        assert all(numbers == list(range(2500)) for numbers in found.values())
+        wait_until(lambda: sum(box.samples()["offloaded"]) > 10_000, "many have skipped the chain")
+
+
+@cache
+def _busy_frames(count):
+    return [
+        offloaded_frame(replace(FLOWS[0], src_port=port, payload=bytes(512)), 8)
+        for port in range(1, count + 1)
+    ]
+
+
+def keep_busy(wire, count):
+    """Send 64 segments of each of some flows."""
+    for frame in _busy_frames(count):
+        wire.send_unchecked(*frame)
+
+
+@pytest.mark.parametrize(("flows_max", "offloaded"), [(65_536, 4000), (4096, 3154)])
+@in_namespace
+def test_as_many_flows_are_offloaded_as_the_tables_allow(tmp_path, flows_max, offloaded):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain := chain_of(("firewall", "firewall", FIREWALL[2] | {"flows_max": flows_max})))
+        wire = Wire(box, chain, segments=False)
+        wait_until(
+            lambda: keep_busy(wire, 4000) or sum(box.samples()["offloaded_flows"]) == offloaded,
+            "they are offloaded",
+        )
+        wait_until(lambda: sum(box.samples()["offloaded_flows"]) == 0, "they have left")
+
+
+@in_namespace
+def test_new_flows_do_not_push_an_offloaded_one_out_of_a_small_table(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(chain := chain_of(("nat", "nat", NAT[2] | {"port_low": 61_440})))
+        wire, flow = Wire(box, chain), FLOWS[4]
+        offload(box, wire, [flow])
+        others = [build_frame(replace(flow, src_port=port)) for port in range(10_000, 30_000)]
+        own, ports = build_frame(replace(flow, payload=b"own")), set()
+        for at in range(0, len(others), 200):
+            for frame in (*others[at : at + 200], own):
+                wire.send_unchecked(frame)
+            wait_until(lambda: wire.receive() and len(wire.found[0]) == 201, "all arrive", every_s=0.001)
+            keys = {frame.endswith(b"own"): parse(frame).flow_key() for frame in wire.found[0]}
+            assert sum(parse(frame).flow_key() == keys[True] for frame in wire.found[0]) == 1
+            ports.add(keys[True])
+            wire.found[0].clear()
+        assert len(ports) == 1

@@ -1,0 +1,104 @@
+"""Programs release flows: their packets and probes then pass without the program."""
+
+import os
+import signal
+
+import pytest
+
+from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, STAND_IN
+from tests.chains.agent.foreign_bed import Bed, with_tool
+from tests.chains.agent.programs.traffic import ACK, Connection, datagram, tls_flights
+
+pytestmark = pytest.mark.slow
+RULES = """
+drop tcp any any -> any any (msg:"word"; content:"SECRET"; sid:1;)
+alert tls any any -> any any (msg:"name"; tls.sni; content:"watched.example"; sid:2;)
+alert udp any any -> any any (msg:"video"; content:"VIDEO"; bypass; sid:3;)
+alert udp any any -> any any (content:"BACKUP"; bypass; noalert; sid:4;)
+drop udp any any -> any any (msg:"word"; content:"SECRET"; sid:5;)
+"""
+
+
+def passes_probe(bed, frame):
+    bed.host.put(bed.nf.program, PROBE | STAND_IN | HEADER_ONLY, 0, frame)
+    bed.count += 1
+    return bed.finish()[-1] is not None
+
+
+def wait_released(bed, frame):
+    bed.until(lambda: bed.passed([frame]) == [frame] and passes_probe(bed, frame), "the flow is released")
+
+
+def tls_connection(port, version, name="watched.example"):
+    connection = Connection(port)
+    frames = connection.handshake()
+    for is_reply, data in tls_flights(version, name):
+        frames += [connection.send(data[at : at + 1400], is_reply) for at in range(0, len(data), 1400)]
+    return connection, frames
+
+
+@pytest.mark.parametrize("slug", ["suricata_ips", "suricata_ids"])
+@with_tool("suricata")
+def test_suricata_releases_after_tls_at_its_depth_and_by_rule(slug):
+    rules = RULES if slug == "suricata_ips" else RULES.replace("drop ", "alert ")
+    bed = Bed(slug, {"rules": rules, "releases_flows": True, "stream_depth_kb": 20})
+    for port, version in enumerate(("TLSv1_2", "TLSv1_3"), 1):
+        connection, frames = tls_connection(port, version)
+        assert bed.passed(frames[:4]) == frames[:4]
+        assert not passes_probe(bed, frames[2])
+        assert bed.passed(frames[4:]) == frames[4:]
+        wait_released(bed, connection.send(b"", flags=ACK))
+
+    plain = Connection(3)
+    frames = [*plain.handshake(), *(plain.send(bytes(1000), True) for _ in range(19))]
+    assert bed.passed(frames) == frames
+    assert not passes_probe(bed, frames[-1])
+    bed.passed([plain.send(bytes(1000), True) for _ in range(3)])
+    wait_released(bed, plain.send(b"", flags=ACK))
+
+    for port, word in enumerate((b"VIDEO", b"BACKUP"), 4):
+        bed.passed([datagram(word, port)])
+        wait_released(bed, datagram(b"more", port))
+    assert not passes_probe(bed, datagram(b"", 6))
+    assert [one["rule_id"] for one in bed.alerts(3)] == ["2", "2", "3"]
+
+    os.kill(bed.program_pid(), signal.SIGSTOP)
+    late = [plain.send(b"SECRET", True), datagram(b"SECRET", 4)]
+    assert bed.passed(late) == late
+    os.kill(bed.program_pid(), signal.SIGCONT)
+    bed.passed(Connection(3).handshake()[:1])
+    assert not passes_probe(bed, late[0])
+
+
+@with_tool("suricata")
+def test_a_flow_that_is_blocked_by_its_releasing_packet_stays_blocked():
+    bed = Bed("suricata_ips", {"rules": RULES, "releases_flows": True, "stream_depth_kb": 1})
+    connection = Connection(1)
+    assert bed.passed([*connection.handshake(), connection.send(bytes(1200) + b"SECRET")])[-1] is None
+    bed.passed([datagram(b"VIDEO")])
+    wait_released(bed, datagram(b""))  # so the earlier announcement has arrived too
+    for _ in range(3):
+        assert bed.passed([frame := connection.send(b"more")]) == [None]
+        assert not passes_probe(bed, frame)
+
+
+@with_tool("suricata")
+def test_without_the_setting_nothing_is_released():
+    bed = Bed("suricata_ips", {"rules": RULES, "stream_depth_kb": 1})
+    connection, frames = Connection(1), [datagram(b"VIDEO")]
+    frames += [*connection.handshake(), *(connection.send(bytes(1000)) for _ in range(5))]
+    assert bed.passed(frames) == frames
+    bed.alerts(1)
+    assert bed.passed([frames[0], connection.send(b"SECRET")]) == [frames[0], None]
+    assert not passes_probe(bed, frames[0])
+
+
+@with_tool("ndpiReader")
+def test_ndpi_sees_only_the_packets_that_it_classifies_by():
+    bed, frame = Bed("ndpi", {"releases_flows": True}), datagram(b"data")
+    bed.passed([frame] * 80)
+    assert not passes_probe(bed, frame)
+    bed.passed([frame])
+    assert passes_probe(bed, frame)
+    assert bed.passed([frame] * 50) == [frame] * 50
+    bed.wait_for(entered=81)
