@@ -12,11 +12,12 @@ from apps.chains.engine.plane.compile import compile_plan
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.traffic_split import Refused, tail_split
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.benchmarks.chains_bulk import bulk_rows
+from tests.benchmarks.chains_bulk import bulk_rows, inspection_rows
 from tests.benchmarks.chains_calibration import calibration_rows
 from tests.benchmarks.chains_differential import differential_rows
 from tests.benchmarks.chains_memory import memory_rows
 from tests.benchmarks.chains_mirror import mirror_rows
+from tests.benchmarks.chains_offload import offload_rows
 from tests.benchmarks.chains_operated import operated_rows
 from tests.benchmarks.chains_parallel import parallel_rows
 from tests.benchmarks.chains_placement import placement_rows
@@ -64,6 +65,8 @@ PARTS = {
     "plane": plane_rows,
     "speed": speed_rows,
     "bulk": bulk_rows,
+    "inspection": inspection_rows,
+    "offload": offload_rows,
     "memory": memory_rows,
     "reassembly": stream_rows,
     "programs": program_rows,

@@ -1,5 +1,7 @@
 """Bulk TCP through a chain on one machine, in turn with a kernel that routes with the same rules in nftables.
 
+The part ``inspection`` compares the inspecting chains with an earlier release, and with each other.
+
 Alone: ``python -m tests.benchmarks.chains_bulk [--quick]``. All interfaces keep their default offloads.
 """
 
@@ -25,7 +27,9 @@ from nfvportal.linux.syscalls import die_with_parent, inside_network, new_networ
 from tests.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
 from tests.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC
 from tests.chains.agent.test_plane_in_lab import chain_of
+from tests.compatibility.history import has_release, release_extract
 from tests.nfvportal.agent.in_namespace import enter, ip
+from tests.package.installation import CHECKOUT
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
 
@@ -33,13 +37,13 @@ SIGNATURES = [
     {"name": f"s{n}", "pattern_hex": random.Random(n).randbytes(8 + n % 24).hex()} for n in range(1000)
 ]
 IDS, IPS = ((kind, kind, {"signatures": SIGNATURES}) for kind in ("ids", "ips"))
-# Name -> NFs, whether flows are offloaded, and the goals as a share of the kernel and in Gbit/s.
+EARLIER, NARROW_MTU = "645a898", 1600
+# Name -> NFs, whether flows are offloaded, and the goal as a share of the kernel.
 CASES = {
-    "firewall + NAT, flow offload": ((FIREWALL, NAT), True, 0.8, None),
-    "firewall + NAT, user space": ((FIREWALL, NAT), False, 0.3, None),
-    "firewall + NAT + IDS": ((FIREWALL, NAT, IDS), True, None, 1.0),
-    "firewall + NAT + IPS": ((FIREWALL, NAT, IPS), True, None, None),
+    "firewall + NAT, flow offload": ((FIREWALL, NAT), True, 0.9),
+    "firewall + NAT, user space": ((FIREWALL, NAT), False, 0.3),
 }
+INSPECTING = {f"firewall + NAT + {nf[0].upper()}": ((FIREWALL, NAT, nf), True, None) for nf in (IDS, IPS)}
 NFTABLES = f"""table ip peer {{
   chain filter {{
     type filter hook forward priority 0; policy drop;
@@ -69,12 +73,69 @@ def _measure(options):
         ip(f"address add {PUBLIC}/32 dev wan0")
         run_command(["nft", "-f", "-"], NFTABLES)
         for mode in ("transparent", "routed"):
-            for name, (nfs, offloads_flows, *goals) in CASES.items():
+            for name, (nfs, offloads_flows, goal) in (
+                CASES | (INSPECTING if mode == "transparent" else {})
+            ).items():
                 with served_box(is_router=mode == "routed") as box:
                     box.deploy(chain_of(*nfs), offloads_flows=offloads_flows)
                     box.wait_passes()
-                    rows += _rows(f"bulk: {mode}, {name}", box, kernel, rounds, *goals)
+                    rows += _rows(f"bulk: {mode}, {name}", box, kernel, rounds, goal)
     return rows
+
+
+def inspection_rows(options: BenchOptions) -> list[Row]:
+    """Return the IDS against an earlier release, and the IPS against the IDS."""
+    return isolated("inspection", _measure_inspection, options)
+
+
+def _measure_inspection(options):
+    rows, earlier, rounds = [], _earlier_source(), 1 if options.quick else 3
+    for name, mtu, goal in (
+        (("IDS", None, 1.5), ("IDS without a jumbo fabric", NARROW_MTU, 2.5)) if earlier else ()
+    ):
+        with _inspecting(IDS, mtu) as box, _inspecting(IDS, mtu, earlier) as peer:
+            rows += _ratio_rows(f"inspection: {name}", f"release {EARLIER}", box, peer, rounds, goal)
+    with _inspecting(IPS) as box, _inspecting(IDS) as peer:
+        return rows + _ratio_rows("inspection: IPS", "IDS", box, peer, rounds, 0.8)
+
+
+def _earlier_source():
+    """Return the earlier release's tree, with its kernels compiled; ``None`` without git history."""
+    source = CHECKOUT / "var" / "bench" / EARLIER
+    if not source.exists():
+        if not has_release(EARLIER):
+            return None
+        source.mkdir(parents=True)
+        release_extract(EARLIER, source, "nfvportal", "apps", "pyproject.toml", "manage.py")
+    subprocess.run([sys.executable, "-m", "apps.chains.agent.fast.warming"], cwd=source, check=True)
+    return source
+
+
+@contextlib.contextmanager
+def _inspecting(nf, fabric_mtu=None, source=None):
+    with served_box(is_router=False) as box:
+        for name in ("fabric0", "fabric1") if fabric_mtu else ():
+            ip(f"link set {name} mtu {fabric_mtu}")
+        box.source = source
+        box.deploy(chain_of(FIREWALL, NAT, nf))
+        box.wait_passes()
+        yield box
+
+
+def _ratio_rows(name, peer_name, box, peer, rounds, goal):
+    runs = [(*transfer(box, *flags), *transfer(peer, *flags)) for flags in [(), ("-R",)] * rounds]
+    return compared_rows(name, peer_name, runs, goal)
+
+
+def compared_rows(name, peer_name, runs, goal):
+    """Return the rows of runs, each with our Gbit/s and cores per Gbit/s, then the peer's."""
+    rates, costs, peer_rates, peer_costs = zip(*runs, strict=True)
+    ratios = [ours / theirs for ours, theirs in zip(rates, peer_rates, strict=True)]
+    peer = {"peer_gbps": median(peer_rates), "peer_cores_per_gbps": median(peer_costs)}
+    return [
+        median_row(name, rates, "Gbit/s", None, "higher", cores_per_gbps=median(costs)),
+        median_row(f"{name} / {peer_name}", ratios, "ratio", goal, "higher", **peer),
+    ]
 
 
 @contextlib.contextmanager
@@ -95,12 +156,12 @@ def served_box(*, is_router):
             server.wait()
 
 
-def _rows(name, box, kernel, rounds, share_goal, rate_goal):
+def _rows(name, box, kernel, rounds, share_goal):
     runs = [(*transfer(box, *flags), *transfer(kernel, *flags)) for flags in [(), ("-R",)] * rounds]
     rates, costs, kernel_rates, kernel_costs = zip(*runs, strict=True)
     shares = [ours / theirs for ours, theirs in zip(rates, kernel_rates, strict=True)]
     return [
-        median_row(f"{name}, throughput", rates, "Gbit/s", rate_goal, "higher"),
+        median_row(f"{name}, throughput", rates, "Gbit/s", None, "higher"),
         median_row(
             f"{name}, share of the kernel",
             shares,
@@ -122,14 +183,15 @@ def median_row(name, values, unit, goal=None, better="lower", **detail):
 def transfer(box, *flags):
     """Return the Gbit/s of one stream, and the machine's busy cores per Gbit/s."""
     time.sleep(0.2)  # the server listens again after each test
-    began_s = _busy_s()
+    began_s = busy_s()
     with inside_network(box.client):
-        printed = subprocess.check_output(["iperf3", "-c", SERVER, "-t", "3", "-J", *flags], timeout=30)
+        printed = subprocess.check_output(["iperf3", "-c", SERVER, "-t", "2", "-J", *flags], timeout=30)
     received = json.loads(printed)["end"]["sum_received"]
-    return received["bits_per_second"] / 1e9, (_busy_s() - began_s) / (received["bytes"] * 8 / 1e9)
+    return received["bits_per_second"] / 1e9, (busy_s() - began_s) / (received["bytes"] * 8 / 1e9)
 
 
-def _busy_s():
+def busy_s():
+    """Return the CPU time that the whole machine has used."""
     user, nice, system, _, _, hard, soft = map(int, Path("/proc/stat").read_text().split()[1:8])
     return (user + nice + system + hard + soft) / os.sysconf("SC_CLK_TCK")
 

@@ -4,25 +4,37 @@ Alone: ``python -m tests.benchmarks.chains_programs [--quick]``. The two sides o
 """
 
 import contextlib
+import json
 import random
 import string
 import sys
 import tempfile
+import time
+from collections import Counter
 from dataclasses import replace
 from pathlib import Path
-from statistics import median
 from unittest.mock import patch
 
 from apps.chains.agent.programs.launch import launch, write_files
 from apps.chains.engine.programs.library import shipped_manifests
+from apps.chains.engine.programs.manifest import EVENTS_FILE, Argument
 from nfvportal.bench.rows import BenchOptions, Row, format_table
-from nfvportal.linux.syscalls import inside_network, offloads_off
-from tests.benchmarks.chains_bulk import isolated, median_row, served_box, transfer
+from nfvportal.linux.syscalls import inside_network, offloads_off, offloads_on
+from tests.benchmarks.chains_bulk import compared_rows, isolated, served_box, transfer
+from tests.benchmarks.download_mix import RULES, Downloads
 from tests.chains.agent.programs.test_in_chain import program_chain
 from tests.nfvportal.agent.in_namespace import ip
 from tests.support.foreign import missing_tool
 
-SHARE_GOAL = 0.7
+SHARE_GOAL, MIX_GOAL = 0.8, 2.0
+# NICs have GRO on by default. A chain can use it; Suricata alone needs it off.
+RECEIVING = {"without GRO": False, "with GRO": True}
+OWN_BYPASS = (
+    "stream.bypass=yes",
+    "stream.reassembly.depth=1000000",
+    "app-layer.protocols.tls.enabled=yes",
+    "app-layer.protocols.tls.encryption-handling=bypass",
+)
 RULE_COUNTS = (1, 10_000)
 
 
@@ -36,7 +48,8 @@ def program_rows(options: BenchOptions) -> list[Row]:
 def _measure(options):
     rounds = 2 if options.quick else 5
     with rule_files():
-        return [row for count in RULE_COUNTS for row in _throughput_rows(count, rounds)]
+        rows = [row for count in RULE_COUNTS for row in _throughput_rows(count, rounds)]
+        return rows + _mix_rows(rounds)
 
 
 @contextlib.contextmanager
@@ -53,17 +66,19 @@ def rule_files():
 
 
 @contextlib.contextmanager
-def _wire_box():
+def _wire_box(*, has_gro=False):
     """Yield a machine whose hosts send packets as they are on a wire: Suricata alone cannot forward longer ones."""
     with served_box(is_router=False) as box:
-        for host in (box.client, box.server):
+        for host, name in ((box.client, "lan0"), (box.server, "wan0")):
             with inside_network(host):
                 offloads_off("eth0")
+            if has_gro:
+                offloads_on(name, ["gro"])
         yield box
 
 
 @contextlib.contextmanager
-def _alone(params):
+def _alone(params, *settings):
     """Yield a machine where Suricata, configured as in a chain, joins the two interfaces with a thread for each."""
     manifest = shipped_manifests()["suricata_ips"]
     capture = manifest.files["capture.yaml"].replace("ring-size: 64", "ring-size: 2048")
@@ -71,11 +86,13 @@ def _alone(params):
         replace(manifest, files={**manifest.files, "capture.yaml": capture}),
         manifest.checked(params),
     )
+    command = [*manifest.command, *(Argument(word) for setting in settings for word in ("--set", setting))]
     with _wire_box() as box, tempfile.TemporaryDirectory() as directory:
         ip("link set lan0 name in up")
         ip("link set wan0 name out up")
         write_files(manifest, params, Path(directory))
-        with launch(manifest, manifest.command, params, Path(directory)) as process:
+        box.program_log = lambda: Path(directory, EVENTS_FILE)
+        with launch(manifest, command, params, Path(directory)) as process:
             try:
                 box.wait_passes()
                 yield box
@@ -84,8 +101,8 @@ def _alone(params):
 
 
 @contextlib.contextmanager
-def _chained(chain):
-    with _wire_box() as box:
+def _chained(chain, *, has_gro=False):
+    with _wire_box(has_gro=has_gro) as box:
         box.deploy(chain)
         box.wait_passes()
         yield box
@@ -93,18 +110,51 @@ def _chained(chain):
 
 
 def _throughput_rows(count, rounds):
-    name, params = f"programs: Suricata IPS, rules: {count:,}", {"rule_files": [f"{count}.rules"]}
-    with _alone(params) as alone, _chained(program_chain(suricata_ips=params)) as chained:
-        runs = [(*transfer(chained), *transfer(alone)) for _ in range(rounds)]
-    rates, costs, alone_rates, alone_costs = zip(*runs, strict=True)
-    shares = [ours / theirs for ours, theirs in zip(rates, alone_rates, strict=True)]
-    return [
-        median_row(
-            f"{name}, alone", alone_rates, "Gbit/s", None, "higher", cores_per_gbps=median(alone_costs)
-        ),
-        median_row(f"{name}, in a chain", rates, "Gbit/s", None, "higher", cores_per_gbps=median(costs)),
-        median_row(f"{name}, chain / alone", shares, "ratio", SHARE_GOAL, "higher"),
-    ]
+    rows, params = [], {"rule_files": [f"{count}.rules"]}
+    with _alone(params) as alone:
+        for name, has_gro in RECEIVING.items():
+            with _chained(program_chain(suricata_ips=params), has_gro=has_gro) as chained:
+                runs = [(*transfer(chained), *transfer(alone)) for _ in range(rounds)]
+            rows += compared_rows(
+                f"programs: Suricata IPS, rules: {count:,}, {name}", "alone", runs, SHARE_GOAL
+            )
+    return rows
+
+
+def _mix_rows(rounds):
+    """Return the rows of the download mix: released flows in a chain against Suricata's own bypass."""
+    rows, downloads = [], Downloads()
+    params = {"rule_files": [f"{max(RULE_COUNTS)}.rules"], "rules": RULES}
+    chain = program_chain(suricata_ips=params | {"releases_flows": True})
+    for name, has_gro in RECEIVING.items():
+        with (
+            _alone(params, *OWN_BYPASS) as alone,
+            downloads.served(alone),
+            _chained(chain, has_gro=has_gro) as chained,
+            downloads.served(chained),
+        ):
+            runs = [(*downloads.run(chained, 2), *downloads.run(alone, 2)) for _ in range(rounds)]
+            ours, theirs = _alerts(chained), _alerts(alone)
+        title, differing = f"programs: download mix, {name}", (ours - theirs + (theirs - ours)).total()
+        rows += compared_rows(title, "alone", runs, MIX_GOAL)
+        rows.append(
+            Row(
+                f"{title}, alerts that differ",
+                differing,
+                "count",
+                0,
+                detail={"chain": dict(ours), "alone": dict(theirs)},
+            )
+        )
+    return rows
+
+
+def _alerts(box):
+    """Return for each rule how many flows have matched it."""
+    time.sleep(0.5)  # the log is written after the verdict
+    events = map(json.loads, box.program_log().read_text().splitlines())
+    matches = {(one["alert"]["signature_id"], one["flow_id"]) for one in events if "alert" in one}
+    return Counter(sid for sid, _ in matches)
 
 
 if __name__ == "__main__":
