@@ -16,12 +16,12 @@ PAUSE_S = 0.1  # lets the workers finish what the previous action started
 
 def main(url, count):
     edge = Device.objects.create(name="edge", site=Site.objects.first(), roles=["mptcp.enforcer"])
-    edge.interfaces.create(name="lan0", addresses=["192.0.2.254/24"])
+    edge.interfaces.create(name="lan0", addresses=["10.77.0.254/24"])
     rule = shipped_rule_enable("block-on-high-severity-alert", max_runs_per_hour=10_000)
     client = Client(url, token_make(rule.owner, can_write=True))
     runs = rule.matches.filter(outcome=Outcome.SUCCEEDED)
     flows = (
-        [{"proto": 6, "src": "192.0.2.1", "src_port": port, "dst": "192.0.2.9", "dst_port": 80}]
+        [{"proto": 6, "src": "10.77.0.1", "src_port": port, "dst": "192.0.2.9", "dst_port": 80}]
         for port in itertools.count(1024)
     )
 
