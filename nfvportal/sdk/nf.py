@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final, Literal, NamedTuple
 
 from nfvportal.lib.checks import choice_of, text_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, Schema, checked_params, store_names
+from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, Schema, checked_params, declares_release, store_names
 from nfvportal.sdk.nf_state import State
 from nfvportal.sdk.store.contract import KEY_MAX
 from nfvportal.sdk.store.view import StoreView
@@ -285,8 +285,10 @@ class NetworkFunction:
         It takes effect only if this packet passes, and the parameter ``releases_flows`` is true. The NF may still get
         packets of the connection.
         """
-        if RELEASES_FLOWS not in self.parameters.get("properties", ()):
-            raise ValueError(f"release_flow needs the boolean parameter {RELEASES_FLOWS}")
+        if not declares_release(self.parameters):
+            raise ValueError(
+                f"release_flow needs the boolean parameter {RELEASES_FLOWS}, with the default false"
+            )
         self.is_flow_released = self.params.get(RELEASES_FLOWS) is True
 
     def view(self, query: str, /, **arguments: Any) -> View:

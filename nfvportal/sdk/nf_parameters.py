@@ -69,6 +69,12 @@ def example_params(schema: Schema) -> dict[str, Any]:
     }
 
 
+def declares_release(schema: Schema) -> bool:
+    """Whether a schema has the parameter ``RELEASES_FLOWS``, as a boolean that is off unless the operator sets it."""
+    declared = schema.get("properties", {}).get(RELEASES_FLOWS, {})
+    return declared.get("type") == "boolean" and not declared.get("default")
+
+
 def store_names(schema: Schema, params: Mapping[str, Any]) -> dict[str, str]:
     """Return the values of the top-level parameters that have the format ``store`` and are set."""
     stores = {name: one for name, one in schema.get("properties", {}).items() if one.get("format") == "store"}

@@ -65,6 +65,7 @@ class Proxy:
         writes: fields that the function may write.
         normalises: whether it may rewrite abnormal packets.
         releases: ``None`` if it may release no connection.
+        is_suricata: whether it remembers a released connection beyond its end.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class Proxy:
         releases: Releases | None,
         *,
         normalises: bool,
+        is_suricata: bool,
     ) -> None:
         self._host, self._end, self._space, self._writes = host, end, space, writes
         self._releases, self._normalises = releases, normalises
@@ -85,6 +87,8 @@ class Proxy:
             host.address, end.fileno(), space, table, timeout_us, has_writes=bool(writes)
         )
         self.inside = self._crossing.inside
+        if releases and is_suricata:
+            self._crossing.tag_reuses()
         # Fingerprints that are not what lies in the slots, and behind them that of what came out.
         self._prints = SharedMemory((INSIDE_MAX + 1) * FRAME_MAX)
         self._told: Counter[str] = Counter()

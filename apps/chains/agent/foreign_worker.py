@@ -149,9 +149,17 @@ class ForeignHost(FunctionHost):
     def serve(self, end: socket.socket, space: Space) -> None:
         """Pass the packets in the slots through the program until the socket closes. Subclasses may replace this."""
         writes = self._spec.writes or frozenset()
-        Proxy(self, end, space, writes, self._new_releases(), normalises=self.normalises).serve(
-            self._announced
+        is_suricata = self._workspace is not None and self._workspace.manifest.has_rules
+        proxy = Proxy(
+            self,
+            end,
+            space,
+            writes,
+            self._new_releases(),
+            normalises=self.normalises,
+            is_suricata=is_suricata,
         )
+        proxy.serve(self._announced)
 
     def _new_releases(self) -> Releases | None:
         """Return an empty table, if the operator allows releases: a new program has not seen any connection."""

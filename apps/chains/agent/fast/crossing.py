@@ -14,7 +14,7 @@ from typing import Final
 
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE
 from apps.chains.agent.fast.pieces import PIECE, cut_segment, segment_bytes
-from apps.chains.agent.fast.releases import IS_RELEASED, count_passed, release_of
+from apps.chains.agent.fast.releases import IS_RELEASED, REUSES, count_passed, release_of
 from apps.chains.agent.fast.slots import (
     ASLEEP,
     BELL,
@@ -53,10 +53,10 @@ from nfvportal.plane.frame_ring import DONE as FRAMES_DONE
 from nfvportal.plane.frame_ring import frame_at, frame_size, give_back, leave_off, receive
 from nfvportal.plane.headers import read_plain
 from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load16, load64, load_shared, store64
+from nfvportal.plane.memory import load16, load64, load_shared, store64, store_net32
 from nfvportal.plane.packet_socket import FRAME_MAX
 from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcmp, ppoll, recv, usleep
+from nfvportal.plane.system_calls import memcmp, memcpy, ppoll, recv, usleep
 from nfvportal.plane.waiting import now_ns
 
 _TICK_NS: Final = 5_000_000
@@ -67,9 +67,11 @@ _HOST, _INSIDE, _BELL, _BURST, _ENTRY, _RING, _MARKER, _HAS_MARKERS, _TIMEOUT_US
 )
 # ``releases`` or 0; the next slot to put in, and its entry there; whether Python has work; a time to poll for.
 _RELEASES, _NEXT_SLOT, _NEXT_RELEASE, _IS_WANTED, _TIMEOUT = range(80, 120, 8)
-_POLLED, _BELL_EVENTS, _OWNERS = 128, 134, 192
+_POLLED, _BELL_EVENTS, _TAGS_REUSES, _OWNERS = 128, 134, 144, 192
+_TAG_BYTES, _VLAN_TAG, _VLAN_COUNT = 4, 0x8100 << 16, 4094
 _BIT, _RELEASE, _OWNER_BYTES = 8, 16, 24
 _SEGMENTS: Final = _OWNERS + INSIDE_MAX * _OWNER_BYTES
+_ROOM_GAP: Final = 64
 # Why ``cross`` returns.
 TIME_OVER, MUST_PUT_IN, MUST_LOOK, CLOSED = range(4)
 
@@ -104,17 +106,44 @@ def admit(crossing: int, fingerprint: int, size: int, now_us: int) -> None:
 
 
 @inlined
+def _reuses(crossing: int) -> int:
+    """Return how often the next slot's ports were used again after a release, if the function must be told."""
+    return load64(load64(crossing + _RELEASES) + REUSES) if load64(crossing + _TAGS_REUSES) else 0
+
+
+@inlined
+def _next_room(crossing: int) -> int:
+    """Return where a copy of the next frame goes. A tag fits before it."""
+    number = load64(load64(crossing + _INSIDE) + NEXT) & (INSIDE_MAX - 1)
+    return crossing + _SEGMENTS + number * (FRAME_MAX + _ROOM_GAP) + _ROOM_GAP
+
+
+@compiled
+def put_copy(crossing: int, size: int, bit: int, count: int, now_us: int) -> None:
+    """Make the frame at ``_next_room`` number ``count`` of the burst.
+
+    Suricata ignores a bypassed flow's ports for 100 s, also in a new connection. With a VLAN tag, that is another flow.
+    """
+    frame, reuses = _next_room(crossing), _reuses(crossing)
+    if reuses:
+        frame, size = frame - _TAG_BYTES, size + _TAG_BYTES
+        for at in range(frame, frame + 12, _TAG_BYTES):
+            memcpy(at, at + _TAG_BYTES, _TAG_BYTES)
+        store_net32(frame + 12, _VLAN_TAG | (reuses - 1) % _VLAN_COUNT + 1)
+    _enter(crossing, frame, size, bit, now_us)
+    put_frame(load64(crossing + _BURST), count, frame, size)
+
+
+@inlined
 def _put_piece(crossing: int, slot: int, count: int, now_us: int) -> int:
     """Add the segments of a piece to a burst of ``count`` frames; return the burst's new length."""
     frame, size, flags = slot + FRAME, load64(slot + SIZE), load64(slot + FLAGS)
-    seen, inside, present = load64(crossing + _HOST) + SEEN, load64(crossing + _INSIDE), 0
+    seen, present = load64(crossing + _HOST) + SEEN, 0
     for number in range(PIECE_SEGMENTS_MAX if read_plain(frame, size, seen) else 0):
         length = segment_bytes(frame, seen, flags, number)
-        segment = crossing + _SEGMENTS + (load64(inside + NEXT) & (INSIDE_MAX - 1)) * FRAME_MAX
         present |= 1 << number if length else 0
-        if length <= FRAME_MAX and cut_segment(frame, size, seen, flags, number, segment):
-            _enter(crossing, segment, length, 1 << number, now_us)
-            put_frame(load64(crossing + _BURST), count, segment, length)
+        if length <= FRAME_MAX and cut_segment(frame, size, seen, flags, number, _next_room(crossing)):
+            put_copy(crossing, length, 1 << number, count, now_us)
             count += 1
     store64(slot + SEGMENT_FATES, present)
     return count
@@ -153,6 +182,10 @@ def put_in(crossing: int) -> int:
             elif load64(crossing + _HAS_WRITES) or flags & HEADER_ONLY or not FRAME_MIN < size <= FRAME_MAX:
                 is_asked = 1
                 break
+            elif _reuses(crossing):
+                memcpy(_next_room(crossing), slot + FRAME, size)
+                put_copy(crossing, size, 0, count, at_ns // 1000)
+                count += 1
             else:
                 _enter(crossing, slot + FRAME, size, 0, at_ns // 1000)
                 put_frame(burst, count, slot + FRAME, size)
@@ -260,7 +293,7 @@ class Crossing:
     def __init__(
         self, host: int, bell: int, space: Space, releases: int, timeout_us: int, *, has_writes: bool
     ) -> None:
-        self._memory = SharedMemory(_SEGMENTS + INSIDE_MAX * FRAME_MAX)
+        self._memory = SharedMemory(_SEGMENTS + INSIDE_MAX * (FRAME_MAX + _ROOM_GAP))
         self.address, self.inside = self._memory.address, FifoIdentity()
         first = ctypes.c_int64.from_address(host + DONE).value
         sockets = bell, space.burst.address, space.entry.out, space.exit.ring
@@ -280,6 +313,10 @@ class Crossing:
     def slot_of(self, number: int) -> int:
         """Return the number of the slot of a packet inside."""
         return self._word(_owner(0, number))
+
+    def tag_reuses(self) -> None:
+        """Show the function a connection that reuses released ports with a VLAN tag; this needs ``releases``."""
+        self._memory.write(_TAGS_REUSES, struct.pack("=q", 1))
 
     def interrupt(self) -> None:
         """Let ``cross`` return before it puts in more packets. Any thread may call this."""

@@ -1,7 +1,9 @@
 """The connections that one NF instance has released: their packets pass without it.
 
-    record   the table, the journal, after how many packets every connection is released (0: never), room to parse
-    value    when the connection was last seen, and how many of its packets the NF must still pass
+    record   the table, the journal, after how many packets every connection is released (0: never), how often the
+             ports of the last packet were used again after a release, room to parse
+    value    when the connection was last seen, how many of its packets the NF must still pass, and twice the
+             uses of its ports after a release, plus one while it is released
 
 A SYN ends a release, and so does a pause: the same ports may then be another connection. A Multipath TCP subflow is
 never released here, because the rest of its connection is elsewhere; see ``streams/stage``.
@@ -24,16 +26,17 @@ from nfvportal.plane.shared_memory import SharedMemory
 
 IS_RELEASED: Final = -1
 IDLE_NS: Final = 60_000_000_000
-_TABLE, _JOURNAL, _FIRST_PACKETS, _SEEN = range(0, 32, 8)
-_SEEN_NS, _LEFT = VALUE, VALUE + 8
+_TABLE, _JOURNAL, _FIRST_PACKETS, REUSES, _SEEN = range(0, 40, 8)
+_SEEN_NS, _LEFT, _HISTORY = VALUE, VALUE + 8, VALUE + 16
 _NEVER: Final = 1 << 62
-_VALUE: Final = struct.Struct("=2q")
+_VALUE: Final = struct.Struct("=3q")
 
 
 @compiled
 def release_of(releases: int, frame: int, size: int, now_ns: int) -> int:
     """Return ``IS_RELEASED`` if a packet passes without the NF. Otherwise 0, or an entry for ``count_passed``."""
     table, journal, seen = load64(releases + _TABLE), load64(releases + _JOURNAL), releases + _SEEN
+    store64(releases + REUSES, 0)
     if not read_plain(frame, size, seen) or load64(seen + PROTO) not in (TCP, UDP):
         return 0
     first_packets = load64(releases + _FIRST_PACKETS)
@@ -43,6 +46,10 @@ def release_of(releases: int, frame: int, size: int, now_ns: int) -> int:
         if not first_packets:
             return 0
         entry = flow_add(journal, table, seen)
+        put64(journal, entry + _HISTORY, 0)
+    if is_syn(frame, seen):
+        put64(journal, entry + _HISTORY, load64(entry + _HISTORY) + 1 & -2)
+    store64(releases + REUSES, load64(entry + _HISTORY) >> 1)
     put64(journal, entry + _SEEN_NS, now_ns)
     if tcp_option(frame, seen, MPTCP_KIND):
         put64(journal, entry + _LEFT, _NEVER)
@@ -78,7 +85,8 @@ class Releases:
         """Release the connection of a flow key, once the NF has passed some more of its packets."""
         if self._table.get(reverse_key(key)) is not None:
             key = reverse_key(key)
-        self._table.put(key, (time.monotonic_ns(), after_packets))
+        history = known[2] if (known := self._table.get(key)) else 0
+        self._table.put(key, (time.monotonic_ns(), after_packets, history | 1))
 
     def of(self, frame: bytes) -> int:
         """Return what ``release_of`` does."""

@@ -11,12 +11,14 @@ from typing import Any
 from apps.chains.agent.confinement import program_confinement
 from apps.chains.agent.programs.installed import missing_program, programs_folder
 from apps.chains.engine.packets.capture_file import write_pcap
+from apps.chains.engine.plane.bulk import releases_flows
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
 from apps.chains.engine.programs.templates import render_file
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import SYSTEM_DIRECTORIES, at_normal_priority, find_program
 from nfvportal.linux.confinement import Confinement
 from nfvportal.linux.syscalls import die_with_parent
+from nfvportal.sdk.nf_parameters import RELEASES_FLOWS
 
 
 def write_atomically(path: Path, text: str) -> None:
@@ -122,4 +124,8 @@ def _run(
 
 
 def _values(params: Mapping[str, Any]) -> dict[str, Any]:
-    return {"params": params, "programs_folder": str(programs_folder())}
+    return {
+        "params": params,
+        "programs_folder": str(programs_folder()),
+        RELEASES_FLOWS: releases_flows(params),
+    }

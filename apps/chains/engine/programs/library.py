@@ -12,6 +12,7 @@ from apps.chains.engine.programs.spelling import respelled
 from nfvportal.inputs.documents import Converter, Document, flag_or_text, number_or_text, read_document
 from nfvportal.lib.checks import choice_of, object_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, declares_release
 
 MANIFEST_BYTES_MAX: Final = 1 << 20
 SHIPPED: Final = ("suricata_ids", "suricata_ips", "ndpi", "ngrep")
@@ -38,6 +39,7 @@ def read_installed_manifest(content: bytes | str, source: str) -> tuple[Manifest
         manifest = manifest_of(_extended(respelled(document.value)), source)
     try:
         check_output(manifest.output)
+        _check_release(manifest, document.value)
     except InvalidInputError as error:
         return manifest, document.error(error.field, error.limit)
     return manifest, None
@@ -47,6 +49,15 @@ def read_installed_manifest(content: bytes | str, source: str) -> tuple[Manifest
 def shipped_manifests() -> Mapping[str, Manifest]:
     """Return the shipped manifests by type."""
     return {slug: manifest_of(_shipped(slug), f"{slug}.yaml") for slug in SHIPPED}
+
+
+def _check_release(manifest: Manifest, own: Mapping[str, Any]) -> None:
+    """Raise ``InvalidInputError`` if a manifest's own fields release flows, but no operator could allow that."""
+    releases = own.get("release_after_packets") or any("release" in rule for rule in own.get("output", ()))
+    if releases and not declares_release(manifest.nf_type.parameters):
+        raise InvalidInputError(
+            "parameters", f"must have the boolean {RELEASES_FLOWS}, with the default false, to release flows"
+        )
 
 
 def _document(content: bytes | str, source: str) -> Document:

@@ -33,7 +33,7 @@ from nfvportal.lib.checks import (
     whole_of,
 )
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.sdk.nf_parameters import checked_schema
+from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, checked_schema
 
 _REQUIRED: Final = ("type", "title", "attachment", "command")
 _OPTIONAL: Final = (
@@ -92,7 +92,7 @@ def manifest_of(value: object, source: str) -> Manifest:
 
 
 def _known(names: Collection[str]) -> set[str]:
-    return {"programs_folder", *(f"params.{name}" for name in names)}
+    return {"programs_folder", RELEASES_FLOWS, *(f"params.{name}" for name in names)}
 
 
 def _items(field: str, value: object, least: int = 0) -> list[tuple[str, Any]]:

@@ -6,6 +6,8 @@ import signal
 import pytest
 
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, STAND_IN
+from apps.chains.engine.programs.library import read_manifest
+from nfvportal.lib.errors import InvalidInputError
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.agent.programs.traffic import ACK, Connection, datagram, tls_flights
 
@@ -102,3 +104,27 @@ def test_ndpi_sees_only_the_packets_that_it_classifies_by():
     assert passes_probe(bed, frame)
     assert bed.passed([frame] * 50) == [frame] * 50
     bed.wait_for(entered=81)
+
+
+@pytest.mark.parametrize("slug", ["suricata_ips", "suricata_ids"])
+@with_tool("suricata")
+def test_a_new_connection_on_released_ports_is_inspected(slug):
+    rule = 'drop tls any any -> any any (tls.sni; content:"bad.example"; sid:9;)'
+    bed = Bed(
+        slug,
+        {"rules": rule if slug == "suricata_ips" else rule.replace("drop", "alert"), "releases_flows": True},
+    )
+    for _ in range(2):
+        connection, frames = tls_connection(1, "TLSv1_3")
+        assert bed.passed(frames) == frames
+        wait_released(bed, connection.send(b"", flags=ACK))
+    frames = tls_connection(1, "TLSv1_3", "bad.example")[1][:4]
+    assert bed.passed(frames) == [*frames[:3], None if slug == "suricata_ips" else frames[3]]
+    assert bed.alerts(1)[0]["rule_id"] == "9"
+
+
+@pytest.mark.parametrize("declared", ["{}", "{releases_flows: {type: boolean, default: true}}"])
+def test_a_manifest_that_releases_needs_the_operators_switch(declared):
+    text = "{type: x, title: X, attachment: passive, command: [x], release_after_packets: 5, parameters: {properties: "
+    with pytest.raises(InvalidInputError, match="must have the boolean releases_flows"):
+        read_manifest(text + declared + "}}", "x.yaml")

@@ -203,7 +203,9 @@ files:
       memcap: 64mb
       reassembly: {depth: 0, memcap: 256mb}
     flow: {memcap: 128mb}
-    vlan: {use-for-tracking: no}
+    # The agent gives a VLAN tag to a connection that reuses the ports of a released one.
+    vlan:
+      use-for-tracking: {{ releases_flows }}
     app-layer:
       protocols:
         http:
