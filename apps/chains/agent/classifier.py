@@ -12,7 +12,7 @@ from apps.chains.agent.attachment.checks import machine_check
 from apps.chains.agent.attachment.kernel import LEASE_S, AttachmentKernel
 from apps.chains.agent.attachment.link_state import LinkPropagation
 from apps.chains.agent.attachment.spec import Attachment, parse_attachment
-from apps.chains.agent.offload.kernel import remove_leftovers
+from apps.chains.agent.offload.leftovers import remove_leftovers
 from apps.chains.agent.plane_process import PlaneRole
 from apps.chains.engine.plane.compile import CLASSIFIER
 from nfvportal.agent.role import RoleContext, end_task

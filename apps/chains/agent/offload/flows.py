@@ -19,7 +19,8 @@ from apps.chains.agent.fast.handover import DECIDED, ENDED, FLOWS_MAX, are_probe
 from apps.chains.agent.fast.kernel_entries import FIRST_LEASE
 from apps.chains.agent.fast.probes import CHECK, END, END_SILENTLY
 from apps.chains.agent.fast.routes import Route
-from apps.chains.agent.offload.kernel import KernelFlows, key_of, remove_leftovers
+from apps.chains.agent.offload.kernel import KernelFlows, key_of
+from apps.chains.agent.offload.leftovers import remove_leftovers
 from apps.chains.agent.offload.segmenter import ring_takes_offloaded_udp
 from apps.chains.engine.plane.return_path import direction_of, return_number
 from nfvportal.lib.errors import InvalidInputError

@@ -1,7 +1,6 @@
 """The kernel's table of offloaded flows. All that forwards belongs to descriptors, so it ends with the forwarder."""
 
 import ctypes
-import logging
 import mmap
 import os
 import socket
@@ -14,15 +13,13 @@ from typing import Final
 from apps.chains.agent.fast.handover import FLOWS_MAX
 from apps.chains.agent.fast.kernel_entries import ACTION, ENTRY_BYTES, FIRST_LEASE
 from apps.chains.agent.offload import programs
-from apps.chains.agent.offload.segmenter import Segmenter, remove_pair
+from apps.chains.agent.offload.segmenter import Segmenter
 from apps.chains.agent.specs import PATHS_MAX
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.operators import ROUTES_MAX
-from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import bpf, bpf_ingress
 from nfvportal.plane.packet_socket import PacketSocket
 
-logger = logging.getLogger(__name__)
 _FREE_MIN: Final = 64
 _CLOCK_COUNT: Final = FIRST_LEASE + PATHS_MAX * ROUTES_MAX
 
@@ -35,15 +32,6 @@ def key_of(side: int, headers: bytes) -> bytes | None:
     type_at = packet.l3 - 2
     link = headers[:12] + headers[type_at : packet.l3]
     return programs.KEY.pack(link, packet.proto, side, headers[12:type_at], packet.flow_key()[:-1])
-
-
-def remove_leftovers() -> None:
-    """Remove the tc filters and interfaces of a forwarder that has ended. They no longer affect packets."""
-    try:
-        remove_pair()
-        bpf_ingress.remove_filters()
-    except (InvalidInputError, OSError) as error:
-        logger.warning("could not clean up after flow offload: %s", error)
 
 
 class KernelFlows:
