@@ -13,7 +13,8 @@ from tests.support.whole_portal import whole_portal
 
 def run(options: BenchOptions) -> Sequence[Row]:
     """Measure single events and a burst."""
-    count = options.repetitions or (10 if options.quick else 50)
+    # Each count makes three block rules, and a device takes 64.
+    count = options.repetitions or (10 if options.quick else 20)
     with whole_portal("--no-lab") as portal:
         script = f"from tests.benchmarks.automation_probe import main; main({portal.url!r}, {count})"
         times = json.loads(portal.manage("shell", "--command", script, timeout_s=600).splitlines()[-1])
