@@ -19,6 +19,7 @@ from apps.cluster.engine.routes.values import ControlNetwork, Routes
 from apps.cluster.engine.values import Pair
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.linux import netlink
+from nfvportal.linux.numbers import PROTECTION_PROTOCOL
 from nfvportal.linux.syscalls import die_with_parent, inside_network, set_interface_up
 from tests.cluster.engine.routes.networks import has_way
 from tests.cluster.kernels import PORT, Kernels
@@ -110,7 +111,8 @@ class SwitchNetwork(Kernels):
         routes = {}
         for switch, space in self.spaces.items():
             with inside_network(space), netlink.Netlink() as kernel:
-                routes[switch] = set(kernel.routes(201))
+                routes[switch] = set(kernel.routes(PROTECTION_PROTOCOL))
+        assert any(routes.values()), "no switch has a route of route protection"
         return routes
 
     def status(self, switch: str) -> dict[str, Any]:
