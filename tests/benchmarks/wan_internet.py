@@ -92,7 +92,7 @@ def bufferbloat_rows(options: BenchOptions) -> list[Row]:
             for direction, algorithm in product(("upload", "download"), algorithms):
                 for node in ("host", "net"):
                     bed.run(node, f"ip route replace {PEERS[node]} congctl {algorithm}")
-                idle_ms = median(_pings_ms(bed, 5))
+                idle_ms = min(_pings_ms(bed, 15))  # the previous transfer may still fill the queue
                 pings_ms, rate_mbps = _loaded_pings_ms(bed, count, is_upload=direction == "upload")
                 rows.append(
                     Row(
