@@ -3,7 +3,8 @@
     python -m apps.cluster.agent.raft_node 192.0.2.1:4750 FOLDER KEYFILE 192.0.2.1:4750 192.0.2.2:4750 ...
 
 Pending messages are processed as a batch, stored with one fsync, and then acknowledged.
-``--kernel copies --kernel quorum`` offloads part of the leader's work to eBPF programs.
+``--kernel copies --kernel quorum`` offloads part of the leader's work to eBPF programs, and ``--switch``
+to a P4 switch.
 """
 
 import asyncio
@@ -22,6 +23,7 @@ from typing import Final
 from apps.cluster.agent.raft_codec import decode_message, encode_message
 from apps.cluster.agent.raft_disk import RaftDisk
 from apps.cluster.agent.raft_help import Help, Step
+from apps.cluster.agent.raft_switch import SwitchCopies
 from apps.cluster.agent.raft_wire import Kind, Received, Wire
 from apps.cluster.engine.map_server import Answer, MapServer
 from apps.cluster.engine.raft.machine import Raft
@@ -62,6 +64,7 @@ class RaftNode:
         key: 32 secret bytes of this cluster.
         members: the first members of a new cluster; none: it waits to be added.
         steps: what the kernel shall help with.
+        has_switch: let a P4 switch replicate entries, while it is seen to do so.
         by_lease: answer reads without asking a quorum while clocks say that nobody else can lead.
         compact_every: entries between two snapshots.
 
@@ -82,6 +85,7 @@ class RaftNode:
         settings: Settings = Settings(),
         *,
         steps: Collection[Step] = (),
+        has_switch: bool = False,
         by_lease: bool = False,
         compact_every: int = COMPACT_EVERY,
     ) -> None:
@@ -89,6 +93,7 @@ class RaftNode:
         self.disk = RaftDisk(folder, members)
         self.wire = Wire(name, key, self.disk.start)
         self.help = Help(self.wire, key, steps)
+        self.switch = SwitchCopies(self.wire, has_switch)
         stored = self.disk.state
         state = PersistentState(stored.term, stored.vote, stored.snapshot, list(stored.entries))
         self.machine = Raft(name, state, time.monotonic(), SystemRandom(), VARIANT, settings)
@@ -157,15 +162,18 @@ class RaftNode:
     def spread(self, sends: Iterable[tuple[str, Message]]) -> None:
         """Send messages to members. Those that differ only in whom they go to are encoded once.
 
-        Only entries are left to the kernel to copy: heartbeats show whoever missed them what it lacks.
+        Only entries are left to the kernel or a switch to copy: heartbeats show whoever missed them what it lacks.
         """
         for message, group in groupby(sends, itemgetter(1)):
             members, data = [to for to, _ in group], encode_message(message)
-            if isinstance(message, AppendEntries) and message.entries and self.help.reach(members):
-                self.wire.send_once(members, data)
-                continue
+            copied: Sequence[str] = ()
+            if isinstance(message, AppendEntries) and message.entries:
+                copied = members if self.help.reach(members) else self.switch.reach(members)
+            if copied:
+                self.wire.send_once(copied, data)
             for member in members:
-                self.wire.send(Kind.MEMBER, member, data)
+                if member not in copied:
+                    self.wire.send(Kind.MEMBER, member, data)
 
     def _do(self, actions: Sequence[Action]) -> None:
         now_s = time.monotonic()
@@ -210,9 +218,10 @@ class RaftNode:
         self.carry_out(actions)
 
     def _sweep(self) -> None:
-        """Let values end that were not renewed, and keep the kernel's help up to date."""
+        """Let values end that were not renewed, and keep the offloads up to date."""
         self._sweeping = self._loop.call_later(SWEEP_S, self._sweep)
         self.help.renew(self.machine)
+        self.switch.renew(self.machine)
         now_s = time.monotonic()
         ended = self.server.ended(now_s)
         if ended is not None and self.machine.role is Role.LEADER:
@@ -222,7 +231,9 @@ class RaftNode:
 async def serve(chosen: Namespace) -> None:
     """Run a member until the process ends."""
     key = bytes.fromhex(chosen.key_file.read_text())
-    RaftNode(chosen.name, chosen.folder, key, tuple(chosen.members), steps=chosen.kernel)
+    RaftNode(
+        chosen.name, chosen.folder, key, tuple(chosen.members), steps=chosen.kernel, has_switch=chosen.switch
+    )
     await asyncio.get_running_loop().create_future()
 
 
@@ -239,4 +250,8 @@ if __name__ == "__main__":
         default=[],
         help="eBPF offload: copies or quorum; may be repeated",
     )
-    asyncio.run(serve(parser.parse_args()))
+    parser.add_argument("--switch", action="store_true", help="let a P4 switch replicate entries")
+    arguments = parser.parse_args()
+    if arguments.switch and Step.COPIES in arguments.kernel:
+        parser.error("--switch replaces --kernel copies: choose one")
+    asyncio.run(serve(arguments))

@@ -64,11 +64,13 @@ class Wire:
     Attributes:
         start: as given.
         refused: datagrams that were not taken, by reason.
+        greeted: members whose ``HELLO`` has arrived.
     """
 
     def __init__(self, name: str, key: bytes, start: int) -> None:
         self.name = name
         self.refused: Counter[str] = Counter()
+        self.greeted: set[str] = set()
         self.socket = socket.socket(
             socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
         )
@@ -107,6 +109,10 @@ class Wire:
         size = PART_BYTES - len(receivers)
         parts = [receivers + data[at : at + size] for at in range(0, len(data), size)]
         self._send_parts((Kind.ENTRIES, members[0], 0, self._sent_count + 1), parts, 0)
+
+    def probe(self, member: str) -> None:
+        """Send ``ENTRIES`` that name no receiver. Each member that gets them responds with ``HELLO``."""
+        self._send_parts((Kind.ENTRIES, member, 0, self._sent_count + 1), [bytes(1)], 0)
 
     def _send_parts(self, head: tuple[Kind, str, int, int], parts: list[bytes], first: int) -> None:
         """Send some parts now, and the rest a little later, when the receiver had time to take them."""
@@ -157,6 +163,7 @@ class Wire:
         if kind in (Kind.HELLO, Kind.MEMBER) and not self._is_new(source, start, to_start, number):
             return None
         if kind == Kind.HELLO:
+            self.greeted.add(source)
             return None
         if count > 1:
             parts = self._unfinished.setdefault((source, start, message), {})

@@ -36,9 +36,9 @@ def free_names(count: int) -> tuple[str, ...]:
 class RaftBed:
     """Members as processes; all die with the bed."""
 
-    def __init__(self, folder: Path, count: int = 3, steps: str = "") -> None:
+    def __init__(self, folder: Path, count: int = 3, steps: str = "", names: tuple[str, ...] = ()) -> None:
         self._steps = steps
-        self.names = free_names(count)
+        self.names = names or free_names(count)
         self._folder = folder
         self._losses = folder / "losses"
         self._losses.write_bytes(bytes(count * count))

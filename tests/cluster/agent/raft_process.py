@@ -1,7 +1,7 @@
 """One real member in a process of its own, whose wall clock jumps and whose network can be cut.
 
 Arguments: folder of all, key, own place among the members, most bytes per file (0: any), steps of the
-kernel's help with commas between, names.
+kernel's help and ``switch`` with commas between, names.
 """
 
 import asyncio
@@ -33,7 +33,8 @@ async def serve(folder: Path, key: bytes, place: int, steps: str, names: tuple[s
         key,
         names,
         SETTINGS,
-        steps=[Step(step) for step in steps.split(",") if step],
+        steps=[Step(step) for step in steps.split(",") if step not in ("", "switch")],
+        has_switch="switch" in steps,
         by_lease=by_lease,
         compact_every=COMPACT_EVERY,
     )
