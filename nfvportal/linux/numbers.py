@@ -113,6 +113,7 @@ DNS_REDIRECTION: Final = _hook("Internet access: replace a failed resolver", "pr
 AFTER_DNAT: Final = _hook("Internet access: connections redirected into the site", "prerouting", -95)
 SUBFLOW_STEERING: Final = _hook("Disjoint paths", "prerouting", -90)
 
+P4_INPUT: Final = _hook("P4 switch: protect its control port", "input", -12)
 ZONES_INPUT: Final = _hook("Zones", "input", -11)
 BLOCK_INPUT: Final = _hook("Block rules", "input", -10)
 PROXY_BEFORE_INPUT: Final = _hook("TCP proxy: before an input firewall", "input", -9)
@@ -132,6 +133,7 @@ USAGE_FORWARD: Final = _hook("Usage", "forward", 120)
 
 REPLY_STEERING: Final = _hook("Internet access: the gateway's own replies", "output", -151, "route")
 RESERVATION_PROBES: Final = _hook("Reservations: replies to probes", "output", -150)
+P4_OUTPUT: Final = _hook("P4 switch: protect its control port", "output", -12)
 ZONES_OUTPUT: Final = _hook("Zones", "output", -11)
 BLOCK_OUTPUT: Final = _hook("Block rules", "output", -10)
 USAGE_OUTPUT: Final = _hook("Usage: proxied downloads", "output", 120)

@@ -123,13 +123,13 @@ def schedule_realtime(priority: int) -> bool:
     return True
 
 
-def offloads_off(interface: str) -> None:
+def offloads_off(interface: str, names: Sequence[str] = tuple(_OFFLOADS)) -> None:
     """Turn off segmentation and checksum offloads of an interface of this network namespace.
 
     With them on, one "frame" of 64 kB crosses the veth without checksum and nothing measured means anything.
     """
-    for command in reversed(_OFFLOADS.values()):
-        _ethtool(interface, command + 1, 0)
+    for name in reversed(names):
+        _ethtool(interface, _OFFLOADS[name] + 1, 0)
 
 
 def offloads_on(interface: str, names: Sequence[str] = tuple(_OFFLOADS)) -> None:

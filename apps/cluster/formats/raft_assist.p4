@@ -1,144 +1,174 @@
-/* A switch that helps Raft members: UNTESTED, not even compiled. What runs are the programs for the kernel,
- * agent/raft_copies.py and agent/raft_quorum.py; this is the same for a P4 switch (v1model) between the members.
+/* An Ethernet switch (v1model) that assists the members of nfvportal's Raft. p4.py generates its table entries.
  *
- * 1. Entries that a leader sent to its first follower (Wire.send_once) go to all its followers.
- * 2. Acknowledgements of entries that a quorum acknowledged before do not reach the leader. The next answer to a
- *    heartbeat tells it the same.
+ * 1. It replicates the entries that a leader sends once to all other members.
+ * 2. It withholds an acknowledgement if a quorum has acknowledged the same entries before. The follower's next reply to
+ *    a heartbeat tells the leader the same.
  *
- * The switch decides nothing, and answers nobody: the leader counts what arrives, and members check all tags. A switch
- * cannot check them, so forged acknowledgements can keep real ones from the leader, until its next heartbeat.
- * After a restart its registers are empty, and all passes.
+ * The switch decides nothing, counts nothing as durable and answers no client. To the members, a wrong entry or register
+ * is packet loss or duplication, which Raft tolerates. With empty registers, it floods frames and withholds nothing.
+ *
+ * No entry names a leader: only a leader sends entries, and a term has only one. So an election needs no controller.
  */
 #include <core.p4>
 #include <v1model.p4>
 
-#define FAR_BEHIND 64 /* entries: who lacks more than a leader sends at once gets them only for acknowledgements */
+const bit<32> CLUSTERS = 32;
+const bit<32> SLOTS = 8;          /* members per cluster */
+const bit<32> STATIONS = 4096;
+const bit<16> FLOOD_GROUP = 1;
+const bit<128> FAR_BEHIND = 64;   /* a leader sends so many entries at once, and more only for an acknowledgement */
 
-header ethernet_t { bit<48> target; bit<48> source; bit<16> type_of; }
+/* agent/raft_wire.py and agent/raft_codec.py */
+const bit<32> MEMBER = 0x4e520101;  /* magic, version, kind */
+const bit<32> ENTRIES = 0x4e520104;
+const bit<16> PROBE_BYTES = 65;     /* UDP length of ENTRIES without a receiver */
+const bit<16> REPLY_BYTES = 114;
+const bit<16> ACCEPTED = 0x0300;    /* AppendReply without a rejection */
+
+header ethernet_t { bit<48> destination; bit<48> source; bit<16> ether_type; }
 header ipv4_t {
-    bit<8> version_size; bit<8> service; bit<16> size; bit<16> identity; bit<16> fragment;
-    bit<8> hops; bit<8> protocol; bit<16> checksum; bit<32> source; bit<32> target;
+    bit<8> version_ihl; bit<8> tos; bit<16> length; bit<16> id; bit<16> fragment;
+    bit<8> ttl; bit<8> protocol; bit<16> checksum; bit<32> source; bit<32> destination;
 }
-header udp_t { bit<16> source; bit<16> target; bit<16> size; bit<16> checksum; }
-header raft_t { /* agent/raft_wire.py */
-    bit<16> magic; bit<8> version; bit<8> kind; bit<64> start; bit<64> to_start;
-    bit<64> number; bit<64> message; bit<16> part; bit<16> parts;
-}
-header reply_t { bit<8> kind; bit<8> flags; bit<64> term; bit<64> match_index; } /* agent/raft_codec.py */
+header udp_t { bit<16> source; bit<16> destination; bit<16> length; bit<16> checksum; }
+header raft_t { bit<32> kind; bit<256> numbers; bit<16> part; bit<16> parts; }
+header reply_t { bit<16> kind; bit<128> term_and_index; }
 struct headers_t { ethernet_t ethernet; ipv4_t ipv4; udp_t udp; raft_t raft; reply_t reply; }
-struct metadata_t { }
+struct metadata_t { bool is_copy; }
 
-parser Parse(packet_in packet, out headers_t hdr, inout metadata_t meta, inout standard_metadata_t about) {
+register<bit<48>>(CLUSTERS * SLOTS) member_macs;  /* learned from each member's own datagrams */
+
+parser Parse(packet_in packet, out headers_t hdr, inout metadata_t meta, inout standard_metadata_t standard) {
     state start {
         packet.extract(hdr.ethernet);
-        transition select(hdr.ethernet.type_of) { 0x0800: ipv4; default: accept; }
+        transition select(hdr.ethernet.ether_type) { 0x0800: ipv4; default: accept; }
     }
     state ipv4 {
         packet.extract(hdr.ipv4);
-        transition select(hdr.ipv4.version_size, hdr.ipv4.fragment, hdr.ipv4.protocol) {
+        transition select(hdr.ipv4.version_ihl, hdr.ipv4.fragment, hdr.ipv4.protocol) {
             (0x45, 0 &&& 0x3fff, 17): udp;
             default: accept;
         }
     }
     state udp {
         packet.extract(hdr.udp);
-        transition select(packet.lookahead<bit<32>>()) {
-            0x4e520104: raft;  /* magic, version 1, ENTRIES */
-            0x4e520101: member;
+        transition select(packet.lookahead<bit<32>>()) { MEMBER: raft; ENTRIES: raft; default: accept; }
+    }
+    state raft {
+        packet.extract(hdr.raft);
+        transition select(hdr.raft.kind, hdr.raft.parts, hdr.udp.length) {
+            (MEMBER, 1, REPLY_BYTES): reply;
             default: accept;
         }
-    }
-    state raft { packet.extract(hdr.raft); transition accept; }
-    state member {
-        packet.extract(hdr.raft);
-        transition select(hdr.udp.size) { 114: reply; default: accept; }
     }
     state reply { packet.extract(hdr.reply); transition accept; }
 }
 
-control Ingress(inout headers_t hdr, inout metadata_t meta, inout standard_metadata_t about) {
-    register<bit<64>>(4096) reached;  /* term and index up to which a follower's log agrees; four for each leader */
-    bit<32> first = 0;
-    bit<32> own = 0;
-    bit<8> needed = 0;
-    bit<8> count = 0;
-    bit<8> far_count = 0;
-    bit<64> other = 0;
+/* Learns source addresses, and floods frames to unknown ones. Two addresses with the same hash evict each other. */
+control Bridge(in ethernet_t ethernet, inout standard_metadata_t standard) {
+    register<bit<57>>(STATIONS) stations;  /* address and port */
+    apply {
+        bit<32> index;
+        bit<57> station;
+        if (ethernet.source[40:40] == 0) {
+            hash(index, HashAlgorithm.crc16, 32w0, { ethernet.source }, STATIONS);
+            stations.write(index, ethernet.source ++ standard.ingress_port);
+        }
+        hash(index, HashAlgorithm.crc16, 32w0, { ethernet.destination }, STATIONS);
+        stations.read(station, index);
+        if (station[56:9] == ethernet.destination) {
+            standard.egress_spec = station[8:0];
+        } else {
+            standard.mcast_grp = FLOOD_GROUP;
+        }
+    }
+}
 
-    action drop() { mark_to_drop(about); }
-    action forward(bit<9> port) { about.egress_spec = port; }
-    table ports {  /* stands for all the forwarding that the switch does anyway */
-        key = { hdr.ethernet.target: exact; }
-        actions = { forward; drop; }
-        default_action = drop();
+control Receive(inout headers_t hdr, inout metadata_t meta, inout standard_metadata_t standard) {
+    register<bit<128>>(CLUSTERS * SLOTS) progress;  /* the highest term and index that each member has acknowledged */
+    counter(CLUSTERS, CounterType.packets) probes;
+    counter(CLUSTERS, CounterType.packets) replicated;
+    counter(CLUSTERS, CounterType.packets) forwarded;
+    counter(CLUSTERS, CounterType.packets) withheld;
+    bit<32> cluster = 0;
+    bit<32> slot = 0;
+    bit<16> group = 0;
+    bit<8> quorum = 0;
+
+    /* followers_needed: for a majority together with the leader */
+    action from_member(bit<32> cluster_index, bit<32> member_slot, bit<16> cluster_group, bit<8> followers_needed) {
+        cluster = cluster_index;
+        slot = member_slot;
+        group = cluster_group;
+        quorum = followers_needed;
+    }
+    table members {
+        key = { standard.ingress_port: exact; hdr.ipv4.source: exact; hdr.udp.source: exact; }
+        actions = { from_member; NoAction; }
+        size = CLUSTERS * SLOTS;
     }
 
-    action copy(bit<16> group) { about.mcast_grp = group; }
-    table followers {  /* leader and first follower -> multicast group of all followers */
-        key = { hdr.ipv4.source: exact; hdr.udp.source: exact; hdr.ipv4.target: exact; hdr.udp.target: exact; }
-        actions = { copy; NoAction; }
-        default_action = NoAction();
-    }
-
-    /* quorum: of followers, the leader not counted: 1 of 2, 2 of 4 */
-    action count_for(bit<32> first_register, bit<32> own_register, bit<8> quorum) {
-        first = first_register;
-        own = own_register;
-        needed = quorum;
-    }
-    table leaders {  /* follower and leader -> registers */
-        key = { hdr.ipv4.source: exact; hdr.udp.source: exact; hdr.ipv4.target: exact; hdr.udp.target: exact; }
-        actions = { count_for; NoAction; }
-        default_action = NoAction();
-    }
-
-#define COUNT(PLACE) \
-    reached.read(other, first + PLACE); \
-    if (other >= progress) { count = count + 1; } \
-    if (other >= progress + FAR_BEHIND) { far_count = far_count + 1; }
+#define COUNT(N) \
+    progress.read(other, cluster * SLOTS + N); \
+    level = level + (bit<8>)(bit<1>)(other >= hdr.reply.term_and_index); \
+    far_ahead = far_ahead + (bit<8>)(bit<1>)(other >= hdr.reply.term_and_index + FAR_BEHIND);
 
     apply {
-        ports.apply();
-        if (hdr.raft.isValid() && hdr.raft.kind == 4) {
-            followers.apply();
-        } else if (hdr.reply.isValid() && hdr.reply.kind == 3 && hdr.reply.flags == 0 && leaders.apply().hit) {
-            bit<64> progress = hdr.reply.term[15:0] ++ hdr.reply.match_index[47:0];
+        Bridge.apply(hdr.ethernet, standard);
+        if (!hdr.raft.isValid()) { return; }
+        if (members.apply().miss) { return; }
+        member_macs.write(slot, hdr.ethernet.source);
+        if (hdr.raft.kind == ENTRIES) {
+            standard.mcast_grp = group;
+            if (hdr.udp.length == PROBE_BYTES) { probes.count(cluster); } else { replicated.count(cluster); }
+        } else if (hdr.reply.isValid() && hdr.reply.kind == ACCEPTED) {
+            bit<128> other;
+            bit<8> level = 0;
+            bit<8> far_ahead = 0;
             @atomic {
-                reached.read(other, own);
-                if (progress > other) {  /* else it only answers a heartbeat */
-                    COUNT(0) COUNT(1) COUNT(2) COUNT(3)
-                    reached.write(own, progress);
-                    if (count >= needed && far_count < needed) { drop(); }
+                progress.read(other, slot);
+                if (hdr.reply.term_and_index > other) {  /* otherwise it replies to a heartbeat, and must pass */
+                    COUNT(0) COUNT(1) COUNT(2) COUNT(3) COUNT(4) COUNT(5) COUNT(6) COUNT(7)
+                    progress.write(slot, hdr.reply.term_and_index);
+                    if (level >= quorum && far_ahead < quorum) {
+                        withheld.count(cluster);
+                        mark_to_drop(standard);
+                    } else {
+                        forwarded.count(cluster);
+                    }
                 }
             }
         }
     }
 }
 
-control Egress(inout headers_t hdr, inout metadata_t meta, inout standard_metadata_t about) {
-    action redirect(bit<48> ethernet, bit<32> address, bit<16> port) {
-        hdr.ethernet.target = ethernet;
-        hdr.ipv4.target = address;
-        hdr.udp.target = port;
-        hdr.udp.checksum = 0;  /* none: members check tags */
+control Send(inout headers_t hdr, inout metadata_t meta, inout standard_metadata_t standard) {
+    action to_member(bit<32> member_slot, bit<32> address, bit<16> udp_port) {
+        member_macs.read(hdr.ethernet.destination, member_slot);
+        hdr.ipv4.destination = address;
+        hdr.udp.destination = udp_port;
+        hdr.udp.checksum = 0;  /* none: members verify a keyed hash */
+        meta.is_copy = true;
     }
-    table copies {  /* number of the copy, another one for each follower of any leader */
-        key = { about.egress_rid: exact; }
-        actions = { redirect; NoAction; }
-        default_action = NoAction();
+    table copies {
+        key = { standard.egress_rid: exact; }
+        actions = { to_member; NoAction; }
+        size = CLUSTERS * SLOTS;
     }
-    apply { copies.apply(); }
+    apply {
+        if (standard.egress_port == standard.ingress_port) { mark_to_drop(standard); } else { copies.apply(); }
+    }
 }
 
 control Verify(inout headers_t hdr, inout metadata_t meta) { apply { } }
 control Compute(inout headers_t hdr, inout metadata_t meta) {
     apply {
-        update_checksum(hdr.ipv4.isValid() && hdr.ipv4.version_size == 0x45,
-            { hdr.ipv4.version_size, hdr.ipv4.service, hdr.ipv4.size, hdr.ipv4.identity, hdr.ipv4.fragment,
-              hdr.ipv4.hops, hdr.ipv4.protocol, hdr.ipv4.source, hdr.ipv4.target },
+        update_checksum(meta.is_copy,
+            { hdr.ipv4.version_ihl, hdr.ipv4.tos, hdr.ipv4.length, hdr.ipv4.id, hdr.ipv4.fragment,
+              hdr.ipv4.ttl, hdr.ipv4.protocol, hdr.ipv4.source, hdr.ipv4.destination },
             hdr.ipv4.checksum, HashAlgorithm.csum16);
     }
 }
 control Deparse(packet_out packet, in headers_t hdr) { apply { packet.emit(hdr); } }
 
-V1Switch(Parse(), Verify(), Ingress(), Egress(), Compute(), Deparse()) main;
+V1Switch(Parse(), Verify(), Receive(), Send(), Compute(), Deparse()) main;
