@@ -12,6 +12,7 @@ from apps.cluster.engine.routes.verification import verify
 from nfvportal.bench.rows import BenchOptions, Row
 from tests.benchmarks.cluster_assist import raft_assist
 from tests.benchmarks.cluster_fallback import fallback
+from tests.benchmarks.cluster_p4 import p4
 from tests.benchmarks.cluster_protection import protection
 from tests.benchmarks.cluster_raft import raft_node
 from tests.benchmarks.cluster_relay import relay
@@ -126,5 +127,6 @@ PARTS: Mapping[str, Callable[[BenchOptions], Sequence[Row]]] = {
     "raft": raft,
     "raft-node": raft_node,
     "raft-assist": raft_assist,
+    "p4": p4,
     "stores": stores,
 }

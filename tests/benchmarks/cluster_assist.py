@@ -39,7 +39,7 @@ class Members(RaftBed):
         key_file.write_text(KEY.hex())
         words = [self.names[place], str(self._folder / str(place)), str(key_file), *self.names]
         for step in self._steps.split(",") if self._steps else ():
-            words += "--kernel", step
+            words += ["--switch"] if step == "switch" else ["--kernel", step]
         command = [sys.executable, "-m", "apps.cluster.agent.raft_node", *words]
         self.processes[place] = subprocess.Popen(command)
 
