@@ -7,6 +7,7 @@ from apps.cluster.api.deployments import ClusterClientSerializer, ClusterDeploym
 from apps.cluster.deployment_specs import deployment_list
 from apps.cluster.engine.repairs import CARRIED_OUT
 from apps.cluster.models import Deployment, DeploymentClient
+from apps.cluster.p4_specs import P4_ROLE
 from apps.cluster.services.clusters import probe_port_set, probe_ports_free
 from apps.cluster.services.deployment_clients import client_issue, client_revoke, client_update
 from apps.cluster.services.deployments import ROLES, deployment_create, deployment_delete, deployment_update
@@ -55,6 +56,8 @@ class Deployments(Section):
                 raise InvalidInputError(
                     "members", f"{member['device']} needs the roles {' and '.join(ROLES)}"
                 )
+        if (switch := fields.get("switch")) and P4_ROLE not in switch.roles:
+            raise InvalidInputError("switch", f"{switch} needs the role {P4_ROLE}")
         repairs, port = fields.pop("automatic_repairs", None), fields.pop("probe_port", None)
         if row is None:
             row = deployment_create(**fields, actor=self.actor)

@@ -11,6 +11,7 @@ from django.utils import timezone
 
 from apps.cluster.agent.server.spec import ServerSpec
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient, DeploymentMember, MemberReport
+from apps.cluster.p4_specs import SwitchStatus, switch_status
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import DesiredState, Device
 
@@ -35,18 +36,19 @@ class DeploymentStatus:
 
     members: list[MemberStatus]
     is_ready: bool
+    switch: SwitchStatus | None
 
 
 def deployment_list() -> QuerySet[Deployment]:
     """Return all deployments with their clusters and members."""
-    return Deployment.objects.select_related("cluster").prefetch_related("members__device")
+    return Deployment.objects.select_related("cluster", "switch").prefetch_related("members__device")
 
 
 def deployment_status(deployment: Deployment) -> DeploymentStatus:
     """Return the status as the agents report it."""
     members = [_member_status(member) for member in deployment.members.all()]
     is_ready = all(one.state == "running" and one.member.revision == deployment.revision for one in members)
-    return DeploymentStatus(members, is_ready)
+    return DeploymentStatus(members, is_ready, switch_status(deployment))
 
 
 def _member_status(member: DeploymentMember) -> MemberStatus:
@@ -121,6 +123,7 @@ def _server(deployment: Deployment, member: DeploymentMember) -> ServerSpec:
         certificates={"ca.crt": deployment.cluster.ca_certificate, **member.secrets},
         secret=deployment.secrets["secret"],
         clients=clients,
+        has_switch=deployment.switch_id is not None,
     )
 
 

@@ -140,6 +140,19 @@ class ReplaceForm(forms.Form):
         field.queryset = Device.objects.filter(pk__in=deployment.members.values("device"))
 
 
+class SwitchForm(forms.Form):
+    """The choice of a P4 switch."""
+
+    switch = forms.ModelChoiceField(
+        Device.objects.only("name"),
+        to_field_name="name",
+        required=False,
+        empty_label="None",
+        help_text="A device that has a link to each member. Its agent then bridges all its linked interfaces that "
+        "have no IPv4 address.",
+    )
+
+
 class DeleteForm(forms.Form):
     """The confirmation of a deletion."""
 
@@ -194,13 +207,20 @@ def _submit(request: HttpRequest, row: Deployment, action: str, fields: dict[str
         return redirect("cluster")
     if action == "replace":
         deployments.member_replace(deployment=row, **fields, actor=request.user)
+    elif action == "switch":
+        deployments.deployment_update(deployment=row, fields=fields, actor=request.user)
     else:
         client_issue(deployment=row, **fields, actor=request.user)
     return redirect("cluster_deployment", row.pk)
 
 
 def _forms(row: Deployment, data: Any = None) -> dict[str, forms.BaseForm]:
-    return {"issue": ClientForm(data), "replace": ReplaceForm(row, data), "delete": DeleteForm(data)}
+    return {
+        "issue": ClientForm(data),
+        "replace": ReplaceForm(row, data),
+        "switch": SwitchForm(data, initial={"switch": row.switch}),
+        "delete": DeleteForm(data),
+    }
 
 
 def _page(request: HttpRequest, row: Deployment, rejected: dict[str, forms.BaseForm]) -> HttpResponse:

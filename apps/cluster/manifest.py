@@ -9,6 +9,7 @@ from nfvportal.plugins import (
     Benchmark,
     EventType,
     JobKind,
+    KernelNeed,
     NavItem,
     Owner,
     Periodic,
@@ -61,6 +62,15 @@ MANIFEST = AppManifest(
             description="Runs and supervises the members of clusters that the portal deploys.",
             requires="`etcd-server` 3.4 or newer for the backend etcd, and a fixed IPv4 address.",
         ),
+        "cluster.p4": AgentRole(
+            "apps.cluster.agent.p4_role:P4Switch",
+            spec="apps.cluster.p4_specs:p4_spec",
+            summary="apps.cluster.p4_specs:p4_summary",
+            samples_task="cluster.ingest_p4_samples",
+            samples_owner={"token": "apps.cluster.ownership:assisted_deployments"},
+            description="Runs a BMv2 switch that forwards frames between its ports and assists Raft clusters.",
+            requires="`p4c`, `simple_switch` and `simple_switch_CLI` on `PATH`, and `nftables`.",
+        ),
         "cluster.switch": AgentRole(
             "apps.cluster.agent.switch:Switch",
             spec="apps.cluster.specs:switch_spec",
@@ -73,6 +83,7 @@ MANIFEST = AppManifest(
             "and accept UDP 4797.",
         ),
     },
+    kernel_needs={"cluster.p4": KernelNeed("A P4 switch", ["packet_sockets", "nftables"])},
     agent_modules=[
         "apps.cluster.agent",
         "apps.cluster.declarations",

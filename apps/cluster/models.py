@@ -169,6 +169,16 @@ class Deployment(models.Model):
     revision = models.BigIntegerField(default=0)
     revocations = models.TextField()
     secrets = SealedJSONField(editable=False)  # ca_key, secret
+    switch = models.ForeignKey(
+        "inventory.Device",
+        null=True,
+        blank=True,
+        on_delete=models.SET_NULL,
+        related_name="+",
+        help_text="The P4 switch that assists the backend raft. Each member needs a link to it.",
+    )
+    # The last sample of ``agent/p4_role.py``, without its token.
+    switch_report = models.JSONField(default=dict, db_default={}, editable=False)
 
     def __str__(self) -> str:
         return f"deployment {self.name}"

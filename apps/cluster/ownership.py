@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from apps.cluster.models import DeploymentMember, Protection
+from apps.cluster.models import Deployment, DeploymentMember, Protection
 from nfvportal.inventory.models import DesiredState
 
 
@@ -18,6 +18,11 @@ def own_deployments(device_id: int, tokens: Collection[str | int]) -> Iterable[s
     """Return those of some deployments that have a member on a device."""
     members = DeploymentMember.objects.filter(device=device_id, deployment__token__in=tokens)
     return members.values_list("deployment__token", flat=True)
+
+
+def assisted_deployments(device_id: int, tokens: Collection[str | int]) -> Iterable[str]:
+    """Return those of some deployments that a P4 switch assists."""
+    return Deployment.objects.filter(switch=device_id, token__in=tokens).values_list("token", flat=True)
 
 
 def own_links(device_id: int, names: Collection[str | int]) -> set[str | int]:

@@ -11,7 +11,7 @@ from django.utils.crypto import salted_hmac
 
 from apps.cluster.fallback import protection_spec
 from apps.cluster.mapping import access_of, host_of, relays_in_force
-from apps.cluster.models import Cluster, ClusterKind, ClusterMember, Protection
+from apps.cluster.models import Cluster, ClusterKind, ClusterMember, Deployment, Protection
 from apps.cluster.repair_state import verify_request
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
@@ -115,7 +115,10 @@ def devices_of(cluster: Cluster) -> set[int]:
         hosts |= {member.address, host_of(member.url)}
     rows = Interface.objects.filter(device__roles__contains=[ROLE]).values_list("device_id", "addresses")
     near = {device_id for device_id, addresses in rows if hosts & {one.split("/")[0] for one in addresses}}
-    return near | switches
+    assisting = Deployment.objects.filter(cluster=cluster, switch__isnull=False).values_list(
+        "switch", flat=True
+    )
+    return near | switches | set(assisting)
 
 
 def _addresses(where: Q) -> set[str]:

@@ -6,6 +6,7 @@ from typing import Any
 from celery import shared_task
 
 from apps.cluster.services.deployments import server_reports_store
+from apps.cluster.services.p4_switches import p4_reports_store
 from apps.cluster.services.protections import requested_protections_apply
 from apps.cluster.services.readings import clusters_read, reports_take
 from apps.cluster.services.switch_reports import switch_reports_store
@@ -42,3 +43,9 @@ def refresh_faults(event_id: int) -> None:
 def ingest_server_samples(device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
     """Record the status of deployed members."""
     server_reports_store(device_id=device_id, columns=columns)
+
+
+@shared_task(name="cluster.ingest_p4_samples")
+def ingest_p4_samples(device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
+    """Record the status and counters of a P4 switch."""
+    p4_reports_store(device_id=device_id, columns=columns)

@@ -14,6 +14,7 @@ from apps.cluster.agent.adapters import ADAPTERS
 from apps.cluster.formats.gameday import gamedays
 from apps.cluster.forms import CLUSTER_STEPS, ClusterAddForm, ClusterForm, DevicesForm, LinksForm
 from apps.cluster.models import Cluster
+from apps.cluster.p4_specs import switch_status
 from apps.cluster.seeds import NAME as LAB_CLUSTER
 from apps.cluster.selectors import (
     PAST_MINUTES,
@@ -164,6 +165,8 @@ def _cluster_page(request: HttpRequest, line: ClusterLine, *, is_only: bool) -> 
         "minutes": minutes,
         "axis": on_axis(cluster_past(cluster, since), since.timestamp(), now.timestamp()),
     }
+    if hasattr(cluster, "deployment"):
+        shown["switch"] = switch_status(cluster.deployment)
     if cluster.name == LAB_CLUSTER and settings.LAB_ENABLED and has_role(request.user, Role.OPERATOR):
         shown["gamedays"] = gamedays().values()
     return render(request, "cluster/cluster.html", shown)

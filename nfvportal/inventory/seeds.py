@@ -18,6 +18,7 @@ SITES = {
     "datacenter": "Data centre",
     "control": "Control network",
     "quorum": "etcd cluster",
+    "p4": "Raft cluster",
 }
 HQ_NODES = {"gw-b", "hq-server"}
 PROVIDERS = {"fiber": "Northline", "dsl": "Copperband", "lte": "Airwave"}

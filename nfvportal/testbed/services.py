@@ -28,14 +28,15 @@ def _link_names(topology: str) -> frozenset[str]:
 
 
 def lab_addresses() -> frozenset[str]:
-    """Return the addresses of the lab's programs. They exist only inside the lab, so the portal cannot reach them."""
+    """Return the addresses of the lab's cluster members. The portal cannot reach them from outside the lab."""
     return _program_addresses(settings.LAB_TOPOLOGY) if settings.LAB_ENABLED else frozenset()
 
 
 @cache
 def _program_addresses(topology: str) -> frozenset[str]:
     nodes = [node for name in topology.split("+") for node in load_topology(name).nodes]
-    return frozenset(node.address for node in nodes if node.program and node.address)
+    members = (node for node in nodes if node.program or "cluster.server" in node.roles)
+    return frozenset(node.address for node in members if node.address)
 
 
 def lab_started_at() -> datetime | None:

@@ -199,6 +199,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/cluster/deployments/": LISTED,
     "/api/v1/cluster/deployments/{pk}/": EDITED,
     "/api/v1/cluster/deployments/{pk}/status/": READ,
+    "/api/v1/cluster/deployments/{pk}/p4/": {"GET": Rule(VIEWER, 400)},
     "/api/v1/cluster/deployments/{pk}/replace/": {"POST": Rule(ADMIN, 400)},
     "/api/v1/cluster/clients/": LISTED,
     "/api/v1/cluster/clients/{pk}/": EDITED,

@@ -219,7 +219,13 @@ def cluster_fill(actor):
     client_make(prefix="blocked/", is_read_only=True, allows_nfs=True)
     members = [{"device": name} for name in ("m1", "m2", "m3")]
     raft = {"name": "fast", "backend": "raft", "members": members, "automatic_repairs": ["relay"]}
-    apply({"cluster.deployments": [raft, {"name": "shared", "tries_writes": True}]})
+    switch = Device.objects.create(
+        name="p4", site=Device.objects.get(name="m1").site, kind="switch", roles=["cluster.p4"]
+    )
+    for name in ("m1", "m2", "m3"):
+        ends = {"a": switch.interfaces.create(name=name), "b": Device.objects.get(name=name).interfaces.get()}
+        Link.objects.create(name=f"p4-{name}", kind="lan", capacity_bps=10**9, **ends)
+    apply({"cluster.deployments": [{**raft, "switch": "p4"}, {"name": "shared", "tries_writes": True}]})
     protection_apply(cluster=members_discover(), failures=1, extra_ms=25.5, actor=actor)
     return {
         "SECRET_CLUSTER_CLUSTERS__ODL__CLIENT_KEY": key,
@@ -241,7 +247,7 @@ def specs():
     devices_reconcile()
     found = {}
     for state in DesiredState.objects.select_related("device").exclude(size_bytes=0, problem=""):
-        if "cluster.server" in state.device.roles:  # a new deployment has new certificates
+        if {"cluster.server", "cluster.p4"} & {*state.device.roles}:  # a new deployment has new secrets
             continue
         spec = state.spec or {}
         for item in (*spec.get("pairs", ()), *spec.get("clusters", ())):

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from django.db.models import QuerySet
+from django.http import HttpResponse
+from django.utils.http import content_disposition_header
 from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import extend_schema, extend_schema_field
 from rest_framework import serializers
@@ -13,6 +15,7 @@ from rest_framework.response import Response
 
 from apps.cluster.deployment_specs import deployment_list, deployment_status
 from apps.cluster.models import Deployment, DeploymentClient
+from apps.cluster.p4_specs import p4_archive
 from apps.cluster.services import deployments
 from apps.cluster.services.deployment_clients import (
     client_issue,
@@ -69,6 +72,13 @@ class ClusterDeploymentSerializer(StrictModelSerializer):
         help_text="Kernel offloads of the backend raft. Default: quorum.",
     )
     tries_writes = serializers.BooleanField(required=False, help_text="The write probe; etcd only.")
+    switch = serializers.SlugRelatedField(
+        slug_field="name",
+        queryset=Device.objects.all(),
+        required=False,
+        allow_null=True,
+        help_text="The P4 switch that assists the backend raft. Each member needs a link to it.",
+    )
 
     class Meta:
         model = Deployment
@@ -79,6 +89,7 @@ class ClusterDeploymentSerializer(StrictModelSerializer):
             "members",
             "is_protected",
             "tries_writes",
+            "switch",
         )
         read_only_fields = ("cluster",)
 
@@ -96,11 +107,24 @@ class ClusterServerStatusSerializer(serializers.Serializer[Any]):
     detail = serializers.CharField()
 
 
+class ClusterSwitchStatusSerializer(serializers.Serializer[Any]):
+    """The state of a deployment's P4 switch."""
+
+    device = serializers.CharField(source="device.name")
+    state = serializers.CharField(help_text="assisting, forwarding, failed or unknown.")
+    detail = serializers.CharField()
+    counters = serializers.DictField(
+        child=serializers.IntegerField(),
+        help_text="Since its tables were loaded: `replicated` datagrams; `forwarded` and `withheld` acknowledgements.",
+    )
+
+
 class ClusterDeploymentStatusSerializer(serializers.Serializer[Any]):
     """The progress of a deployment."""
 
     is_ready = serializers.BooleanField(help_text="Whether all members run and the last change is in force.")
     members = ClusterServerStatusSerializer(many=True)
+    switch = ClusterSwitchStatusSerializer(allow_null=True)
 
 
 @extend_schema_field(OpenApiTypes.STR)
@@ -147,6 +171,15 @@ class DeploymentViewSet(EditViewSet):
         """Return whether the cluster is ready, and the state of each member."""
         check_filters(request, (), paged=False)
         return Response(ClusterDeploymentStatusSerializer(deployment_status(self.get_object())).data)
+
+    @extend_schema(responses={(200, "application/zip"): OpenApiTypes.BINARY})
+    @action(detail=True)
+    def p4(self, request: Request, pk: str) -> HttpResponse:
+        """Download the P4 program, with the ports, table entries and multicast groups of the cluster's switch."""
+        check_filters(request, (), paged=False)
+        row = self.get_object()
+        headers = {"Content-Disposition": content_disposition_header(True, f"{row.name}-p4.zip")}
+        return HttpResponse(p4_archive(row), content_type="application/zip", headers=headers)
 
     @extend_schema(request=ClusterReplacementSerializer, responses=ClusterDeploymentSerializer)
     @action(detail=True, methods=["post"])

@@ -15,6 +15,7 @@ from apps.cluster.deployment_specs import SERVER_ROLE, deployment_list, deployme
 from apps.cluster.models import Cluster, ClusterKind, Deployment, DeploymentMember
 from apps.cluster.services.certificates import Authority
 from apps.cluster.services.clusters import Actor, cluster_delete, cluster_save, clusters_announce
+from apps.cluster.services.p4_switches import switch_assign
 from apps.cluster.specs import ROLE
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
@@ -44,6 +45,7 @@ def deployment_create(
     offloads: Collection[str] | None = None,
     is_protected: bool = True,
     tries_writes: bool = False,
+    switch: Device | None = None,
     actor: Actor,
 ) -> Deployment:
     """Start a cluster on devices, which get the roles that they need, and monitor it.
@@ -81,6 +83,7 @@ def deployment_create(
     )
     for device, address in addresses.items():
         _member_add(deployment, device, address, device.name, actor)
+    switch_assign(deployment, switch, actor)
     deployment_publish(deployment)
     _audit("create", deployment, None, _fields(deployment), actor)
     return deployment
@@ -88,7 +91,7 @@ def deployment_create(
 
 @transaction.atomic
 def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], actor: Actor) -> Deployment:
-    """Change ``members``, ``is_protected`` or ``tries_writes``. Other fields may only repeat their value.
+    """Change ``members``, ``switch``, ``is_protected`` or ``tries_writes``. Other fields may only repeat their value.
 
     Raises:
         InvalidInputError: names the field.
@@ -108,6 +111,7 @@ def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], acto
         devices_mark(member.device_id for member in deployment.members.all())
     if "members" in fields:
         _members_set(deployment, fields["members"], None, actor)
+    switch_assign(deployment, fields.get("switch", deployment.switch), actor)
     _audit("update", deployment, before, _fields(deployment), actor)
     return deployment_list().get(pk=deployment.pk)
 
@@ -143,7 +147,7 @@ def deployment_delete(*, deployment: Deployment, actor: Actor) -> None:
             "is_protected", f"must be set to false before {deployment.name} can be deleted"
         )
     _audit("delete", deployment, _fields(deployment), None, actor)
-    devices_mark(member.device_id for member in deployment.members.all())
+    devices_mark([deployment.switch_id, *(member.device_id for member in deployment.members.all())])
     deployment.delete()
     cluster_delete(cluster=deployment.cluster, actor=actor)
 
@@ -287,7 +291,8 @@ def _endpoints(addresses: Mapping[Device, str], port: int) -> list[str]:
 
 def _fields(deployment: Deployment) -> dict[str, Any]:
     fields = {name: getattr(deployment, name) for name in (*FIXED, "is_protected", "tries_writes")}
-    return {**fields, "members": dict(deployment.members.values_list("name", "address"))}
+    members = dict(deployment.members.values_list("name", "address"))
+    return {**fields, "members": members, "switch": deployment.switch.name if deployment.switch else None}
 
 
 def _audit(

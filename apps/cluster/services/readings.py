@@ -255,7 +255,8 @@ def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
     oldest = timezone.now() - FRESH_FOR
     rows = cluster.members.all()
     # On this machine's own network, the lab's addresses may belong to other hosts.
-    in_lab = [f"http://{address}:{CLIENT_PORT}" for address in lab_addresses()] if _is_in_lab(cluster) else []
+    in_lab = [url for url in cluster.endpoints if host_of(url) in lab_addresses()]
+    in_lab += [f"http://{address}:{CLIENT_PORT}" for address in lab_addresses() if in_lab]
     unpolled = {**dict.fromkeys(in_lab, IN_LAB), **(silent or {})}
     reports = [report for report in cluster.reports.all() if report.at > oldest]
     told = unpolled | {report.url: report.told for report in reports}

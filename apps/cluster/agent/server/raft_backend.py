@@ -7,6 +7,7 @@ from pathlib import Path
 
 import nfvportal
 from apps.cluster.agent.adapters import endpoint_ask
+from apps.cluster.agent.server.process import RestartNeededError
 from apps.cluster.agent.server.spec import ServerSpec, Status
 from apps.cluster.agent.values import RefusedError
 
@@ -28,6 +29,7 @@ class RaftBackend:
             "names": {f"{address}:{spec.port}": name for name, address in spec.founders.items()},
             "key": spec.secret,
             "offloads": spec.offloads,
+            "has_switch": spec.has_switch,
         }
         return {"raft.json": json.dumps(settings).encode()}
 
@@ -42,5 +44,10 @@ class RaftBackend:
             raise RefusedError(status)
         if not status["leader"]:
             raise RefusedError(f"no leader: a majority must be running and reachable on UDP port {spec.port}")
-        faults = (f"the offload {name} is off: {why}" for name, why in status["offload_faults"].items())
-        return Status("running", "; ".join(faults), spec.revision, len(status["members"]))
+        if spec.has_switch and "switch_followers" not in status:
+            raise RestartNeededError("it was started by an older agent, and cannot use a switch")
+        notes = [f"the offload {name} is off: {why}" for name, why in status["offload_faults"].items()]
+        if spec.has_switch and status["leader"] == status["id"]:
+            followers = f"{status['switch_followers']} of {len(status['members']) - 1} followers"
+            notes.append(f"leader; the switch replicates its entries to {followers}")
+        return Status("running", "; ".join(notes), spec.revision, len(status["members"]))

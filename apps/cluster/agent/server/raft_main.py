@@ -17,6 +17,10 @@ REQUEST_WITHIN_S: Final = 5.0
 CHECK_EVERY_S: Final = 1.0
 
 
+def _settings(path: Path) -> dict[str, Any]:
+    return dict(json.loads(path.read_text()))
+
+
 def _status(node: RaftNode, settings: Mapping[str, Any]) -> dict[str, Any]:
     machine, log = node.machine, node.disk.state
     return {
@@ -28,11 +32,13 @@ def _status(node: RaftNode, settings: Mapping[str, Any]) -> dict[str, Any]:
         "log_index": log.last_index,
         "log_term": log.last_term,
         "offload_faults": node.help.faults,
+        "switch_followers": len(node.switch.followers),
     }
 
 
-async def serve(settings: Mapping[str, Any], folder: Path) -> str:
+async def serve(path: Path) -> str:
     """Run until the disk fails, and return the reason. The agent then restarts the process."""
+    settings, folder = _settings(path), path.parent
     endpoint, key = settings["endpoint"], bytes.fromhex(settings["key"])
     steps = [Step(name) for name in settings["offloads"]]
     node = RaftNode(endpoint, folder / "data", key, tuple(sorted(settings["names"])), steps=steps)
@@ -52,11 +58,12 @@ async def serve(settings: Mapping[str, Any], folder: Path) -> str:
         respond, host, port, ssl=tls, ssl_handshake_timeout=REQUEST_WITHIN_S
     ):
         while True:
+            with suppress(OSError):  # the one setting that can change
+                node.switch.is_on = _settings(path).get("has_switch", False)
             await asyncio.sleep(CHECK_EVERY_S)
             if node.fault:
                 return node.fault
 
 
 if __name__ == "__main__":
-    path = Path(sys.argv[1])
-    sys.exit(asyncio.run(serve(json.loads(path.read_text()), path.parent)))
+    sys.exit(asyncio.run(serve(Path(sys.argv[1]))))

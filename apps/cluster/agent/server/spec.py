@@ -30,6 +30,7 @@ class ServerSpec:
         revocations: the certificate revocation list, DER in base64.
         secret: etcd's root password, or the Raft key in hexadecimal.
         clients: ``user``, ``password``, ``prefix`` and ``is_read_only`` of each.
+        has_switch: whether a P4 switch assists. Older portals do not send it.
     """
 
     token: str
@@ -45,6 +46,7 @@ class ServerSpec:
     certificates: Mapping[str, str] = field(repr=False)
     secret: str = field(repr=False)
     clients: Sequence[Mapping[str, Any]] = field(repr=False)
+    has_switch: bool = False
 
     @property
     def address(self) -> str:
@@ -96,7 +98,7 @@ def parse_server_spec(spec: Mapping[str, Any]) -> list[ServerSpec]:
 
 
 def _server_of(path: str, value: object) -> ServerSpec:
-    row = object_of(path, value)
+    row = {"has_switch": False, **object_of(path, value)}
     try:
         spec = ServerSpec(**{one.name: row[one.name] for one in fields(ServerSpec)})
     except KeyError as error:
