@@ -148,6 +148,14 @@ MANIFEST = AppManifest(
             silence_s=30,
             description="Neighbouring switches cannot exchange routing messages on a working link. Allow UDP 4797.",
         ),
+        "cluster.p4_failed": AlarmKind(
+            "P4 switch failed",
+            "critical",
+            10,
+            10,
+            PAGE,
+            description="The cluster's P4 switch does not work, so its members may be cut off.",
+        ),
         "cluster.silent": AlarmKind(
             "Cluster unreachable",
             "critical",

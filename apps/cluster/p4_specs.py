@@ -21,7 +21,7 @@ from nfvportal.lib.errors import InvalidInputError
 P4_ROLE: Final = "cluster.p4"
 FRESH_FOR_S: Final = 15.0
 NO_PROBES: Final = (
-    "it sees no leader: check that the members' agents are up to date, and that the links match the cabling"
+    "it sees no leader; if there is one, check the links against the cabling, and update the agents"
 )
 _ENDPOINT: Final = re.compile(r"(\d{1,3}(?:\.\d{1,3}){3}):(\d{1,5})")
 
@@ -111,9 +111,9 @@ def switch_status(deployment: Deployment) -> SwitchStatus | None:
     if device is None:
         return None
     if P4_ROLE not in device.roles:
-        return SwitchStatus(device, "unknown", f"the device has lost the role {P4_ROLE}: add it again")
+        return SwitchStatus(device, "failed", f"the device has lost the role {P4_ROLE}: add it again")
     if report and time.time() - report["at_s"] < FRESH_FOR_S:
-        detail = NO_PROBES if report["state"] == "forwarding" else report["detail"]
+        detail = report["detail"] or (NO_PROBES if report["state"] == "forwarding" else "")
         return SwitchStatus(device, report["state"], detail, report["counters"])
     if not device.token_hash:
         return SwitchStatus(
@@ -124,4 +124,4 @@ def switch_status(deployment: Deployment) -> SwitchStatus | None:
         return SwitchStatus(device, "failed", cause)
     if state and state.spec is None:
         return SwitchStatus(device, "failed", "it has no ports: add its links to the inventory")
-    return SwitchStatus(device, "unknown", "the agent is not reporting")
+    return SwitchStatus(device, "unknown", "waiting for a report from its agent")

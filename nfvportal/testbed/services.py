@@ -27,16 +27,15 @@ def _link_names(topology: str) -> frozenset[str]:
     return frozenset(link.name for name in topology.split("+") for link in load_topology(name).links)
 
 
-def lab_addresses() -> frozenset[str]:
-    """Return the addresses of the lab's cluster members. The portal cannot reach them from outside the lab."""
-    return _program_addresses(settings.LAB_TOPOLOGY) if settings.LAB_ENABLED else frozenset()
+def lab_addresses(role: str = "") -> frozenset[str]:
+    """Return the addresses of the lab's programs, and of its nodes with a role. The portal cannot reach them."""
+    return _program_addresses(settings.LAB_TOPOLOGY, role) if settings.LAB_ENABLED else frozenset()
 
 
 @cache
-def _program_addresses(topology: str) -> frozenset[str]:
+def _program_addresses(topology: str, role: str) -> frozenset[str]:
     nodes = [node for name in topology.split("+") for node in load_topology(name).nodes]
-    members = (node for node in nodes if node.program or "cluster.server" in node.roles)
-    return frozenset(node.address for node in members if node.address)
+    return frozenset(node.address for node in nodes if (node.program or role in node.roles) and node.address)
 
 
 def lab_started_at() -> datetime | None:

@@ -13,6 +13,7 @@ from apps.cluster.formats import p4
 from apps.cluster.models import Deployment
 from apps.cluster.services.p4_switches import p4_reports_store
 from apps.cluster.services.readings import clusters_read, reading_store
+from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.inventory.seeds import seed_demo
 from nfvportal.lib.errors import InvalidInputError
@@ -159,3 +160,13 @@ def test_the_agent_names_a_missing_tool(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(InvalidInputError, match="p4c is not on the agent's PATH"):
         asyncio.run(P4Switch(Context(tmp_path)).apply({"ports": ["eth1"]}))
+
+
+def test_a_failed_switch_raises_an_alarm(assisted):
+    def alarms(roles):
+        Device.objects.filter(name="p4-switch").update(roles=roles)
+        assisted.cluster.refresh_from_db()
+        reading_store(cluster=assisted.cluster, reading=Reading((), {}))
+        return Alarm.objects.filter(kind="cluster.p4_failed", lasts=True).count()
+
+    assert [alarms(roles) for roles in ([], ["cluster.p4"])] == [1, 0]

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import re
+import socket
 import time
 from pathlib import Path
 from typing import Final
@@ -28,10 +29,15 @@ _PACKETS: Final = re.compile(r"(\d+) packets\)|packets=(\d+)")
 
 
 class Bmv2:
-    """The switch of one directory. It outlives the agent. Methods block, and raise ``OSError`` with the cause."""
+    """The switch of one directory. It outlives the agent. Methods block, and raise ``OSError`` with the cause.
+
+    Attributes:
+        missing_ports: interfaces of the spec that do not exist. The switch runs without them until they appear.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.process = ServerProcess(folder)
+        self.missing_ports: list[str] = []
         self._source = folder / p4.PROGRAM
         self._compiled = self._source.with_suffix(".json")
         self._started_with = folder / "ports.txt"
@@ -53,7 +59,12 @@ class Bmv2:
         """Have the switch run with the ports and entries of a spec. Loading entries resets the counters."""
         self._firewall.ensure(_firewall_text())
         self.process.rotate_log()
-        ports = " ".join(p4.port_arguments(spec))
+        indexes = {name: index for index, name in socket.if_nameindex()}
+        self.missing_ports = [name for name in spec.ports if name not in indexes]
+        # By index: the switch does not notice that an interface was created anew.
+        ports = " ".join(
+            f"{port}@{indexes[name]}" for port, name in enumerate(spec.ports, 1) if name in indexes
+        )
         if not self._started_with.exists() or self._started_with.read_text() != ports:
             self.process.stop()
             self._started_with.write_text(ports)
@@ -83,15 +94,12 @@ class Bmv2:
         self._firewall.ensure("")
 
     def _start(self, spec: p4.P4Spec) -> None:
-        for name in spec.ports:
-            try:
-                set_interface_up(name, True)
-            except OSError as error:
-                raise OSError(f"cannot use the port {name}: {os.strerror(error.errno or 0)}") from error
+        for name in set(spec.ports).difference(self.missing_ports):
+            set_interface_up(name, True)
             with contextlib.suppress(OSError):
                 offloads_off(name, ("gro",))  # a merged frame would be too long to send
         program = find_program("simple_switch")
-        options = ["--thrift-port", str(THRIFT_PORT), *p4.port_arguments(spec)]
+        options = ["--thrift-port", str(THRIFT_PORT), *p4.port_arguments(spec, self.missing_ports)]
         if "--notifications-addr" in run_command([program, "--help"]):
             options += "--notifications-addr", "inproc://unused"  # the default is a socket in /tmp
         confinement = Confinement(

@@ -88,6 +88,8 @@ class P4Switch:
         except (OSError, InvalidInputError) as error:
             logger.warning("the P4 switch does not work: %s", error)
             counters, self._fault = [{} for _ in spec.clusters], str(error)
+        missing = ", ".join(self._switch.missing_ports)
+        detail = self._fault or (missing and f"it runs without {missing}: the device has no such interface")
         previous, self._probes = self._probes, {}
         for cluster, values in zip(spec.clusters, counters, strict=True):
             probes = self._probes[cluster.token] = values.pop("probes", 0)
@@ -97,7 +99,7 @@ class P4Switch:
                 "at_s": time.time(),
                 "token": cluster.token,
                 "state": "failed" if self._fault else state,
-                "detail": self._fault,
+                "detail": detail,
                 "counters": values,
             }
             self._context.sample({name: [value] for name, value in row.items()})

@@ -1,6 +1,6 @@
 """The spec of ``cluster.p4``, and from it the table entries and multicast groups of ``raft_assist.p4`` for BMv2."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from importlib.resources import files
 from ipaddress import IPv4Address
@@ -51,9 +51,10 @@ def program_text() -> str:
     return files("apps.cluster.formats").joinpath(PROGRAM).read_text()
 
 
-def port_arguments(spec: P4Spec) -> list[str]:
+def port_arguments(spec: P4Spec, without: Collection[str] = ()) -> list[str]:
     """Return the arguments of ``simple_switch`` that attach the ports."""
-    return [word for port, name in enumerate(spec.ports, 1) for word in ("-i", f"{port}@{name}")]
+    ports = (f"{port}@{name}" for port, name in enumerate(spec.ports, 1) if name not in without)
+    return [word for port in ports for word in ("-i", port)]
 
 
 def commands(spec: P4Spec) -> str:

@@ -17,6 +17,7 @@ from django.utils import timezone
 from apps.cluster.agent.adapters import ADAPTERS, news_of
 from apps.cluster.agent.reading import cluster_read
 from apps.cluster.agent.values import NOT_POLLED, MemberReading, Reading
+from apps.cluster.deployment_specs import SERVER_ROLE
 from apps.cluster.engine.diagnosis import leader_of
 from apps.cluster.engine.peer_checks import PortState, check_from
 from apps.cluster.engine.prediction import predict
@@ -25,6 +26,7 @@ from apps.cluster.engine.repair_results import report_from
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.mapping import FRESH_FOR, access_of, host_of, past_of, snapshot_of
 from apps.cluster.models import Cluster, ClusterMember, MemberReport
+from apps.cluster.p4_specs import switch_status
 from apps.cluster.repair_state import running_attempt
 from apps.cluster.selectors import STALE_AFTER, ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.leader_events import last_seen_leader, leader_event_publish
@@ -255,8 +257,8 @@ def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
     oldest = timezone.now() - FRESH_FOR
     rows = cluster.members.all()
     # On this machine's own network, the lab's addresses may belong to other hosts.
-    in_lab = [url for url in cluster.endpoints if host_of(url) in lab_addresses()]
-    in_lab += [f"http://{address}:{CLIENT_PORT}" for address in lab_addresses() if in_lab]
+    etcd_urls = (f"http://{address}:{CLIENT_PORT}" for address in lab_addresses())
+    in_lab = [*_lab_endpoints(cluster), *etcd_urls] if _lab_endpoints(cluster) else []
     unpolled = {**dict.fromkeys(in_lab, IN_LAB), **(silent or {})}
     reports = [report for report in cluster.reports.all() if report.at > oldest]
     told = unpolled | {report.url: report.told for report in reports}
@@ -285,13 +287,13 @@ def _polled_at_s(report: MemberReport) -> float:
     return report.at.timestamp() - (report.told["age_s"] if is_valid else 0.0)
 
 
-def _is_in_lab(cluster: Cluster) -> bool:
-    return any(host_of(url) in lab_addresses() for url in cluster.endpoints)
+def _lab_endpoints(cluster: Cluster) -> list[str]:
+    return [url for url in cluster.endpoints if host_of(url) in lab_addresses(SERVER_ROLE)]
 
 
 def _awaits_lab(row: Cluster, members: Sequence[ClusterMember], now: datetime) -> bool:
     """Whether a cluster runs in a lab that is not up yet: it starts with the portal, and its agents a little later."""
-    if not _is_in_lab(row):
+    if not _lab_endpoints(row):
         return False
     started_at = lab_started_at()
     if started_at is None:
@@ -365,6 +367,9 @@ def _causes(line: ClusterLine) -> Iterator[Cause]:
     """Yield a cluster that refuses clients, and members that do not answer; all of them silent are one cause."""
     row, members = line.cluster, line.members
     key = f"cluster:{row.pk}"
+    switch = switch_status(row.deployment) if hasattr(row, "deployment") else None
+    if switch and switch.state == "failed":
+        yield Cause("cluster.p4_failed", key, row.name, f"{switch.device.name}: {switch.detail}.")
     silent = [member for member in members if member.problem]
     if len(silent) == len(members):
         whys = "; ".join(sorted({member.problem for member in members} or set(row.problems.values())))

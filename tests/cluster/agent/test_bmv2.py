@@ -178,3 +178,19 @@ def test_the_switch_is_confined_and_takes_commands_only_from_the_agent(tmp_path)
             network.counters()
         network.reconcile()
         wait_until(lambda: network.counters()["probes"], "the switch assists again")
+
+
+@in_namespace
+def test_the_switch_runs_without_a_port_until_it_exists(tmp_path):
+    with p4_cluster(tmp_path, 3) as (network, bed):
+        network.load(bed.names)
+        pid = network.switch.process.pid()
+        network.ports = (*network.ports, "spare")
+        network.load(bed.names)
+        assert (network.switch.missing_ports, network.switch.process.pid()) == (["spare"], pid)
+        wait_until(lambda: network.counters()["probes"], "the switch assists")
+        with inside_network(network.switch_space):
+            ip("link add spare type veth peer name spare-far")
+        network.reconcile()
+        with inside_network(network.switch_space):
+            assert ("spare" in cli("show_ports\n"), network.switch.missing_ports) == (True, [])
