@@ -14,7 +14,7 @@ from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.syscalls import inside_network, new_network
 from tests.benchmarks.cluster_assist import Members, _since, _used_ms
 from tests.cluster.agent.raft_bed import KEY
-from tests.cluster.p4_bed import MISSING, datagram_counts, p4_cluster
+from tests.cluster.p4_bed import MISSING, p4_cluster
 from tests.support.waiting import eventually
 
 ROUNDS, WRITES = 21, 200
@@ -71,8 +71,18 @@ async def _take_turns(count, rounds):
 
 
 async def _write(client, bed):
-    leader, packets, used_ms = bed.names.index(client._leader), datagram_counts(bed), _used_ms(bed)
+    leader, packets, used_ms = bed.names.index(client._leader), _datagram_counts(bed), _used_ms(bed)
     for number in range(WRITES):
         await client.write("key", str(number))
-    counts = (now - then for now, then in zip(datagram_counts(bed)[leader], packets[leader], strict=True))
+    counts = (now - then for now, then in zip(_datagram_counts(bed)[leader], packets[leader], strict=True))
     return [total / WRITES for total in (*counts, _since(bed, used_ms)[leader])]
+
+
+def _datagram_counts(bed):
+    """Return how many UDP datagrams each running member has sent and received."""
+    counts = {}
+    for place, process in bed.processes.items():
+        lines = Path(f"/proc/{process.pid}/net/snmp").read_text().splitlines()
+        names, values = (line.split() for line in lines if line.startswith("Udp:"))
+        counts[place] = tuple(int(values[names.index(name)]) for name in ("OutDatagrams", "InDatagrams"))
+    return counts

@@ -3,7 +3,6 @@
 import os
 import shutil
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 import pytest
 
@@ -83,13 +82,3 @@ def p4_cluster(folder, count, steps="switch", bed_class=RaftBed):
         for space in (network.switch_space, *network.spaces):
             with suppress(OSError):
                 os.close(space)
-
-
-def datagram_counts(bed):
-    """Return how many UDP datagrams each running member has sent and received."""
-    counts = {}
-    for place, process in bed.processes.items():
-        lines = Path(f"/proc/{process.pid}/net/snmp").read_text().splitlines()
-        names, values = (line.split() for line in lines if line.startswith("Udp:"))
-        counts[place] = tuple(int(values[names.index(name)]) for name in ("OutDatagrams", "InDatagrams"))
-    return counts

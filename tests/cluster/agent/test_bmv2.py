@@ -2,10 +2,11 @@
 
 import asyncio
 import os
+import secrets
 import signal
 import socket
 import subprocess
-from contextlib import closing
+from contextlib import closing, suppress
 from random import Random
 
 import pytest
@@ -17,20 +18,30 @@ from apps.cluster.agent.raft_wire import Kind, Wire
 from apps.cluster.engine.raft.protocol import AppendReply
 from nfvportal.linux.syscalls import inside_network
 from tests.cluster.agent.raft_bed import KEY, Histories
-from tests.cluster.p4_bed import datagram_counts, needs_p4, p4_cluster
+from tests.cluster.p4_bed import needs_p4, p4_cluster
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.confined import assert_confined
 from tests.support.waiting import PATIENCE_S, eventually, wait_until
 
 pytestmark = [needs_p4, pytest.mark.slow]
+ETH_P_ALL, KIND_AT = 3, 45
 
 
-async def leader_sends(client, bed, writes=50):
-    """Return the datagrams per write that the busiest member sends."""
-    before = datagram_counts(bed)
-    for number in range(writes):
-        await client.write("key", str(number))
-    return max(sent - before[place][0] for place, (sent, _) in datagram_counts(bed).items()) / writes
+async def leader_sends(client, network):
+    """Write once, and return the kinds of the datagrams in which the entry reaches the switch."""
+    value, kinds = secrets.token_hex(8), []
+    with inside_network(network.switch_space):
+        capture = socket.socket(
+            socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.htons(ETH_P_ALL)
+        )
+    with capture, suppress(BlockingIOError):
+        await client.write("key", value)
+        while True:
+            frame, (port, _, direction, *_) = capture.recvfrom(2048)
+            is_from_member = port != network.ports[-1] and direction != socket.PACKET_OUTGOING
+            if is_from_member and value.encode() in frame and frame[KIND_AT] != Kind.ANSWER:
+                kinds.append(frame[KIND_AT])
+    return sorted(kinds)
 
 
 @in_namespace
@@ -109,20 +120,21 @@ def test_histories_stay_linearizable_through_faults_of_members_links_and_switch(
 @in_namespace
 def test_the_leader_sends_once_only_while_the_switch_replicates(tmp_path):
     async def run(network, bed):
-        async def until_sends(low, high):
-            async def is_in_range():
-                return low <= await leader_sends(client, bed) < high
+        async def until_sends(*kinds):
+            async def is_as_expected():
+                return await leader_sends(client, network) == list(kinds)
 
-            await eventually(is_in_range)
+            await eventually(is_as_expected)
 
         async with MapClient(bed.names, KEY) as client:
-            # One datagram is the answer to the client. Waiting for heartbeats would take more than 8.
-            for names, sends in ((), 5), (bed.names, 2), ((), 5), (bed.names, 2):
-                network.load(names)
-                await until_sends(sends, sends + 1)
+            for _ in range(2):
+                network.load(())
+                await until_sends(*[Kind.MEMBER] * 4)
+                network.load(bed.names)
+                await until_sends(Kind.ENTRIES)
             follower = next(name for name in bed.names if name != client._leader)
             network.load([name for name in bed.names if name != follower])
-            await until_sends(3, 4)
+            await until_sends(Kind.MEMBER, Kind.ENTRIES)
 
     with p4_cluster(tmp_path, 5) as (network, bed):
         asyncio.run(run(network, bed))
