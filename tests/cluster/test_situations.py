@@ -243,6 +243,8 @@ def test_a_delayed_poll_invents_no_election(count: int, monkeypatch: pytest.Monk
         delayed = readings._read(before)
         leader_move(bed, leader, heir)
         bed.until(lambda line: {member.leader for member in line.members} == {heir}, "all follow the heir")
+        diagnosed(bed, "up", f"{heir} is the leader")
+        Alarm.objects.all().delete()  # a poll may have met the real election of the transfer
         readings.reading_store(cluster=before, reading=delayed)
         assert {member.leader for member in bed.cluster.members.all()} == {heir}
 
