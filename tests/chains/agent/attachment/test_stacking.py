@@ -7,6 +7,7 @@ import os
 import random
 import signal
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -125,11 +126,19 @@ class Stack:
     def nf_pid(self, path):
         """Return the process that runs a chain's NFs."""
         chain = self.chains[path]
-        return self.box.events("chains.server.state")[-1]["nfs"][f"{chain.name}/{chain.nfs[0].name}"]["pid"]
 
-    def wait_for(self, column, path):
-        """Wait until a path has packets in a column of the samples."""
-        wait_until(lambda: self.counts(column)[path], f"{path} has packets {column}")
+        def reported():
+            pid = self.box.events("chains.server.state")[-1]["nfs"][f"{chain.name}/{chain.nfs[0].name}"][
+                "pid"
+            ]
+            if Path(f"/proc/{pid}").exists():
+                return pid
+            self.box.want(
+                self._server_spec(), "chains.server"
+            )  # it was replaced; a new revision reports the state
+            return None
+
+        return wait_until(reported, "the NFs' process is known", every_s=0.5)
 
     def counts(self, column):
         """Return a column of the classifier's samples, by path."""
@@ -247,19 +256,28 @@ def test_epoch_changes_of_either_chain_lose_and_reorder_nothing(tmp_path):
 
             wait_until(is_stalled, "packets are in flight", every_s=0.1)
 
-        for path, side in itertools.product((SITE, SLICE), (0, 1)):
-            direction, pid = return_number(path) if side else path, stack.nf_pid(path)
-            suspend(pid)  # so that the old epoch cannot drain
+        def change_epoch(path, side):
+            """Return whether packets were held. They are not if those in flight have left before the change."""
+            direction = return_number(path) if side else path
+            suspend(pid := stack.nf_pid(path))  # so that the old epoch cannot drain
             stall(side, direction)
             stack.epochs[path] = 3 - stack.epochs[path]
             stack.apply()
             send(side)
-            stack.wait_for("held", direction)
+            wait_until(
+                lambda: stack.counts("held")[direction] or not stack.counts("in_flight")[direction],
+                "packets are held, or the old epoch has drained",
+            )
+            were_held = stack.counts("held")[direction]
             with contextlib.suppress(ProcessLookupError):  # the forwarder may have replaced it
                 os.kill(pid, signal.SIGCONT)
             send(side)
             wire.check()
             wait_until(lambda: not any(stack.counts("in_flight").values()), "the samples are current")
+            return were_held
+
+        for path, side in itertools.product((SITE, SLICE), (0, 1)):
+            wait_until(partial(change_epoch, path, side), "an epoch changes while packets are held")
 
 
 @needs_bpf
