@@ -61,7 +61,7 @@ class Bmv2:
         self.process.rotate_log()
         indexes = {name: index for index, name in socket.if_nameindex()}
         self.missing_ports = [name for name in spec.ports if name not in indexes]
-        # By index: the switch does not notice that an interface was created anew.
+        # By index: the switch does not notice that an interface was recreated.
         ports = " ".join(
             f"{port}@{indexes[name]}" for port, name in enumerate(spec.ports, 1) if name in indexes
         )

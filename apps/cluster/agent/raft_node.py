@@ -162,7 +162,7 @@ class RaftNode:
     def spread(self, sends: Iterable[tuple[str, Message]]) -> None:
         """Send messages to members. Those that differ only in whom they go to are encoded once.
 
-        Only entries are left to the kernel or a switch to copy: heartbeats show whoever missed them what it lacks.
+        The kernel or a switch replicates only entries. Heartbeats are unicast, so a follower detects a lost copy.
         """
         for message, group in groupby(sends, itemgetter(1)):
             members, data = [to for to, _ in group], encode_message(message)
