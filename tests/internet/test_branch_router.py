@@ -83,6 +83,11 @@ def test_tables_and_rules_return_after_a_flush(operator):
         rules = run(*inside("b1-gw", "ip", "rule"))
         return set(rules.splitlines()), set(nft("b1-gw", "list tables").splitlines())
 
+    # Internet access through the headquarters uses the proxy, which stays until its last connection has ended.
+    wait_until(
+        lambda: not any("proxy" in table for table in installed()[1]), "the proxy is gone", every_s=0.3
+    )
+    wait_until(lambda: not any(rule.startswith("1:") for rule in installed()[0]), "its rule is gone")
     rules, _ = before = installed()
     nft("b1-gw", "flush ruleset")
     for priority in (int(rule.partition(":")[0]) for rule in rules):

@@ -11,7 +11,10 @@ import pytest
 
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.proxy import part
+from apps.wan.agent.proxy.interception import RULE
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.commands import run_program
+from nfvportal.linux.nftables import nft
 from nfvportal.linux.syscalls import write_sysctls
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S
@@ -95,3 +98,30 @@ def test_a_branch_fails_once_links_work_and_the_headquarters_does_not_accept_it(
     pairs = ManyPairs(1, interval_ms=300, multiplier=50)
     with without_realtime(), pairs.branches():
         with_gateway(body)
+
+
+@in_namespace
+def test_a_proxy_whose_rules_were_flushed_leaves_nothing_behind():
+    def installed():
+        listings = ("-4 route show table all type local", "mptcp endpoint", "mptcp limits")
+        return [run_program("ip", *words.split()) for words in listings]
+
+    async def switch_on_and_flush(gateway):
+        await gateway.apply(BRANCH)
+        assert all(now != earlier for now, earlier in zip(installed(), before, strict=True))
+        nft("flush", "ruleset")
+        ip(f"rule delete priority {RULE.priority}")
+
+    async def in_one_process(gateway):
+        await switch_on_and_flush(gateway)
+        ip(f"route flush table {RULE.table}")
+        await gateway.withdraw()
+
+    add_wan_wires()
+    add_lan()
+    before = installed()
+    with_gateway(in_one_process)
+    assert installed() == before
+    with_gateway(switch_on_and_flush)
+    with_gateway(lambda gateway: gateway.withdraw())
+    assert installed() == before

@@ -154,6 +154,20 @@ def test_what_is_carried_goes_on_when_the_proxy_is_switched_off(
     assert answer.result().startswith(f"{10 * SIZE} ")
 
 
+def test_the_rules_are_repaired_while_the_last_connections_drain(proxied, threads):
+    answer, pid = held(proxied, threads), proxy_pid(proxied, "gw-a")
+    switch(proxied, revision=7)
+    try:
+        wait_until(lambda: not proxy_pid(proxied, "gw-a"), "the gateway accepts no new connections")
+        proxied.output("gw-a", "nft delete table ip nfvportal_wan_proxy")
+        proxied.output("gw-a", "ip rule delete priority 1")
+        wait_until(lambda: "0x4e440001" in proxied.output("gw-a", "ip rule"), "the rule is back")
+        wait_until(lambda: "proxy" in proxied.output("gw-a", "nft list tables"), "the table is back")
+        assert not answer.done()
+    finally:
+        proxied.output("gw-a", f"kill -KILL {pid}")
+
+
 @pytest.fixture
 def firewall(proxied: Branch, request: pytest.FixtureRequest) -> Iterator[None]:
     """A firewall of the branch's gateway that refuses what nobody has allowed."""

@@ -82,7 +82,8 @@ class TcpProxy:
         self._stopped = STARTING
         self._table = NftTable(TABLE)
         self._routes = PolicyRoutes("TCP proxy", STEERING_PROTOCOL, {RULE.table})
-        self._is_removed = False
+        # Whether the kernel may hold our state; ``None``: unknown, an earlier agent may have left some.
+        self._is_installed: bool | None = None
         self._process: asyncio.subprocess.Process | None = None
         self._keeper: asyncio.Task[None] | None = None
 
@@ -99,8 +100,6 @@ class TcpProxy:
         if trouble:
             pairs = []
         line = json.dumps([_end_of(pair) for pair in pairs]).encode() + b"\n"
-        if not pairs:
-            self._table = NftTable(TABLE)  # ports that were shut out have another chance afterwards
         shut_out = await asyncio.to_thread(self._set_up, pairs) if pairs else []
         if line != self._line:
             self._line, self._numbers = line, [pair.number for pair in pairs]
@@ -108,9 +107,10 @@ class TcpProxy:
         is_kept = self._keeper is not None and not self._keeper.done()
         if pairs and not is_kept:
             self._keeper = asyncio.create_task(self._keep(), name="wan-proxy")
-        elif not pairs and not is_kept and not self._is_removed:
+        elif not pairs and is_kept:  # its last connections still need the rules
+            await asyncio.to_thread(self._ensure_rules, [])
+        elif not pairs and self._is_installed is not False:
             await asyncio.to_thread(self._remove)
-        self._is_removed = not pairs and not is_kept
         if trouble := trouble or _firewall_words(shut_out):
             raise InvalidInputError("tcp_proxy", trouble)
 
@@ -138,26 +138,29 @@ class TcpProxy:
             Interface and port of connections that the device's own firewall kept from us.
         """
         require_mptcp()
+        self._is_installed = True
         switches_set(SENDER_SWITCHES, is_wanted=True)
+        _set_endpoints([address for pair in pairs if pair.side == "a" for address in _addresses(pair)])
+        return [] if self._ensure_rules(pairs) else _shut_out()
+
+    def _ensure_rules(self, pairs: Collection[PairSpec]) -> bool:
+        """Deliver these pairs' new connections, and all open ones, to the process; return whether the table is new."""
         if refused := self._routes.ensure([ROUTE], [RULE]).refused:
             raise OSError(f"the kernel rejected the proxy's route: {refused[RULE.table]}")
-        _set_endpoints([address for pair in pairs if pair.side == "a" for address in _addresses(pair)])
         try:
-            is_new = self._table.ensure(_filter(pairs))
+            return self._table.ensure(_filter(pairs))
         except OSError as error:
             words = f"needs a kernel with nft_tproxy, nft_socket and nft_fib on this device ({error})"
             raise InvalidInputError("tcp_proxy", words[:400]) from error
-        return [] if is_new else _shut_out()
 
     def _remove(self) -> None:
         """Take back what this life or an earlier one set."""
-        with Netlink() as kernel:
-            if RULE not in kernel.rules(STEERING_PROTOCOL) and not has_table(TABLE):
-                return
-        self._table.ensure("")
-        _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
-        switches_set(SENDER_SWITCHES, is_wanted=False)
-        self._routes.ensure([], [])
+        if self._is_installed or _is_left_over():
+            self._table.ensure("")
+            _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
+            switches_set(SENDER_SWITCHES, is_wanted=False)
+            self._routes.ensure([], [])
+        self._is_installed = False
 
     async def _keep(self) -> None:
         while True:
@@ -224,6 +227,13 @@ def listens_at(number: int) -> str:
     '127.78.1.2'
     """
     return f"127.78.{number >> 8}.{number & 255}"
+
+
+def _is_left_over() -> bool:
+    """Whether the kernel holds any part of a proxy. Other programs may have flushed the rest."""
+    with Netlink() as kernel:
+        held: list[Route | Rule] = [*kernel.rules(STEERING_PROTOCOL), *kernel.routes(STEERING_PROTOCOL)]
+    return any(entry.table == RULE.table for entry in held) or has_table(TABLE)
 
 
 def _end_of(pair: PairSpec) -> End:
