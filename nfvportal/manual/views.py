@@ -1,7 +1,7 @@
 """The manual's pages and pictures."""
 
 from django.http import Http404, HttpRequest, HttpResponse
-from django.shortcuts import render
+from django.shortcuts import redirect, render
 from django.views.decorators.http import require_safe
 
 from nfvportal.accounts.access import Role, role_required
@@ -13,12 +13,16 @@ FILE_TYPES = {
     ".webp": "image/webp",
     ".json": "application/json",
 }
+# Pages of earlier releases, and where their content is now.
+MOVED = {"cluster/replicated-map.md": "cluster/store.md"}
 
 
 @require_safe
 @role_required(Role.VIEWER, by_site=True)
 def manual(request: HttpRequest, path: str = INDEX) -> HttpResponse:
     """Show a page of the manual, or return one of its pictures or schemas."""
+    if path in MOVED:
+        return redirect("manual-page", MOVED[path], permanent=True)
     file = manual_files().get(path)
     if file is None or file.suffix not in {".md", *FILE_TYPES}:
         raise Http404(f"The manual has no page {path}.")

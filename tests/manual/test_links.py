@@ -10,6 +10,7 @@ from markdown_it import MarkdownIt
 
 from nfvportal.manual import pages
 from nfvportal.manual.pages import DOCS_DIR, anchor_of, manual_files, manual_page, manual_search
+from nfvportal.manual.views import MOVED
 from tests.support.people import session_client
 
 CHECKOUT = DOCS_DIR.parent
@@ -90,6 +91,14 @@ def test_the_portal_serves_the_manual_and_nothing_else(client):
             assert not re.search(rb"<style|<[^>]* style=", response.content), path
     for path in ("../README.md", "%2e%2e/pyproject.toml", "wan", "missing.md", "%00"):
         assert viewer.get(f"/manual/{path}").status_code == 404, path
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize("path", MOVED)
+def test_a_page_of_an_earlier_release_leads_to_its_successor(path):
+    response = session_client("viewer").get(f"/manual/{path}", follow=True)
+    assert response.redirect_chain == [(f"/manual/{MOVED[path]}", 301)]
+    assert response.status_code == 200
 
 
 def test_rendering_and_search(tmp_path, monkeypatch):
