@@ -20,6 +20,11 @@ from tests.support.rack import SERVERS, loops_ensure
 from tests.support.whole_portal import WholePortal, whole_portal
 
 RATE_PPS, STEP_S = 150_000, 12
+# The sink's interface also receives ARP and neighbour discovery, which would hide lost frames.
+COUNTER = (
+    "table netdev bench { counter arrived {}; chain sink { "
+    'type filter hook ingress device "lan0" priority 0; ip protocol udp counter name arrived; }; }'
+)
 CHAIN = {
     "name": "busy",
     "rate_pps": RATE_PPS,
@@ -50,6 +55,7 @@ def operated(portal: WholePortal) -> Iterator[Row]:
         if device["name"] == "dc-generator":  # the demo's packets would be counted with ours
             _change(operator, "PATCH", f"/api/v1/inventory/devices/{device['id']}/", {"roles": []})
     operator.send("POST", "chains/", CHAIN, status=201)
+    assert (added := lab.exec("dc-sink", ["nft", COUNTER]))["exit_code"] == 0, added
 
     def apply(instances: int) -> None:
         _change(operator, "PUT", f"{API}/chains/busy/", {**CHAIN, "instances": instances})
@@ -85,10 +91,8 @@ def _kill(lab: LabClient) -> None:
 def _row(lab: LabClient, capture: Path, name: str, step: Callable[[], None]) -> Row:
     def arrived() -> int:
         time.sleep(2)  # nothing is under way
-        (link,) = json.loads(
-            lab.exec("dc-sink", ["ip", "-json", "-statistics", "link", "show", "lan0"])["stdout"]
-        )
-        return int(link["stats64"]["rx"]["packets"])
+        listed = lab.exec("dc-sink", ["nft", "--json", "list counter netdev bench arrived"])["stdout"]
+        return int(json.loads(listed)["nftables"][-1]["counter"]["packets"])
 
     before = arrived()
     with ThreadPoolExecutor(1) as pool:
