@@ -45,8 +45,8 @@ def client_make(**fields):
 class Service:
     """A deployed cluster with its agents."""
 
-    def __init__(self, root):
-        self.root, self.url = root, ""
+    def __init__(self, root, code=None):
+        self.root, self.url, self.code = root, "", code or root / "agent.zip"
         self.addresses, self.agents, self._offsets, self._sent = {}, {}, {}, {}
         self.network = f"127.{secrets.randbelow(200) + 20}.{secrets.randbelow(256)}"
         self.api = token_client("admin", can_write=True, name=f"admin-{self.network}")
@@ -68,14 +68,14 @@ class Service:
         self.start_agent(name)
 
     def start_agent(self, name):
-        """Start an agent from the archive that enrolment installs."""
+        """Start an agent from ``code``: by default, the archive that enrolment installs."""
         journal = self.root / name / "journal.jsonl"
         journal.unlink(missing_ok=True)
         self._offsets[name] = 0
         options = ["--device", name, "--portal", "none", "--state-dir", name, "--journal"]
         self.agents[name] = subprocess.Popen(
             [sys.executable, "-m", "nfvportal.agent", *options], cwd=self.root,
-            env={**os.environ, "PYTHONPATH": str(self.root / "agent.zip")}, preexec_fn=tether(signal.SIGKILL),
+            env={**os.environ, "PYTHONPATH": str(self.code)}, preexec_fn=tether(signal.SIGKILL),
         )  # fmt: skip
         wait_until(journal.exists, "the agent has started")
 
@@ -153,9 +153,9 @@ def servers_kill(root):
 
 
 @contextmanager
-def deployed(backend, root):
+def deployed(backend, root, code=None):
     """Run the cluster ``shared`` on the devices m1 to m3."""
-    service = Service(root)
+    service = Service(root, code)
     try:
         for name in NAMES:
             service.add_device(name)

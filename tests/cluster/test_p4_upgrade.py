@@ -1,0 +1,57 @@
+"""A cluster that the agents of an earlier release have started gets a P4 switch."""
+
+import asyncio
+import signal
+
+import pytest
+
+from apps.cluster.agent.raft_client import MapClient
+from nfvportal.inventory.models import Interface, Link
+from tests.compatibility.history import has_release, release_extract
+from tests.support.consensus import NAMES, deployed, device_make
+from tests.support.waiting import PATIENCE_S
+
+RELEASE = "645a898"
+pytestmark = [
+    pytest.mark.django_db,
+    pytest.mark.slow,
+    pytest.mark.skipif(not has_release(RELEASE), reason="needs the git history"),
+]
+
+
+def test_members_of_an_older_agent_restart_to_use_a_switch_and_keep_their_data(tmp_path):
+    async def call(method, *arguments):
+        async with (
+            asyncio.timeout(PATIENCE_S),
+            MapClient(file["endpoints"], bytes.fromhex(file["key"])) as client,
+        ):
+            return await getattr(client, method)(*arguments)
+
+    def is_probing(status):
+        return any("entries to 0 of 2 followers" in one["detail"] for one in status["members"])
+
+    switch = device_make("switch", "127.9.9.9")
+    (release := tmp_path / "release").mkdir()
+    release_extract(RELEASE, release, "apps", "nfvportal", "pyproject.toml", "manage.py")
+    with deployed("raft", tmp_path, code=release) as service:
+        file = service.connection()
+        asyncio.run(call("write", "a", "kept"))
+        old_pids = set(map(service.pid, NAMES))
+
+        service.code = tmp_path / "agent.zip"
+        for name in NAMES:
+            service.stop_agent(name, signal.SIGTERM)
+            service.start_agent(name)
+            port = Interface.objects.create(device=switch, name=f"to-{name}")
+            Link.objects.create(
+                name=name, a=port, b=Interface.objects.get(device__name=name), capacity_bps=10**9
+            )
+        service.connection("second")
+        assert set(map(service.pid, NAMES)) == old_pids, "an update alone restarts no member"
+
+        service.change("patch", service.url, {"switch": "switch"})
+        service.wait(
+            lambda status: status["is_ready"] and is_probing(status), "the leader looks for the switch"
+        )
+        assert not old_pids & set(map(service.pid, NAMES))
+        assert asyncio.run(call("read", "a")).text == "kept"
