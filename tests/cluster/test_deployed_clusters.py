@@ -1,6 +1,5 @@
 """Deployed clusters on real agents. The etcd on PATH is used, or else that of the virtual environment."""
 
-import asyncio
 import json
 import re
 import shutil
@@ -15,14 +14,13 @@ from http.client import HTTPException, HTTPSConnection
 import pytest
 
 from apps.cluster.agent.connection import tls_context
-from apps.cluster.agent.raft_client import MapClient
 from apps.cluster.agent.server.etcd_admin import EtcdAdmin
 from apps.cluster.agent.server.spec import parse_server_spec
 from apps.cluster.agent.values import Access, RefusedError
 from apps.cluster.models import Cluster, DeploymentClient
 from apps.cluster.services.readings import clusters_read
 from nfvportal.linux.commands import find_program
-from tests.support.consensus import API, NAMES, deployed
+from tests.support.consensus import API, NAMES, deployed, map_call
 from tests.support.devices import desired_spec
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -185,16 +183,9 @@ def test_etcd_grows_from_a_snapshot_and_drops_a_leader_without_an_agent(tmp_path
 
 
 def test_the_life_of_a_raft_cluster(tmp_path):
-    async def call(method, *arguments):
-        async with (
-            asyncio.timeout(PATIENCE_S),
-            MapClient(file["endpoints"], bytes.fromhex(file["key"])) as client,
-        ):
-            return await getattr(client, method)(*arguments)
-
     with deployed("raft", tmp_path) as service:
         file = service.connection()
-        asyncio.run(call("write", "a", "kept"))
+        map_call(file, "write", "a", "kept")
         wait_monitored(service, NAMES)
 
         pid = service.pid("m1")
@@ -206,7 +197,7 @@ def test_the_life_of_a_raft_cluster(tmp_path):
         service.stop_agent("m3")
         for name in NAMES:
             service.kill(name)
-        assert asyncio.run(call("read", "a")).text == "kept"
+        assert map_call(file, "read", "a").text == "kept"
         with socket.create_server((service.addresses["m3"], 4750)):
             service.start_agent("m3")
             service.wait(

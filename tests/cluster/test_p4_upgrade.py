@@ -1,15 +1,12 @@
 """A cluster that the agents of an earlier release have started gets a P4 switch."""
 
-import asyncio
 import signal
 
 import pytest
 
-from apps.cluster.agent.raft_client import MapClient
 from nfvportal.inventory.models import Interface, Link
 from tests.compatibility.history import has_release, release_extract
-from tests.support.consensus import NAMES, deployed, device_make
-from tests.support.waiting import PATIENCE_S
+from tests.support.consensus import NAMES, deployed, device_make, map_call
 
 RELEASE = "645a898"
 pytestmark = [
@@ -20,13 +17,6 @@ pytestmark = [
 
 
 def test_members_of_an_older_agent_restart_to_use_a_switch_and_keep_their_data(tmp_path):
-    async def call(method, *arguments):
-        async with (
-            asyncio.timeout(PATIENCE_S),
-            MapClient(file["endpoints"], bytes.fromhex(file["key"])) as client,
-        ):
-            return await getattr(client, method)(*arguments)
-
     def is_probing(status):
         return any("entries to 0 of 2 followers" in one["detail"] for one in status["members"])
 
@@ -35,7 +25,7 @@ def test_members_of_an_older_agent_restart_to_use_a_switch_and_keep_their_data(t
     release_extract(RELEASE, release, "apps", "nfvportal", "pyproject.toml", "manage.py")
     with deployed("raft", tmp_path, code=release) as service:
         file = service.connection()
-        asyncio.run(call("write", "a", "kept"))
+        map_call(file, "write", "a", "kept")
         old_pids = set(map(service.pid, NAMES))
 
         service.code = tmp_path / "agent.zip"
@@ -54,4 +44,4 @@ def test_members_of_an_older_agent_restart_to_use_a_switch_and_keep_their_data(t
             lambda status: status["is_ready"] and is_probing(status), "the leader looks for the switch"
         )
         assert not old_pids & set(map(service.pid, NAMES))
-        assert asyncio.run(call("read", "a")).text == "kept"
+        assert map_call(file, "read", "a").text == "kept"

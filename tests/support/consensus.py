@@ -3,6 +3,7 @@
 The agents run offline, so they never have a portal: ``sync`` carries their specs and samples.
 """
 
+import asyncio
 import json
 import os
 import secrets
@@ -11,6 +12,7 @@ import subprocess
 import sys
 from contextlib import contextmanager, suppress
 
+from apps.cluster.agent.raft_client import MapClient
 from apps.cluster.agent.server.process import ServerProcess
 from apps.cluster.services.deployment_clients import client_issue
 from apps.cluster.services.deployments import deployment_create, server_reports_store
@@ -21,7 +23,7 @@ from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import Device, Interface, Site
 from nfvportal.supervise.tether import tether
 from tests.support.people import token_client
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 API = "/api/v1/cluster/"
 NAMES = ("m1", "m2", "m3")
@@ -40,6 +42,19 @@ def client_make(**fields):
     members = [{"device": device_make(name, f"127.9.9.{name[1:]}")} for name in NAMES]
     deployment = deployment_create(name="shared", members=members, actor=None)
     return client_issue(deployment=deployment, name="firewalls", **fields, actor=None)
+
+
+def map_call(file, method, *arguments):
+    """Call a method of ``MapClient`` on the Raft cluster of a connection file."""
+
+    async def call():
+        async with (
+            asyncio.timeout(PATIENCE_S),
+            MapClient(file["endpoints"], bytes.fromhex(file["key"])) as client,
+        ):
+            return await getattr(client, method)(*arguments)
+
+    return asyncio.run(call())
 
 
 class Service:
