@@ -29,7 +29,7 @@ class ServerForm(GuidedForm):
         "A chain server runs network functions for a classifier on another machine. "
         "Both must be on the same Ethernet segment."
     )
-    manual = "chains/servers.md"
+    manual = "chains/deployment.md#run-nfs-on-separate-servers"
     steps = (Step("Device", ["site", "name"], _FABRIC.format("classifier")),)
 
     site = site_field()

@@ -13,8 +13,18 @@ FILE_TYPES = {
     ".webp": "image/webp",
     ".json": "application/json",
 }
-# Pages of earlier releases, and where their content is now.
-MOVED = {"cluster/replicated-map.md": "cluster/store.md"}
+# Pages of earlier releases, and where their content is now. Targets have no fragment, so that a browser
+# keeps that of the old address.
+MOVED = {
+    "chains/managed.md": "chains/deployment.md",
+    "chains/replies.md": "chains/concepts.md",
+    "chains/rollout.md": "chains/deployment.md",
+    "chains/servers.md": "chains/deployment.md",
+    "cluster/repairs.md": "cluster/diagnosis.md",
+    "cluster/replicated-map.md": "cluster/store.md",
+    "wan/disjoint-paths.md": "wan/options.md",
+    "wan/repairs.md": "wan/troubleshoot.md",
+}
 
 
 @require_safe

@@ -94,11 +94,24 @@ def test_the_portal_serves_the_manual_and_nothing_else(client):
 
 
 @pytest.mark.django_db
-@pytest.mark.parametrize("path", MOVED)
-def test_a_page_of_an_earlier_release_leads_to_its_successor(path):
+@pytest.mark.parametrize(
+    ("path", "anchor"),
+    [
+        ("chains/managed.md", "the-sites-chain"),
+        ("chains/replies.md", "reply-to-senders"),
+        ("chains/rollout.md", "roll-a-chain-out-to-many-sites"),
+        ("chains/servers.md", "server-failover"),
+        ("cluster/repairs.md", "when-a-repair-fails"),
+        ("cluster/replicated-map.md", "the-raft-backend"),
+        ("wan/disjoint-paths.md", "disjoint-paths"),
+        ("wan/repairs.md", "automatic-repairs"),
+    ],
+)
+def test_a_page_of_an_earlier_release_leads_to_its_successor(path: str, anchor: str) -> None:
     response = session_client("viewer").get(f"/manual/{path}", follow=True)
     assert response.redirect_chain == [(f"/manual/{MOVED[path]}", 301)]
     assert response.status_code == 200
+    assert f'id="{anchor}"' in response.content.decode()
 
 
 def test_rendering_and_search(tmp_path, monkeypatch):
