@@ -17,11 +17,13 @@ FILE_TYPES = {
 # keeps that of the old address.
 MOVED = {
     "chains/managed.md": "chains/deployment.md",
+    "chains/python-nf-reference.md": "reference/python-nf.md",
     "chains/replies.md": "chains/concepts.md",
     "chains/rollout.md": "chains/deployment.md",
     "chains/servers.md": "chains/deployment.md",
     "cluster/repairs.md": "cluster/diagnosis.md",
     "cluster/replicated-map.md": "cluster/store.md",
+    "deprecations.md": "reference/deprecations.md",
     "wan/disjoint-paths.md": "wan/options.md",
     "wan/repairs.md": "wan/troubleshoot.md",
 }

@@ -98,11 +98,13 @@ def test_the_portal_serves_the_manual_and_nothing_else(client):
     ("path", "anchor"),
     [
         ("chains/managed.md", "the-sites-chain"),
+        ("chains/python-nf-reference.md", "action-profile"),
         ("chains/replies.md", "reply-to-senders"),
         ("chains/rollout.md", "roll-a-chain-out-to-many-sites"),
         ("chains/servers.md", "server-failover"),
         ("cluster/repairs.md", "when-a-repair-fails"),
         ("cluster/replicated-map.md", "the-raft-backend"),
+        ("deprecations.md", "live-stream"),
         ("wan/disjoint-paths.md", "disjoint-paths"),
         ("wan/repairs.md", "automatic-repairs"),
     ],

@@ -1,4 +1,4 @@
-"""Deprecated REST routes of ``chains``; see ``docs/deprecations.md``."""
+"""Deprecated REST routes of ``chains``; see ``docs/reference/deprecations.md``."""
 
 from typing import Any, ClassVar
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-# TABLE: deprecated name -> standard name; see ``docs/deprecations.md``.
+# TABLE: deprecated name -> standard name; see ``docs/reference/deprecations.md``.
 STANDARD_NAMES: Final = {
     "witness": "message",
     "replies_meet": "return_nfs",

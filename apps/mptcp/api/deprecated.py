@@ -1,4 +1,4 @@
-"""Deprecated REST routes of ``mptcp``; see ``docs/deprecations.md``."""
+"""Deprecated REST routes of ``mptcp``; see ``docs/reference/deprecations.md``."""
 
 from typing import ClassVar
 

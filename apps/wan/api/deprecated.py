@@ -1,4 +1,4 @@
-"""Deprecated REST routes of ``wan``; see ``docs/deprecations.md``."""
+"""Deprecated REST routes of ``wan``; see ``docs/reference/deprecations.md``."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The deprecated REST routes under ``notices/``; see ``docs/deprecations.md``."""
+"""The deprecated REST routes under ``notices/``; see ``docs/reference/deprecations.md``."""
 
 from drf_spectacular.utils import extend_schema
 from rest_framework.routers import SimpleRouter

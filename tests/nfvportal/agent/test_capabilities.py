@@ -46,5 +46,5 @@ def test_a_disabled_feature_is_missing_and_one_that_cannot_be_tried_is_unknown()
 
 
 def test_the_manual_lists_every_capability() -> None:
-    page = (Path(__file__).parents[3] / "docs/systems.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/kernel-capabilities.md").read_text()
     assert [name for name in CAPABILITIES if f"| `{name}` |" not in page] == []

@@ -53,7 +53,8 @@ def test_examples_export_and_apply_to_an_empty_portal_identically(tmp_path, monk
 
 def test_manual_lists_every_section_and_its_first_example_applies(tmp_path):
     manual = (ROOT / "docs" / "configuration.md").read_text()
-    assert [name for name in registry().config_sections if f"`{name}`" not in manual] == []
+    reference = (ROOT / "docs" / "reference" / "configuration.md").read_text()
+    assert [name for name in registry().config_sections if f"`{name}`" not in reference] == []
     (tmp_path / "a.yml").write_text(re.findall(r"(?s)```yaml\n(.*?)```", manual)[0])
     assert "Applied: 3 created" in config("apply", tmp_path)
 

@@ -55,7 +55,8 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
             "rules[].action",
             _ACTION,
             "`allow`",
-            "`deny` drops the packet. `reject` also [replies](../chains/concepts.md#reply-to-senders) with a TCP reset or an ICMP error.",
+            "`deny` drops the packet. `reject` also [replies](../chains/concepts.md#reply-to-senders) "
+            "with a TCP reset or an ICMP error.",
         ),
         *_MATCH,
         Parameter("default", _ACTION, "`deny`", "Action if no rule matches. Non-IP frames always pass."),

@@ -60,7 +60,7 @@ class Log(NamedTuple):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Manifest:
-    """A validated manifest; ``source`` is its file's name. docs/chains/programs.md describes the fields."""
+    """A validated manifest; ``source`` is its file's name. See docs/reference/program-manifest.md."""
 
     source: str
     version: str
