@@ -1,4 +1,4 @@
-"""The examples of 645a898, unchanged from git history, work with today's code. Today's use only documented names."""
+"""The examples of releases, unchanged from git history, work with today's code. Today's use only documented names."""
 
 import asyncio
 import json
@@ -18,22 +18,29 @@ from nfvportal.config.services import config_apply, config_export
 from tests.compatibility.documented_names import exported_names, imported_names, listed_names
 from tests.compatibility.history import CHECKOUT, has_release, release_extract
 from tests.compatibility.snapshot import SNAPSHOTS
-from tests.compatibility.stored.installation import Installation
+from tests.compatibility.stored.installation import WITH_CONFIGURATION, Installation
 from tests.support.nf_packages import Environment
 
-RELEASE = "645a898"
-PACKAGES = ("diskwatch", "block_list", "link_guard")
 MANUAL = (CHECKOUT / "docs/plugins.md").read_text().partition("### What an app may import and extend")[2]
 
 
+def packages_in(examples):
+    return [path.parent for path in examples.glob("*/pyproject.toml")]
+
+
+@pytest.fixture(scope="module", params=WITH_CONFIGURATION)
+def release(request):
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def examples(tmp_path_factory):
+def examples(release, tmp_path_factory):
     """The release's ``examples/``. Each package has the metadata that pip would write, next to its code."""
-    if not has_release(RELEASE):
-        pytest.skip(f"git history does not hold {RELEASE}: this needs a full clone")
+    if not has_release(release):
+        pytest.skip(f"git history does not hold {release}: this needs a full clone")
     tree = tmp_path_factory.mktemp("examples")
-    release_extract(RELEASE, tree, "examples")
-    for folder in (tree / "examples" / name for name in PACKAGES):
+    release_extract(release, tree, "examples")
+    for folder in packages_in(tree / "examples"):
         project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]
         info = folder / f"nfvportal_{folder.name}-{project['version']}.dist-info"
         info.mkdir()
@@ -48,7 +55,7 @@ def python(examples, tmp_path_factory):
     """A Python that has today's code and the old packages."""
     environment = Environment(tmp_path_factory.mktemp("venv"))
     # Read before checkout.pth, in case a developer has installed today's examples.
-    (environment.packages / "_examples.pth").write_text("\n".join(str(examples / name) for name in PACKAGES))
+    (environment.packages / "_examples.pth").write_text("\n".join(map(str, packages_in(examples))))
     return environment.python
 
 
@@ -98,6 +105,13 @@ def test_an_nf_passes_its_check_and_blocks_some_packets(python, name, params, vi
     report = json.loads(run(python, "-m", "nfvportal", "nf", "check", name, *options))
     assert report["problems"] == []
     assert 0 < report["counters"]["blocked_packets"] < 300
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", WITH_CONFIGURATION[1:], indirect=True)
+def test_the_dns_filter_passes_its_check(python):
+    options = ["--params", '{"domains": ["ads.example"]}', "--packets", "300", "--json"]
+    assert json.loads(run(python, "-m", "nfvportal", "nf", "check", "dns_filter", *options))["problems"] == []
 
 
 @pytest.mark.slow
@@ -156,6 +170,6 @@ def test_an_example_uses_only_what_the_manual_lists(package):
             assert f"`{name}`" in MANUAL, f"{template.name} uses {name}"
 
 
-def test_the_snapshot_guards_what_the_examples_import(examples):
-    guarded = json.loads((SNAPSHOTS / f"{RELEASE}.json").read_text())["signatures"].keys()
+def test_the_snapshot_guards_what_the_examples_import(release, examples):
+    guarded = json.loads((SNAPSHOTS / f"{release}.json").read_text())["signatures"].keys()
     assert "nfvportal.accounts.access:Role" in imported_names(examples) <= guarded

@@ -20,7 +20,9 @@ from nfvportal.supervise.postgres import binaries_find
 from tests.compatibility.history import CHECKOUT
 
 HERE = Path(__file__).resolve().parent
-RELEASES = ("a82d4e8", "8486d07", "645a898")
+RELEASES = ("a82d4e8", "8486d07", "645a898", "5dd0176")
+# Those that have backups and agent updates; those that also have configuration files, examples and the replicated map.
+WITH_BACKUPS, WITH_CONFIGURATION = RELEASES[1:], RELEASES[2:]
 
 
 def database_url(name: str) -> str:

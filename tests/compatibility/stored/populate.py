@@ -24,6 +24,7 @@ from nfvportal.inventory.models import Device  # noqa: E402
 
 HAS_SHARED_ALARMS = find_spec("nfvportal.alarms") is not None
 HAS_SLICES = find_spec("apps.slices") is not None
+HAS_LAN = find_spec("apps.wan.lan_specs") is not None
 PASSWORD = "password of olga"
 LISTS = (
     "tokens", "audit", "events", "jobs", "inventory/sites", "inventory/devices", "inventory/interfaces",
@@ -33,7 +34,9 @@ LISTS = (
     "wan/links", "wan/virtual-subnets", "wan/map-epochs", "wan/failovers", "alarms", "notices/recipients",
     "cluster/clusters", "cluster/deployments", "cluster/clients", "automation/rules", "automation/matches",
     "interfaces/runs", "chains/attachment-points", "netbox/sources", "notifications/maintenance-windows",
-    "slices/slices", "wan/bgp-neighbours", "wan/gateway-routing",
+    "slices/slices", "wan/bgp-neighbours", "wan/gateway-routing", "wan/networks", "wan/dhcp-reservations",
+    "wan/port-forwards", "wan/zone-policies", "wan/lan-settings", "wan/standbys", "wan/failover-tests",
+    "chains/rule-sets", "chains/rule-set-versions", "chains/signature-overrides",
 )  # fmt: skip
 DETAILS = {
     "chains/chains": "name",
@@ -295,7 +298,7 @@ async def map_write(folder):
     return values
 
 
-def responses_of(client):
+def responses_of(client, further_paths):
     responses = {}
 
     def get(path):
@@ -311,6 +314,8 @@ def responses_of(client):
             get(f"{name}/{row[DETAILS[name]]}/")
     for pk in Device.objects.values_list("pk", flat=True):
         get(f"inventory/devices/{pk}/desired-states/")
+    for path in further_paths:
+        assert get(path), path
     return responses
 
 
@@ -329,12 +334,17 @@ def main():
     add_wan(client)
     if HAS_SHARED_ALARMS:
         secrets |= add_since_shared_alarms(user)
-    recorded = {}
+    recorded, further_paths = {}, []
     if HAS_SLICES:
         recorded["map"] = asyncio.run(map_write(Path(sys.argv[1]).with_name("map")))
         secrets |= add_configuration()
+        if HAS_LAN:
+            from populate_sites import add_lan, add_rule_set, add_wan_history
+
+            further_paths = add_wan_history() + add_lan(user)
+            add_rule_set(user)
         add_slices_and_automation(client, user)
-    recorded |= {"at_s": time.time(), "secrets": secrets, "responses": responses_of(client)}
+    recorded |= {"at_s": time.time(), "secrets": secrets, "responses": responses_of(client, further_paths)}
     Path(sys.argv[1]).write_text(json.dumps(recorded, indent=1))
 
 

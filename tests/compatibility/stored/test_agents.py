@@ -21,7 +21,7 @@ from nfvportal.lab.isolation import probe_isolation
 from nfvportal.supervise.tether import tether
 from tests.compatibility.history import has_release, release_extract
 from tests.compatibility.stored.in_namespace import PORT
-from tests.compatibility.stored.installation import HERE
+from tests.compatibility.stored.installation import HERE, WITH_BACKUPS
 from tests.support.web import eventually, in_database, web_serve
 
 pytestmark = pytest.mark.lab
@@ -96,7 +96,7 @@ def without_sensor():
     DesiredState.objects.filter(role__startswith="mptcp.").delete()
 
 
-@pytest.mark.parametrize("release", ["8486d07", "645a898"])
+@pytest.mark.parametrize("release", WITH_BACKUPS)
 async def test_an_old_agent_enrols_works_and_updates_itself(source, upgraded, tmp_path):
     def update():
         job = Job.objects.create(kind="inventory.update_agents", params={})

@@ -1,4 +1,4 @@
-"""Files that 645a898 wrote still open: its exported configuration, and the log of a replicated map."""
+"""Files that releases wrote still open: the exported configuration, and the log of a replicated map."""
 
 import asyncio
 import json
@@ -16,19 +16,18 @@ from apps.cluster.engine.raft.protocol import Entry, Persist
 from nfvportal.config.bundle import bundle_read
 from nfvportal.config.services import config_apply, config_export
 from nfvportal.inputs.documents import read_document
-from tests.compatibility.stored.installation import HERE
+from tests.compatibility.stored.installation import HERE, WITH_CONFIGURATION
 from tests.compatibility.stored.test_upgrade import differences
 
-RELEASE = "645a898"
+pytestmark = pytest.mark.parametrize("release", WITH_CONFIGURATION)
 
 
-@pytest.fixture(scope="module")
-def files():
-    with tarfile.open(HERE / f"{RELEASE}.tar.gz") as archive:
+@pytest.fixture
+def files(release):
+    with tarfile.open(HERE / f"{release}.tar.gz") as archive:
         return {member.name: archive.extractfile(member).read() for member in archive}
 
 
-@pytest.mark.parametrize("release", [RELEASE])
 def test_the_export_changes_nothing_in_the_upgraded_portal(files, upgraded):
     bundle = bundle_read([("config.yaml", files["config.yaml"])], reads_host=True)
     assert config_apply(bundle, actor="ci", prune=True).changes == []

@@ -31,7 +31,7 @@ from nfvportal.netbox.models import Source
 from nfvportal.notices.models import Recipient
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.postgres import binaries_find, binaries_major
-from tests.compatibility.stored.installation import HERE, RELEASES
+from tests.compatibility.stored.installation import HERE, RELEASES, WITH_BACKUPS
 from tests.support.chains import deployed
 
 every_release = pytest.mark.parametrize("release", RELEASES)
@@ -40,8 +40,7 @@ first_release = pytest.mark.parametrize("release", ["a82d4e8"])
 # Columns that an upgrade may rewrite or replace; other tests here check what became of them.
 RECOMPUTED = {"inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes"}}
 REWRITTEN = {
-    "645a898": RECOMPUTED,
-    "8486d07": RECOMPUTED,
+    **dict.fromkeys(RELEASES, RECOMPUTED),
     "a82d4e8": {
         **RECOMPUTED,
         "audit_auditentry": {"before", "after"},  # secrets are masked
@@ -59,6 +58,16 @@ ADDED_UNTIL_645A898 = (
     "cluster_deploymentclient", "cluster_deploymentmember", "interfaces_actionrun", "netbox_source", "slices_slice",
     "wan_bgpneighbour", "wan_gatewayrouting", "wan_reservation", "wan_reservationreport",
 )  # fmt: skip
+# Tables that a release's recording must fill.
+FILLED = {
+    "645a898": ADDED_UNTIL_645A898,
+    "5dd0176": (
+        *ADDED_UNTIL_645A898, "chains_ruleset", "chains_rulesetversion", "chains_signatureoverride", "wan_classmonth",
+        "wan_dhcpreservation", "wan_drill", "wan_formerlink", "wan_lannetwork", "wan_lanreport", "wan_lansettings",
+        "wan_linkhour", "wan_linkminute", "wan_linksample", "wan_portforward", "wan_standby", "wan_usagehour",
+        "wan_zonepolicy",
+    ),
+}  # fmt: skip
 
 
 def lost_rows(before, after, rewritten):
@@ -149,8 +158,7 @@ def test_every_row_keeps_its_values(release, upgrade):
     installation = upgrade(release)
     for table in ("chains_deployment", "mptcp_verdict", "wan_failoverevent", "inventory_desiredstate"):
         assert installation.before[table], "the recording has rows in every app"
-    if release == "645a898":
-        assert [table for table in ADDED_UNTIL_645A898 if not installation.before[table]] == []
+    assert [table for table in FILLED.get(release, ()) if not installation.before[table]] == []
     assert lost_rows(installation.before, installation.tables(), REWRITTEN[release]) == {}
 
 
@@ -198,7 +206,7 @@ def test_pages_show_the_stored_objects(upgraded):
     client = Client()
     client.force_login(User.objects.get(username="olga"))
     rows = upgraded.tables()
-    pages = ["/", "/alarms/", "/audit/", "/jobs/", "/chains/placement/", "/wan/pairs/branch-hq/"]
+    pages = ["/", "/alarms/", "/audit/", "/jobs/", "/chains/placement/"]
     for pattern, table in (
         ("/devices/{id}/", "inventory_device"),
         ("/chains/{name}/", "chains_chain"),
@@ -206,6 +214,8 @@ def test_pages_show_the_stored_objects(upgraded):
         ("/mptcp/connections/{id}/", "mptcp_connection"),
         ("/mptcp/captures/{id}/", "mptcp_capture"),
         ("/automation/rules/{id}/", "automation_rule"),
+        ("/sites/{id}/", "inventory_site"),
+        ("/wan/pairs/{name}/", "wan_sitepair"),
         ("/slices/{name}/", "slices_slice"),
     ):
         pages += [pattern.format(**row) for row in rows[table]]
@@ -270,7 +280,7 @@ def test_migrated_alarms_close_like_new_ones(upgraded, monkeypatch):
 
 
 @first_release
-@pytest.mark.parametrize("backup", ["8486d07", "645a898"])
+@pytest.mark.parametrize("backup", WITH_BACKUPS)
 def test_a_backup_replaces_another_portal(backup, upgraded, upgrade, monkeypatch):
     """The other portal has today's tables, other rows and other keys."""
     other_keys = keys_ensure(upgraded.paths)
