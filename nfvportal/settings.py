@@ -2,6 +2,7 @@
 
 from ipaddress import ip_network
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
@@ -323,7 +324,7 @@ def _app_setting(name: str, declared: Setting) -> object:
     if isinstance(declared.default, bool):
         return flag(name, declared.default)
     if isinstance(declared.default, str):
-        return setting(name, declared.default)
+        return setting(name, declared.default, resolve_name(declared.check) if declared.check else str)
     return number(name, declared.default)
 
 

@@ -6,7 +6,6 @@ from ipaddress import IPv4Network, collapse_addresses
 
 from apps.wan.engine.addresses import EVERYWHERE, of_version
 from apps.wan.engine.internet_policy import (
-    DEFAULT_TARGETS,
     HEADQUARTERS,
     LOCAL,
     PRIVATE,
@@ -70,7 +69,7 @@ def internet_policy(pair: SitePair, side: str) -> InternetPolicy | None:
         tuple(
             ClassAccess(modes[each.name], class_matches(pair, each)) for each in CLASSES if each.name in modes
         ),
-        tuple(pair.internet_targets or DEFAULT_TARGETS),
+        pair.effective_targets,
         tuple(map(_match, inbound)),
         adds_default_route=is_backhauled and EVERYWHERE[4] not in pair.remote_prefixes,
         falls_back=falls_back(pair),

@@ -13,6 +13,7 @@ from nfvportal.plugins import (
     NavItem,
     Periodic,
     Retention,
+    Setting,
     Topic,
     UserRole,
 )
@@ -353,6 +354,14 @@ MANIFEST = AppManifest(
     backup_excludes=["wan_linksample*", "wan_trafficbin*"],
     demo_seeds=["apps.wan.seeds:seed_demo"],
     demo=Demo("apps.wan.seeds:demo_setup", traffic_roles=["lab.traffic"]),
+    settings={
+        "INTERNET_TARGETS": Setting(
+            "1.1.1.1,8.8.8.8,9.9.9.9",
+            "health check targets of every site pair that has none of its own: up to four IPv4 addresses, which "
+            "branch gateways ping through each provider",
+            check="apps.wan.formats.settings:check_targets",
+        )
+    },
     checks=["apps.wan.checks:steps"],
     benchmarks={
         "wan": Benchmark(

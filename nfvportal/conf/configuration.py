@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from nfvportal.conf.setting_checks import CHECKS
+from nfvportal.conf.setting_checks import CHECKS, Check
 from nfvportal.inputs.text import read_bytes
 from nfvportal.inputs.values import parse_flag, parse_number, parse_whole
 from nfvportal.lib.errors import InvalidInputError
@@ -112,11 +112,11 @@ def _parsed(name: str, parse: Callable[[Any], T | None]) -> T | None:
     return None
 
 
-def setting(name: str, default: str = "") -> str:
+def setting(name: str, default: str = "", check: Check = str) -> str:
     """Return a setting as text. A JSON list becomes comma-separated text, and an object in ``*_OPTIONS`` JSON text.
 
     Raises:
-        SettingError: the value is invalid; see ``setting_checks``.
+        SettingError: the value fails its check: that in ``setting_checks``, or else ``check``.
     """
 
     def parse(value: Any) -> str | None:
@@ -127,7 +127,7 @@ def setting(name: str, default: str = "") -> str:
         items = value if isinstance(value, list) else [value]
         if any(item is None or isinstance(item, bool | list | dict) for item in items):
             raise InvalidInputError("", "must be text in double quotes, or a list of such texts")
-        return CHECKS.get(name, str)(",".join(map(str, items)))
+        return CHECKS.get(name, check)(",".join(map(str, items)))
 
     return _parsed(name, parse) or default
 

@@ -80,7 +80,7 @@ class KernelNeed:
 
     Args:
         title: the feature, as the subject of a sentence: ``The TCP proxy``.
-        capabilities: names from ``docs/systems.md``.
+        capabilities: names from ``docs/reference/kernel-capabilities.md``.
         fallback: continues the sentence if the feature also works without them. Forms then do not warn.
     """
 
@@ -294,10 +294,16 @@ class NavItem:
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """A setting, read like the portal's own into ``django.conf.settings``. Its value has the type of the default."""
+    """A setting, read like the portal's own into ``django.conf.settings``. Its value has the type of the default.
+
+    Args:
+        check: for a text setting, ``(str) -> str``. It returns the value normalised, or raises ``InvalidInputError``,
+            which stops the start. Its module is imported before Django is set up.
+    """
 
     default: str | int | float | bool
     description: str
+    check: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -329,7 +335,7 @@ class Demo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AppManifest:
-    """Everything that an app adds to the portal and to agents. ``docs/plugins.md`` describes each field."""
+    """Everything that an app adds to the portal and to agents. See ``docs/reference/app-manifest.md``."""
 
     name: str
     title: str

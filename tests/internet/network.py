@@ -9,7 +9,6 @@
 
 from contextlib import contextmanager
 
-from apps.wan.engine.internet_policy import DEFAULT_TARGETS
 from tests.sites.network import (
     LANS,
     MANAGEMENT,
@@ -22,6 +21,7 @@ from tests.sites.network import (
     run,
     wire,
 )
+from tests.support.whole_portal import INTERNET_TARGETS
 
 WEB, HEADQUARTERS, BEHIND_NAT = "192.0.2.6", "203.0.113.2", "172.31.0.2"
 HOSTS = {site: LANS[site][0].replace(".1/24", ".10") for site in SITES}
@@ -96,7 +96,7 @@ def make_internet():
     ip("net", "address add 10.255.7.2/30 dev portal")
     ip("net", "link set portal up")
     _masquerade("net", "portal")
-    for target in DEFAULT_TARGETS:
+    for target in INTERNET_TARGETS:
         ip("net", f"address add {target}/32 dev lo")
     attach("web", "eth0", f"{WEB}/30", "net", "web", "192.0.2.5")
     attach("hq-gw", "wan1", f"{HEADQUARTERS}/30", "net", "hq", "203.0.113.1")

@@ -140,3 +140,25 @@ def test_settings_of_a_removed_app_are_ignored(start, monkeypatch):
         installed.setattr(registry(), "settings", declared)
         assert start(content).DISKWATCH_INTERVAL_S == 0.5
     assert not hasattr(start(content), "DISKWATCH_INTERVAL_S")
+
+
+def test_health_check_targets_are_a_list_or_text(start):
+    assert start({}).INTERNET_TARGETS == "1.1.1.1,8.8.8.8,9.9.9.9"
+    assert start({"internet_targets": ["192.0.2.6", "10.0.0.1"]}).INTERNET_TARGETS == "192.0.2.6,10.0.0.1"
+    assert (
+        start({}, INTERNET_TARGETS=" 192.0.2.6; 10.0.0.1 192.0.2.6,").INTERNET_TARGETS == "192.0.2.6,10.0.0.1"
+    )
+
+
+@pytest.mark.parametrize(
+    ("value", "message"),
+    [
+        ("ping.example", "'ping.example' must be the IPv4 address of a remote host"),
+        ("192.0.2.6, 2001:db8::1", "'2001:db8::1' must be the IPv4 address"),
+        (",", "must be a list of 1 to 4 IPv4 addresses"),
+        ([f"192.0.2.{last}" for last in range(1, 6)], "must be a list of 1 to 4 IPv4 addresses"),
+    ],
+)
+def test_an_apps_check_of_its_setting_stops_the_start(start, value, message):
+    with pytest.raises(SystemExit, match=f"line 2: internet_targets: {message}"):
+        start({"internet_targets": value})

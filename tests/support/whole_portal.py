@@ -33,6 +33,8 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 READY_WITHIN_S = 180.0
 STOP_WITHIN_S = 120.0
 DISK_BYTES = 4 << 30  # a limit: memory is taken only for what is written
+# Documentation addresses, so that no gateway of a test pings a public host.
+INTERNET_TARGETS = ("192.0.2.101", "192.0.2.102", "192.0.2.103")
 PASSWORD = re.compile(r"one-time password (\S+)")
 # What the surrounding test run has set for its own servers must not leak into this portal.
 OWN_NAMES = {
@@ -188,6 +190,7 @@ def whole_portal(
         tables_copy(postgres_plan(paths, {}))
     environment = {name: value for name, value in os.environ.items() if name not in OWN_NAMES}
     environment |= {"NFV_STATE_DIR": str(paths.state), "NFV_RUN_DIR": str(paths.run), "NFV_PROFILE": profile}
+    environment["INTERNET_TARGETS"] = ",".join(INTERNET_TARGETS)
     if allowed_hosts:
         environment["ALLOWED_HOSTS"] = allowed_hosts
     output_path = base / "up.out"

@@ -16,8 +16,9 @@ from apps.wan.specs import gateway_spec
 from apps.wan.tasks import reconcile_state
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Interface, Link
+from nfvportal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.supervise import prepare
 from tests.wan.branches import headquarters_make
 
 pytestmark = pytest.mark.django_db
@@ -63,6 +64,25 @@ def test_new_branch_breaks_out_locally_and_keeps_ssh(branch: SitePair) -> None:
     assert (a.internet.mode, a.internet.inbound) == ("local", (Match("tcp", 22, 22),))
     assert (a.proxy, b.internet, a.remote_prefixes) == (None, None, ("10.200.0.0/24",))
     assert specs_after(branch, internet_allows_ssh=False)[0].internet.inbound == ()
+
+
+def test_a_pair_without_targets_follows_the_portal_wide_setting(branch, settings, admin_client):
+    def sent():
+        prepare.reconcile()  # as at a restart
+        state = DesiredState.objects.get(device=branch.gateway_a, role="wan.gateway")
+        return parse_gateway_spec(state.spec)[0].spec.internet.targets
+
+    settings.INTERNET_TARGETS = "192.0.2.6"
+    assert sent() == ("192.0.2.6",)
+    settings.INTERNET_TARGETS = "192.0.2.7,192.0.2.8"
+    assert sent() == ("192.0.2.7", "192.0.2.8")
+    report(branch.gateway_a, "down")
+    assert (
+        "from 192.0.2.7, 192.0.2.8." in pair_parts(pair_list().get())["internet"]["providers"][0]["message"]
+    )
+    assert 'placeholder="192.0.2.7, 192.0.2.8"' in admin_client.get("/wan/pairs/lyon/").text
+    specs_after(branch, internet_targets=["192.0.2.9"])
+    assert sent() == ("192.0.2.9",)
 
 
 def test_existing_pair_stays_unmanaged(pair: SitePair) -> None:

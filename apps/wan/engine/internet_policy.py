@@ -16,7 +16,6 @@ UNMANAGED, LOCAL, HEADQUARTERS, OFF = "unmanaged", "local", "headquarters", "off
 MODES: Final = (LOCAL, HEADQUARTERS, OFF)
 # Local break-out, because no headquarters is reachable.
 FALLBACK: Final = "fallback"
-DEFAULT_TARGETS: Final = ("1.1.1.1", "8.8.8.8", "9.9.9.9")
 MAX_TARGETS, MAX_INBOUND, MAX_MATCHES = 4, 64, 256
 # Never forwarded to a provider: RFC 1918, 6598, 3927 and 4193.
 PRIVATE: Final = (

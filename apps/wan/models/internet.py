@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from django.conf import settings
 from django.core.exceptions import ValidationError
 from django.db import models
 
@@ -78,7 +79,7 @@ class InternetSettings(models.Model):
         db_default=[],
         blank=True,
         validators=[validate_targets],
-        help_text=f"IPv4 addresses pinged through each provider. Default: {', '.join(policy.DEFAULT_TARGETS)}.",
+        help_text="IPv4 addresses pinged through each provider. Default: the portal's setting INTERNET_TARGETS.",
     )
     internet_inbound = models.JSONField(
         "inbound exceptions",
@@ -97,3 +98,13 @@ class InternetSettings(models.Model):
 
     class Meta:
         abstract = True
+
+    @property
+    def default_targets(self) -> tuple[str, ...]:
+        """The portal-wide health check targets."""
+        return tuple(settings.INTERNET_TARGETS.split(","))
+
+    @property
+    def effective_targets(self) -> tuple[str, ...]:
+        """The health check targets that the branch pings."""
+        return tuple(self.internet_targets) or self.default_targets

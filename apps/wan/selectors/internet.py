@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from apps.wan.engine.internet_policy import DEFAULT_TARGETS, LOCAL
+from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.provider_health import DOWN, UNKNOWN, UNVERIFIED, UP
 from apps.wan.events import InternetData, ProviderData
 from apps.wan.internet_specs import effective_mode, falls_back, is_internet_link, uses_mode
@@ -25,7 +25,7 @@ def provider_data(row: WanLink) -> ProviderData | None:
         return None
     report = row.provider_report
     state = report.get("state", UNKNOWN)
-    message = MESSAGES[state].format(targets=", ".join(row.pair.internet_targets or DEFAULT_TARGETS))
+    message = MESSAGES[state].format(targets=", ".join(row.pair.effective_targets))
     if not report.get("has_route"):
         message = (
             NO_ROUTE if report else "Not reported. The gateway is offline, or its agent needs an update."
