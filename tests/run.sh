@@ -41,6 +41,7 @@ collect() {
 run_fast_linters() {
     step 'ruff check' $BIN/ruff check .
     step 'ruff format' $BIN/ruff format --check .
+    step javascript $BIN/python -m tools.javascript
     step import-linter $BIN/lint-imports --no-logo
 }
 

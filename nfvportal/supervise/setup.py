@@ -26,7 +26,8 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 VENV = CHECKOUT / ".venv"
 VENV_PYTHON = VENV / "bin" / "python"
 REQUIREMENTS = CHECKOUT / "requirements"
-NODE_MODULES = CHECKOUT / "node_modules"
+# A package of its own, because the portal serves everything in the checkout's node_modules.
+JAVASCRIPT_TOOLS = CHECKOUT / "tools" / "javascript"
 NODE_MAJOR_MIN = 18
 
 # program -> Debian package, what will not run without it
@@ -93,12 +94,14 @@ class SetupError(Exception):
     """Set-up cannot go on; the message says what to do."""
 
 
-def run(arguments: list[str], doing: str, hint: str, env: dict[str, str] | None = None) -> None:
+def run(
+    arguments: list[str], doing: str, hint: str, env: dict[str, str] | None = None, cwd: Path | None = None
+) -> None:
     """Run a command quietly, say how long it took; on failure raise ``SetupError`` with the end of what it said."""
     started_s = time.monotonic()
     result = subprocess.run(
         arguments,
-        cwd=CHECKOUT,
+        cwd=cwd or CHECKOUT,
         env=env,
         check=False,
         text=True,
@@ -189,7 +192,13 @@ def want_packages(packages: list[str], without_them: str) -> None:
 def tools_ensure(tools: dict[str, tuple[str, str]]) -> None:
     """Ask for system programs that are not there."""
     missing = {tool: entry for tool, entry in tools.items() if shutil.which(tool, path=tool_path()) is None}
-    for package in sorted({package for package, _ in missing.values()}):
+    packages = sorted({package for package, _ in missing.values()})
+    if len(packages) > 1 and is_debian_root():
+        # Each run of apt-get takes seconds. One unavailable package fails them all; then they are tried singly.
+        with contextlib.suppress(SetupError):
+            apt_install(packages)
+            return
+    for package in packages:
         effects = dict.fromkeys(effect for name, effect in missing.values() if name == package)
         want_packages([package], "; ".join(effects))
 
@@ -420,19 +429,20 @@ def npm_command() -> list[str]:
     return [str(VENV / "bin" / "npm")]
 
 
-def front_end_ensure() -> None:
-    """Fetch the browser's files by ``package-lock.json``."""
-    stamp = NODE_MODULES / ".stamp"
-    wanted = digest(CHECKOUT / "package.json", CHECKOUT / "package-lock.json")
+def npm_packages_ensure(folder: Path, title: str) -> None:
+    """Install what a folder's ``package-lock.json`` lists."""
+    stamp = folder / "node_modules" / ".stamp"
+    wanted = digest(folder / "package.json", folder / "package-lock.json")
     if is_stamped(stamp, wanted):
         return
     env = clean_environment()
     env["PATH"] = os.pathsep.join([env.get("PATH", ""), str(VENV / "bin")])
     run(
         [*npm_command(), "ci", "--ignore-scripts", "--no-audit", "--no-fund"],
-        "front-end files from package-lock.json",
-        "Is the npm registry reachable (npm's settings, proxy)? Pages need these files.",
+        f"{title} from {folder.relative_to(CHECKOUT) / 'package-lock.json'}",
+        "Is the npm registry reachable (npm's settings, proxy)?",
         env,
+        folder,
     )
     stamp.write_text(wanted)
 
@@ -468,7 +478,9 @@ def lock_make() -> None:
         run(
             command, f"requirements/{name}.txt", "Is the Python package index reachable?", clean_environment()
         )
-    run([*npm_command(), "install", "--package-lock-only"], "package-lock.json", "", clean_environment())
+    for folder in (CHECKOUT, JAVASCRIPT_TOOLS):
+        lock = str(folder.relative_to(CHECKOUT) / "package-lock.json")
+        run([*npm_command(), "install", "--package-lock-only"], lock, "", clean_environment(), folder)
 
 
 def clean() -> None:
@@ -483,9 +495,10 @@ def clean() -> None:
         raise SetupError(
             f"A portal is running here (process {pid}). Stop it first: make clean removes its data."
         )
-    names = [
+    names: list[str | Path] = [
         ".venv",
         "node_modules",
+        JAVASCRIPT_TOOLS / "node_modules",
         "var",
         ".npm-cache",
         ".mypy_cache",
@@ -508,9 +521,10 @@ def prepare(kind: str) -> None:
     with ThreadPoolExecutor() as threads:
         tools = threads.submit(system_ensure, is_test)
         python_packages_ensure("dev" if is_test else "base")
-        front_end = threads.submit(front_end_ensure)
-        for step in (front_end, tools):
-            step.result()
+        npm_packages_ensure(CHECKOUT, "front-end files")
+        if is_test:
+            npm_packages_ensure(JAVASCRIPT_TOOLS, "Biome and tsc")
+        tools.result()
     took_s = time.monotonic() - started_s
     if took_s > 2:
         print(f"Set-up took {took_s:.1f} s")

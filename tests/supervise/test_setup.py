@@ -41,8 +41,9 @@ def test_psycopg_3_stays_out(name: str) -> None:
     assert not [pin for pin in pins(name) if re.match(r"psycopg\b(?!2)", pin)]
 
 
-def test_front_end_lock_has_hashes_and_no_addresses() -> None:
-    text = (ROOT / "package-lock.json").read_text()
+@pytest.mark.parametrize("folder", [".", "tools/javascript"])
+def test_npm_locks_have_hashes_and_no_addresses(folder: str) -> None:
+    text = (ROOT / folder / "package-lock.json").read_text()
     packages = {name: entry for name, entry in json.loads(text)["packages"].items() if name}
     assert packages
     for entry in packages.values():
@@ -104,6 +105,24 @@ def test_missing_tools_say_what_will_not_run(
     assert "Missing: iproute2. Without it, the lab" in said
     assert "Missing: chromium-headless-shell. Without it, browser tests are skipped" in said
     assert "apt-get install util-linux" in said
+
+
+@pytest.mark.parametrize(("unavailable", "expected"), [("", [["a", "b", "c"]]), ("b", [["a"], ["c"]])])
+def test_packages_are_installed_together_unless_one_is_unavailable(
+    monkeypatch, tmp_path, unavailable, expected
+):
+    setup, installed = load_setup(), []
+
+    def apt_install(packages):
+        if unavailable in packages:
+            raise setup.SetupError("no such package")
+        installed.append(packages)
+
+    monkeypatch.setattr(setup, "tool_path", lambda: str(tmp_path))
+    monkeypatch.setattr(setup, "is_debian_root", lambda: True)
+    monkeypatch.setattr(setup, "apt_install", apt_install)
+    setup.tools_ensure({name: (name, "something is not tested") for name in "abc"})
+    assert installed == expected
 
 
 def test_services_of_packages_are_not_started_and_the_policy_goes_again(

@@ -1,0 +1,1 @@
+"""Checks of the JavaScript files: ``python -m tools.javascript``."""
