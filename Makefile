@@ -3,11 +3,11 @@ SETUP := @sh nfvportal/supervise/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test test-scenarios quick test-long test-vm lint check docs bench paper screenshots lock clean
+.PHONY: help setup run test test-integration test-scenarios quick test-long test-vm lint check docs bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
-	@grep -E '^[a-z-]+: .*##' Makefile | sed -e 's/: .*## /\t/' | expand -t 16
+	@grep -E '^[a-z-]+: .*##' Makefile | sed -e 's/: .*## /\t/' | expand -t 18
 
 setup: ## virtual environment, front-end files, system packages; for a server of your own
 	$(SETUP) run
@@ -16,27 +16,31 @@ run: ## start the portal with its live lab (PORT=8000; Ctrl-C stops it)
 	$(SETUP) run
 	@LAB_ENABLED=$${LAB_ENABLED:-1} exec $(PYTHON) manage.py up
 
-test: ## the linters, every test that needs no whole portal, and one scenario per app
+test: ## the linters, the fast tests, and a smoke test of each app on the demo
 	$(SETUP) test
 	@exec sh tests/run.sh test
 
-test-scenarios: ## all other scenarios
+test-integration: ## the slower tests: labs, real daemons, stored releases, packaging
+	$(SETUP) test
+	@exec sh tests/run.sh integration
+
+test-scenarios: ## the scenarios on whole portals
 	$(SETUP) test
 	@exec sh tests/run.sh scenarios
 
-quick: ## ruff, import-linter and the fast tests: no lab, no browser
+quick: ## test without mypy and the demo, and with few Hypothesis examples
 	$(SETUP) test
 	@HYPOTHESIS_PROFILE=quick exec sh tests/run.sh quick
 
-test-long: ## test and test-scenarios, with full repetition counts and a random Hypothesis search
-	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-scenarios
+test-long: ## all three tiers, with full repetition counts and a random Hypothesis search
+	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-integration test-scenarios
 
 test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power and debian12' selects some)
 	$(SETUP) test
 	$(SETUP) vm
 	@exec $(PYTHON) -m pytest -m vm -v -n 2 --dist loadgroup --no-loadscope-reorder -k '$(ONLY)' tests/vm
 
-lint: ## ruff, mypy and import-linter only
+lint: ## ruff, mypy, import-linter and the JavaScript checks only
 	$(SETUP) test
 	@exec sh tests/run.sh lint
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The test runner behind the Makefile: tests/run.sh lint|quick|test|scenarios. The Makefile does the set-up first.
+# The test runner behind the Makefile: tests/run.sh lint|quick|test|integration|scenarios. The Makefile does the set-up first.
 # Every step runs even if an earlier one failed; the last line names the failed steps.
 set -u
 cd "$(dirname "$0")/.."
@@ -7,10 +7,11 @@ BIN=.venv/bin
 PYTEST="$BIN/python -m pytest"
 PARALLEL='--dist loadgroup --no-loadscope-reorder -n'
 LOGS=.pytest_cache/logs
-# The tiers, as marker expressions. tests/architecture/test_tiers.py checks that they leave no test out.
-TEST='not scenario and not vm'
+# The tiers, as marker expressions. tests/architecture/test_tiers.py checks that each test is in exactly one.
+TEST='smoke or not (slow or lab or browser or timed or scenario or vm)'
+INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or vm)'
 SCENARIOS='scenario and not vm'
-QUICK="$TEST and not (timed or slow or lab or browser)"
+started_s=$(date +%s)
 failed=''
 background=''
 mkdir -p $LOGS
@@ -50,12 +51,12 @@ run_linters() {
     step mypy $BIN/mypy
 }
 
-# start_timed NAME EXPRESSION: run a tier's timed tests in the background, one at a time.
+# start_timed NAME EXPRESSION [FOLDER]: run a tier's timed tests in the background, one at a time.
 start_timed() {
     rm -f "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
     # Linux shares CPU time between sessions. As root, the one that generates timed traffic gets a larger share.
     start "$1-timed" setsid sh -c '{ echo -10 >/proc/self/autogroup; } 2>/dev/null; exec "$@"' sh \
-        $PYTEST -m "($2) and timed" --junitxml "$LOGS/$1-timed.xml"
+        $PYTEST -m "($2) and timed" --junitxml "$LOGS/$1-timed.xml" ${3:-}
 }
 
 # run_untimed NAME EXPRESSION [OPTIONS]
@@ -73,7 +74,7 @@ lint)
     ;;
 quick)
     run_fast_linters
-    step quick $PYTEST -m "$QUICK" $PARALLEL 3
+    step quick $PYTEST -m "($TEST) and not smoke" $PARALLEL 3
     ;;
 test)
     start kernels sh nfvportal/supervise/setup.sh loops
@@ -82,11 +83,20 @@ test)
     # Compiles the test files and creates the database template once, and not in every worker.
     $PYTEST --collect-only >/dev/null 2>&1
     collect kernels $kernels
-    # The demo needs more than one core. Beside five workers, it starves them and is starved itself.
-    start_timed test "$TEST"
+    echo 'Starting the demo for the smoke tests; their output follows when they end.'
+    # The demo needs more than one core. Beside the workers, it starves them and is starved itself.
+    start_timed test "$TEST" tests/demo
     collect test-timed $!
-    run_untimed test "$TEST" "$PARALLEL 5"
+    run_untimed test "$TEST" "$PARALLEL 3"
     show_slowest test
+    ;;
+integration)
+    step kernels sh nfvportal/supervise/setup.sh loops
+    start_timed integration "$INTEGRATION"
+    collect integration-timed $!
+    # More workers than cores: many of these tests wait for a lab or a daemon.
+    run_untimed integration "$INTEGRATION" "$PARALLEL 5"
+    show_slowest integration
     ;;
 scenarios)
     step kernels sh nfvportal/supervise/setup.sh loops
@@ -98,7 +108,7 @@ scenarios)
     show_slowest scenarios
     ;;
 *)
-    echo "usage: $0 lint|quick|test|scenarios" >&2
+    echo "usage: $0 lint|quick|test|integration|scenarios" >&2
     exit 2
     ;;
 esac
@@ -107,4 +117,4 @@ if [ -n "$failed" ]; then
     echo "FAILED: ${failed#, }" >&2
     exit 1
 fi
-echo "All checks passed."
+echo "All checks passed in $(($(date +%s) - started_s)) s."

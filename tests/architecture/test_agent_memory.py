@@ -56,6 +56,7 @@ def large_libraries(code: str) -> set[str]:
     return LARGE.intersection(printed(f"{code}\nimport sys; print(*sys.modules)"))
 
 
+@pytest.mark.slow
 def test_the_agent_with_every_role_and_the_proxy_load_none() -> None:
     assert large_libraries(f"{ALL_ROLES}\nimport apps.wan.agent.proxy.process") == set()
 

@@ -43,6 +43,7 @@ def chosen_numbers(source):
                         yield ast.unparse(node)
 
 
+@pytest.mark.slow
 def test_no_app_chooses_a_kernel_number():
     found = {
         f"{path.relative_to(ROOT)}: {number}"

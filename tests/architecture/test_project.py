@@ -53,6 +53,7 @@ def test_models_and_migrations_agree() -> None:
     assert executor.migration_plan(executor.loader.graph.leaf_nodes()) == []
 
 
+@pytest.mark.slow
 def test_saves_name_the_fields_that_they_change() -> None:
     """A whole row written back undoes what others changed since it was read: once, a rotated token came to life.
 
@@ -69,6 +70,7 @@ def test_saves_name_the_fields_that_they_change() -> None:
     assert whole == []
 
 
+@pytest.mark.slow
 def test_production_profile_passes_the_deployment_check() -> None:
     environment = {
         **os.environ,
@@ -89,6 +91,7 @@ def test_production_profile_passes_the_deployment_check() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_production_profile_refuses_to_start_without_secrets() -> None:
     environment = {
         name: value for name, value in os.environ.items() if name not in {"SECRET_KEY", "FIELD_KEYS"}

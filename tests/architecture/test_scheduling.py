@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from nfvportal.supervise.setup import CHECKOUT
 
 TESTS = """
@@ -14,6 +16,7 @@ def test_it(group, worker_id):
 """
 
 
+@pytest.mark.slow
 def test_each_group_has_one_worker_across_files(tmp_path):
     for name in ("test_one.py", "test_two.py"):
         (tmp_path / name).write_text(TESTS)

@@ -1,4 +1,4 @@
-"""CI runs every test function: in ``make test`` or ``make test-scenarios``, unless it needs a virtual machine."""
+"""CI runs every test function in exactly one of its three tiers, unless it needs a virtual machine."""
 
 import ast
 import json
@@ -6,12 +6,16 @@ import os
 import re
 import subprocess
 import sys
+from collections import defaultdict
+from itertools import combinations
 from pathlib import Path
 
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-TIERS = dict(re.findall(r"^(TEST|SCENARIOS)='(.+)'$", (ROOT / "tests/run.sh").read_text(), re.MULTILINE))
+TIERS = dict(
+    re.findall(r"^(TEST|INTEGRATION|SCENARIOS)='(.+)'$", (ROOT / "tests/run.sh").read_text(), re.MULTILINE)
+)
 COLLECTOR = """
 import json, sys, pytest
 
@@ -19,14 +23,16 @@ class Collector:
     def pytest_collection_finish(self, session):
         found = {}
         for item in session.items:
-            if not item.get_closest_marker("skip"):
+            # make test looks for smoke tests only there.
+            is_astray = item.get_closest_marker("smoke") and not item.nodeid.startswith("tests/demo/")
+            if not (item.get_closest_marker("skip") or is_astray):
                 is_skipped = any(mark.args[0] for mark in item.iter_markers("skipif"))
                 name = f"{item.nodeid.partition('::')[0]}::{item.originalname}"
                 found[name] = found.get(name, False) or not is_skipped
         with open(sys.argv[1], "w") as file:
             json.dump(found, file)
 
-sys.exit(pytest.main(["--collect-only", "-qq", "-m", sys.argv[2]], [Collector()]))
+sys.exit(pytest.main(["--collect-only", "-qq", "-m", *sys.argv[2:]], [Collector()]))
 """
 
 
@@ -46,14 +52,14 @@ def is_always_skipped(function):
     return any(re.match(r"pytest\.(skip\(|mark\.skip\b|mark\.skipif\(True\b)", line) for line in lines)
 
 
-def collected(root, profile, output):
+def collected(root, profile, output, files=()):
     """Return each function that a tier or ``vm`` selects, and whether it has a case that is not skipped here."""
-    expression = f"({TIERS['TEST']}) or ({TIERS['SCENARIOS']}) or vm"
+    expression = " or ".join(f"({each})" for each in (*TIERS.values(), "vm"))
     environment = {
         name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "DJANGO_"))
     }
     done = subprocess.run(
-        [sys.executable, "-c", COLLECTOR, output, expression],
+        [sys.executable, "-c", COLLECTOR, output, expression, *files],
         cwd=root, env=environment | {"HYPOTHESIS_PROFILE": profile}, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
@@ -64,7 +70,9 @@ def left_out(root, output):
     """Return the functions that CI never runs, each with the reason. A ``skipif`` may only depend on the machine."""
     functions = defined(root)
     names = [name for name, _ in functions]
-    usual, long = (collected(root, profile, output) for profile in ("suite", "search"))
+    usual = collected(root, "suite", output)
+    with_skips = {name.partition("::")[0] for name, runs in usual.items() if not runs}
+    long = collected(root, "search", output, sorted(with_skips)) if with_skips else {}
     reasons = {name: "in no tier" for name in names if name not in usual}
     reasons |= {name: "only in make test-long" for name, runs in long.items() if runs and not usual.get(name)}
     reasons |= {name: "always skipped" for name, node in functions if is_always_skipped(node)}
@@ -83,6 +91,10 @@ def test_each_way_to_leave_a_test_out_is_found(tmp_path):
     (tmp_path / "tests/test_some.py").write_text("""
 import os, pytest
 def test_usual(): ...
+@pytest.mark.slow
+def test_integration(): ...
+@pytest.mark.smoke
+def test_astray(): ...
 @pytest.mark.scenario
 def test_scenario(): ...
 @pytest.mark.vm
@@ -103,6 +115,7 @@ def test_twice(): ...
 """)
     assert left_out(tmp_path, tmp_path / "collected.json") == {
         "tests/misnamed.py::test_unseen": "in no tier",
+        "tests/test_some.py::test_astray": "in no tier",
         "tests/test_some.py::test_off": "always skipped",
         "tests/test_some.py::test_never": "always skipped",
         "tests/test_some.py::test_gives_up": "always skipped",
@@ -112,5 +125,26 @@ def test_twice(): ...
     }
 
 
-def test_ci_runs_both_tiers():
-    assert (ROOT / ".ci/run").read_text().splitlines()[-2:] == ["make test", "make test-scenarios"]
+def test_any_marks_select_exactly_one_tier():
+    def tiers_of(*marks):
+        return [
+            name
+            for name, each in TIERS.items()
+            if eval(each, {}, defaultdict(bool, dict.fromkeys(marks, True)))
+        ]
+
+    costs = ("slow", "lab", "browser", "timed")
+    for marks in (each for count in range(len(costs) + 1) for each in combinations(costs, count)):
+        assert tiers_of(*marks) == ["INTEGRATION" if marks else "TEST"]
+        assert tiers_of(*marks, "smoke") == ["TEST"]
+        assert tiers_of(*marks, "scenario") == ["SCENARIOS"]
+        assert tiers_of(*marks, "vm") == tiers_of(*marks, "vm", "scenario") == []
+
+
+def test_ci_runs_the_timed_and_the_other_tests_of_every_tier():
+    targets = re.findall(r"^make (\S+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    commands = subprocess.check_output(["make", "--dry-run", *targets], cwd=ROOT, text=True)
+    assert re.findall(r"tests/run.sh (\w+)", commands) == ["test", "integration", "scenarios"]
+    for name in TIERS:
+        steps = (ROOT / "tests/run.sh").read_text().partition(f"\n{name.lower()})")[2].partition(";;")[0]
+        assert re.findall(rf'(\w+) \w+ "\${name}"', steps) == ["start_timed", "run_untimed"]

@@ -19,6 +19,7 @@ def addresses() -> list[tuple[int, str, int]]:
     return [(one.path, str(ip_address(one.address)), len(one.backends)) for one in spec.addresses]
 
 
+@pytest.mark.slow
 def test_each_address_is_listed_with_the_path_that_translates_it() -> None:
     chain = deployed(runnable(types=("load_balancer", "nat"))).chain
     path = chain.path or 0

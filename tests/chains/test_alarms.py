@@ -37,6 +37,8 @@ from tests.support.chains import (
 )
 from tests.support.devices import desired_spec
 
+pytestmark = pytest.mark.slow
+
 Devices = dict[str, Device]
 
 

@@ -96,6 +96,7 @@ def test_versions_are_listed_and_restored_as_new_ones(client: Client) -> None:
 KEY = "a marker that opens the tunnel"
 
 
+@pytest.mark.slow
 def test_a_secret_goes_in_and_never_comes_out(client: Client, fabric: object) -> None:
     """Neither to viewers, nor into files, the audit log, or any table, and so no backup."""
     nfs = [{"name": "vpn", "type": "vpn", "params": {"key": KEY}}, {"name": "monitor", "type": "monitor"}]

@@ -80,6 +80,7 @@ def test_a_deployment_waits_for_both_roles_of_one_machine():
         deployments.devices_note(row)
 
 
+@pytest.mark.slow
 def test_each_site_has_its_own_classifier_and_servers(fabric):
     existing = runnable("old", NFS)
     deployed(existing)
@@ -120,6 +121,7 @@ def test_plans_avoid_a_server_that_rejected_its_role():
     assert not plan_make(chain=runnable("edge", NFS)).is_feasible
 
 
+@pytest.mark.slow
 def test_a_changed_mac_address_reaches_the_peers(fabric):
     server = fabric[deployed(runnable("edge", NFS)).servers[0]]
 
@@ -140,6 +142,7 @@ def test_a_changed_mac_address_reaches_the_peers(fabric):
         assert report(**ignored) == new
 
 
+@pytest.mark.slow
 def test_lost_packets_are_an_alarm_with_the_cause(fabric):
     row, now = deployed(runnable("edge", NFS)), time.time()
 
@@ -231,6 +234,7 @@ def test_rest_adds_one_attachment_point_per_classifier(fabric):
     assert (spec["mode"], spec["ingress"]) == ("routed", "eth1")
 
 
+@pytest.mark.slow
 def test_the_pages_add_change_and_remove_an_attachment_point():
     client = session_client("admin")
     fields = {"runs_functions": "on", "lan_interface": "lan0", "wan_interface": "wan0"}
@@ -252,6 +256,7 @@ def test_the_pages_add_change_and_remove_an_attachment_point():
     assert (Device.objects.get().roles, AttachmentPoint.objects.count()) == ([], 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "is_on", "wanted"),
     [
@@ -297,6 +302,7 @@ def test_the_device_list_says_why_flows_are_not_offloaded():
     )
 
 
+@pytest.mark.slow
 def test_offloaded_packets_are_not_load_on_the_nfs(fabric):
     row, now = deployed(runnable("edge", NFS)), time.time()
     for second in range(16):

@@ -85,6 +85,7 @@ def test_a_key_is_kept_until_its_variable_has_another_value():
     assert definition_of(Chain.objects.get())["nfs"][0]["params"]["key"] == "a new key of 26 characters"
 
 
+@pytest.mark.slow
 def test_a_chain_that_cannot_run_cannot_be_requested():
     model = {TYPES: [type_body()], CHAINS: [chain_body("web", ("waf",), deployed=True)]}
     assert rejected(model).startswith("nfs[0].type: waf is a model only")

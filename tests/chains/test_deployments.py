@@ -34,6 +34,8 @@ from tests.support.chains import (
 from tests.support.devices import desired_spec
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 Devices = dict[str, Device]
 
 

@@ -60,6 +60,7 @@ def test_shared_alarms_appear_in_the_old_shape(client: Client) -> None:
     assert client.get(f"{API}/alarms/{shared['id']}/").json()["cleared_at_s"] >= shared["opened_at_s"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("fabric")
 def test_list_has_target_state_and_open_alarms(client: Client, django_assert_max_num_queries: Any) -> None:
     chain_make("free")

@@ -60,6 +60,7 @@ def test_a_block_without_an_enforcer_is_reported_as_local():
     assert "enforcer" in Event.objects.get(type="chains.block_not_spread").data["reason"]
 
 
+@pytest.mark.slow
 def test_a_block_spreads_only_from_a_server_that_runs_the_chain():
     box, other = (
         box_make("box", server_prefixes=["10.0.0.0/16"]),

@@ -24,7 +24,7 @@ from nfvportal.jobs.models import Job
 from tests.support.chains import classifier_columns, deployed, runnable, server_columns
 from tests.support.devices import device_id
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 Devices = dict[str, Device]
 
 

@@ -12,6 +12,8 @@ from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
 from tests.support.chains import PARAMS, chain_body, deployed
 from tests.support.explained import answer_of, answering, explained, subjects
 
+pytestmark = pytest.mark.slow
+
 WEB = Packet("10.1.1.10", "198.51.100.80", "tcp", 40_000, 80)
 INBOUND = Packet(WEB.destination, WEB.source, "tcp", 40_000, 23, interface="wan0")
 FIREWALL = {"default": "allow", "rules": [{"action": "deny", "dst_port": [23]}]}

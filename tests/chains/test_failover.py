@@ -38,7 +38,7 @@ from tests.support.chains import (
 )
 from tests.support.devices import device_id
 
-pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("fabric")]
+pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("fabric"), pytest.mark.slow]
 ONE, TWO, THREE = (f"dc-server-{number}" for number in (1, 2, 3))
 TYPES = ("firewall", "nat")
 

@@ -34,7 +34,7 @@ from tests.support.live import assert_stream_consistent, follow
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, in_database, token_of, user_make, web_serve
 
-pytestmark = pytest.mark.django_db(transaction=True)
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 Data = dict[str, Any]
 TOPIC = "chain:web-vpn"
 

@@ -28,6 +28,8 @@ from tests.chains.test_deployments import Agents
 from tests.support.chains import PARAMS, box_make, classifier_columns, deployed, runnable
 from tests.support.interfaces import act, check_event, query, undo
 
+pytestmark = pytest.mark.slow
+
 CORE_BPS = 80e6  # 1,000 bytes per 100 us
 
 
@@ -175,7 +177,6 @@ def test_loss_includes_the_frames_that_the_attachment_point_could_not_read(box):
     assert status()["loss_ratio"] == 0.04
 
 
-@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_concurrent_requests_do_not_overbook(box):
     def attempt(port):
@@ -190,7 +191,6 @@ def test_concurrent_requests_do_not_overbook(box):
         assert list(pool.map(attempt, range(1, 7))).count("deploying") == 3
 
 
-@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_last_call_wins_and_a_failed_change_keeps_the_old_version(box):
     with Agents() as agents:
@@ -207,7 +207,6 @@ def test_last_call_wins_and_a_failed_change_keeps_the_old_version(box):
     check_event(Event.objects.get(type="chains.released"))
 
 
-@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_worker_dies_after_each_step(box, monkeypatch):
     def die_after(module, name):

@@ -32,6 +32,7 @@ def start(client: Client, body: Any = None, status: int = 202) -> Any:
     return answer.json()
 
 
+@pytest.mark.slow
 def test_a_placement_is_a_job_and_stored_once(client: Client) -> None:
     chain_make("one", ("monitor", "firewall"), slo_p99_ms=20)
     chain_make("two", ("monitor", "firewall"), rate_pps=5000)
@@ -67,6 +68,7 @@ def test_chains_of_equal_settings_share_instances_others_do_not(client: Client) 
     )
 
 
+@pytest.mark.slow
 def test_the_next_placement_moves_nothing_without_a_reason(client: Client) -> None:
     for number in range(6):
         chain_make(f"chain-{number}", ("monitor", "ids"), rate_pps=3000)
@@ -90,6 +92,7 @@ def test_who_is_refused_is_told_why_and_weights_decide(client: Client) -> None:
     assert Event.objects.get(type="chains.placement_ready").severity == "warning"
 
 
+@pytest.mark.slow
 def test_chains_that_stay_keep_their_cores(client: Client) -> None:
     """A deployed chain that is not placed takes its cores from what is offered."""
     deployed(runnable("live", rate_pps=5000))

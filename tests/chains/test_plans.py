@@ -241,6 +241,7 @@ def test_deployment_carries_prediction_and_measurement(client: Client) -> None:
     assert client.get(f"{API}/chains/").json()["results"][0]["status"] == "live"
 
 
+@pytest.mark.slow
 def test_deployed_chain_is_not_deleted(client: Client) -> None:
     deployed(runnable())
     answer = client.delete(f"{API}/chains/web-vpn/", headers={"If-Match": "*"})
@@ -249,6 +250,7 @@ def test_deployed_chain_is_not_deleted(client: Client) -> None:
     assert client.delete(f"{API}/chains/web-vpn/", headers={"If-Match": "*"}).status_code == 204
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slug", ["history", "histogram", "hops"])
 def test_charts_are_plotly_figures(slug: str, client: Client) -> None:
     deployed(runnable())

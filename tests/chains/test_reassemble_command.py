@@ -95,6 +95,7 @@ def test_bad_arguments_overwrite_nothing(tmp_path, capsys):
     assert all(cause in errors for cause in ("pcap or pcapng", "also the output", "absent: No such file"))
 
 
+@pytest.mark.slow
 @needs_editcap
 def test_damaged_pcapng_gives_an_exit_code(tmp_path):
     content, rng, codes = edited("-F", "pcapng"), random.Random(1), set()

@@ -85,6 +85,7 @@ def test_twenty_sites_get_one_chain():
     assert "edge-box-17" in operator().get("/chains/edge/rollout/").text
 
 
+@pytest.mark.slow
 def test_it_stops_at_the_first_failure_and_continues_when_run_again():
     chain = sites(5)
     Device.objects.filter(name="box-03").update(status="offline")

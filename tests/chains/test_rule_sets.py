@@ -28,7 +28,7 @@ from tests.support.chains import box_make, chain_make, deployed, devices_answer
 from tests.support.devices import desired_spec
 from tests.support.people import session_client
 
-pytestmark = pytest.mark.usefixtures("catalogue")
+pytestmark = [pytest.mark.usefixtures("catalogue"), pytest.mark.slow]
 BOXES = ("box-1", "box-2", "box-3", "box-4")
 
 

@@ -21,6 +21,8 @@ from nfvportal.lib.errors import InvalidInputError
 from tests.support.chains import deployed, plan_of, runnable
 from tests.support.devices import desired_spec
 
+pytestmark = pytest.mark.slow
+
 Devices = dict[str, Device]
 
 

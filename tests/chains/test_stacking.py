@@ -17,6 +17,8 @@ from tests.chains.test_managed import demand, ensure, places, status
 from tests.support.chains import deployed, runnable
 from tests.support.interfaces import query
 
+pytestmark = pytest.mark.slow
+
 FIREWALL = [{"type": "firewall", "params": {"default": "allow"}}]
 
 

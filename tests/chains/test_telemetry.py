@@ -16,7 +16,7 @@ from tests.support.chains import classifier_columns, deployed, runnable, server_
 from tests.support.devices import device_id
 from tests.support.people import token_client
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 Devices = dict[str, Device]
 
 

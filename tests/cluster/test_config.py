@@ -22,6 +22,7 @@ def etcd(name="core-etcd", **fields):
     return {CLUSTERS: [{"name": name, **fields}]}
 
 
+@pytest.mark.slow
 def test_a_cluster_is_changed_and_pruned():
     apply(example("cluster"))
     assert_no_change(example("cluster"), prune=True)
@@ -42,6 +43,7 @@ def test_a_cluster_is_changed_and_pruned():
     assert apply({CLUSTERS: []}, prune=True) == [f"delete {CLUSTERS} core-etcd"]
 
 
+@pytest.mark.slow
 def test_the_stored_password_is_not_sent_to_a_new_endpoint():
     apply(example("cluster"))
     given = {"user": "monitor", "password": {"env": "SECRET_ETCD"}}
@@ -75,6 +77,7 @@ def test_a_new_cluster_avoids_a_configured_probe_port():
     assert "core-etcd, second have the same probe_port" in warning
 
 
+@pytest.mark.slow
 def test_a_protection_is_applied_changed_and_pruned(cluster):
     assert apply(PROTECTED) == [f"create {PROTECTIONS} control"]
     assert_no_change(PROTECTED)
@@ -86,6 +89,7 @@ def test_a_protection_is_applied_changed_and_pruned(cluster):
     assert (Protection.objects.count(), Cluster.objects.count()) == (0, 1)
 
 
+@pytest.mark.slow
 def test_the_routes_of_an_automatic_repair_are_not_pruned(cluster):
     protection_apply(cluster=cluster, failures=1, actor=AnonymousUser())
     assert_no_change({PROTECTIONS: []}, prune=True)

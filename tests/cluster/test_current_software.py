@@ -164,6 +164,7 @@ def test_etcd_configuration_files(text: str, encoding: str) -> None:
     assert file_settings(text.encode(encoding)) == {"pre-vote": "false", "election-timeout": "700"}
 
 
+@pytest.mark.slow
 @needs_ovsdb
 def test_certificates_from_ovs_pki(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     default = ssl.create_default_context

@@ -18,7 +18,7 @@ from tests.support.consensus import API, NAMES, client_make, device_make
 from tests.support.devices import desired_spec, device_id
 from tests.support.people import session_client
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 SECTION = "cluster.deployments"
 
 

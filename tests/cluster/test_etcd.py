@@ -86,6 +86,7 @@ def test_what_is_not_etcd_is_named(talk: Callable[[socket.socket], object], word
         assert words in _why(f"http://{address}")
 
 
+@pytest.mark.slow
 def test_a_member_that_waits_for_the_others() -> None:
     with ExitStack() as stack:
         peers = [f"http://127.0.0.{number}:{free_port(f'127.0.0.{number}')}" for number in (2, 3)]
@@ -216,6 +217,7 @@ def test_all_sizes(count: int) -> None:
         assert {member.problem for member in told} == {""}
 
 
+@pytest.mark.slow
 def test_members_come_and_go() -> None:
     with etcd_run("a", "b", "c") as members:
         urls = [member.url for member in members]
@@ -310,6 +312,7 @@ def test_members_that_send_clients_to_their_own_host() -> None:
         assert "the loopback URL http://localhost:2379" in problems()["b"]
 
 
+@pytest.mark.slow
 def test_writes_are_tried_and_change_nothing() -> None:
     context = tls_context(Access())
     with etcd_run("a", "b", "c", options=("--quota-backend-bytes", "100000")) as members:

@@ -24,7 +24,7 @@ from tests.cluster.test_protections import specs
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.people import session_client
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 
 
 @pytest.fixture(autouse=True)

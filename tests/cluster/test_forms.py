@@ -63,6 +63,7 @@ def test_a_device_can_be_member_host_and_switch() -> None:
     }
 
 
+@pytest.mark.slow
 def test_links_are_detected_from_subnets_of_exactly_two_switches(cluster: Cluster) -> None:
     def joined() -> list[list[str]]:
         return sorted(sorted((link.a, link.b)) for link in control_wiring(cluster).network.links)

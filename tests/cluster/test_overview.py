@@ -19,6 +19,7 @@ def test_without_clusters_the_tile_is_idle() -> None:
     assert tile().state == "idle"
 
 
+@pytest.mark.slow
 def test_the_tile_counts_members_and_charts_leaders(cluster: Cluster) -> None:
     now = timezone.now()
     changes = [
@@ -53,6 +54,7 @@ def test_a_cluster_is_found_by_its_members_unless_the_user_is_site_restricted(cl
     assert search_clusters(restricted, "control", 5) == []
 
 
+@pytest.mark.slow
 def test_an_isolated_member_makes_the_cluster_partly_down(cluster: Cluster) -> None:
     ClusterMember.objects.filter(name="ctl-5").update(leader="")
     assert (tile().state, tile().status) == ("down", "1 partly down")

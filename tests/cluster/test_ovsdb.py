@@ -125,6 +125,7 @@ def test_nothing_but_questions_is_sent(tmp_path: Path, monkeypatch: pytest.Monke
     ]
 
 
+@pytest.mark.slow
 def test_a_leader_without_a_quorum_steps_down(monkeypatch: pytest.MonkeyPatch) -> None:
     """What the engine is told of this kind: check-quorum."""
     with ovsdb_run(3) as servers:

@@ -48,6 +48,7 @@ def has_switch():
     return desired_spec("raft-1", "cluster.server")["servers"][0]["has_switch"]
 
 
+@pytest.mark.slow
 def test_the_entries_follow_the_members_that_the_cluster_reports(assisted):
     def report(*hosts):
         listed = (
@@ -64,6 +65,7 @@ def test_the_entries_follow_the_members_that_the_cluster_reports(assisted):
     assert attached() == [(6, [1, 6, 2, 4, 5])]
 
 
+@pytest.mark.slow
 def test_a_switch_that_no_longer_assists_still_forwards(assisted, admin):
     page = f"/cluster/deployments/{assisted.pk}/change/"
     assert has_switch()
@@ -81,6 +83,7 @@ def test_a_switch_that_no_longer_assists_still_forwards(assisted, admin):
     }
 
 
+@pytest.mark.slow
 def test_the_download_equals_the_desired_state(assisted, admin):
     send(
         admin,
@@ -98,6 +101,7 @@ def test_the_download_equals_the_desired_state(assisted, admin):
     assert "from_member 3 10.50.0.3 4752 => 1 10 3 1" in files["commands.txt"]
 
 
+@pytest.mark.slow
 def test_a_switch_that_cannot_assist_is_rejected(assisted, admin):
     def error(**fields):
         body = {"name": "new", "backend": "raft", "members": THREE, "switch": "p4-switch", **fields}

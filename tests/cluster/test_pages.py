@@ -18,7 +18,7 @@ from tests.support.alarms import alarm_make
 from tests.support.people import session_client
 from tests.support.web import user_make
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 CUTS = ["sw1-sw2", "sw1-sw4"]
 
 

@@ -30,6 +30,7 @@ def specs() -> dict[str, Any]:
     return dict(DesiredState.objects.filter(role=ROLE).values_list("device__name", "spec"))
 
 
+@pytest.mark.slow
 def test_a_plan_is_previewed_applied_and_taken_back(cluster: Cluster) -> None:
     client, url = session_client("operator"), f"/api/v1/cluster/clusters/{cluster.pk}/protection/"
     plan = client.post(f"{url}plan/", {}, content_type="application/json").json()
@@ -56,6 +57,7 @@ def test_a_plan_is_previewed_applied_and_taken_back(cluster: Cluster) -> None:
     assert sorted(actions) == ["cluster.protect", "cluster.protect", "cluster.unprotect"]
 
 
+@pytest.mark.slow
 def test_the_page_previews_applies_tells_of_an_old_plan_and_undoes(cluster: Cluster) -> None:
     client, url = session_client("operator"), f"/cluster/{cluster.pk}/protection/"
     page = client.get(url, {"failures": 1}).content.decode()
@@ -69,6 +71,7 @@ def test_the_page_previews_applies_tells_of_an_old_plan_and_undoes(cluster: Clus
     assert "Failover depends on the switches" in client.get("/cluster/").content.decode()
 
 
+@pytest.mark.slow
 def test_the_portal_leads_packets_around_a_cut_by_itself_only_where_it_may(cluster: Cluster) -> None:
     for one, other in (("ctl-1", "ctl-2"), ("ctl-2", "ctl-1")):
         ClusterMember.objects.filter(name=one).update(hears={other: False})
@@ -124,6 +127,7 @@ def test_a_repair_that_helped_holds_up_no_other(cluster: Cluster) -> None:
     assert repairs_count() == 2
 
 
+@pytest.mark.slow
 def test_members_relay_between_others_until_that_is_taken_back(cluster: Cluster) -> None:
     cut = {"ctl-1", "ctl-2"}
     for member in cluster.members.all():
@@ -163,6 +167,7 @@ def test_members_relay_between_others_until_that_is_taken_back(cluster: Cluster)
     assert sorted(actions) == ["cluster.relay", "cluster.unrelay"]
 
 
+@pytest.mark.slow
 def test_a_deleted_cluster_leaves_nothing_at_switches(cluster: Cluster) -> None:
     client, url = session_client("admin"), f"/api/v1/cluster/clusters/{cluster.pk}/"
     assert client.put(f"{url}protection/", {}, content_type="application/json").status_code == 200

@@ -21,6 +21,7 @@ def _post(client: Client, **fields: object) -> object:
     return client.post(URL, fields, content_type="application/json")
 
 
+@pytest.mark.slow
 def test_a_cluster_loses_a_member_then_its_leader_then_answers_no_more() -> None:
     client = session_client("admin")
     assert "No clusters yet" in client.get("/cluster/").content.decode()
@@ -57,6 +58,7 @@ def test_a_cluster_loses_a_member_then_its_leader_then_answers_no_more() -> None
     assert (state["state"], state["summary"][:19]) == ("unknown", "No member responds.")
 
 
+@pytest.mark.slow
 def test_a_cluster_of_two_stops_when_either_fails() -> None:
     client = session_client("admin")
     with etcd_run("東京", "b") as members:
@@ -77,6 +79,7 @@ def test_a_cluster_of_two_stops_when_either_fails() -> None:
         assert "no response from b. Check that it is running." in state()["sentence"]
 
 
+@pytest.mark.slow
 def test_a_full_database_refuses_clients_while_somebody_leads() -> None:
     client = session_client("admin")
     with etcd_run("a") as (member,):

@@ -51,6 +51,7 @@ def relay() -> None:
     relays_apply(cluster=cluster_list().get(), actor=AnonymousUser())
 
 
+@pytest.mark.slow
 def test_a_relay_names_its_unmet_preconditions(cluster: Cluster) -> None:
     reports_set(cluster, is_cut=True, second=RepairReport(cannot_relay="iproute2 is not installed"))
     with pytest.raises(InvalidInputError, match=r"iproute2 is not installed \(ctl-2\)"):
@@ -61,6 +62,7 @@ def test_a_relay_names_its_unmet_preconditions(cluster: Cluster) -> None:
         relay()
 
 
+@pytest.mark.slow
 def test_only_a_write_after_the_repair_confirms_it(cluster: Cluster) -> None:
     reports_set(cluster, is_cut=True, second=RepairReport())
     relay()
@@ -103,6 +105,7 @@ def test_stale_data_does_not_fail_a_repair(cluster: Cluster) -> None:
     assert Cluster.objects.get().last_repair["outcome"] == "verifying"
 
 
+@pytest.mark.slow
 def test_a_late_report_keeps_its_request_and_confirms_the_write(cluster: Cluster) -> None:
     reports_set(cluster, is_cut=True, second=RepairReport())
     relay()
@@ -112,6 +115,7 @@ def test_a_late_report_keeps_its_request_and_confirms_the_write(cluster: Cluster
     assert advanced().last_repair.message.startswith("Writes to ctl-2 were confirmed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "age_s", "outcome"),
     [(None, 101, "verifying"), (None, 401, "failed"), ("timed out", 101, "failed")],
@@ -128,6 +132,7 @@ def test_a_missing_write_result_is_awaited(
     assert advanced().last_repair.outcome == outcome
 
 
+@pytest.mark.slow
 def test_a_relay_that_breaks_later_is_named(cluster: Cluster) -> None:
     reports_set(cluster, is_cut=True)
     relay()

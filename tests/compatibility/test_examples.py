@@ -135,6 +135,7 @@ async def test_the_editor_of_block_list_changes_a_store(python, tmp_path):
         node.close()
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 def test_the_configuration_files_apply(examples, monkeypatch):
     """The transaction never commits, so nothing polls the addresses in these files."""

@@ -38,6 +38,7 @@ def test_version_differs_from_every_release():
     )
 
 
+@pytest.mark.slow
 def test_nothing_that_a_release_offered_is_missing(today):
     found = [
         f"since {release}: {message}"

@@ -1,4 +1,4 @@
-"""One whole portal with the default demo, on which ``make test`` runs an end-to-end scenario of each app."""
+"""One whole portal with the default demo, on which ``make test`` runs a smoke test of each app."""
 
 import pytest
 
@@ -9,8 +9,8 @@ from tests.support.whole_portal import whole_portal
 
 
 def pytest_itemcollected(item):
-    item.add_marker("lab")
-    item.add_marker("timed")
+    for mark in ("smoke", "lab", "timed"):
+        item.add_marker(mark)
 
 
 @pytest.fixture(scope="package")

@@ -8,10 +8,14 @@ import sys
 from pathlib import Path
 from urllib.parse import urlencode
 
+import pytest
 from markdown_it import MarkdownIt
+from playwright.sync_api import expect
 
 from nfvportal.manual.pages import DOCS_DIR
 from nfvportal.supervise.check import RoundTrip
+from tests.browser.watch import watched_page
+from tests.support.chromium import MISSING, chromium, chromium_path
 from tests.support.live_demo import LIVE, alarms_opened, chains_pps, wan_bps
 from tests.support.waiting import wait_until
 from tests.support.whole_portal import WholePortal
@@ -27,6 +31,17 @@ def test_demo_starts_with_a_hybrid_chain_and_without_an_alarm(portal: WholePorta
     """
     assert wait_until(lambda: portal.ask(merging), "packets pass a merge", every_s=0.5) == [("inspection",)]
     assert alarms_opened(portal.ask) == []
+
+
+@pytest.mark.browser
+@pytest.mark.skipif(chromium_path() is None, reason=MISSING)
+def test_the_overview_shows_every_app_in_a_browser(portal):
+    """It comes early and opens no app's page: heavy traffic leaves a slow machine no CPU time for Chromium."""
+    with chromium() as browser, watched_page(browser, portal.url) as watched:
+        watched.log_in("admin", portal.password)
+        expect(watched.page.locator("#live-status .state")).to_have_text("live")
+        for app in (*LIVE, "slices"):
+            expect(watched.page.locator(f'main a[href^="/{app}/"]:visible').first).to_be_visible()
 
 
 def test_one_button_shows_the_split_signature(portal: WholePortal) -> None:

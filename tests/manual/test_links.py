@@ -80,6 +80,7 @@ def test_the_index_lists_every_page_and_every_picture_is_used():
     ] == []
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 def test_the_portal_serves_the_manual_and_nothing_else(client):
     assert client.get("/manual/").status_code == 302

@@ -27,6 +27,7 @@ def examples(page: str, language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```", (REFERENCE / page).read_text(), re.DOTALL | re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_generated_pages_are_current() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tools.reference", "--check"],
@@ -76,6 +77,7 @@ async def output_of(command: list[str], environment: dict[str, str]) -> tuple[st
     return out.decode(), errors.decode()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 @pytest.mark.django_db(transaction=True)
 async def test_rest_examples_return_the_statuses_in_their_comments(tmp_path: Path) -> None:

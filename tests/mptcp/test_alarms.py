@@ -23,7 +23,7 @@ from tests.support.mptcp_rows import gateway_make
 from tests.support.mptcp_scene import SceneConnection, capture_of
 from tests.support.people import session_client
 
-pytestmark = pytest.mark.django_db(transaction=True)
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 SPACED_US = 5000
 SECONDS = 12  # whether bytes add up is looked at for an eighth of the subflows each second
 

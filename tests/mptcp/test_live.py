@@ -32,7 +32,7 @@ from tests.support.people import token_client
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, in_database, token_of, user_make, web_serve
 
-pytestmark = pytest.mark.django_db(transaction=True)
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 Data = dict[str, Any]
 scenes: list[SceneConnection] = []
 

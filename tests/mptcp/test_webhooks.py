@@ -137,6 +137,7 @@ def test_secret_is_shown_once_and_subscriptions_end(listener: Listener) -> None:
     assert changes_deliver() == 0
 
 
+@pytest.mark.slow
 def test_a_subscriber_that_answers_a_byte_now_and_then_holds_nobody(listener: Listener) -> None:
     subscribed(listener)
     happened("connection_found")

@@ -16,6 +16,7 @@ def _read_only() -> dict[str, ReadOnlyAdmin]:
     return {model._meta.label_lower: page for model, page in pages if isinstance(page, ReadOnlyAdmin)}
 
 
+@pytest.mark.slow
 def test_every_list_opens(admin_client: Client) -> None:
     for model in admin.site._registry:
         answer = admin_client.get(f"/admin/{model._meta.app_label}/{model._meta.model_name}/")

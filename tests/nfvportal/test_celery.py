@@ -42,6 +42,7 @@ def job_ends() -> None:
     wait_until(lambda: Job.objects.filter(pk=job.pk, state__in=over).exists(), "the job ends")
 
 
+@pytest.mark.slow
 def test_tasks_share_connections_and_get_new_ones_for_broken_ones(
     celery_worker_process: "subprocess.Popen[bytes]",
 ) -> None:
@@ -58,6 +59,7 @@ def test_tasks_share_connections_and_get_new_ones_for_broken_ones(
     assert celery_worker_process.poll() is None
 
 
+@pytest.mark.slow
 def test_a_task_that_the_database_fails_is_run_again(
     celery_worker_process: "subprocess.Popen[bytes]",
 ) -> None:
@@ -110,6 +112,7 @@ def test_a_task_that_waits_longer_than_the_visibility_timeout_is_delivered_once(
     assert sum(text.startswith(("LPUSH", "RPUSH")) and task_id in text for text in commands) == 1
 
 
+@pytest.mark.slow
 def test_counters_of_workers_reach_metrics(celery_worker_process):
     client = token_client("viewer")
 
@@ -180,6 +183,7 @@ def test_long_jobs_hold_up_nothing_else() -> None:
     assert {row.task for row in registry().schedule if row.queue == "jobs"} == {"health.heartbeat_jobs"}
 
 
+@pytest.mark.slow
 def test_a_lost_connection_closes_although_it_holds_a_message() -> None:
     connection, queue = app.connection_for_read(), "lost-connection"
     channel = connection.default_channel

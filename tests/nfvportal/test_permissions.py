@@ -56,7 +56,7 @@ from tests.support.demo import failed_event, failover_make
 from tests.support.people import session_client, token_client
 from tests.support.routes import Route, routes
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 
 
 Address = Callable[[str, Client], str]
@@ -319,7 +319,6 @@ def _may(role: str | None, rule: Rule) -> bool:
     return rule.role is None or (role is not None and RANK[Role(role)] >= RANK[rule.role])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("role", [None, "viewer", "operator", "admin"])
 def test_sessions(role: str | None, address: Address) -> None:
     client = _with_token_of_its_own(session_client(role))
@@ -332,7 +331,6 @@ def test_sessions(role: str | None, address: Address) -> None:
     assert _answers(client, address, _guarded(REST | PAGES), expected) == {}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("role", ["viewer", "operator", "admin"])
 def test_people_limited_to_sites_get_only_what_is_sorted_by_them(role: str, address: Address) -> None:
     client = _with_token_of_its_own(session_client(role, is_staff=True))
@@ -400,7 +398,6 @@ def test_strangers(address: Address) -> None:
             assert Client().get(address(path, Client())).headers["Location"].startswith("/login/?next=/")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "can_write"), [("viewer", True), ("operator", True), ("admin", True), ("admin", False)]
 )
@@ -416,14 +413,12 @@ def test_tokens(role: str, can_write: bool, address: Address) -> None:
     assert _answers(client, address, _guarded(REST) | {"/metrics": PAGES["/metrics"]}, expected) == {}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("state", ["expired", "revoked", "unknown"])
 def test_ended_tokens_open_nothing(state: str, address: Address) -> None:
     client = token_client("admin", can_write=True, state=state)
     assert _answers(client, address, REST | {"/metrics": PAGES["/metrics"]}, lambda *_: 401) == {}
 
 
-@pytest.mark.slow
 def test_tokens_open_no_pages(address: Address) -> None:
     pages = {path: rules for path, rules in _guarded(PAGES).items() if path != "/metrics"}
     client = token_client("admin", can_write=True)
@@ -479,7 +474,6 @@ class _Ones(dict[str, str]):
         return "1"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "path"),
     [

@@ -52,7 +52,7 @@ from tests.support.etcd import Authority
 from tests.support.services import _test_database_url
 from tests.wan.branches import device_make
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 PAIR_OPTIONS = {
     "remote_prefixes": ["10.2.0.0/24", "10.3.0.0/16"],
     "probe_interval_ms": 12.5,
@@ -281,7 +281,6 @@ def restore(text, secrets):
     return document
 
 
-@pytest.mark.slow
 def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
     actor = SystemActor("operator")
     secrets = {
@@ -343,7 +342,6 @@ def test_an_apply_allocates_the_values_that_its_diff_showed(app):
     assert config_apply(example(app), actor="ci").changes == preview.changes
 
 
-@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 @pytest.mark.parametrize("app", DEFAULT_APPS)
 def test_each_app_alone_accepts_its_example(app):

@@ -33,6 +33,7 @@ def booked_link(*arguments, **fields):
         return None
 
 
+@pytest.mark.slow
 def test_a_series_of_requests_is_decided_as_by_a_daily_ledger(network, clock):
     rng, used, seen = random.Random(3), Counter(), set()
     for number in range(25):
@@ -67,6 +68,7 @@ def test_the_nearest_request_fits(network, fields, resource, changes):
     assert slice_save(None, rejection["nearest"], None).state == "deploying"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("window", [{}, LATER])
 def test_running_and_booked_chains_take_cpu(box, window):
     fields = {"functions": MONITOR, "packet_bytes": 100}  # 8 Mbit/s per core
@@ -133,6 +135,7 @@ def test_a_slice_between_branches_is_mirrored_on_the_second_leg(db):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_concurrent_requests_never_overbook(network):
     """The windows are closed, so the WAN's own check cannot help."""

@@ -71,6 +71,7 @@ def test_an_old_measurement_is_unknown(network):
     assert slice_status(slice_list().get()).label == "no data"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("objective_ms", "link"), [(50, "dsl"), (20, "fiber")])
 def test_a_lasting_miss_moves_the_slice_once_if_another_link_fits(network, objective_ms, link):
     create(latency_ms=objective_ms)

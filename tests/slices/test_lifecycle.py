@@ -29,6 +29,7 @@ def test_a_slice_that_one_gateway_does_not_confirm_is_removed_and_retried(clock)
     check_event(events[1])
 
 
+@pytest.mark.slow
 def test_failed_changes_return_to_the_confirmed_version_whose_bandwidth_was_kept():
     row = create(1, 40)
     settle()
@@ -49,6 +50,7 @@ def test_a_chain_that_cannot_be_created_leaves_no_reservation(box):
     assert (advance(), booked()) == ({}, [])
 
 
+@pytest.mark.slow
 def test_day_and_night_slices_share_a_link(clock):
     common = {"time_zone": "Europe/Paris", "ends_at": "2046-01-09"}
     weekdays = ["mon", "tue", "wed", "thu", "fri"]
@@ -78,6 +80,7 @@ def test_a_booking_stands_if_its_link_is_down_when_the_window_opens(clock):
     assert (advance(), booked()) == ({"s1": "deploying"}, [("fiber", 40)])
 
 
+@pytest.mark.slow
 def test_replanning_moves_only_when_needed_and_rebuilds_lost_parts():
     row = create(latency_ms=40)
     settle()
@@ -93,6 +96,7 @@ def test_replanning_moves_only_when_needed_and_rebuilds_lost_parts():
     assert booked() == [("dsl", 10)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("app", ["wan", "chains"])
 def test_a_slice_stays_whole_while_an_app_is_disabled(box, clock, monkeypatch, app):
     row = create(functions=MONITOR, window={"days": ["mon"]})

@@ -15,6 +15,7 @@ def submit(client, path, action, form=None, **changes):
     return client.post(path, values | changes | {"action": action})
 
 
+@pytest.mark.slow
 def test_a_rejected_request_becomes_the_nearest_one_and_is_deleted(network, admin_client):
     path = "/slices/add/?template=broadband"
     fields = {

@@ -22,6 +22,7 @@ URL = "/api/v1/slices/slices/"
 JSON = {"content_type": "application/json", "headers": {"If-Match": "*"}}
 
 
+@pytest.mark.slow
 def test_the_example_of_the_manual_from_dry_run_to_deletion(network, clock):
     client = session_client("operator")
     body = json.loads(re.search(r"-d '([^']+)'", (IMPORT_ROOT / "docs/slices/concepts.md").read_text())[1])
@@ -92,6 +93,7 @@ def test_a_wrong_type_is_an_input_error_in_every_field(value):
             request_parse(request(**fields), {})
 
 
+@pytest.mark.slow
 def test_a_file_waits_for_measurements_but_not_for_capacity(network, clock):
     assert "fits with guaranteed_bps = 45000000" in rejected({"slices.slices": [request(mbps=50)]})
     document = {"slices.slices": [request(template="broadband")]}
@@ -115,6 +117,7 @@ def test_times_in_yaml_need_no_quotes(network):
     assert period == ["05 00:00", "05 05:30"]
 
 
+@pytest.mark.slow
 def test_actions_can_be_undone(network):
     runs = [act("slices.request", request=request(mbps=mbps)) for mbps in (10, 20)]
     assert query("slices.list")["slices"][0]["request"]["guaranteed_bps"] == 20e6

@@ -12,7 +12,7 @@ from tests.slices.network import MONITOR, create
 from tests.slices.test_pages import submit
 from tests.support.chains import deployed, runnable
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 LINK = '<a href="/chains/site/">site</a>'
 
 

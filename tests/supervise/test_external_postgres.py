@@ -21,6 +21,8 @@ from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import wait_for_url
 from tests.support.external_servers import pgbouncer, query, tls_postgres
 
+pytestmark = pytest.mark.slow
+
 SOCKET_DIR = connection.settings_dict["HOST"]
 
 

@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 
+import pytest
 from django.core.management import call_command
 
 
@@ -25,6 +26,7 @@ def test_apps_lists_the_core_and_every_app() -> None:
     assert re.search(r"schedule .*wan.rollup", text)
 
 
+@pytest.mark.slow
 def test_help_describes_the_commands_of_the_enabled_apps() -> None:
     env = {**os.environ, "NFV_APPS": "cluster"}
     done = subprocess.run(

@@ -71,6 +71,7 @@ def test_postgres_starts_again_after_kill_with_its_data(
     connection.close()
 
 
+@pytest.mark.slow
 def test_postgres_starts_although_its_old_process_id_now_belongs_to_another(
     paths: Paths, postgres: Postgres, children: list[Child]
 ) -> None:
@@ -119,6 +120,7 @@ def test_interrupted_initialisation_starts_over(paths: Paths) -> None:
     assert not half_made.exists()
 
 
+@pytest.mark.slow
 def test_data_of_another_major_version_are_refused_untouched(postgres: Postgres) -> None:
     (postgres.data / "PG_VERSION").write_text("12\n")
     with pytest.raises(SuperviseError, match="created by PostgreSQL 12"):

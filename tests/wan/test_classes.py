@@ -56,6 +56,7 @@ def test_a_volume_counts_both_ways_on_metered_links_and_stands_in_the_report(pai
     assert volumes["lte"] == [{"name": "backup", "rx_bytes": 7, "tx_bytes": 2 * 10**9}]
 
 
+@pytest.mark.slow
 def test_a_class_leaves_what_is_slow_lossy_or_dear_and_the_page_says_why(pair: SitePair) -> None:
     Link.objects.filter(name="fiber").update(cost_per_gb=2)
     limit(pair, "voice=150ms", "voice=1%", "backup=0.5/GB")

@@ -61,6 +61,7 @@ def test_subnets_keep_what_a_file_omits(document, given, expected):
     assert_no_change(change)
 
 
+@pytest.mark.slow
 def test_a_preferred_link_stays_until_the_link_leaves(document):
     apply(pair(virtual_subnets=[{"prefix": ONE, "home": "lyon-fibre"}, TWO]))
     assert_no_change(document)
@@ -68,6 +69,7 @@ def test_a_preferred_link_stays_until_the_link_leaves(document):
     assert subnets()[0] == (1, ONE, True, None)
 
 
+@pytest.mark.slow
 def test_a_change_keeps_the_probe_key_and_the_history_of_links(document):
     before = SitePair.objects.get().probe_key_sealed, set(WanLink.objects.values_list("pk", flat=True))
     assert apply(pair(probe_multiplier=5)) == ["update wan.site_pairs lyon"]
@@ -99,12 +101,14 @@ def test_errors_name_the_field(document, fields, problem):
     assert rejected(pair(**fields)).startswith(problem)
 
 
+@pytest.mark.slow
 def test_a_renamed_pair_takes_over_links_and_subnets_with_prune(document):
     document[PAIRS][0]["name"] = "lyon-hub"
     assert "already belongs to site pair lyon" in rejected(document)
     assert apply(document, prune=True) == ["create wan.site_pairs lyon-hub", "delete wan.site_pairs lyon"]
 
 
+@pytest.mark.slow
 def test_a_whole_network_is_pruned_in_one_apply(document):
     empty = {section: [] for section in document}
     assert_no_change(empty)
@@ -133,6 +137,7 @@ def test_unchanged_pairs_cost_no_queries():
     assert counts[0] == counts[1]
 
 
+@pytest.mark.slow
 def test_a_new_option_that_a_kernel_lacks_is_warned_of_once(document):
     Device.objects.filter(name="hub-gw2").update(capabilities={"kernel_support": {"packet_log": False}})
     apply(pair(has_disjoint_paths=False))

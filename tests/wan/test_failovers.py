@@ -45,6 +45,7 @@ def _row() -> dict[str, Any]:
     return dict(failover_data(FailoverEvent.objects.get()))
 
 
+@pytest.mark.slow
 def test_report_becomes_a_failover_and_a_state(pair: SitePair) -> None:
     record_failover(failed_event("fiber", at_s=NOW_S).pk)
     row = _row()
@@ -245,6 +246,7 @@ def test_older_word_does_not_undo_a_newer_one(pair: SitePair) -> None:
     assert LinkState.objects.get().state == "up"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ahead_s", [60, 86_400 * 365])
 def test_a_moment_of_a_wrong_clock_does_not_freeze_a_link(ahead_s: float, pair: SitePair) -> None:
     now_s = timezone.now().timestamp()

@@ -83,6 +83,7 @@ def cost(action):
     return counts
 
 
+@pytest.mark.slow
 def test_the_cost_of_a_branch_and_of_one_row_does_not_depend_on_the_others(hubs):
     def costs(numbers, rate):
         arguments = [branch_arguments(body) for body in bodies(numbers)]
@@ -109,6 +110,7 @@ def test_an_import_marks_each_device_once_and_asks_for_one_computation(
     assert DeviceMark.objects.count() == 6 + HUB_COUNT
 
 
+@pytest.mark.slow
 def test_many_marks_are_computed_in_batches_with_the_same_result(hubs, monkeypatch):
     monkeypatch.setattr("apps.wan.services.branches.INTERNET_PROBE_INTERVAL_MS", 10)
     add(range(1, 21))
@@ -124,6 +126,7 @@ def test_many_marks_are_computed_in_batches_with_the_same_result(hubs, monkeypat
     )
 
 
+@pytest.mark.slow
 def test_overlaps_are_found_as_by_comparing_all_prefixes(hubs):
     (first, _), (elsewhere, _), (pair, _) = add([1, 2, 3])
     rng, links = random.Random(1), [row.link for row in pair.links.all()]
@@ -224,6 +227,7 @@ def test_the_list_is_paged_worst_first_and_never_shows_stale_data_as_healthy():
     assert "1 down, 1 stale, 1 degraded, 52 of 55 site pairs up." in viewer.get("/wan/").content.decode()
 
 
+@pytest.mark.slow
 def test_the_periodic_task_takes_turns_and_reaches_every_pair(hubs, monkeypatch):
     add(range(1, 7))
     MapEpoch.objects.all().delete()
@@ -233,6 +237,7 @@ def test_the_periodic_task_takes_turns_and_reaches_every_pair(hubs, monkeypatch)
         assert MapEpoch.objects.count() == count
 
 
+@pytest.mark.slow
 def test_a_long_table_becomes_a_job_and_its_commands_come_afterwards(hubs):
     admin = session_client("admin")
     started = admin.post("/wan/sites/add/", {"table": branch_table(range(1, 22))})

@@ -132,6 +132,7 @@ def test_undo_leaves_a_later_drain_alone():
     assert spec().drained == {"dsl"}
 
 
+@pytest.mark.slow
 def test_class_moves_and_returns():
     with pytest.raises(StateConflictError, match="backup is not enabled"):
         act("wan.move_class", traffic_class="backup", link="dsl")

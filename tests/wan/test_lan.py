@@ -92,6 +92,7 @@ def samples(**row):
     )
 
 
+@pytest.mark.slow
 def test_a_branch_needs_only_a_lan_address_to_use_both_links(admin):
     add(admin, "networks", **GUESTS)
     lan, (pair,) = lan_of(), pairs_of().values()
@@ -179,6 +180,7 @@ def test_bad_input_names_its_cause_and_changes_nothing(admin, table, body, error
     assert gateway_spec(device()) == before
 
 
+@pytest.mark.slow
 def test_a_public_port_belongs_to_one_forward(admin):
     branch_add(admin, "depot", 12)
     add(admin, "port-forwards", via="headquarters", **CAMERA)
@@ -228,6 +230,7 @@ def test_one_policy_serves_many_sites_and_follows_the_sites_that_it_names(admin)
     assert "applies to all sites" in page_of(admin)
 
 
+@pytest.mark.slow
 def test_a_backup_headquarters_shares_the_branchs_settings(admin):
     end = device_make("dc", "dc-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
     add(admin, "port-forwards", via="headquarters", **CAMERA)
@@ -319,6 +322,7 @@ def test_a_nearly_full_connection_table_raises_an_alarm(admin, monkeypatch):
     assert "nf_conntrack_max=2000" in alarm.words
 
 
+@pytest.mark.slow
 def test_only_administrators_get_the_forms(admin):
     viewer, site = session_client("viewer"), Site.objects.get(name="shop")
     links = set(re.findall(r'href="(/wan/gateways/[^"]+|/sites/\d+/edit/)"', page_of(admin)))
@@ -330,6 +334,7 @@ def test_only_administrators_get_the_forms(admin):
     assert "<h1>Shop 1</h1>" in page_of(viewer)
 
 
+@pytest.mark.slow
 def test_an_export_rebuilds_the_shop_in_an_empty_portal(admin):
     end = device_make("dc", "dc-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
     admin.post(
@@ -363,6 +368,7 @@ def test_the_gateway_is_not_its_own_name_server_and_no_network_overlaps_an_uplin
     assert "of uplink wan1" in str(add(admin, "networks", 400, gateway="hq-gw", **network))
 
 
+@pytest.mark.slow
 def test_a_branch_on_its_backup_headquarters_is_not_called_unreachable(admin):
     end = device_make("dc", "dc-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
     admin.post("/wan/gateways/shop-gw/headquarters/add/", {"endpoint": end.pk})

@@ -35,7 +35,7 @@ from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, in_database, token_of, user_make, web_serve
 from tests.wan.test_telemetry import class_columns, gateway_columns, proxy_columns, subflow_columns
 
-pytestmark = pytest.mark.django_db(transaction=True)
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 Data = dict[str, Any]
 TOPIC = "wan_pair:branch-hq"
 
@@ -174,7 +174,6 @@ def _entered() -> None:
 ACTS = [_fail_and_come_back, _set_maps, _subflows, _agents, _many_failovers, _proxied, _sorted, _entered]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("act", ACTS)
 async def test_snapshot_and_events_of_a_pair_equal_a_fresh_snapshot(
     server: WebServer, token: str, act: Callable[[], None]
@@ -183,7 +182,6 @@ async def test_snapshot_and_events_of_a_pair_equal_a_fresh_snapshot(
     assert state.keys() == PairSnapshot.__annotations__.keys()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("act", [act for act in ACTS if act not in (_subflows, _proxied, _sorted)])
 async def test_snapshot_and_events_of_all_pairs_equal_a_fresh_snapshot(
     server: WebServer, token: str, act: Callable[[], None]
@@ -266,7 +264,6 @@ async def _telemetry(browser: Follower, topic: str, count: int) -> Data:
     return seen
 
 
-@pytest.mark.slow
 def test_snapshots_need_as_many_queries_for_many_rows_as_for_few(
     pair: SitePair, django_assert_max_num_queries: Any
 ) -> None:

@@ -54,6 +54,7 @@ def test_replan_writes_nothing_while_the_map_holds(pair: SitePair) -> None:
     assert (MapEpoch.objects.count(), Event.objects.count(), AuditEntry.objects.count(), _pushed()) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("device", ["gw-a", "gw-b"])
 def test_report_of_one_gateway_moves_the_subnet_and_back(device: str, pair: SitePair) -> None:
     """Writing the report down and planning with it are one step: a plan before it would find nothing to do."""
@@ -106,6 +107,7 @@ states = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(
     max_examples=examples(25), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )

@@ -19,6 +19,7 @@ from tests.wan.branches import branches_make, headquarters_make
 pytestmark = pytest.mark.django_db
 
 
+@pytest.mark.slow
 def test_provider_that_takes_three_sites_down_is_one_mail(
     mailbox: Mailbox, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -58,6 +58,7 @@ def _marked() -> set[str]:
     return set(Device.objects.filter(pk__in=ids).values_list("name", flat=True))
 
 
+@pytest.mark.slow
 def test_pair_is_made_read_changed_and_deleted_by_rest(api: Client) -> None:
     made = _send(api, "post", API, BODY)
     assert made.status_code == 201, made.content
@@ -164,6 +165,7 @@ REFUSED: list[tuple[dict[str, Any], str, str]] = [
 ]
 
 
+@pytest.mark.slow
 def test_what_a_pair_cannot_have_is_refused_by_field_in_words(api: Client, hq: Device) -> None:
     SitePair.objects.all().delete()
     second = json.loads(json.dumps(BODY).replace("b1-", "b2-").replace("10.100.1.", "10.100.2."))
@@ -335,6 +337,7 @@ TYPED: list[tuple[dict[str, Any], str]] = [
 ]
 
 
+@pytest.mark.slow
 def test_admin_says_what_is_wrong_where_it_was_typed(hq: Device) -> None:
     client = session_client("admin", is_staff=True, is_superuser=True)
     for change, words in TYPED:
@@ -346,6 +349,7 @@ def test_admin_says_what_is_wrong_where_it_was_typed(hq: Device) -> None:
     assert not SitePair.objects.exists()
 
 
+@pytest.mark.slow
 def test_whole_branch_can_be_taken_out_in_the_admin(hq: Device) -> None:
     """What a pair drags along is history, which nobody may delete by itself: it must not keep the pair alive."""
     branches_make([3, 4], hq)

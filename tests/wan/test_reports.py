@@ -98,6 +98,7 @@ plain = st.recursive(
 fields = st.sampled_from([*ODD_FIELDS, "up_at_s", "links"])
 
 
+@pytest.mark.slow
 @settings(
     max_examples=examples(30), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )

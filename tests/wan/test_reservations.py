@@ -44,6 +44,7 @@ def free(**filters):
     return {row["link"]: (row["free_up_bps"] / M, row["free_down_bps"] / M) for row in links}
 
 
+@pytest.mark.slow
 def test_status_waits_for_both_gateways():
     assert [reserve().output["is_changed"] for _ in range(2)] == [True, False]
     assert spec("gw-b").reservations[0].demand.rates == (10 * M, 5 * M)
@@ -160,6 +161,7 @@ def test_measurements_add_up_and_age():
     assert 10 <= row["recent"]["rtt_p99_ms"] <= 10.5
 
 
+@pytest.mark.slow
 def test_a_full_pair_is_read_in_few_queries(django_assert_max_num_queries):
     for number in range(32):
         reserve(name=f"r{number}", up_bps=M, down_bps=M)

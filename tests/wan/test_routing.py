@@ -62,6 +62,7 @@ def marked():
     return {device.name for device in Device.objects.filter(pk__in=DeviceMark.objects.values("device_id"))}
 
 
+@pytest.mark.slow
 def test_one_setting_connects_branches_and_follows_their_networks(admin):
     report("b1-gw", LAN)
     assert first_pair("b1-gw").lan_prefixes == first_pair("hq-gw").lan_prefixes == (LAN,)
@@ -75,6 +76,7 @@ def test_one_setting_connects_branches_and_follows_their_networks(admin):
     assert first_pair("b2-gw").remote_prefixes == ("10.200.0.0/24",)
 
 
+@pytest.mark.slow
 def test_among_200_branches_a_new_prefix_updates_two_gateways(admin, django_assert_max_num_queries):
     branches_make(range(3, 201), Device.objects.get(name="hq-gw"))
     post(admin, "gateway-routing", gateway="hq-gw", connects_branches=True)
@@ -157,6 +159,7 @@ def test_invalid_neighbours_name_the_field(admin):
         assert name.encode() in post(admin, "bgp-neighbours", 400, **good | {name: value}).content
 
 
+@pytest.mark.slow
 def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(admin):
     path, row = "/wan/gateways/b1-gw/routing/", report("b1-gw", LAN, "10.51.0.0/24")
     form = {

@@ -50,6 +50,7 @@ def test_headquarters_has_every_branch_and_a_branch_its_own() -> None:
     assert [pair["name"] for pair in _pairs("b2-gw")] == ["b2-hq"]
 
 
+@pytest.mark.slow
 def test_agents_understand_two_hundred_pairs() -> None:
     hq = headquarters_make()
     branches_make(range(1, 201), hq)

@@ -228,6 +228,7 @@ def any_columns(draw: st.DrawFn) -> Columns:
     }
 
 
+@pytest.mark.slow
 @settings(
     max_examples=examples(60), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )

@@ -78,6 +78,7 @@ def tunnels_lead_to(address: str, **facts: object) -> None:
         tell("gw-b", link=link, **facts)
 
 
+@pytest.mark.slow
 def test_a_run_reaches_both_gateways_and_ends_with_their_results(operator: Client, pair: SitePair) -> None:
     tunnels_lead_to("203.0.113.2")
     assert states(operator) == ["not_run", "not_run"]
@@ -171,6 +172,7 @@ def test_the_settings_name_a_forward_chain_that_proxied_connections_skip(operato
     assert message("wan.proxy_off") == "gw-b: The TCP proxy is inactive: why."
 
 
+@pytest.mark.slow
 def test_a_private_headquarters_address_is_named_with_the_tunnel_ports() -> None:
     _say("unknown", direction="rx")
     _agent_connects("gw-b", is_new_boot=True)

@@ -19,6 +19,8 @@ from tests.support.confined import assert_confined, prying_manifest
 from tests.support.nf_packages import write_distribution
 from tests.support.slots import SlotBench
 
+pytestmark = pytest.mark.slow
+
 TYPES = ("legacy", "declared", "leaking")
 ALL = ["read", "write", "nftables", "memory", "shared memory", "unix"]
 

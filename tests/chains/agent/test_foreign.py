@@ -325,6 +325,7 @@ def is_plain(frame: bytes) -> bool:
     return not (frame[6] & 1 or is_cut)
 
 
+@pytest.mark.slow
 @with_tool("ngrep")
 def test_ngrep_finds_what_we_find() -> None:
     bed = Bed("ngrep", {"pattern": "/attack|/evil"})
@@ -363,6 +364,7 @@ def test_programs_end_with_their_proxy() -> None:
     wait_until(lambda: not Path(f"/proc/{child}/exe").exists(), "ngrep ended too")
 
 
+@pytest.mark.slow
 @with_tool("nft")
 def test_a_server_says_applied_when_its_proxies_run(tmp_path) -> None:
     make_bridge(("p1",))

@@ -53,6 +53,7 @@ ONCE_WRONG = (
 )
 
 
+@pytest.mark.slow
 def test_random_cases_show_no_difference() -> None:
     report = run_cases(CASES, 42)
     assert report.difference_count == 0, report.differences
@@ -86,6 +87,7 @@ def small_profiles() -> list[ActionProfile]:
     ]
 
 
+@pytest.mark.slow
 def test_every_pair_of_small_profiles_is_as_its_verdict_says() -> None:
     """All 4096 ordered pairs; whichever may run side by side does, each with the least copies and with full ones."""
     frames = [(at * 100, frame) for at, frame in enumerate(case_frames(5)[:4])]
@@ -109,6 +111,7 @@ def test_every_pair_of_small_profiles_is_as_its_verdict_says() -> None:
     assert parallel > 800
 
 
+@pytest.mark.slow
 def test_what_is_refused_would_differ() -> None:
     """The other direction: for most refused small pairs some packets show why, so rules are not merely strict."""
     frames = [(at * 100, frame) for at, frame in enumerate(case_frames(5)[:25])]

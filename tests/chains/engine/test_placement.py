@@ -125,6 +125,7 @@ def test_exact_equals_brute_force_and_the_decomposition_stays_within_its_bounds(
         assert found.bounds.crossed <= crossed + 1e-6
 
 
+@pytest.mark.slow
 def test_the_decomposition_is_seldom_worse_than_exact() -> None:
     """Over 16 instances with 4 buckets: within the gap stated each time, and equal nearly always."""
     equal = 0
@@ -226,6 +227,7 @@ def test_the_structure_does_not_depend_on_rate_or_settings() -> None:
     assert sorted(leaf.index for leaf in leaves(structure_of(chain, CostConstants()))) == [0, 1, 2]
 
 
+@pytest.mark.slow
 def test_nothing_moves_without_a_reason_and_few_buckets_for_small_changes() -> None:
     task = operator_task(3, 60, 8, 0.6)
     first = decompose(task, effort=QUICK)
@@ -244,6 +246,7 @@ def test_nothing_moves_without_a_reason_and_few_buckets_for_small_changes() -> N
     assert moved.moved_buckets <= 0.05 * (moved.moved_buckets + moved.kept_buckets)
 
 
+@pytest.mark.slow
 def test_a_server_that_is_gone_moves_what_was_on_it_and_little_else() -> None:
     task = operator_task(4, 40, 8, 0.5)
     first = decompose(task, effort=QUICK)

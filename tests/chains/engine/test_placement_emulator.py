@@ -19,6 +19,7 @@ def p99_us(
     return [float(np.quantile(rows, 0.99)) for rows in times]
 
 
+@pytest.mark.slow
 def test_shared_instances_keep_targets_that_a_proportional_split_misses() -> None:
     task = shared_task()
     placement = decompose(task, effort=Effort(exact_s=0.0))

@@ -97,6 +97,7 @@ def random_plan(seed: int, length: int) -> tuple[Chain, list[Server], Plan | Inf
     return chain, servers, hybridize(chain, servers, random_constants(rng))
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None)
 @given(st.integers(0, 10**9), st.integers(1, 20))
 def test_every_plan_is_right_fits_and_is_no_worse_than_the_row(seed: int, length: int) -> None:

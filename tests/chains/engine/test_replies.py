@@ -80,6 +80,7 @@ def test_truncated_and_odd_frames_get_no_reply_or_a_short_one():
     assert min(lengths) == 0 < max(lengths) <= ORIGINAL_BYTES + 48
 
 
+@pytest.mark.slow
 def test_random_plans_reply_as_the_sequential_chain_does():
     frames, parallel_replies = list(enumerate(case_frames(1)[:40])), 0
     for seed in range(150):

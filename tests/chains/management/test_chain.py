@@ -10,6 +10,8 @@ from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from tests.support.commands import without_portal
 
+pytestmark = pytest.mark.slow
+
 FILE = """\
 name: web-vpn
 rate_pps: 2000

@@ -53,6 +53,7 @@ def test_a_list_of_chains_is_placed(tmp_path: Path) -> None:
     assert "--exact-s: must be" in run(tmp_path, "place", "--exact-s", "-1", text=MANY, code=1)
 
 
+@pytest.mark.slow
 def test_servers_flag_replaces_those_of_the_file(tmp_path: Path) -> None:
     words = run(tmp_path, "place", "--servers", "tiny:0.5", text=MANY, code=1)
     assert "web: REJECTED (capacity): An instance of monitor needs 1 cores; no server has that many." in words
@@ -62,6 +63,7 @@ def test_servers_flag_replaces_those_of_the_file(tmp_path: Path) -> None:
     assert "--servers[0].cores" in run(tmp_path, "place", "--servers", "tiny:0", text=MANY, code=1)
 
 
+@pytest.mark.slow
 def test_several_files_are_placed_together(tmp_path: Path) -> None:
     other = tmp_path / "other.yml"
     other.write_text("name: dns\npriority: 5\nrate_pps: 100\nnfs: [{name: fw, type: firewall}]\n")

@@ -89,6 +89,7 @@ def test_each_direction_is_told_by_both_ends() -> None:
     asyncio.run(play())
 
 
+@pytest.mark.slow
 def test_writes_are_tried_where_an_operator_wants_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(member, "WRITE_EVERY_S", 0.05)
     context = Context("a")

@@ -61,6 +61,7 @@ async def test_a_lock_has_one_holder_and_passes_on(nodes: list[RaftNode]) -> Non
     assert len(versions) == 9
 
 
+@pytest.mark.slow
 async def test_a_lock_is_renewed_and_ends_with_its_holder(nodes: list[RaftNode]) -> None:
     async with asyncio.timeout(PATIENCE_S), client_of(nodes) as other:
         holder = client_of(nodes)

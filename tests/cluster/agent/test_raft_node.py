@@ -9,8 +9,9 @@ from apps.cluster.agent.raft_client import MapClient
 from tests.cluster.agent.raft_bed import KEY, RaftBed, torment
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 async def test_histories_are_linearizable_under_kills_and_cuts(tmp_path: Path) -> None:
     histories, _ = await torment(tmp_path, seed=1, seconds=5)
     assert histories.wrong_keys() == []

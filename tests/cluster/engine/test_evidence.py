@@ -39,6 +39,7 @@ def findings(members, words, checks, failing_s=0.0, variant=ETCD) -> tuple[Findi
     return assess(snapshot, Observations(probes, statuses, hosts, times, failing_s), Past(), 0.0)
 
 
+@pytest.mark.slow
 @given(st.fixed_dictionaries(dict.fromkeys(PAIRS, WORDS)), st.dictionaries(st.sampled_from(PAIRS), CHECKS))
 @settings(deadline=None, max_examples=examples(200))
 def test_no_probe_result_makes_a_cluster_fail_whose_members_all_follow(words, checks) -> None:

@@ -77,6 +77,7 @@ def test_range_overlap_alone_is_worth_little_at_32_bit() -> None:
     assert chance_meetings(1000, 5_000_000, 8_000_000, 32, seed=1) > expected / 2
 
 
+@pytest.mark.slow
 def test_confidence_promises_no_more_than_it_keeps() -> None:
     bins = calibration(dense_models(400, range(3)))
     assert sum(one.count for one in bins) > 1000

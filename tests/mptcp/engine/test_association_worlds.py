@@ -70,6 +70,7 @@ def test_all_worlds_of_two_subflows(token: int | None) -> None:
             assert engine_partition(world) in finals(twin_parts(world), TOLERANCE), world
 
 
+@pytest.mark.slow
 def test_all_worlds_of_three_subflows() -> None:
     base = WHOLE - 2
     for numbers in product(POINTS, repeat=6):

@@ -113,6 +113,7 @@ def test_frames_cut_by_the_capture_still_give_rows() -> None:
     assert decoder.report.truncated_count == 5
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(80), deadline=None)
 @given(seen_frames(), st.data())
 def test_chunks_may_end_anywhere(seen: list[Seen], data: st.DataObject) -> None:
@@ -123,6 +124,7 @@ def test_chunks_may_end_anywhere(seen: list[Seen], data: st.DataObject) -> None:
     assert not decoder.report.is_cut
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(80), deadline=None)
 @given(seen_frames(1), st.data())
 def test_chunks_of_classic_pcap_may_end_anywhere(seen: list[Seen], data: st.DataObject) -> None:

@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from apps.mptcp.engine.connections.associator import Associator
 from apps.mptcp.engine.connections.domain import Domain
 from apps.mptcp.engine.evidence.rivals import Crowd
@@ -20,6 +22,7 @@ def twin(domain: Domain, members: list[int], others: list[int]) -> float:
     return float(min((len(at[host]) for host in mine & theirs), default=everyone))
 
 
+@pytest.mark.slow
 def test_rivals_are_those_at_the_rarest_shared_host() -> None:
     rng = random.Random(7)
     wire = Wire()

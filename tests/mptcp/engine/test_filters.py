@@ -1,6 +1,7 @@
 """Filters of rows, each against a plain reading of what it promises."""
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -70,6 +71,7 @@ def test_one_direction_by_port_address_or_syn() -> None:
     assert keep(records).src_port.tolist() == [40_000, 700, 5]
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(100), deadline=None)
 @given(st.lists(whole_frames(), min_size=1, max_size=8))
 def test_both_directions_are_all_rows_and_opposites_differ(frames: list) -> None:  # type: ignore[type-arg]

@@ -177,6 +177,7 @@ def test_cut_options_are_marked_at_every_length() -> None:
     assert report.truncated_count == len(data) - 1
 
 
+@pytest.mark.slow
 def test_every_subtype_with_every_length_and_both_roles() -> None:
     frames = []
     for subtype, size, flags, low in product(range(16), range(41), (2, 18, 16), range(8)):
@@ -208,12 +209,14 @@ def test_every_flag_byte_of_dss_with_every_length() -> None:
     assert rows == twin_rows(frames)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(150), deadline=None)
 @given(st.lists(whole_frames(), max_size=8))
 def test_whole_packets_like_the_twin(frames: list[Frame]) -> None:
     assert decode_frames(frames)[0] == twin_rows(frames)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(250), deadline=None)
 @given(st.lists(any_frames(), max_size=8))
 def test_broken_packets_like_the_twin(frames: list[Frame]) -> None:

@@ -195,6 +195,7 @@ def test_fields_of_all_templates_are_bounded(monkeypatch: pytest.MonkeyPatch) ->
     assert (template_count(decoder), decoder.refused_count) == (3, 6)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(100), deadline=None)
 @given(st.lists(any_frames(), max_size=5))
 def test_any_frames_like_the_twin(frames: list[Frame]) -> None:

@@ -3,6 +3,7 @@
 from typing import Any
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,6 +13,8 @@ from apps.mptcp.engine.evidence.token_table import HardLinks
 from apps.mptcp.engine.evidence.tokens import put
 from apps.mptcp.engine.thresholds import AssociatorConfig
 from nfvportal.plane.jit.kernels import compiled
+
+pytestmark = pytest.mark.slow
 
 ROWS = 5
 rows, sides, numbers = st.integers(0, ROWS - 1), st.integers(0, 1), st.integers(1, 4)

@@ -89,6 +89,7 @@ def test_a_huge_count_of_samples_ends_with_the_bytes() -> None:
     assert decoder.report.malformed == {"datagram": 1}
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(100), deadline=None)
 @given(st.lists(any_frames(), max_size=5), st.booleans())
 def test_any_frames_like_the_twin(frames: list[Frame], is_expanded: bool) -> None:

@@ -21,6 +21,8 @@ from tests.support.commands import without_portal
 from tests.support.mptcp_containers import Seen, block, enhanced, pcap, pcapng, section
 from tests.support.mptcp_packets import Segment
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[3]
 KEY, PEER_KEY = 0x1122334455667788, 0x99AABBCCDDEEFF00
 PORTS = (40_001, 40_002, 40_003)
@@ -129,7 +131,6 @@ def test_as_if_less_had_been_seen(capture: Path) -> None:
     }  # fmt: skip
 
 
-@pytest.mark.slow
 def test_files_that_cannot_be_read_are_named(tmp_path: Path, capture: Path) -> None:
     nowhere, empty, garbage = tmp_path / "nowhere.pcap", tmp_path / "empty.pcap", tmp_path / "garbage.pcap"
     empty.write_bytes(b"")
@@ -150,7 +151,6 @@ def test_a_rotated_set_with_an_empty_capture_is_read_whole(tmp_path: Path, captu
     assert f"{quiet} is a pcap file without a packet" in complaint
 
 
-@pytest.mark.slow
 def test_pcapng_packets_that_cannot_be_decoded_are_reported(tmp_path: Path, capture: Path) -> None:
     seen = Seen(0, packets.frame(data_segment(1, 0, 7)))
     path = tmp_path / "damaged.pcapng"
@@ -235,7 +235,6 @@ def test_options_beyond_their_limits_are_named(
     assert words in run(capture, *arguments, code=1)[1]
 
 
-@pytest.mark.slow
 def test_a_file_larger_than_the_memory_it_may_use(tmp_path: Path) -> None:
     whole = write(tmp_path / "part.pcap", talk(1 << 50, PORTS, 600)).read_bytes()
     head, body = whole[:24], whole[24:] * 4

@@ -180,6 +180,7 @@ def test_damaged_desired_state_is_said_not_guessed(tmp_path: Path, text: str) ->
         DesiredStore(tmp_path / "desired.json").load()
 
 
+@pytest.mark.slow
 @given(
     st.recursive(st.none() | st.integers() | st.text(), lambda x: st.lists(x) | st.dictionaries(st.text(), x))
 )

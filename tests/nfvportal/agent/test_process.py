@@ -39,6 +39,7 @@ def agent(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
     process.wait()
 
 
+@pytest.mark.slow
 def test_offline_agent_lives_on_its_last_desired_state(
     agent: subprocess.Popen[bytes], tmp_path: Path
 ) -> None:

@@ -23,6 +23,7 @@ from tests.support.web import WebServer, in_database, token_of, user_make, web_s
 pytestmark = pytest.mark.django_db(transaction=True)
 
 
+@pytest.mark.slow
 def test_list_filters_pages_and_refuses() -> None:
     client = session_client("viewer")
     now = timezone.now()
@@ -106,6 +107,7 @@ def fold(state: Data, event: str, data: Data) -> Data:
     return {"open": worst_first, "closed": closed[:CLOSED_SHOWN]}
 
 
+@pytest.mark.slow
 async def test_snapshot_and_events_equal_a_fresh_snapshot(
     server: WebServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

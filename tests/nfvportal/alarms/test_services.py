@@ -92,6 +92,7 @@ def test_a_look_that_finds_nothing_new_writes_nothing() -> None:
     assert Alarm.objects.get().words == "dsl and fiber are down."
 
 
+@pytest.mark.slow
 def test_workers_at_once_make_one_alarm_with_every_beginning(clock: Clock) -> None:
     clock.at += timedelta(seconds=300)
     moments = [(START + timedelta(seconds=second), second % 2 == 0) for second in range(40)] * 2

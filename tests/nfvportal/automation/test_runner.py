@@ -87,6 +87,7 @@ def test_count_and_cooldown_are_per_group_and_the_hourly_limit_is_shared():
     assert "hourly limit of 2" in alarms()[0]
 
 
+@pytest.mark.slow
 def test_dry_run_predicts_the_live_outcomes_and_changes_nothing():
     rule = rule_make(min_events=2, within_s=400, cooldown_s=300, max_runs_per_hour=4)
     chance, at = random.Random(1), timezone.now() - timedelta(hours=20)

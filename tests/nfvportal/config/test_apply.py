@@ -186,6 +186,7 @@ def test_prune_frees_unique_values_and_follows_moves():
     ]
 
 
+@pytest.mark.slow
 def test_pruning_most_of_a_large_section_needs_force():
     config_apply({"sites": [{"name": f"s{number}"} for number in range(22)]}, actor="test")
     text = "sites: [{name: s0}]"

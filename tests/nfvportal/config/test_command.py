@@ -25,6 +25,7 @@ def config(*arguments):
     return out.getvalue()
 
 
+@pytest.mark.slow
 def test_examples_export_and_apply_to_an_empty_portal_identically(tmp_path, monkeypatch):
     for name in registry().seeds:
         resolve_name(name)()

@@ -65,6 +65,7 @@ def test_requests_cannot_read_the_environment_or_files_of_the_server(client, mon
         assert "the server's environment and files are not read" in response.json()["errors"][0]["message"]
 
 
+@pytest.mark.slow
 def test_large_document_runs_as_a_job_that_exposes_no_secret(client):
     text = f"recipients: [{{name: noc, address: {{env: NOC}}}}]\nsecrets: {{NOC: '{MAIL}'}}\n#{'x' * 20_000}"
     response = post(client, "apply/", text)

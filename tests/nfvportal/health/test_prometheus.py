@@ -12,6 +12,8 @@ from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
 from tests.support.alarms import alarm_make
 from tests.support.people import token_client
 
+pytestmark = pytest.mark.slow
+
 RULES = Path(__file__).parents[3] / "nfvportal/health/prometheus_rules.yml"
 TESTS = Path(__file__).with_name("prometheus_rules_test.yml")
 

@@ -165,6 +165,7 @@ def test_any_input_is_read_or_rejected(data):
         json.dumps(read_document(data).value, allow_nan=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["", "a: "])
 def test_a_huge_list_is_rejected_before_it_is_read_whole(start):
     with pytest.raises(DocumentError, match="must have at most 200,000 items"):

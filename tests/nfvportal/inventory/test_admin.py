@@ -74,6 +74,7 @@ def test_lists_open_with_search_order_and_every_filter(client: Client) -> None:
     assert broken == {}
 
 
+@pytest.mark.slow
 def test_search_and_filter_find(client: Client) -> None:
     def found(query: str) -> set[str]:
         rows = client.get(f"/admin/inventory/device/?{query}").context["cl"].queryset
@@ -85,6 +86,7 @@ def test_search_and_filter_find(client: Client) -> None:
     assert found("status__exact=online") == set()
 
 
+@pytest.mark.slow
 def test_forms_open_and_history_is_closed(client: Client) -> None:
     without_rows = set()
     for path, site in _lists():

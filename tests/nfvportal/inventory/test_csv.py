@@ -133,6 +133,7 @@ devices = st.dictionaries(
 )
 
 
+@pytest.mark.slow
 @patient
 @given(devices)
 @example({"one": ("host", [], "'=1"), "two": ("host", [], "=x")})

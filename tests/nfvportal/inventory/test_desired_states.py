@@ -136,6 +136,7 @@ def test_a_broker_that_is_away_and_a_worker_that_dies_leave_the_mark(monkeypatch
     assert spec_of(device)["note"] == "a"
 
 
+@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_a_change_that_commits_while_others_compute_is_not_lost() -> None:
     device = make("a", ["test.one"])

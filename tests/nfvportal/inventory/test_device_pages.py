@@ -153,6 +153,7 @@ def test_devices_are_listed_worst_first(pair: SitePair) -> None:
     assert [line.needs_attention for line in lines] == [True] * 5 + [False] * 3
 
 
+@pytest.mark.slow
 def test_four_hundred_devices_take_as_few_queries_as_one(
     viewer: Client, pair: SitePair, django_assert_max_num_queries: Any
 ) -> None:

@@ -36,7 +36,7 @@ from tests.support.people import session_client
 from tests.support.web import user_make
 from tests.wan.branches import branches_make, device_make, headquarters_make
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 UNINSTALL = "sudo nfvportal-agent uninstall"
 
 

@@ -80,6 +80,7 @@ async def test_snapshot_and_events_equal_a_fresh_snapshot(server: WebServer, tok
     assert state["k0"] == 196
 
 
+@pytest.mark.slow
 async def test_events_that_race_with_the_snapshot_are_neither_lost_nor_doubled(
     server: WebServer, token: str
 ) -> None:
@@ -220,6 +221,7 @@ async def test_own_pages_connect_with_their_session(server: WebServer) -> None:
         assert json.loads(await socket.recv())["type"] == "snapshot"
 
 
+@pytest.mark.slow
 async def test_a_slow_browser_loses_frames_but_not_the_truth(server: WebServer, token: str) -> None:
     """It stops reading, overflows its queue, reads again: a new snapshot says what it missed."""
     headers = {"Authorization": f"Bearer {token}"}

@@ -47,6 +47,7 @@ def due_now() -> None:
     Notice.objects.filter(retry_at__isnull=False).update(retry_at=timezone.now())
 
 
+@pytest.mark.slow
 def test_mail_is_taken_once_after_the_server_refused_it(mailbox: Mailbox) -> None:
     notice = notice_make(mailbox.address)
     mailbox.refusals = ["451 try later"]
@@ -65,6 +66,7 @@ def test_mail_is_taken_once_after_the_server_refused_it(mailbox: Mailbox) -> Non
     assert not Alarm.objects.get(kind=services.UNREACHABLE).lasts
 
 
+@pytest.mark.slow
 def test_a_mail_server_that_says_nothing_holds_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(services, "APPRISE_WITHIN_S", 5)
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -109,6 +111,7 @@ def test_who_does_not_answer_holds_neither_worker_nor_transaction(listener: List
     assert notice.error == "no response within 10 s"
 
 
+@pytest.mark.slow
 def test_killed_worker_neither_loses_nor_doubles_a_message(
     listener: Listener, celery_worker_process: "subprocess.Popen[bytes]"
 ) -> None:

@@ -22,6 +22,7 @@ URL = "/api/v1/notifications/recipients/"
 MAIL = "mailtos://noc:hidden-word@mail.example.org?to=noc@example.org"
 
 
+@pytest.mark.slow
 def test_address_and_secret_go_in_and_never_come_out() -> None:
     client = session_client("admin")
     Site.objects.create(name="ulm")

@@ -17,7 +17,7 @@ from nfvportal.notices.words import names_line
 from nfvportal.plugins import AlarmKind
 from tests.support.examples import examples
 
-pytestmark = pytest.mark.django_db(transaction=True)
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 START = datetime(2026, 5, 4, 3, 0, tzinfo=UTC)
 ULM_AGAIN = ("opened", "ulm lost every line (provider Telco)")
 

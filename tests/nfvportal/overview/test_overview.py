@@ -99,6 +99,7 @@ def press(client: Client, username: str, label: str) -> None:
     assert client.post(button.url, button.body, content_type="application/json").status_code == 200
 
 
+@pytest.mark.slow
 def test_one_button_acknowledges_an_incident() -> None:
     night_make(sites_make())
     otto = session_client("operator", name="otto")
@@ -185,6 +186,7 @@ def test_the_map_has_the_links_of_apps_and_the_others_of_the_inventory(
     assert dashboard("otto")["topology"].data["bundles"] == [(lyon.pk, nice.pk, links)]
 
 
+@pytest.mark.slow
 def test_the_map_is_geographic_if_many_sites_have_coordinates() -> None:
     def is_geographic(layout: str = "") -> Any:
         return dashboard("otto", layout)["topology"].data["is_geographic"]

@@ -19,6 +19,7 @@ def found(client: Client, text: str, **query: str) -> dict[str, list[str]]:
     return {category.title: [hit.title for hit in category.hits] for category in categories}
 
 
+@pytest.mark.slow
 def test_each_kind_of_object_is_found() -> None:
     sites = sites_make(4)
     links_make(sites[2], sites)
@@ -70,6 +71,7 @@ def test_an_app_adds_categories_and_a_failure_stays_in_its_own(app_enable: Calla
     assert "lyon-gw" in page
 
 
+@pytest.mark.slow
 def test_a_restricted_user_finds_only_what_they_can_open(restricted: Callable[[Site], Client]) -> None:
     sites = sites_make(4)
     pairs_make(links_make(sites[2], sites), down=set())

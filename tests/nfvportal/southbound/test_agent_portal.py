@@ -150,6 +150,7 @@ async def _event_count(event_type: str, count: int) -> list[Event]:
     return await in_database(_events, event_type)
 
 
+@pytest.mark.slow
 async def test_from_hello_to_applied_and_reported(server: WebServer, token: str, tmp_path: Path) -> None:
     await in_database(_want, {"events": 3})
     async with running_agent(server, tmp_path):

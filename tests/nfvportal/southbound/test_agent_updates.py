@@ -123,6 +123,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.slow
 def test_another_version_has_its_machine_code_when_it_begins(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -162,6 +163,7 @@ def test_a_full_disk_costs_no_archive(tmp_path: Path, monkeypatch: pytest.Monkey
     assert time.time() - previous.stat().st_mtime < 60, "it has two minutes from now"
 
 
+@pytest.mark.slow
 def test_an_update_that_does_not_reach_the_portal_is_taken_back(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("any")
     before = other_version()

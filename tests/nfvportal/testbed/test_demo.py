@@ -35,7 +35,7 @@ from nfvportal.testbed.demo import demo_reconcile
 from nfvportal.testbed.models import HeavyTraffic
 from tests.support.people import token_client
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 API = "/api/v1/lab/traffic/"
 
 

@@ -9,6 +9,8 @@ from itertools import product
 from math import inf
 from zoneinfo import ZoneInfo
 
+import pytest
+
 from apps.slices.engine.admission import Demand, Link, Path, Place, admit
 from apps.slices.engine.matches import covers, overlap
 from apps.slices.engine.windows import Window, peak_loads
@@ -33,6 +35,7 @@ def open_hours(window):
     }
 
 
+@pytest.mark.slow
 def test_peak_load_equals_that_of_the_busiest_hour():
     for seed in range(examples(300)):
         rng = random.Random(seed)

@@ -64,6 +64,7 @@ def test_a_one_way_failure_is_seen_at_both_ends_with_its_direction(
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("direction", "until_s"), [("ab", 3.0), ("ba", 3.0), ("ab", 1000.0)])
 def test_calls_do_not_return_to_a_link_that_has_become_slow(direction: str, until_s: float) -> None:
     """Its first packet would come 400 ms after the last one of the link that carries it now."""
@@ -168,6 +169,7 @@ def test_a_link_that_dies_while_the_others_stall_is_found_one_stall_later(count:
         assert at_s <= FAULT_S + max(BRANCH["lte"]) + 0.02 + PATIENCE_S + 2 * STEP_S
 
 
+@pytest.mark.slow
 def test_probes_that_overtake_each_other_are_not_lost() -> None:
     a, b = simulate(World(BRANCH, CONFIG, late_share={"fiber": 0.01}), 20)
     assert no_failure((a, b))
@@ -351,6 +353,7 @@ def test_a_peer_that_often_pauses_does_not_keep_a_healed_link_down() -> None:
     assert a.detector.up == set(BRANCH)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from(sorted(BRANCH)), st.sampled_from([("ab",), ("ba",), BOTH]),
     st.floats(0.4, 1.4), st.floats(0.05, 0.6)), max_size=5), st.integers(0, 99))  # fmt: skip
 @few

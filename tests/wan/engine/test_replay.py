@@ -78,6 +78,7 @@ def lost_ms(left_after_ms: int | None, *, is_sent_again: bool = False, patience_
     return end_ms - cut_ms - (delivered - 2 * healthy[:cut_ms].sum()) * PACKET_BYTES * 8 / rate_bps * 1000
 
 
+@pytest.mark.slow
 def test_multipath_tcp_loses_what_was_measured_of_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     """In ms of the healthy link: 752 alone, 46 to 60 when the subflow is moved soon, 76 when after 150 ms."""
     # Not worth compiling for so few packets.
@@ -131,6 +132,7 @@ def test_bulk_data_sits_out_the_pauses_that_acknowledgements_flee_and_leaves_a_b
         assert "radio" not in end.choices[-1].bulk
 
 
+@pytest.mark.slow
 def test_hedged_data_stays_until_the_link_is_called_down() -> None:
     pauses_ms = [(at, at + 40 + at % 1100 // 3) for at in range(500, 15_000, 500)]
     replay = replay_of(pauses_ms, 27_000, is_hedging=True)

@@ -92,6 +92,7 @@ def test_files_can_be_installed_as_they_are() -> None:
     assert (files["eth0.nmconnection"].mode, files["rc.local"].mode) == ("600", "755")
 
 
+@pytest.mark.slow
 def test_network_manager_gets_the_same() -> None:
     """``nmcli --offline`` 1.42 read this text and wrote the same settings."""
     keyfile, unit = (file.text for file in host_settings(SPEC) if file.system == "NetworkManager")

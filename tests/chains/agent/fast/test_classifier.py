@@ -126,6 +126,7 @@ def test_flows_stay_known_across_epochs_unless_they_move(links: list[Fabric], is
     assert seen == [mac_of(ONE), mac_of(ONE), mac_of(ONE if is_remembered else TWO)]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     rules=st.lists(st.tuples(st.sampled_from([7, 8]), matches), max_size=4),

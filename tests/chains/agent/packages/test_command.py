@@ -8,6 +8,8 @@ import pytest
 from tests.package.installation import CHECKOUT, clean_environment
 from tests.support.nf_packages import BROKEN, FAULTY, Environment, write_distribution
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def environment(tmp_path):

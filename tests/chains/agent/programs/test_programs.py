@@ -43,6 +43,7 @@ def install(folder: Path, name: str = "custom", **fields: object) -> Path:
     return path
 
 
+@pytest.mark.slow
 @with_tool("ndpiReader")
 def test_ndpi_counts_applications_and_reports_risks_after_traffic_ends() -> None:
     bed = Bed("ndpi", {"interval_s": 1})

@@ -44,6 +44,7 @@ class Tap:
         return sum(bool(packet.data[packet.l4 + 13] & flag) for packet in map(parse, self.shown))
 
 
+@pytest.mark.slow
 def test_any_schedule_gives_the_streams_that_were_sent():
     for seed in range(examples(600)):
         rng, tap = random.Random(seed), Tap()
@@ -252,6 +253,7 @@ def test_other_traffic_is_shown_unchanged():
     assert tap.shown == frames
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_inline", [True, False])
 def test_damaged_packets_raise_nothing_and_leak_no_memory(is_inline):
     tap = Tap(is_inline, connections=8, subflows=12, subflows_per_connection=3, total_bytes=500)

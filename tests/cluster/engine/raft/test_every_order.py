@@ -8,6 +8,8 @@ import pytest
 from tests.cluster.engine.raft.every_order import EveryOrder
 from tests.cluster.engine.raft.random_steps import VARIANTS
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("variant", ["vanilla", "PreVote"])
 def test_one_leader_two_commands_a_crash_and_a_lost_message(variant: str) -> None:

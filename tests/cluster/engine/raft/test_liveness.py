@@ -90,6 +90,7 @@ def test_a_flapping_member_deposes_leaders_unless_it_asks_first(variant: str) ->
         assert 0.6 < written < 0.95
 
 
+@pytest.mark.slow
 def test_somebody_is_elected_exactly_where_that_is_predicted() -> None:
     rng = Random(1)
     for links in shapes(5):

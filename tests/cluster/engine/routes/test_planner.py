@@ -31,6 +31,7 @@ def assert_survives(one: ControlNetwork, routes: Routes, failures: int) -> None:
                     assert not has_way(one, start, end, failed), (one.links, start, end, failed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 3, 4, 5, 6])
 def test_every_small_network_survives_any_two_failures(count: int) -> None:
     for one in connected_shapes(count):

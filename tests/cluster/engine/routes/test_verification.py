@@ -33,6 +33,7 @@ def shuffled(one: ControlNetwork, routes: Routes, rng: Random, changes: int) -> 
     return Routes(tables)
 
 
+@pytest.mark.slow
 @given(st.integers(0, 10**6), st.integers(0, 3), st.sampled_from([0, 1, 3, 30]))
 @settings(deadline=None, max_examples=examples(80))
 def test_verdicts_are_those_of_the_dumb_twin(seed: int, most: int, changes: int) -> None:
