@@ -1,5 +1,6 @@
 """Who may do what: every route and every live topic has a row here, and every row is asked by everybody."""
 
+import re
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import Any
@@ -145,10 +146,9 @@ def address(pair: SitePair) -> Address:
         known = next((thing.pk for start, thing in ids.items() if path.startswith(start)), None)
         name = "goodput" if "charts" in path else "fiber"
         name = CHAIN if "/chains/" in path else pair.name if "/pairs/" in path else name
-        for parameter in ("{pk}", "{job_id}", "{plan_id}", "{capture_id}", "{connection_id}", "{device_id}"):
-            path = path.replace(parameter, str(_own_token(client) if "/tokens/" in path else known))
+        number = _own_token(client) if "/tokens/" in path else known
         return (
-            path.replace("{token_id}", str(_own_token(client)))
+            re.sub(r"\{(pk|\w+_id)\}", str(number), path)
             .replace("{name}", name)
             .replace("{kind}", "networks")
             .replace("{sha256}", "0")
@@ -301,10 +301,11 @@ def _answers(
 ) -> dict[str, tuple[int, int]]:
     """Return ``"METHOD path" -> (answer, expected)`` where they differ; each request is undone."""
     wrong = {}
+    start = transaction.savepoint()
     for path, method, rule in _asked(rules):
-        with transaction.atomic():
-            answer = client.generic(method, address(path, client), content_type="application/json")
-            transaction.set_rollback(True)
+        answer = client.generic(method, address(path, client), content_type="application/json")
+        transaction.set_rollback(False)
+        transaction.savepoint_rollback(start)
         if answer.status_code != (wanted := expected(path, method, rule)):
             wrong[f"{method} {path}"] = (answer.status_code, wanted)
     return wrong
@@ -393,9 +394,10 @@ def test_strangers(address: Address) -> None:
         return 401 if path in REST or path == "/metrics" else 302
 
     assert _answers(Client(), address, REST | PAGES, expected) == {}
+    stranger = Client()
     for path in PAGES:
         if PAGES[path].get("GET") and PAGES[path]["GET"].role and path != "/metrics":
-            assert Client().get(address(path, Client())).headers["Location"].startswith("/login/?next=/")
+            assert stranger.get(address(path, stranger)).headers["Location"].startswith("/login/?next=/")
 
 
 @pytest.mark.parametrize(

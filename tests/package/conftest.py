@@ -2,7 +2,9 @@
 
 import shutil
 import sys
+import sysconfig
 import tempfile
+from importlib.util import cache_from_source
 from pathlib import Path
 
 import pytest
@@ -40,4 +42,14 @@ def installed(home, wheel):
         "pip", "install", "--python", installation.python, "--constraints", locked_versions(home),
         "--reinstall-package", "nfvportal-diskwatch", wheel, CHECKOUT / "examples/diskwatch",
     )  # fmt: skip
+    bytecode_share(home / "venv")
     return installation
+
+
+def bytecode_share(venv):
+    """Copy the checkout's bytecode of the dependencies. Python ignores a file that does not match its source."""
+    ours, (theirs,) = Path(sysconfig.get_path("purelib")), venv.glob("lib/*/site-packages")
+    for source in theirs.rglob("*.py"):
+        if (cached := Path(cache_from_source(ours / source.relative_to(theirs)))).exists():
+            (source.parent / "__pycache__").mkdir(exist_ok=True)
+            shutil.copy(cached, source.parent / "__pycache__")

@@ -129,7 +129,7 @@ class Service:
                 print(what, [(one["name"], one["state"], one["detail"]) for one in status["members"]])
             return condition(status)
 
-        wait_until(is_met, what, every_s=0.2)
+        wait_until(is_met, what, every_s=0.4)
 
     def wait_ready(self):
         self.wait(lambda status: status["is_ready"], "the deployment is ready")

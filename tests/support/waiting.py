@@ -36,6 +36,7 @@ def wait_until(
 async def eventually(condition: Callable[[], Any], within_s: float = PATIENCE_S) -> Any:
     """Wait until ``condition`` (plain, or a coroutine function) returns something true, and return that."""
     deadline_s = asyncio.get_running_loop().time() + within_s
+    pause_s = 0.01
     while True:
         value = condition()
         if asyncio.iscoroutine(value):
@@ -44,4 +45,5 @@ async def eventually(condition: Callable[[], Any], within_s: float = PATIENCE_S)
             return value
         if asyncio.get_running_loop().time() > deadline_s:
             raise AssertionError(f"not within {within_s:g} s: {condition}")
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(pause_s)
+        pause_s = min(0.2, 1.05 * pause_s)  # polling takes CPU time from the work that it waits for

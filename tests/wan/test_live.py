@@ -13,7 +13,7 @@ from django.contrib.auth.models import User
 
 from apps.wan.events import PairSnapshot, WanSnapshot
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
-from apps.wan.selectors import FAILOVERS_SHOWN, pair_snapshot
+from apps.wan.selectors import pair_snapshot
 from apps.wan.selectors.summaries import wan_snapshot
 from apps.wan.services.announcements import announce_pair, announce_removed, is_list_turn
 from apps.wan.services.maps import map_set
@@ -27,7 +27,6 @@ from apps.wan.tasks import (
 )
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device
-from nfvportal.inventory.seeds import seed_demo
 from tests.support.demo import failed_event, pairs_make, restored_event
 from tests.support.devices import device_id
 from tests.support.live import Follower, assert_stream_consistent, follow
@@ -38,11 +37,17 @@ from tests.wan.test_telemetry import class_columns, gateway_columns, proxy_colum
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 Data = dict[str, Any]
 TOPIC = "wan_pair:branch-hq"
+FAILOVERS_SHOWN = 3
+
+
+@pytest.fixture(autouse=True)
+def _short_failover_list(monkeypatch):
+    """Some tests overflow the list, and each failover takes hundreds of queries."""
+    monkeypatch.setattr("apps.wan.selectors.FAILOVERS_SHOWN", FAILOVERS_SHOWN)
 
 
 @pytest_asyncio.fixture
-async def server(tmp_path: Path) -> AsyncIterator[WebServer]:
-    await in_database(lambda: seed_demo(tmp_path / "agents"))
+async def server(tmp_path: Path, pair: SitePair) -> AsyncIterator[WebServer]:
     async with web_serve(tmp_path) as web:
         yield web
 

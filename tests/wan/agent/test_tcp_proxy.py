@@ -91,11 +91,17 @@ def threads(whole_branch: Branch) -> Iterator[ThreadPoolExecutor]:
 
 
 @pytest.fixture
-def proxied(branch: Branch, threads: ThreadPoolExecutor) -> Iterator[Branch]:
-    """The branch while both gateways carry TCP."""
+def carrying(branch: Branch, threads: ThreadPoolExecutor) -> Branch:
+    """The branch while both gateways carry TCP, for a test that changes nothing: the proxies stay for the next one."""
     switch(branch, *PROXIES, revision=2)
     wait_until(lambda: all(proxy_pid(branch, name) for name in PROXIES), "both gateways take connections")
-    yield branch
+    return branch
+
+
+@pytest.fixture
+def proxied(branch: Branch, carrying: Branch) -> Iterator[Branch]:
+    """The same for any test. Afterwards the proxies are disabled, and must leave nothing behind."""
+    yield carrying
     switch(branch, revision=3)
     for name in PROXIES:
         wait_until(
@@ -115,24 +121,24 @@ def held(branch: Branch, threads: ThreadPoolExecutor) -> "Future[str]":
 
 
 @pytest.mark.parametrize("host", HOSTS)
-def test_a_connection_uses_all_links_whoever_opens_it(proxied: Branch, host: str) -> None:
-    assert {"fiber", "dsl"} <= links_used(proxied, host)
+def test_a_connection_uses_all_links_whoever_opens_it(carrying: Branch, host: str) -> None:
+    assert {"fiber", "dsl"} <= links_used(carrying, host)
 
 
-def test_a_download_uses_all_links(proxied: Branch) -> None:
-    before = carried_bytes(proxied, "ba")
-    assert int(ask(proxied, "branch-legacy", "fetch", PORTS[0], SIZE)) == SIZE
-    after = carried_bytes(proxied, "ba")
+def test_a_download_uses_all_links(carrying: Branch) -> None:
+    before = carried_bytes(carrying, "ba")
+    assert int(ask(carrying, "branch-legacy", "fetch", PORTS[0], SIZE)) == SIZE
+    after = carried_bytes(carrying, "ba")
     assert min(after[name] - before[name] for name in ("fiber", "dsl")) > SIZE / 20
 
 
-def test_the_proxy_is_confined(proxied: Branch) -> None:
-    status = proxied.output("gw-a", f"cat /proc/{proxy_pid(proxied, 'gw-a')}/status")
+def test_the_proxy_is_confined(carrying: Branch) -> None:
+    status = carrying.output("gw-a", f"cat /proc/{proxy_pid(carrying, 'gw-a')}/status")
     assert_status_confined(status, "net_raw", "net_bind_service")
 
 
-def test_what_goes_past_the_proxy_uses_one_link(proxied: Branch) -> None:
-    assert links_used(proxied, port=PORTS[1]) == {"fiber"}
+def test_what_goes_past_the_proxy_uses_one_link(carrying: Branch) -> None:
+    assert links_used(carrying, port=PORTS[1]) == {"fiber"}
 
 
 def test_a_gateway_speaks_for_the_hosts_of_its_site_only(proxied: Branch) -> None:

@@ -19,7 +19,7 @@ from tests.chains.agent.attachment.test_inline import NAT, PUBLIC
 from tests.chains.agent.attachment.wire import Wire
 from tests.chains.agent.test_plane_in_lab import ONE, chain_of
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
-from tests.support.examples import examples
+from tests.support.examples import repetitions
 from tests.support.old_kernel import refuse_new_features
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
@@ -115,7 +115,7 @@ def test_offloaded_frames_equal_the_sequential_chain(tmp_path, nfs, root, fabric
         wire.send(replace(FLOWS[0], dst_port=23, payload=bytes(14_000)), mss=1400)
         # Six segments fit a piece, so the marker spans two of either.
         wire.send(replace(FLOWS[0], src_port=9, payload=bytes(8390) + MARKER + bytes(5000)), mss=1400)
-        for _ in range(200 + examples(2000)):
+        for _ in range(repetitions(300, long=2200)):
             exchange(wire, rng, rng.choice(FLOWS[:4]))
 
         known = box.samples()
