@@ -324,7 +324,7 @@ def _app_setting(name: str, declared: Setting) -> object:
     if isinstance(declared.default, bool):
         return flag(name, declared.default)
     if isinstance(declared.default, str):
-        return setting(name, declared.default, resolve_name(declared.check) if declared.check else str)
+        return setting(name, declared.default, resolve_name(declared.check) if declared.check else None)
     return number(name, declared.default)
 
 

@@ -357,7 +357,7 @@ MANIFEST = AppManifest(
     settings={
         "INTERNET_TARGETS": Setting(
             "1.1.1.1,8.8.8.8,9.9.9.9",
-            "health check targets of every site pair that has none of its own: up to four IPv4 addresses, which "
+            "health check targets of every site pair that has none of its own: one to four IPv4 addresses, which "
             "branch gateways ping through each provider",
             check="apps.wan.formats.settings:check_targets",
         )

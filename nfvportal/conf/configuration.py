@@ -101,10 +101,12 @@ def _given(name: str) -> list[tuple[Any, str]]:
     return [*values, (_secrets.get(key), f"{PATHS.secrets}: {key}")]
 
 
-def _parsed(name: str, parse: Callable[[Any], T | None]) -> T | None:
+def _parsed(
+    name: str, parse: Callable[[Any], T | None], empty: Collection[object] = (None, "", [])
+) -> T | None:
     """Return the first value that is not empty, parsed; ``None`` if there is none."""
     for value, position in _given(name):
-        if value not in (None, "", []):
+        if value not in empty:
             try:
                 return parse(value)
             except InvalidInputError as error:
@@ -112,7 +114,7 @@ def _parsed(name: str, parse: Callable[[Any], T | None]) -> T | None:
     return None
 
 
-def setting(name: str, default: str = "", check: Check = str) -> str:
+def setting(name: str, default: str = "", check: Check | None = None) -> str:
     """Return a setting as text. A JSON list becomes comma-separated text, and an object in ``*_OPTIONS`` JSON text.
 
     Raises:
@@ -121,15 +123,16 @@ def setting(name: str, default: str = "", check: Check = str) -> str:
 
     def parse(value: Any) -> str | None:
         if value is False or value == {}:
-            return None
+            return check("") if check else None
         if isinstance(value, dict) and name.endswith("_OPTIONS"):
             return json.dumps(value)
         items = value if isinstance(value, list) else [value]
         if any(item is None or isinstance(item, bool | list | dict) for item in items):
             raise InvalidInputError("", "must be text in double quotes, or a list of such texts")
-        return CHECKS.get(name, check)(",".join(map(str, items)))
+        return CHECKS.get(name, check or str)(",".join(map(str, items)))
 
-    return _parsed(name, parse) or default
+    # [] and false may be meant as "none", so an app's check sees them, as empty text.
+    return (_parsed(name, parse, empty=(None, "")) if check else _parsed(name, parse)) or default
 
 
 def flag(name: str, default: bool) -> bool:
