@@ -1,6 +1,5 @@
 """The state of a site's LAN: whether its settings work, its DHCP leases, and its usage."""
 
-import time
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from functools import cached_property
@@ -117,7 +116,7 @@ class LanStatus:
 
     def leases(self) -> list[dict[str, Any]]:
         """Return the leases that have not expired, by address."""
-        current = (each for each in self.report.leases if each["expires_at_s"] > time.time())
+        current = (each for each in self.report.leases if each["expires_at_s"] > timezone.now().timestamp())
         return sorted(current, key=lambda each: IPv4Address(each["address"]))
 
     @property
