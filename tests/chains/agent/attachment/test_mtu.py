@@ -39,6 +39,10 @@ def test_rings_are_replaced_when_the_mtu_outgrows_their_slots(tmp_path):
                 lambda sizes_mb=sizes_mb: ring_sizes_mb(pid) == sizes_mb, "only the new ring is mapped"
             )
 
+        # The role also reopens the interfaces, at its next repair or spec, which can cost a frame. It has finished
+        # one spec when the following one is active.
+        for _ in range(2):
+            box.deploy(chain, waits_for_samples=False)
         box.wait_passes()
         wire, rng = Wire(box, chain), random.Random(1)
         for size_bytes in range(1500, 1961, 20):
