@@ -54,6 +54,8 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "initdb": ("postgresql", "backups of a PostgreSQL that requires TLS are not tested"),
     "redis-server": ("redis-server", "rediss:// is not tested"),
     "pgbouncer": ("pgbouncer", "connection pooling is not tested"),
+    "ping": ("iputils-ping", "gateways cannot enrol in the scenarios"),
+    "openssl": ("openssl", "gateways cannot enrol in the scenarios"),
     "wg": ("wireguard-tools", "tunnels between gateways are not tested"),
     "wireguard-go": (
         "wireguard-go",

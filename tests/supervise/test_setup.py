@@ -10,6 +10,8 @@ from types import ModuleType
 
 import pytest
 
+from nfvportal.plugins.registry import registry
+
 ROOT = Path(__file__).resolve().parents[2]
 LOCKS = ("base", "dev", "node", "lock")
 
@@ -123,6 +125,12 @@ def test_packages_are_installed_together_unless_one_is_unavailable(
     monkeypatch.setattr(setup, "apt_install", apt_install)
     setup.tools_ensure({name: (name, "something is not tested") for name in "abc"})
     assert installed == expected
+
+
+def test_set_up_installs_what_a_gateways_enrolment_would():
+    """In the namespaces of the scenarios, apt reaches no mirror."""
+    setup = load_setup()
+    assert registry().roles["wan.gateway"].programs.keys() <= {*setup.SYSTEM_TOOLS, *setup.TEST_TOOLS}
 
 
 def test_services_of_packages_are_not_started_and_the_policy_goes_again(
