@@ -12,6 +12,7 @@ import pytest
 
 from tests.sites.network import LANS, dropped, inside, queues_set, run, unplugged
 from tests.sites.site_operator import SiteOperator, inventory, traffic
+from tests.support.examples import repetitions
 from tests.support.waiting import PATIENCE_S, wait_until
 
 SERVER = "10.20.0.10"
@@ -79,7 +80,11 @@ def test_one_connection_fills_both_links_and_none_is_taken_for_failed(operator: 
     assert operator.failovers() == before
 
 
-@pytest.mark.parametrize(("site", "link"), [("b1", "b1-wan1"), ("b2", "b2-fiber")], ids=["direct", "tunnel"])
+DIRECT, TUNNEL = pytest.param("b1", "b1-wan1", id="direct"), pytest.param("b2", "b2-fiber", id="tunnel")
+
+
+# A steady transfer through wireguard-go needs more CPU time than a slow machine has during the other scenarios.
+@pytest.mark.parametrize(("site", "link"), repetitions([DIRECT], long=[DIRECT, TUNNEL]))
 def test_the_gateways_tell_what_a_failover_cost(operator: SiteOperator, site: str, link: str) -> None:
     def received_bytes() -> int:
         return int(run(*inside("hq-host", "cat", "/sys/class/net/eth0/statistics/rx_bytes")))
