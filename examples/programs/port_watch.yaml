@@ -1,5 +1,5 @@
 # Runs tcpdump as an NF that reports connection attempts to a TCP port.
-# To install it, copy this file to /etc/nfvportal/programs on each server.
+# To install it, copy this file to /etc/nfvportal/programs on each server. Its agent must run as root.
 type: port_watch
 title: Port watch (tcpdump)
 description: Reports IPv4 connection attempts to a TCP port.

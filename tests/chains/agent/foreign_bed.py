@@ -13,7 +13,7 @@ from apps.chains.agent.foreign_programs import PROGRAMS, Nftables
 from apps.chains.agent.programs.live import merge_live
 from apps.chains.agent.specs import NfSpec
 from apps.chains.engine.fields import Field
-from nfvportal.linux.commands import run_command
+from nfvportal.linux.commands import find_program, run_command
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support.foreign import missing_tool
 from tests.support.slots import SlotBench
@@ -63,7 +63,7 @@ def with_tool(name: str) -> Callable[[Callable[..., None]], Callable[..., None]]
 def skip_without_rewriting() -> None:
     """Skip where the kernel lets only root's rules change packets: newer ones refuse that in a user namespace."""
     rule = "add table ip t; add chain ip t c; add rule ip t c ip ttl set 9; delete table ip t"
-    done = subprocess.run(["nft", rule], capture_output=True, text=True, check=False)
+    done = subprocess.run([find_program("nft"), rule], capture_output=True, text=True, check=False)
     if "not permitted" in done.stderr:
         pytest.skip("this kernel lets only root's nftables rules change packets")
 

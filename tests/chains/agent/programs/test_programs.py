@@ -68,6 +68,7 @@ def test_ndpi_counts_applications_and_reports_risks_after_traffic_ends() -> None
     bed.close()
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="tcpdump cannot set its user in a user namespace")
 @with_tool("tcpdump")
 def test_the_example_reports_connection_attempts(folder: Path) -> None:
     shutil.copyfile(EXAMPLE, folder / EXAMPLE.name)
