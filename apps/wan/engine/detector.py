@@ -206,7 +206,8 @@ class Detector:
         is_excused = link.queue.excused_until_s > since_s or event.at_s <= link.stalled_until_s
         if link.heard_s is not None and not is_excused:
             self._learn(link, event.at_s - since_s, event.at_s - link.heard_s)
-            if event.at_s - since_s >= FAILURE_S and link.habit.is_frequent:
+            # Once a silence is known to be the link's own, a stall of either gateway does not shorten it.
+            if event.at_s - min(since_s, link.noticed_s or since_s) >= FAILURE_S and link.habit.is_frequent:
                 link.crawled_s = event.at_s + CRAWL_S
         link.pace.hear(event.at_s - (link.heard_s or -math.inf), self._interval_s, is_calm=event.is_calm)
         link.heard_s = max(event.at_s, link.heard_s or -math.inf)

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from apps.wan.engine.bulk_sending import Bulk
 from apps.wan.engine.detector import Action, Detector, DetectorConfig, LinkDown, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
 from nfvportal.lib.probe_exchange import ProbeHeard
@@ -211,3 +212,20 @@ def test_a_single_stall_is_forgotten_sooner(stall_count: int, state: str) -> Non
     history = learned + ("b" * 20 + "2" * 100) * stall_count
     assert after(CONFIG, history)[0].snapshot()["a"]["state"] == "pausing"
     assert after(CONFIG, history + "2" * 1000)[0].snapshot()["a"]["state"] == state
+
+
+@pytest.mark.parametrize(
+    ("pause", "stall", "stays"),
+    [(range(100, 260), (), True), (range(100, 260), range(200, 205), True), (range(200, 260), (), False)],
+    ids=["long", "long with a stall of the machine", "short"],
+)
+def test_acknowledgements_stay_on_a_link_only_just_after_a_long_pause(pause, stall, stays):
+    detector = Detector("ab", DetectorConfig(multiplier=25), 0.0, {})
+    for pause_cs in range(30, 250):
+        detector.habits["a"].add(pause_cs / 100)
+    for at in (at for at in range(1, 340) if at not in stall):
+        now_s, unheard = at * INTERVAL_S, frozenset("a" if at > 320 else "")
+        for link in "b" if at in pause or at > 290 else "ab":
+            detector.step(ProbeHeard(link, now_s, now_s, now_s, unheard), now_s)
+        detector.tick(now_s)
+    assert ("a" in detector.usable(is_multipath=True, bulk=Bulk(received=frozenset("a")))) == stays
