@@ -211,6 +211,24 @@ MANIFEST = AppManifest(
             description="A gateway's connection tracking table is 90 % full. When it is full, new connections fail. "
             "Look for a host with unusually many connections, or raise `net.netfilter.nf_conntrack_max`.",
         ),
+        "wan.lan_fault": AlarmKind(
+            "LAN fault",
+            "warning",
+            0,
+            30,
+            "/devices/{device}/",
+            description="A gateway cannot fully serve its LAN, for example because dnsmasq rejects a setting. "
+            "The message names the cause.",
+        ),
+        "wan.name_server_down": AlarmKind(
+            "Name server down",
+            "warning",
+            30,
+            60,
+            "/devices/{device}/",
+            description="A name server in a site's DNS settings has not responded to the gateway's last three "
+            "queries. Check the server. If it belongs to a provider, it may work only through that provider.",
+        ),
         "wan.both_active": AlarmKind(
             "Both HA gateways active",
             "critical",

@@ -15,6 +15,7 @@ DISCOVER, OFFER, REQUEST, ACK = 1, 2, 3, 5
 class Lease(NamedTuple):
     address: str
     options: dict[int, bytes]
+    next_server: str
 
     @property
     def router(self):
@@ -40,7 +41,10 @@ def dhcp_lease(link, mac, name="", timeout_s=5):
     header = (
         b"\1\1\6\0" + os.urandom(4) + b"\0\0\x80\0" + bytes(16) + bytes.fromhex(mac.replace(":", ""))
     ).ljust(236, b"\0")
-    wishes = {55: bytes([1, 3, 6, 15, 42, 66]), **({12: name.encode()} if name else {})}
+    wishes = {
+        55: bytes([1, 3, 6, 15, 42, 43, 66, 67, 121, 132, 160]),
+        **({12: name.encode()} if name else {}),
+    }
 
     def exchange(kind, expected, more):
         options = b"".join(
@@ -50,7 +54,7 @@ def dhcp_lease(link, mac, name="", timeout_s=5):
         while True:
             reply = link.recv(1500)
             if reply[4:8] == header[4:8] and (found := _options(reply[240:]))[53] == bytes([expected]):
-                return Lease(socket.inet_ntoa(reply[16:20]), found)
+                return Lease(socket.inet_ntoa(reply[16:20]), found, socket.inet_ntoa(reply[20:24]))
 
     with link, contextlib.suppress(TimeoutError):
         link.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)

@@ -153,6 +153,9 @@ def test_the_headquarters_trusted_networks_are_routed_from_its_branches(admin):
         ("networks", {"dhcp_range": "10.11.20.9-10.11.21.9"}, "in 10.11.20.0/24"),
         ("networks", {"dhcp_options": ["66=a\ndhcp-script=/bin/sh"]}, "OPTION=VALUE"),
         ("networks", {"dhcp_options": ["ntp-server=pool.example.com"]}, "IPv4 address"),
+        ("networks", {"dhcp_options": ["69=mail.example.com"]}, "IPv4 address"),
+        ("networks", {"dhcp_options": ["224=1.2"]}, "write text:1.2"),
+        ("networks", {"dhcp_options": ["121=10.9.0/16,10.1.1.2"]}, "each with its router"),
         ("networks", {"dhcp_options": ["51=60"]}, "set by the DHCP server"),
         ("dhcp-reservations", {"address": "10.11.1.1"}, "not be the gateway"),
         ("dhcp-reservations", {"address": "10.99.1.7"}, "has DHCP (10.11.1.0/24)"),
@@ -392,3 +395,15 @@ def test_a_branch_on_its_backup_headquarters_is_not_called_unreachable(admin):
     assert found["wan.headquarters_lost", "shop"] == "shop-gw cannot reach hq-gw, and uses dc-gw."
     assert ("wan.site_cut_off", "shop") not in found
     assert ("wan.site_cut_off", "shop") in alarms(hq="down", dc="down")
+
+
+@pytest.mark.parametrize(("check", "kind"), [("lan", "wan.lan_fault"), ("resolver", "wan.name_server_down")])
+def test_findings_about_the_site_raise_an_alarm_while_they_last(admin, check, kind):
+    found = [
+        {"check": check, "status": "failed", "message": each, "fix": "Fix it.", "links": []} for each in "AB"
+    ]
+    state_report(pairs=[], health={"findings": found})
+    alarms = Alarm.objects.filter(kind=kind, lasts=True)
+    assert alarms.get().words == "shop-gw: A Fix it. B Fix it."
+    state_report(pairs=[], health={"findings": []})
+    assert not alarms.exists()

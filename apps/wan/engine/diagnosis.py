@@ -17,6 +17,8 @@ CHECKS: Final = {
     "tunnel": "Tunnel",
     "mtu": "MTU",
     "firewall": "Forwarding firewall",
+    "lan": "LAN",
+    "resolver": "Name servers",
     "conntrack": "Connection tracking",
     "proxy": "TCP proxy",
     "ping": "Ping",

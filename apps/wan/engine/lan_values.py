@@ -13,15 +13,6 @@ from nfvportal.lib.errors import InvalidInputError
 PROXY_POOL: Final = IPv4Network("169.254.192.0/18")
 LABEL: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _DOMAIN: Final = re.compile(r"(?=.{1,180}\Z)[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*")
-OPTION_NAMES: Final = {
-    "router": 3, "dns-server": 6, "domain-name": 15, "mtu": 26, "ntp-server": 42, "tftp-server": 66,
-    "bootfile-name": 67, "domain-search": 119, "sip-server": 120, "classless-static-route": 121,
-}  # fmt: skip
-_ADDRESS_OPTIONS: Final = frozenset({3, 6, 7, 42, 44, 138, 150})
-# The server itself sets these.
-_PROTOCOL_OPTIONS: Final = frozenset({1, 12, *range(50, 60), 61, 81, 82})
-# dnsmasq's quotes have escapes for the two missing characters.
-_OPTION_VALUE: Final = re.compile(r"[ !#-\[\]-~]{1,255}")
 
 
 def parse_gateway_address(field: str, value: object, version: int) -> str:
@@ -103,30 +94,3 @@ def parse_forwarded_domain(field: str, value: object) -> str:
         limit = "must be a domain and its name server, like corp.example.com=10.20.0.53"
         raise InvalidInputError(field, f"{quoted(value)} {limit}")
     return f"{parse_domain(field, domain)}={address(4, 6)(field, server.strip())}"
-
-
-def parse_option(field: str, value: object) -> str:
-    """Return a DHCP option as ``name=value`` or ``number=value``.
-
-    >>> parse_option("option", "NTP-Server = 10.0.0.1, 10.0.0.2")
-    'ntp-server=10.0.0.1,10.0.0.2'
-    """
-    key, _, text = (part.strip() for part in str(value).partition("="))
-    code = option_code(key := key.lower())
-    if not 0 < code < 255 or not _OPTION_VALUE.fullmatch(text):
-        limit = (
-            f'must be OPTION=VALUE, without " and \\; the option is 1 to 254, or {", ".join(OPTION_NAMES)}'
-        )
-        raise InvalidInputError(field, f"{quoted(value)} {limit}")
-    if code in _PROTOCOL_OPTIONS:
-        raise InvalidInputError(field, f"option {code} is set by the DHCP server")
-    if code in (*_ADDRESS_OPTIONS, 119, 120, 121):
-        text = ",".join(filter(None, re.split("[, ]", text)))
-    for item in text.split(",") if code in _ADDRESS_OPTIONS else ():
-        address(4)(field, item)
-    return f"{key}={text}"
-
-
-def option_code(key: str) -> int:
-    """Return the number of a DHCP option; 0 if it is unknown."""
-    return OPTION_NAMES.get(key) or (int(key) if re.fullmatch("[0-9]{1,3}", key) else 0)

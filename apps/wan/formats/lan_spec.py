@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Annotated, Final
 
+from apps.wan.engine.dhcp_options import parse_option
 from apps.wan.engine.lan_values import (
     network_of,
     parse_domain,
     parse_forwarded_domain,
     parse_gateway_address,
     parse_label,
-    parse_option,
 )
 from apps.wan.engine.zones import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule, ports_text
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS, MAX_ROUTED, MAX_SUBNETS

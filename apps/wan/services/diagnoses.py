@@ -35,7 +35,13 @@ RESULT: Final = Batch(
     {},
 )
 RUN: Final = Batch("diagnosis", {"id": count(1, 2**53)}, {})
-CONNTRACK_FULL: Final = "wan.conntrack_full"
+# Check -> the alarm of the gateway that its findings raise.
+DEVICE_ALARMS: Final = {
+    "conntrack": "wan.conntrack_full",
+    "lan": "wan.lan_fault",
+    "resolver": "wan.name_server_down",
+}
+FINDINGS_NAMED: Final = 3
 UNAVAILABLE: Final = {"offline": "is offline", "unsupported": "needs an agent update"}
 
 
@@ -104,21 +110,21 @@ def checks_record(*, event: Event) -> set[int]:
         row.event_number, row.has_checks = event.pk, health is not None
         row.save(update_fields=["findings", "event_number", "has_checks"])
     changed = [each for each in (*before, *row.findings) if (each in before) != (each in row.findings)]
-    if any(each["check"] == "conntrack" for each in changed):
-        _conntrack_compare(row)
+    for check in DEVICE_ALARMS.keys() & {each["check"] for each in changed}:
+        _alarm_compare(row, check)
     links = WanLink.objects.filter(link__name__in={name for each in changed for name in each["links"]})
     return set(links.values_list("pair", flat=True))
 
 
-def _conntrack_compare(health: GatewayHealth) -> None:
+def _alarm_compare(health: GatewayHealth, check: str) -> None:
     device, key = health.device, f"device:{health.pk}"
-    found = next((each for each in health.findings if each["check"] == "conntrack"), None)
-    if found is None:
-        alarm_clear(kind=CONNTRACK_FULL, key=key)
+    found = [f"{each['message']} {each['fix']}" for each in health.findings if each["check"] == check]
+    if not found:
+        alarm_clear(kind=DEVICE_ALARMS[check], key=key)
         return
-    words = f"{device.name}: {found['message']} {found['fix']}".replace("`", "")
+    words = f"{device.name}: {' '.join(found[:FINDINGS_NAMED])}".replace("`", "")
     alarm_report(
-        kind=CONNTRACK_FULL,
+        kind=DEVICE_ALARMS[check],
         key=key,
         subject=device.name,
         words=words,

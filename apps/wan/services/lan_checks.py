@@ -10,6 +10,7 @@ from typing import Any
 from django.db.models import Q
 
 from apps.wan.engine import lan_values as values
+from apps.wan.engine.dhcp_options import check_option
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import MAX_RULES, ZONES, parse_rule, ports_text
 from apps.wan.formats.gateway_spec import parse_unicast
@@ -35,7 +36,7 @@ def network_clean(row: LanNetwork) -> None:
     row.dhcp_range = row.dhcp_range and "-".join(
         values.parse_range("dhcp_range", row.dhcp_range, row.address)
     )
-    row.dhcp_options = _each("dhcp_options", row.dhcp_options, values.parse_option, MAX_OPTIONS)
+    row.dhcp_options = _each("dhcp_options", row.dhcp_options, check_option, MAX_OPTIONS)
     if len(row.device.encode()) > INTERFACE_MAX_BYTES:
         raise InvalidInputError(
             "interface", f"the VLAN's name {row.device} exceeds {INTERFACE_MAX_BYTES} characters"

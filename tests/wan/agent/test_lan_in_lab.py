@@ -1,13 +1,16 @@
 """LAN networks, zones, DHCP, DNS, port forwards and usage, with real agents, dnsmasq and packets."""
 
+import re
 import select
+import signal
 import socket
 from contextlib import contextmanager
 
 import pytest
 
+from nfvportal.linux.daemons import process_end
 from tests.support.lan_clients import dhcp_lease, name_server, resolve
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.wan.agent.internet_bed import FIBER, HEADQUARTERS, HOST, LTE, PORT, SERVER, internet_bed, receive
 from tests.wan.agent.test_internet_in_lab import connects, pytestmark  # noqa: F401
 from tests.wan.agent.test_packet_path_in_lab import HUB, WIRES
@@ -159,20 +162,24 @@ def test_rules_cover_proxied_connections_and_spare_the_wan_itself(bed):
     wait_until(lambda: any(row["rtt_ms"] for row in bed.samples("rtt_ms")[count + 4 :]), "probes still pass")
 
 
+def lease_of(bed, mac, name=""):
+    return wait_until(
+        lambda: dhcp_lease(bed.new_socket("guest", socket.AF_INET, socket.SOCK_DGRAM), mac, name), "a lease"
+    )
+
+
+def findings(bed):
+    return " ".join(each["message"] for each in bed.state()["health"]["findings"] or ())
+
+
 def test_hosts_get_leases_options_and_names(bed):
     options = ["ntp-server=10.2.0.5,10.2.0.6", "66=a b#c"]
     reserved = [{"mac": "02:00:00:00:03:07", "address": "10.1.3.7", "name": "camera"}]
     dns = {"domain": "shop.test", "forwarded": [f"corp.test={HUB}"]}
     apply(bed, lan=lan(dhcp={**DHCP, "options": options}, reservations=reserved, dns=dns))
 
-    def lease_of(mac, name=""):
-        return wait_until(
-            lambda: dhcp_lease(bed.new_socket("guest", socket.AF_INET, socket.SOCK_DGRAM), mac, name),
-            "a lease",
-        )
-
-    assert lease_of(reserved[0]["mac"]).address == "10.1.3.7"
-    lease = lease_of(MAC, "Phone")
+    assert lease_of(bed, reserved[0]["mac"]).address == "10.1.3.7"
+    lease = lease_of(bed, MAC, "Phone")
     assert lease.address in (DHCP["first"], DHCP["last"])
     assert (lease.router, lease.name_server) == ("10.1.3.1", "10.1.3.1")
     assert (len(lease.options[42]), lease.options[66].rstrip(b"\0")) == (8, b"a b#c")
@@ -191,6 +198,52 @@ def test_hosts_get_leases_options_and_names(bed):
     }
     with name_server(bed.open("b", port=53, address=HUB)):
         assert {name: resolve(bed.open("host"), "10.1.1.1", name, 5) for name in names} == names
+
+
+def test_options_arrive_as_meant_and_faults_are_reported_without_ending_dhcp(bed):
+    options = [
+        "69=mail.example.com", "224=1.2", "132=text:100", "160=text:10.20.0.5", "43=01:04:0a", "tftp-server=10.1.1.20",
+        "bootfile-name=till.efi", "classless-static-route=10.9.0.0/16 via 10.1.3.2",
+    ]  # fmt: skip
+    reserved, dns = (
+        [{"mac": MAC, "address": "10.1.3.9"}],
+        {"servers": [SERVER], "forwarded": [f"corp.test={HUB}"]},
+    )
+    with name_server(bed.open("b", port=53, address=HUB)):
+        apply(bed, lan=lan(dhcp={**DHCP, "options": options}, reservations=reserved, dns=dns))
+        process = int((bed.state_dir("a") / "wan.gateway/dnsmasq-base.pid").read_text())
+        assert process_end(process, signal.SIGKILL, PATIENCE_S)
+        lease = lease_of(bed, MAC)
+        wait_until(lambda: f"name server {SERVER} does not respond" in findings(bed), "a report", every_s=0.5)
+    assert [lease.options[code] for code in (132, 160, 43)] == [b"100", b"10.20.0.5", b"\1\4\n"]
+    assert list(lease.options[121]) == [16, 10, 9, 10, 1, 3, 2, 0, 10, 1, 3, 1]
+    assert (lease.next_server, lease.options[67].rstrip(b"\0")) == ("10.1.1.20", b"till.efi")
+    assert re.findall(r"without DHCP option (\S+)", findings(bed)) == ["69=mail.example.com", "224=1.2"]
+    assert HUB not in findings(bed)
+
+
+def test_a_replaced_host_gets_the_reserved_address_whatever_its_name(bed):
+    for number, name in enumerate(("101", "3d", "ignore", "infinite")):
+        host = {"mac": f"02:00:00:00:04:0{number}", "address": "10.1.3.50", "name": name}
+        apply(bed, lan=lan(dhcp={**DHCP, "first": "10.1.3.50"}, reservations=[host]))
+        lease = lease_of(bed, host["mac"])
+        assert (lease.address, int.from_bytes(lease.options[51])) == ("10.1.3.50", 3600)
+        assert resolve(bed.open("host"), "10.1.1.1", f"{name}.lan", 5) == "10.1.3.50"
+
+
+def test_hosts_stop_using_a_former_ipv6_prefix(bed):
+    def preferred():
+        return re.findall(r"inet6 fd00:(3\d):", bed.run("guest", "ip -6 address show -deprecated"))
+
+    try:
+        for number in ("31", "32"):
+            settings = lan(dhcp=DHCP)
+            settings["networks"][1]["address6"] = f"fd00:{number}::1/64"
+            apply(bed, lan=settings)
+            wait_until(lambda number=number: preferred() == [number], "only this is preferred", every_s=0.2)
+        assert "default" in bed.run("guest", "ip -6 route show proto ra")
+    finally:
+        bed.run("guest", "ip -6 address flush dynamic")
 
 
 def test_a_gateway_that_starts_with_another_ones_leases_keeps_them(bed):

@@ -135,6 +135,7 @@ class DiagnosticsPart(Part):
             self._forwarding = (tables, traffic, proxied), found
         yield from self._forwarding[1]
         yield from check_conntrack()
+        yield from self._check_site()
         yield from (result for pair in pairs for result in check_addresses(pair, self.state.uplinks))
         facts, uplink_of = {each.link: each for each in self.state.tunnels}, cache(check_uplink)
         for pair in pairs:
@@ -148,6 +149,9 @@ class DiagnosticsPart(Part):
                     causes += check_endpoint_name(seen, self.state.unresolved_names())
                     yield from (replace(each, links=(link.name,)) for each in causes)
 
+    def _check_site(self) -> Iterator[Result]:
+        yield from (result for results in self.state.findings.values() for result in results)
+
     def _check_all(self, pair: PairSpec, state: Mapping[str, Any], request: CheckRequest) -> list[Result]:
         facts = {each.link: each for each in self.state.tunnels}
         states = {each["name"]: each for each in state.get("links", ())}
@@ -158,6 +162,7 @@ class DiagnosticsPart(Part):
             ("dns", iter([NO_DNS]) if request.is_lab else check_dns(pair, request.lan_prefixes, cut_off)),
             ("ping", check_ping(pair, request.host, request.lan_prefixes)),
             ("firewall", self._check_firewall(pair)),
+            ("lan", self._check_site()),
             ("conntrack", check_conntrack()),
             ("address", check_addresses(pair, self.state.uplinks)),
         ]

@@ -4,18 +4,19 @@ Such a pair advertises every IPv6 subnet, so a host has an address in each. For 
 upper half of the default subnet.
 """
 
+import re
 from collections.abc import Collection, Iterator
 from ipaddress import ip_interface, ip_network
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.lan.dnsmasq import Upstream, dhcp_lines, dns_lines
+from apps.wan.agent.lan.dnsmasq import Upstream, dhcp_lines, dns_lines, reservations_in, router_lifetimes_in
 from apps.wan.agent.lan.leases import LeaseFile
 from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_program
+from nfvportal.linux.commands import CommandError, find_program, require_program, run_program
 from nfvportal.linux.daemons import Daemon
 from nfvportal.linux.uplinks import held_addresses
 
@@ -30,11 +31,17 @@ NO_UPSTREAM: Final = Upstream()
 
 
 class DhcpServer:
-    """Keeps dnsmasq in line with the spec. Its calls wait for commands."""
+    """Keeps dnsmasq in line with the spec. Its calls wait for commands.
+
+    Attributes:
+        rejected: the settings that dnsmasq runs without, each with its reason.
+    """
 
     def __init__(self, state_dir: Path) -> None:
         self._daemon = Daemon("dnsmasq-base", state_dir, COMMAND)
         self.leases = LeaseFile(state_dir)
+        self.rejected: list[str] = []
+        self._wanted = self._accepted = ""
 
     def reconcile(
         self,
@@ -82,12 +89,40 @@ class DhcpServer:
                 "name_servers", f"cannot serve {missing}: this device has no address there"
             )
 
+    @property
+    def router_lifetimes_s(self) -> dict[str, int]:
+        """What dnsmasq advertises, by interface."""
+        return router_lifetimes_in(self._accepted)
+
     def _run(self, text: str, lan: LanSpec) -> None:
-        if text and text != self._daemon.settings:  # a setting that it rejects must not end the running one
-            run_program("dnsmasq", "--test", "--conf-file=-", text=text)
-        if text and lan.leases and not self._daemon.is_running:
-            self.leases.inherit(lan.leases)
-        self._daemon.reconcile(text)
+        if text != self._wanted:
+            self._accepted, self.rejected = _tested(text)
+            self._wanted = text
+        before, was_running = self._daemon.settings, self._daemon.is_running
+        if text and (self._accepted != before or not was_running):
+            self._daemon.reconcile("")
+            if lan.leases and not was_running:
+                self.leases.inherit(lan.leases)
+            self.leases.evict(lan, reservations_in(before))
+        self._daemon.reconcile(self._accepted)
+
+
+def _tested(text: str) -> tuple[str, list[str]]:
+    """Return a configuration without the lines that dnsmasq rejects, and each of those with the reason."""
+    lines, rejected = text.splitlines(keepends=True), []
+    while lines:
+        require_program("dnsmasq")
+        try:  # its messages are translated
+            run_program(
+                "env", "LC_ALL=C", find_program("dnsmasq"), "--test", "--conf-file=-", text="".join(lines)
+            )
+            break
+        except CommandError as error:
+            if not (found := re.search(r"dnsmasq: (.+) at line (\d+) of ", error.reason)):
+                raise
+            line = re.sub(r"^dhcp-option=tag:\w+,(\d+),", r"DHCP option \1=", lines.pop(int(found[2]) - 1))
+            rejected.append(f"{line.strip()} ({found[1]})")
+    return "".join(lines), rejected
 
 
 def _lines(

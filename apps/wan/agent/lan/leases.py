@@ -3,11 +3,12 @@
 import contextlib
 import time
 from collections.abc import Collection, Iterator
+from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from apps.wan.engine.lan_values import LABEL
-from apps.wan.formats.lan_spec import MAX_HOSTS, Host
+from apps.wan.formats.lan_spec import MAX_HOSTS, Host, LanSpec
 from nfvportal.inputs.records import read_record
 from nfvportal.lib.errors import InvalidInputError
 
@@ -52,6 +53,30 @@ class LeaseFile:
         self._path.write_text(
             "".join(f"{expiry} {each.mac} {each.address} {each.name or '*'} *\n" for each in new) + text
         )
+
+    def evict(self, lan: LanSpec, reserved_before: Collection[tuple[str, str]]) -> None:
+        """Delete the leases that came from a reservation whose address now belongs to another host.
+
+        A dynamic lease stays until its host renews it, or two hosts would have one address.
+
+        Args:
+            reserved_before: MAC and IP addresses.
+        """
+        owners = {each.address: each.mac for each in lan.reservations}
+        ranges = [
+            (IPv4Address(each.dhcp.first), IPv4Address(each.dhcp.last)) for each in lan.networks if each.dhcp
+        ]
+
+        def is_replaced(host: Host) -> bool:
+            return owners.get(host.address, host.mac) != host.mac and (
+                (host.mac, host.address) in reserved_before
+                or not any(first <= IPv4Address(host.address) <= last for first, last in ranges)
+            )
+
+        lines = self.text().splitlines(keepends=True)
+        kept = [line for line in lines if not any(is_replaced(each.host) for each in parse_leases(line))]
+        if kept != lines:
+            self._path.write_text("".join(kept))
 
     def clear(self) -> None:
         """Forget all leases."""

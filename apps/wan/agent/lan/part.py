@@ -8,11 +8,14 @@ from math import inf
 from typing import Final
 
 from apps.wan.agent.lan.dhcp import DhcpServer
-from apps.wan.agent.lan.dnsmasq import Upstream
+from apps.wan.agent.lan.dnsmasq import NameServer, Upstream, name_servers
 from apps.wan.agent.lan.interfaces import LOOPBACK, LanInterfaces
 from apps.wan.agent.lan.leases import parse_leases
+from apps.wan.agent.lan.name_servers import NameServerWatch
+from apps.wan.agent.lan.old_prefixes import OldPrefixes
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.engine.addresses import EVERYWHERE, version_of
+from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.site_prefixes import containing, is_default_route
 from apps.wan.engine.zones import TRUSTED
 from apps.wan.formats.lan_spec import NO_LAN
@@ -74,19 +77,25 @@ class DhcpPart(Part):
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
         self._server = DhcpServer(context.state_dir)
+        self._old_prefixes, self._name_servers = OldPrefixes(context.state_dir), NameServerWatch()
         self._sent, self._sent_s = "", -inf
 
     async def reconcile(self) -> None:
         """Serve the site while this gateway is the active one."""
         state, server = self.state, self._server
         lan = state.settings.lan if state.is_active else NO_LAN
-        pairs = state.specs_of(state.described) if lan.has_resolver else ()
+        pairs = state.specs_of(state.described) if lan.networks else ()
         remote = {each for pair in pairs for each in _other_site(pair) if not is_default_route(each)}
         upstream = Upstream(state.internet_mode, state.provider_dns, remote)
         await asyncio.to_thread(server.reconcile, self.users(), state.shared_addresses, lan, upstream)
+        failed = self._name_servers.unresponsive(name_servers(lan, upstream), time.monotonic())
+        state.set_findings(self, [*map(_rejection, server.rejected), *map(_no_response, failed)])
         if not state.is_active:  # the other gateway's are newer
             server.leases.clear()
-        elif self.users() or any(network.dhcp for network in lan.networks):
+            self._old_prefixes.forget()
+            return
+        await asyncio.to_thread(self._old_prefixes.reconcile, lan.networks, server.router_lifetimes_s)
+        if self.users() or any(network.dhcp for network in lan.networks):
             await asyncio.to_thread(self._send_leases)
 
     def users(self) -> list[PairSpec]:
@@ -95,7 +104,13 @@ class DhcpPart(Part):
 
     async def withdraw(self) -> None:
         """End dnsmasq."""
+        await self.close()
+        self._old_prefixes.forget()
         await asyncio.to_thread(self._server.reconcile, [])
+
+    async def close(self) -> None:
+        """Stop checking the name servers."""
+        self._name_servers.unresponsive((), time.monotonic())
 
     def _send_leases(self) -> None:
         text = self._server.leases.text()
@@ -105,6 +120,21 @@ class DhcpPart(Part):
                 [host.mac, host.address, host.name, expiry - now_s] for host, expiry in parse_leases(text)
             ]
             self.context.sample({"at_s": [round(time.time(), 3)], "leases": [rows]})
+
+
+def _rejection(setting: str) -> Result:
+    return Result(
+        "lan", "failed", f"dnsmasq runs without {setting}.", "Correct that setting on the site's page."
+    )
+
+
+def _no_response(server: NameServer) -> Result:
+    domain = f" of {server.domain}" if server.domain else ""
+    path = f" through {server.interface}" if server.interface else ""
+    fix = "Check it and its provider, or change it on the site's DHCP and DNS tab."
+    return Result(
+        "resolver", "failed", f"The name server {server.address}{domain} does not respond{path}.", fix
+    )
 
 
 def _other_site(pair: PairSpec) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
 from apps.wan.agent.shared.uplinks import Uplinks
+from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.reservations import Grant
 from apps.wan.formats.gateway_spec import AskedPair, GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
@@ -61,6 +62,8 @@ class GatewayState:
     pass_due: asyncio.Event = field(default_factory=asyncio.Event)
     # Each part with rules that protect the site: its name, for as long as they could not be installed.
     unprotected: set[str] = field(default_factory=set)
+    # Each part, with ``set_findings``: faults of the whole site, which diagnostics reports.
+    findings: Mapping["Part", Sequence[Result]] = field(default_factory=dict)
     # Standby.
     is_active: bool = True
     key_path: Path = Path()
@@ -102,6 +105,10 @@ class GatewayState:
     def shared_addresses(self) -> Sequence[tuple[str, str]]:
         """Interface and address of what moves to the site's other gateway."""
         return self.settings.standby.addresses if self.settings.standby else ()
+
+    def set_findings(self, part: "Part", results: Sequence[Result]) -> None:
+        """Replace a part's findings. Other threads read the mapping, so it is never changed in place."""
+        self.findings = {**self.findings, part: results}
 
     def specs_of(self, asked: Mapping[int, AskedPair]) -> list[PairSpec]:
         """Return the specs of some pairs; of one without a valid spec, the one that it runs with."""
