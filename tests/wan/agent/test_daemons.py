@@ -15,6 +15,7 @@ from apps.wan.agent.lan.dhcp import DhcpServer
 from apps.wan.agent.standby.vrrp import Vrrp
 from apps.wan.formats.gateway_spec import StandbySpec, parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.daemons import process_end
 from nfvportal.linux.uplinks import held_addresses
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -55,6 +56,38 @@ def test_a_gateway_shares_its_addresses_only_when_that_is_safe_and_gets_them_bac
         Vrrp(tmp_path).reconcile(None)
     assert held_addresses() == {*FIRST.addresses, ("lan0", "10.1.1.2/24")}
     assert ip("route show 10.9.0.0/16")
+
+
+@in_namespace
+def test_shared_addresses_survive_a_modem_that_is_late_or_returns(tmp_path):
+    def plug_in_modem():
+        ip("link add modem0 up type veth peer name modem0-far")
+        ip("link set modem0-far up")
+        ip("address add 192.0.2.2/24 dev modem0")
+
+    def holds(addresses):
+        with contextlib.suppress(InvalidInputError):  # it names the missing interface
+            Vrrp(tmp_path).reconcile(spec)
+        return set(addresses) <= held_addresses()
+
+    add_lan()
+    ip("address add 10.1.1.2/24 dev lan0")
+    plug_in_modem()
+    spec = replace(FIRST, addresses=(*FIRST.addresses, ("modem0", "192.0.2.1/24")))
+    try:
+        Vrrp(tmp_path).reconcile(spec)
+        wait_until(lambda: set(spec.addresses) <= held_addresses(), "keepalived holds all")
+        assert process_end(int((tmp_path / "keepalived.pid").read_text()), signal.SIGTERM, PATIENCE_S)
+        assert held_addresses().isdisjoint(spec.addresses)
+        for _ in range(2):
+            ip("link delete modem0")
+            wait_until(lambda: holds(FIRST.addresses), "the LAN has its gateway", every_s=0.2)
+            plug_in_modem()
+            wait_until(lambda: holds(spec.addresses), "the uplink has its address", every_s=0.2)
+        assert process_end(int((tmp_path / "keepalived.pid").read_text()), signal.SIGTERM, PATIENCE_S)
+        assert held_addresses().isdisjoint(spec.addresses), "keepalived also gives up a restored address"
+    finally:
+        Vrrp(tmp_path).reconcile(None)
 
 
 @in_namespace

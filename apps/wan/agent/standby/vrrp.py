@@ -23,6 +23,7 @@ from nfvportal.agent.files import replace_text
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_program
 from nfvportal.linux.daemons import Daemon
+from nfvportal.linux.neighbours import announce_address
 from nfvportal.linux.sysctls import ensure_sysctl
 from nfvportal.linux.uplinks import held_addresses
 
@@ -33,7 +34,11 @@ ADVERTISE_S: Final = 0.2
 # Else the kernel would remove an interface's own address together with the site's.
 PROMOTE: Final = "net/ipv4/conf/all/promote_secondaries"
 ALONE: Final = "# The site has no other gateway.\n"
+# Without dynamic_interfaces, keepalived exits if the interface of any address is missing, such as a late modem.
 SETTINGS: Final = """\
+global_defs {{
+  dynamic_interfaces
+}}
 vrrp_instance site {{
   version 3
   state BACKUP
@@ -92,6 +97,8 @@ class Vrrp:
         self.is_active = spec.addresses[0] in held if before or spec.peer_key else spec.is_first
         self.key_path = self._common_key(spec.peer_key) if spec.peer_key else self._alone_path
         ensure_sysctl(PROMOTE, "1")
+        if spec.addresses[0] in held and self._daemon.is_running:
+            _restore_addresses(spec, held, before)
         try:
             _check_programs(pairs, needs_dnsmasq)
             settings = _settings(spec, held - set(spec.addresses))
@@ -135,6 +142,24 @@ class Vrrp:
             secret.unlink()
             replace_text(path, base64.b64encode(key).decode())
         return path
+
+
+def _restore_addresses(spec: StandbySpec, held: Collection[tuple[str, str]], settings: str) -> None:
+    """Add the active gateway's missing addresses: keepalived does not return them to a re-created interface."""
+    configured = {interface for interface, _ in held}
+    missing = [
+        (interface, address)
+        for interface, address in spec.addresses
+        if (interface, address) not in held
+        and interface in configured
+        and f" {address} dev {interface} " in settings
+    ]
+    for interface, address in missing:
+        run_program("ip", "address", "replace", address, "dev", interface)
+        if spec.addresses[0] not in held_addresses():  # the other gateway has just taken over
+            run_program("ip", "address", "flush", "dev", interface, "to", str(ip_interface(address).ip))
+            return
+        announce_address(interface, str(ip_interface(address).ip))
 
 
 def _check_programs(pairs: Collection[PairSpec], needs_dnsmasq: bool) -> None:
