@@ -4,7 +4,7 @@ import contextlib
 import json
 import re
 import socket
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final
@@ -12,32 +12,44 @@ from typing import Final
 ROOT: Final = Path("/")
 NETWORKD_TIMEOUT_S: Final = 0.5
 OPTIONS_AT, OPTION_PAD, OPTION_ROUTER, OPTION_DNS, OPTION_END = 240, 0, 3, 6, 255  # RFC 2131 and 2132
+YOUR_ADDRESS: Final = slice(16, 20)
 # Option -> its name in the files of systemd-networkd and of dhclient. NetworkManager uses both.
 _NAMES: Final = {OPTION_ROUTER: (b"ROUTER", b"routers"), OPTION_DNS: (b"DNS", b"domain.name.servers")}
 
 
-def leased_routers(interface: str, index: int) -> Iterator[IPv4Address]:
+def leased_routers(interface: str, index: int, held: Collection[str]) -> Iterator[IPv4Address]:
     """Yield the routers that systemd-networkd, NetworkManager, dhclient and dhcpcd have recorded, newest first."""
-    return (addresses[0] for addresses in _leased(interface, index, OPTION_ROUTER))
+    return (addresses[0] for addresses in _leased(interface, index, held, OPTION_ROUTER))
 
 
-def leased_name_servers(interface: str, index: int) -> list[IPv4Address]:
+def leased_name_servers(interface: str, index: int, held: Collection[str]) -> list[IPv4Address]:
     """Return the name servers of the newest lease that has any."""
-    return next(_leased(interface, index, OPTION_DNS), [])
+    return next(_leased(interface, index, held, OPTION_DNS), [])
 
 
-def _leased(interface: str, index: int, option: int) -> Iterator[list[IPv4Address]]:
-    """Yield the addresses that each recorded lease has in an option."""
+def _leased(interface: str, index: int, held: Collection[str], option: int) -> Iterator[list[IPv4Address]]:
+    """Yield the addresses that each recorded lease has in an option.
+
+    Args:
+        held: the interface's addresses. dhclient and dhcpcd keep past leases, even after a change to a static address.
+    """
+    own = {address.partition("/")[0] for address in held}
     short, long = _NAMES[option]
     key_value = re.compile(rb"^(?:%s|(?:dhcp4\.)?%s)=([0-9. ]+)" % (short, long), re.MULTILINE)
-    dhclient = re.compile(rb'interface "([^"]+)";[^}]*?option %s ([0-9., ]+)' % long)
+    dhclient = re.compile(
+        rb'interface "([^"]+)";[^}]*?fixed-address ([0-9.]+);[^}]*?option %s ([0-9., ]+)' % long
+    )
     found = [_unpacked(_networkd_option(index, option))]
     for folder in ("run/systemd/netif/leases", "run/NetworkManager/devices"):
         found += map(_split, key_value.findall(_read(ROOT / folder / str(index))))
     for path in sorted([*ROOT.glob("var/lib/dhcp/dhclient*"), *ROOT.glob("var/lib/dhclient/*")]):
         leases = reversed(dhclient.findall(_read(path)))
-        found += [_split(value) for name, value in leases if name == interface.encode()]
-    found.append(_unpacked(_message_option(_read(ROOT / f"var/lib/dhcpcd/{interface}.lease"), option)))
+        found += [
+            _split(value) for name, at, value in leases if name == interface.encode() and at.decode() in own
+        ]
+    message = _read(ROOT / f"var/lib/dhcpcd/{interface}.lease")
+    if ".".join(map(str, message[YOUR_ADDRESS])) in own:
+        found.append(_unpacked(_message_option(message, option)))
     for addresses in filter(None, found):
         with contextlib.suppress(ValueError):
             yield list(map(IPv4Address, addresses))

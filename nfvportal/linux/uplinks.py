@@ -145,7 +145,7 @@ def _uplink(kernel: "_Kernel", port: Port, destination: str, router: str) -> Upl
         return via(route.router, route.origin, route.source)
     if port.flags & IFF_POINTOPOINT:
         return via("", "point-to-point")
-    for leased in leased_routers(port.name, port.number):
+    for leased in leased_routers(port.name, port.number, port.addresses):
         if any(leased in address.network for address in addresses):  # else the lease is from another network
             return via(str(leased), "DHCP lease")
     return None

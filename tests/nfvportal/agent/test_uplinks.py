@@ -61,14 +61,18 @@ def test_routes_of_every_form(monkeypatch, tmp_path):
     assert found("ppp0") == ("10.64.0.2", "", "point-to-point")
 
 
-DHCLIENT = b'lease {\n  interface "%s";\n  option routers %s;\n}\n'
+DHCLIENT = (
+    b'lease {\n  interface "%s";\n  fixed-address 192.168.2.2;\n'
+    b"  option routers %s;\n  option domain-name-servers 192.168.2.53;\n}\n"
+)
 LEASES = {
     "run/systemd/netif/leases/{}": b"ADDRESS=192.168.2.2\nROUTER=192.168.2.1 192.168.2.3\n",
     "run/NetworkManager/devices/{}": b"[dhcp4]\ndhcp4.routers=192.168.2.1\n",
     "var/lib/dhcp/dhclient.leases": DHCLIENT
     * 4
     % (b"wan2", b"192.168.2.8", b"wan2", b"192.168.2.1", b"wan2", b"172.16.0.1", b"wan1", b"192.168.2.9"),
-    "var/lib/dhcpcd/wan2.lease": bytes(240) + bytes([53, 1, 3, 0, 3, 4, 192, 168, 2, 1, 255]),
+    "var/lib/dhcpcd/wan2.lease": bytes([*[0] * 16, 192, 168, 2, 2, *[0] * 220])
+    + bytes([53, 1, 3, 0, 3, 4, 192, 168, 2, 1, 6, 4, 192, 168, 2, 53, 255]),
 }
 
 
@@ -83,6 +87,15 @@ def test_leases(name, monkeypatch, tmp_path):
         file.write_bytes(LEASES[name][:size])
         uplink = found("wan2")
     assert uplink == ("192.168.2.2", "192.168.2.1", "DHCP lease")
+
+
+@pytest.mark.parametrize("name", [name for name in LEASES if name.startswith("var/")])
+def test_a_lease_counts_only_while_the_interface_has_its_address(name, monkeypatch, tmp_path):
+    monkeypatch.setattr(dhcp_leases, "ROOT", tmp_path)
+    (tmp_path / name).parent.mkdir(parents=True)
+    (tmp_path / name).write_bytes(LEASES[name])
+    assert list(map(str, dhcp_leases.leased_name_servers("wan2", 3, ["192.168.2.2/24"]))) == ["192.168.2.53"]
+    assert dhcp_leases.leased_name_servers("wan2", 3, ["192.168.2.22/24"]) == []
 
 
 # Shortened from a reply of systemd-networkd 262.
@@ -111,7 +124,7 @@ def test_networkd_without_lease_files(reply, routers, monkeypatch, tmp_path):
         networkd.settimeout(PATIENCE_S)
         networkd.bind("run/systemd/netif/io.systemd.Network")
         networkd.listen()
-        leased = pool.submit(list, dhcp_leases.leased_routers("wan2", 3))
+        leased = pool.submit(list, dhcp_leases.leased_routers("wan2", 3, []))
         with networkd.accept()[0] as client:
             assert json.loads(client.recv(1000)[:-1])["parameters"] == {"InterfaceIndex": 3}
             client.sendall(reply)

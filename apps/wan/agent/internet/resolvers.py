@@ -10,7 +10,7 @@ from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
 from nfvportal.agent.portal_names import system_name_servers
 from nfvportal.linux.dhcp_leases import leased_name_servers
-from nfvportal.linux.uplinks import Uplink
+from nfvportal.linux.uplinks import Uplink, interface_addresses
 
 KEPT_S: Final = 30.0
 
@@ -31,10 +31,9 @@ class ProviderResolvers:
         if known != uplink or time.monotonic() >= until_s:
             own = of_version(4, system_name_servers())
             reached = [each for each in own if containing(each, networks) or not containing(each, PRIVATE)]
-            found = [*map(str, leased_name_servers(uplink.interface, uplink.index))] or [
-                uplink.router,
-                *reached,
-            ]
+            held = interface_addresses().get(uplink.interface, [])
+            leased = leased_name_servers(uplink.interface, uplink.index, held)
+            found = [*map(str, leased)] or [uplink.router, *reached]
             servers = tuple(dict.fromkeys(filter(None, found)))[:MAX_NAME_SERVERS]
             self._known[uplink.interface] = uplink, time.monotonic() + KEPT_S, servers
         return servers
