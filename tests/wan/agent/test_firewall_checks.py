@@ -18,8 +18,10 @@ from apps.wan.agent.diagnostics.firewall_checks import (
     nft_tables,
     traffic_of,
 )
+from apps.wan.agent.diagnostics.lan_checks import check_lan
 from apps.wan.engine.diagnosis import Result
-from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.formats.gateway_spec import GatewaySettings, StandbySpec, parse_pair_spec
+from apps.wan.formats.lan_spec import Dhcp, Forward, LanSpec, Network
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
 from tests.nfvportal.agent.in_namespace import add_wire, in_namespace
@@ -185,3 +187,40 @@ def test_a_rule_that_proxied_connections_would_skip_is_named(rule: str, count: i
             each.message for traffic in traffic_of([BRANCH]) for each in check_proxy(nft_tables(), traffic)
         }
         assert [("own" in each, "proxied connections" in each) for each in found] == [(True, True)] * count
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        docker("nft", ":INPUT DROP"),
+        nft("", before="chain own { type filter hook input priority 0; policy drop; }"),
+    ],
+    ids=["docker", "nft"],
+)
+@in_namespace
+def test_a_firewall_that_drops_what_the_lan_needs_is_named_with_its_fix(script):
+    def lan_results():
+        return list(check_lan(nft_tables(), settings, ["eth1"]))
+
+    if not shutil.which(script.split()[0]):
+        pytest.skip(f"needs {script.split()[0]}")
+    staff = Network("staff", "lan0", "10.1.1.1/24", dhcp=Dhcp("10.1.1.100", "10.1.1.199", 60))
+    cameras, forward = (
+        Network("cameras", "lan1", "10.2.0.1/24", "isolated"),
+        Forward("a", "tcp", 443, 443, SERVER),
+    )
+    standby = StandbySpec(200, (("lan0", "10.1.1.7/24"),), True, "")
+    settings = GatewaySettings(standby=standby, lan=LanSpec((staff, cameras), forwards=(forward,)))
+    with hosts("lan1") as (host, camera), socket.socket(type=socket.SOCK_DGRAM) as resolver:
+        resolver.bind(("10.1.1.1", 53))
+        shell(script)
+        found = lan_results()
+        assert [each.message.partition(" drops ")[2] for each in found] == [
+            "DHCP, DNS, VRRP.",
+            "connections between LAN networks, port forwards.",
+        ]
+        assert not any(connects(host, each, timeout_s=0.1) for each in (camera, resolver))
+        for each in found:
+            shell(each.fix.split("`")[1])
+        assert lan_results() == []
+        assert all(connects(host, each) for each in (camera, resolver))

@@ -25,6 +25,7 @@ IPTABLES: Final = {"ip": "iptables", "ip6": "ip6tables"}
 NOT_LAN: Final = re.compile("docker|br-[0-9a-f]{12}|virbr|podman|cni|lx[cd]br")
 CONNTRACK_FILL: Final = 0.9
 OTHER_SITE: Final = "the other site"
+REPLIES: Final = "ct state established,related", "-m conntrack --ctstate ESTABLISHED,RELATED"
 PERSIST: Final = "Add the same to the firewall's saved configuration."
 
 
@@ -142,7 +143,7 @@ def _has_address_in(addresses: Collection[str], prefixes: Collection[str]) -> bo
 
 def check_forwarding(tables: Sequence[Table], traffic: Traffic) -> Iterator[Result]:
     """Yield a failure for each chain that allows no connection at all, and a warning if it may block some."""
-    for table, chain in _chains(tables, "forward"):
+    for table, chain in base_chains(tables, "forward"):
         directions = [
             (
                 verdicts_of(table, chain, traffic.packets("new", is_outbound=is_outbound)),
@@ -157,7 +158,7 @@ def check_forwarding(tables: Sequence[Table], traffic: Traffic) -> Iterator[Resu
             yield Result(
                 "firewall",
                 "failed" if is_blocked else "warning",
-                f"{_title(table, chain)} {effect} TCP and UDP connections between the LAN and {traffic.far_end}.",
+                f"{chain_title(table, chain)} {effect} TCP and UDP connections between the LAN and {traffic.far_end}.",
                 f"{advice}, run `{_forward_commands(table, chain, traffic)}`. {PERSIST}",
                 (traffic.link,),
             )
@@ -165,11 +166,11 @@ def check_forwarding(tables: Sequence[Table], traffic: Traffic) -> Iterator[Resu
 
 def check_proxy(tables: Sequence[Table], traffic: Traffic) -> Iterator[Result]:
     """Yield a warning for each forward chain that may drop TCP connections, which the proxy takes past it."""
-    for table, chain in _chains(tables, "forward"):
+    for table, chain in base_chains(tables, "forward"):
         for is_outbound in (True, False):
             packets = {**traffic.packets("new", is_outbound=is_outbound), "protocol": ["tcp"]}
             if "drop" in verdicts_of(table, chain, packets):
-                message = f"{_title(table, chain)} does not see proxied connections."
+                message = f"{chain_title(table, chain)} does not see proxied connections."
                 fix = (
                     f"Repeat its restrictions in an input chain (mark {PROXY_MARK:#x}) for connections from this "
                     "site, and in an output chain for those from the other site."
@@ -180,11 +181,9 @@ def check_proxy(tables: Sequence[Table], traffic: Traffic) -> Iterator[Result]:
 def check_translation(tables: Sequence[Table], traffic: Traffic) -> Iterator[Result]:
     """Yield a failure for each chain that applies source NAT to traffic between the sites."""
     packets = traffic.packets("new", is_outbound=True)
-    for table, chain in _chains(tables, "postrouting"):
+    for table, chain in base_chains(tables, "postrouting"):
         if traffic.far_end == OTHER_SITE and verdicts_of(table, chain, packets) == {"nat"}:
-            message = (
-                f"{_title(table, chain)} applies NAT between the sites, so connections break at a failover."
-            )
+            message = f"{chain_title(table, chain)} applies NAT between the sites, so connections break at a failover."
             fix = f"Exclude {traffic.pattern} from its masquerade or SNAT rule."
             yield Result("nat", "failed", message, fix, (traffic.link,))
 
@@ -204,35 +203,37 @@ def check_input(tables: Sequence[Table], pair: PairSpec, link: GatewayLink) -> I
             "iif": [interface],
             "dport": [(port, port)],
         }
-        for table, chain in _chains(tables, "input"):
+        for table, chain in base_chains(tables, "input"):
             if verdicts_of(table, chain, packets) == {"drop"}:
-                command = _accept(table, chain, f"udp dport {port}", f"-p udp --dport {port}")
-                message = f"{_title(table, chain)} drops UDP port {port} on {interface}, which carries the {purpose}."
+                command = accept_command(table, chain, f"udp dport {port}", f"-p udp --dport {port}")
+                message = f"{chain_title(table, chain)} drops UDP port {port} on {interface}, which carries the {purpose}."
                 yield Result("tunnel", "failed", message, f"Run `{command}`. {PERSIST}", (link.name,))
 
 
-def _chains(tables: Sequence[Table], hook: str) -> Iterator[tuple[Table, str]]:
+def base_chains(tables: Sequence[Table], hook: str) -> Iterator[tuple[Table, str]]:
+    """Yield table and name of each chain at a hook."""
     return ((table, chain) for table in tables for chain, (at, _) in table.hooks.items() if at == hook)
 
 
-def _title(table: Table, chain: str) -> str:
+def chain_title(table: Table, chain: str) -> str:
+    """Return a chain's name for the start of a message."""
     owner = ", set up by Docker" if "DOCKER-USER" in table.chains else ""
     return f"Firewall chain {chain} (table {table.family} {table.name}{owner})"
 
 
 def _forward_commands(table: Table, chain: str, traffic: Traffic) -> str:
-    if any(rule.target == "DOCKER-USER" for rule in table.chains.get(chain, ())):
-        chain = "DOCKER-USER"  # Docker keeps the rules of this chain
     name, word = traffic.pattern, shlex.quote(traffic.pattern.replace("*", "+"))
     inbound = f'iifname "{name}"', f"-i {word}"
     if traffic.far_end != OTHER_SITE:
-        inbound = "ct state established,related", "-m conntrack --ctstate ESTABLISHED,RELATED"
+        inbound = REPLIES
     outbound = f'oifname "{name}"', f"-o {word}"
-    return f"{_accept(table, chain, *inbound)}; {_accept(table, chain, *outbound)}"
+    return f"{accept_command(table, chain, *inbound)}; {accept_command(table, chain, *outbound)}"
 
 
-def _accept(table: Table, chain: str, nft_match: str, iptables_match: str) -> str:
+def accept_command(table: Table, chain: str, nft_match: str, iptables_match: str) -> str:
     """Return a command that the operator can run to accept packets ahead of the chain's other rules."""
+    if any(rule.target == "DOCKER-USER" for rule in table.chains.get(chain, ())):
+        chain = "DOCKER-USER"  # Docker keeps the rules of this chain
     if table.program == "nft":
         return shlex.join(["nft", f"insert rule {table.family} {table.name} {chain} {nft_match} accept"])
     option = "" if table.name == "filter" else f" -t {table.name}"

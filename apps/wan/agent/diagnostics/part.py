@@ -23,6 +23,7 @@ from apps.wan.agent.diagnostics.firewall_checks import (
     traffic_of,
 )
 from apps.wan.agent.diagnostics.host_checks import check_dns, check_ping
+from apps.wan.agent.diagnostics.lan_checks import check_lan
 from apps.wan.agent.diagnostics.link_checks import (
     ObservedLink,
     check_addresses,
@@ -59,6 +60,7 @@ class DiagnosticsPart(Part):
         self._watcher: asyncio.Task[None] | None = None
         self._runner: asyncio.Task[None] | None = None
         self._nft: tuple[int, list[Table]] = (-1, [])
+        self._lan: tuple[object, list[Result]] = (None, [])
         self._forwarding: tuple[object, list[Result]] = (None, [])
 
     async def reconcile(self) -> None:
@@ -151,6 +153,10 @@ class DiagnosticsPart(Part):
 
     def _check_site(self) -> Iterator[Result]:
         yield from (result for results in self.state.findings.values() for result in results)
+        given = self._readable_tables(), self.state.settings, tuple(self.state.uplinks.networks)
+        if self._lan[0] != given:
+            self._lan = given, list(check_lan(*given))
+        yield from self._lan[1]
 
     def _check_all(self, pair: PairSpec, state: Mapping[str, Any], request: CheckRequest) -> list[Result]:
         facts = {each.link: each for each in self.state.tunnels}
