@@ -5,6 +5,7 @@ import time
 from dataclasses import replace
 
 import pytest
+from django.db.models import F
 from django.utils import timezone
 
 from apps.wan.agent.diagnostics import firewall_checks, part
@@ -407,3 +408,15 @@ def test_findings_about_the_site_raise_an_alarm_while_they_last(admin, check, ki
     assert alarms.get().words == "shop-gw: A Fix it. B Fix it."
     state_report(pairs=[], health={"findings": []})
     assert not alarms.exists()
+
+
+@pytest.mark.parametrize("mode", ["local", "headquarters"])
+def test_a_udp_forward_at_the_headquarters_warns_of_local_break_out(admin, mode):
+    SitePair.objects.update(internet_access=mode)
+    add(admin, "port-forwards", **CAMERA, via="headquarters", protocol="udp")
+    devices_reconcile()
+    Device.objects.update(status="online")
+    DesiredState.objects.update(applied_revision=F("revision"), applied_ok=True)
+    for gateway, name in (("shop-gw", "camera"), ("hq-gw", "camera@shop")):
+        state_report(gateway, pairs=[], forwards=[{"name": name, "problem": ""}])
+    assert ("If the target sends first" in page_of(admin)) == (mode == "local")

@@ -10,8 +10,9 @@ from typing import Any, Final, NamedTuple
 from django.utils import timezone
 from django.utils.text import capfirst
 
-from apps.wan.engine.internet_policy import MODES
+from apps.wan.engine.internet_policy import LOCAL, MODES
 from apps.wan.formats.lan_spec import HEADQUARTERS
+from apps.wan.internet_specs import effective_mode
 from apps.wan.lan_specs import counts_usage
 from apps.wan.mapping import at_work
 from apps.wan.models.lan import LanNetwork, LanReport, LanSettings, PortForward, UsageHour
@@ -21,6 +22,10 @@ from nfvportal.plugins import State
 
 TALKERS_SHOWN: Final = 20
 LIVE_WITHIN: Final = timedelta(seconds=30)
+BREAKS_OUT: Final = (
+    "If the target sends first, as in a call, it uses local break-out and not the published address. To change that, "
+    "route its traffic class through the headquarters on the site pair's Internet tab."
+)
 # Address -> bytes down, bytes up and name.
 Talkers = Mapping[str, list[Any]]
 
@@ -90,6 +95,8 @@ class LanStatus:
             return Status("idle", "inactive", "The target is in no network of this site.")
         found = [self._status(self.report.forwards.get(row.name), "installed")]
         for pair in self.gateway.pairs_a.filter(internet_access__in=MODES) if row.via == HEADQUARTERS else ():
+            if row.protocol != "tcp" and found[0].state == "up" and effective_mode(pair) == LOCAL:
+                found[0] = found[0]._replace(message=BREAKS_OUT)
             hub = self._hubs.get(pair.gateway_b_id) or self._hubs.setdefault(
                 pair.gateway_b_id, LanStatus(pair.gateway_b)
             )

@@ -294,6 +294,16 @@ def test_port_forwards_keep_the_clients_address_and_work_from_inside(bed, mode):
     ]
 
 
+def test_a_new_forward_serves_a_sender_that_began_before_it(bed):
+    apply(bed, lan=lan())
+    meter = forward("meter", 5140, HOST, protocol="udp")
+    with bed.open("net", address=SERVER) as sender, bed.open("host", port=5140) as target:
+        sender.connect((HEADQUARTERS, 5140))
+        assert not passes(sender, target)
+        apply(bed, lan=lan(forwards=[{**meter, "via": "headquarters"}]), hub_lan={"forwards": [meter]})
+        wait_until(lambda: passes(sender, target), "its datagrams arrive")
+
+
 def test_removing_a_forward_ends_its_connections_and_a_used_port_is_rejected(bed):
     apply(bed, lan=lan(forwards=[forward("shell", 9300, HOST)]))
     with connection(bed, "net", "host", FIBER, 9300) as (client, server):

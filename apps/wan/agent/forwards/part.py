@@ -13,7 +13,7 @@ from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED
 from apps.wan.formats.lan_spec import PROTOCOLS, PROVIDERS, Forward
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.conntrack import DESTINATION_NAT, Connection, connections, forget
+from nfvportal.linux.conntrack import DESTINATION_NAT, SEEN_REPLY, Connection, Flow, connections, forget
 from nfvportal.linux.listeners import listeners
 from nfvportal.linux.nftables import NftTable
 
@@ -82,7 +82,8 @@ class ForwardsPart(Part):
             of_version(4, uplinks.lans),
             state.settings.lan.devices(INTERNET_ONLY, ISOLATED),
         )
-        self._table.ensure(forward_table(working, around))
+        if self._table.ensure(forward_table(working, around)) and working:
+            _forget_unanswered(working, nearby)
         if gone := self._installed.difference(working):
             translated = (each for each in connections() if each.status & DESTINATION_NAT)
             forget(
@@ -93,6 +94,24 @@ class ForwardsPart(Part):
                 ]
             )
         self._installed = frozenset(working)
+
+
+def _forget_unanswered(forwards: Collection[Forward], public: Collection[str]) -> None:
+    """Delete the entries of senders that began before their forward did: only a first packet is translated."""
+    unanswered = (each for each in connections() if not each.status & (SEEN_REPLY | DESTINATION_NAT))
+    forget(
+        [
+            each
+            for each in unanswered
+            if containing(each.original.destination, public)
+            and any(_has_port(one, each.original) for one in forwards)
+        ]
+    )
+
+
+def _has_port(forward: Forward, flow: Flow) -> bool:
+    is_carried = _NUMBERS.get(flow.protocol) in PROTOCOLS[forward.protocol]
+    return is_carried and forward.first_port <= flow.destination_port <= forward.last_port
 
 
 def _problem(forward: Forward, used_ports: Collection[int], has_uplink: bool) -> str:
@@ -109,8 +128,7 @@ def _problem(forward: Forward, used_ports: Collection[int], has_uplink: bool) ->
 def _is_of(connection: Connection, forwards: Collection[Forward], *, checks_source: bool = False) -> bool:
     original, reply = connection.original, connection.reply
     return any(
-        _NUMBERS.get(original.protocol) in PROTOCOLS[each.protocol]
-        and each.first_port <= original.destination_port <= each.last_port
+        _has_port(each, original)
         and (reply.source, reply.source_port) == (each.target, each.target_port or original.destination_port)
         and not (checks_source and each.sources and not containing(original.source, each.sources))
         for each in forwards
