@@ -285,6 +285,7 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
         has_disjoint_paths=pair.has_disjoint_paths,
         name_servers=tuple(pair.name_servers) if side == "a" else (),
         rank=pair.headquarters_rank,
+        served_prefixes=tuple(pair.remote_prefixes) if side == "b" and pair.headquarters_rank else (),
     )
 
 

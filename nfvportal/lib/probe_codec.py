@@ -7,7 +7,8 @@ Layout (network byte order), 60 bytes:
 | 2 | magic | ``0x4E57`` |
 | 1 | version | 1 |
 | 1 | flags | bit 0: the echo fields are set; bit 1: the sender would rather not receive on this link; bit 2: it is |
-|   |       | content with seldom probes here; bits 3 to 6: number of the largest of ``SIZES`` heard here lately |
+|   |       | content with seldom probes here; bits 3 to 6: number of the largest of ``SIZES`` heard here lately; |
+|   |       | bit 7: the sender has lost its LAN |
 | 8 | boot_id | names the sender's start; grows by one when ``seq`` starts again |
 | 4 | link_id | CRC-32 of the link's name: a probe that strays to another link is refused |
 | 4 | seq | grows by one per probe and link, modulo 2^32 |
@@ -42,6 +43,7 @@ PROBE_BYTES: Final = _BODY.size + TAG_BYTES
 _FLAG_ECHO: Final = 1
 _FLAG_AVOIDED: Final = 2
 _FLAG_CALM: Final = 4
+_FLAG_NO_LAN: Final = 128
 _SIZE_SHIFT: Final = 3
 # Packets that a way may take, in bytes with their IPv4 header: of Ethernet, PPPoE, tunnels and cellular networks.
 SIZES: Final = (576, 1000, 1200, 1280, 1320, 1360, 1380, 1400, 1420, 1440, 1452, 1460, 1480, 1492, 1500)
@@ -66,6 +68,7 @@ class Probe:
     is_avoided: bool = False
     is_calm: bool = False
     heard_class: int = 0
+    lacks_lan: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +101,7 @@ def encode_probe(key: bytes, probe: Probe) -> bytes:
         _FLAG_ECHO * has_echo
         + _FLAG_AVOIDED * probe.is_avoided
         + _FLAG_CALM * probe.is_calm
+        + _FLAG_NO_LAN * probe.lacks_lan
         + (probe.heard_class << _SIZE_SHIFT),
         probe.boot_id + (probe.seq >> 32),
         probe.link_id,
@@ -125,7 +129,9 @@ def decode_probe(key: bytes, data: bytes) -> Probe | ProbeFault:
     down = frozenset(index for index in range(MAX_LINKS) if bits >> index & 1)
     echo_sent_ns = echo_ns if flags & _FLAG_ECHO else None
     wishes = bool(flags & _FLAG_AVOIDED), bool(flags & _FLAG_CALM), flags >> _SIZE_SHIFT & len(SIZES)
-    return Probe(boot_id, link, seq, sent_ns, echo_sent_ns, held_us, down, *wishes)
+    return Probe(
+        boot_id, link, seq, sent_ns, echo_sent_ns, held_us, down, *wishes, bool(flags & _FLAG_NO_LAN)
+    )
 
 
 def _tag(key: bytes, body: bytes) -> bytes:

@@ -112,12 +112,16 @@ class ProbeExchange:
         start: this start.
         now_s: on the clock that all later times use.
 
+    Attributes:
+        lacks_lan: what our probes report; ``peer_lacks_lan``: what the peer's last one did.
+
     Complexity: O(1) a probe, but for the names of links that are not heard.
     """
 
     def __init__(
         self, key: bytes, links: Sequence[str], interval_s: float, start: Start, now_s: float
     ) -> None:
+        self.lacks_lan = self.peer_lacks_lan = False
         self._key = key
         self._names = sorted(links)
         self._patience_s = UNPROVEN_INTERVALS * interval_s
@@ -146,7 +150,7 @@ class ProbeExchange:
         down = frozenset(index for index, other in enumerate(self._names) if other in rx_down)
         clock_ns = self._clock_ns(now_s)
         lately = (size for size, at_s in link.sizes_s.items() if now_s - at_s < self._size_heard_s)
-        words = name in avoided, name in calm, max(lately, default=0)
+        words = name in avoided, name in calm, max(lately, default=0), self.lacks_lan
         probe = Probe(self._start.boot_id, link.id, link.seq, clock_ns, link.heard_ns, held_us, down, *words)
         link.seq += 1
         return encode_probe(self._key, probe)
@@ -205,7 +209,7 @@ class ProbeExchange:
             echoed_s = link.echoed_s = ((probe.echo_sent_ns or 0) - self._start.origin_ns) / 1e9
             rtt_ms = (link.heard_s - echoed_s) * 1e3 - probe.echo_held_us / 1e3
         link.quality.add(probe.seq, link.heard_s, rtt_ms)
-        link.told_class = probe.heard_class
+        link.told_class, self.peer_lacks_lan = probe.heard_class, probe.lacks_lan
         unheard = frozenset(self._names[index] for index in probe.rx_down if index < len(self._names))
         wishes = probe.is_avoided, probe.is_calm
         return ProbeHeard(

@@ -2,7 +2,7 @@
 
 import socket
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -12,12 +12,12 @@ import pytest
 from tests.internet.network import HEADQUARTERS, HOSTS, PUBLIC, WEB, black_hole
 from tests.internet.observed import socket_of
 from tests.shop.conftest import BACKUP
-from tests.sites.network import dropped, inside, run
+from tests.sites.network import dropped, inside, ip, run
 from tests.support import shop
 from tests.support.lan_clients import name_server
 from tests.support.lan_router import LanRouter, needs_bird
 from tests.support.shop import CAMERA, CAMERA_PORT, PUBLIC_PORT, Shop, seen_as
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.lab
 
@@ -92,6 +92,34 @@ def test_hosts_get_leases_and_names_guests_only_the_internet_and_the_camera_is_p
     assert "reaches only the Internet" in answer["steps"][-1]["message"]
 
 
+@contextmanager
+def proxied_connection():
+    """Yield a staff host's end of an open connection to the Internet."""
+    wait_until(lambda: "127.78." in run(*inside("b1-gw", "ss", "-Htln")), "the proxy listens", every_s=0.2)
+    with SHOP.internet.socket(socket.SOCK_STREAM) as server, SHOP.staff.socket(socket.SOCK_STREAM) as client:
+        for each in (server, client):
+            each.settimeout(PATIENCE_S)
+        server.listen()
+        client.connect((WEB, server.getsockname()[1]))
+        with server.accept()[0]:
+            yield client
+
+
+def unplug_the_headquarters_lan(operator):
+    def alarms():
+        return [row["words"] for row in operator.browser.rows("/api/v1/alarms/?kind=wan.lan_fault")]
+
+    ip("hq-host", "link set eth0 down")
+    try:
+        wait_until(
+            lambda: seen_as(SHOP.staff, SHOP.internet, WEB, wait_s=0.2) == BACKUP, "the backup takes over"
+        )
+        assert wait_until(alarms, "an alarm", every_s=0.5)[0].startswith("hq-gw: lan0 has no carrier.")
+    finally:
+        ip("hq-host", "link set eth0 up")
+        ip("hq-host", "route replace default via 10.20.0.1")
+
+
 @needs_bird
 def test_without_the_portal_a_branch_moves_to_its_second_headquarters_and_then_breaks_out(built):
     operator, staff = built, shop.join(SHOP.staff, "02:00:00:00:01:07", "till", wait_until).address
@@ -136,13 +164,16 @@ def test_without_the_portal_a_branch_moves_to_its_second_headquarters_and_then_b
             lambda: seen_as(SHOP.internet, SHOP.camera, BACKUP, PUBLIC_PORT, CAMERA_PORT),
             "the backup forwards too",
         )
-        with dropped("net", "inet", "forward", "oifname { portal, hq }"):
+        with proxied_connection() as client, dropped("net", "inet", "forward", "oifname { portal, hq }"):
             wait_for([BACKUP], True, "the second takes over")
+            with pytest.raises(ConnectionResetError):
+                client.recv(1)
             wait_until(lambda: not core.learned(), "the first withdraws the branches")
             with cut("dc"):
                 wait_for([PUBLIC["isp1"], PUBLIC["isp2"]], False, "local break-out takes over")
         wait_for([HEADQUARTERS], True, "the first returns")
         wait_until(lambda: "10.11.1.0/24" in core.learned(), "it announces the branches again")
+    unplug_the_headquarters_lan(operator)
     wait_until(
         lambda: (status(operator)["active_pair"], status(operator)["is_fallback"]) == ("b1", False),
         "the portal knows",

@@ -17,7 +17,7 @@ MAX_HOLD_DOWN_S: Final = 30.0
 
 
 class Standing(IntEnum):
-    """The best comes first. A ``HELD`` peer has returned, and is used only if no other is reachable."""
+    """The best comes first. A ``HELD`` peer has just returned or has no LAN, and is a last resort."""
 
     REACHABLE = 0
     HELD = 1
@@ -37,6 +37,10 @@ class Reachability:
     def needs_ping(self) -> bool:
         """Whether a reply would keep the peer from being lost."""
         return self._unheard_s < inf and self.standing != Standing.LOST
+
+    def hold(self, now_s: float) -> None:
+        """Prefer other peers, until a hold-down after the last call."""
+        self.standing, self._returned_s = max(self.standing, Standing.HELD), now_s
 
     def update(self, now_s: float, is_heard: bool | None, *, timeout_s: float, hold_down_s: float) -> None:
         """Take whether probes pass in both directions; ``None``: that is not known yet."""

@@ -303,6 +303,8 @@ class PairSpec:
         released: numbers of former reservations, whose removal the portal awaits.
         rank: its place among the branch's headquarters, from 1; 0 if it is no alternative to another pair.
         is_unreachable: set by the agent, on a pair with a rank whose other site is lost.
+        served_prefixes: at the headquarters of a pair with a rank, the branch's remote prefixes.
+        lacks_lan: set by the agent there, while no port to those has a carrier.
     """
 
     number: Annotated[int, whole(1, MAX_PAIR_NUMBER)]
@@ -334,6 +336,8 @@ class PairSpec:
     released: Annotated[tuple[int, ...], items(whole(1, MAX_NUMBER), 0, MAX_RELEASED), OMIT] = ()
     rank: Annotated[int, whole(0, MAX_RANK), OMIT] = 0
     is_unreachable: Annotated[bool, flag_of, OMIT] = False
+    served_prefixes: Annotated[tuple[str, ...], items(prefix(4, 6), 0, MAX_LISTED), OMIT] = ()
+    lacks_lan: Annotated[bool, flag_of, OMIT] = False
 
     def check(self) -> None:
         """Check what the fields say about each other."""

@@ -2,12 +2,12 @@
 
 import contextlib
 import json
-import re
 import shlex
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from apps.wan.agent.shared.uplinks import NOT_LAN
 from apps.wan.engine.addresses import is_within, of_version
 from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.firewall import Packets, Table, range_of, verdicts_of
@@ -21,8 +21,6 @@ from nfvportal.linux.uplinks import interface_addresses
 
 HOOKS: Final = ("input", "forward", "postrouting")
 IPTABLES: Final = {"ip": "iptables", "ip6": "ip6tables"}
-# Bridges of containers and virtual machines, whose own rules accept their traffic.
-NOT_LAN: Final = re.compile("docker|br-[0-9a-f]{12}|virbr|podman|cni|lx[cd]br")
 CONNTRACK_FILL: Final = 0.9
 OTHER_SITE: Final = "the other site"
 REPLIES: Final = "ct state established,related", "-m conntrack --ctstate ESTABLISHED,RELATED"
@@ -206,7 +204,8 @@ def check_input(tables: Sequence[Table], pair: PairSpec, link: GatewayLink) -> I
         for table, chain in base_chains(tables, "input"):
             if verdicts_of(table, chain, packets) == {"drop"}:
                 command = accept_command(table, chain, f"udp dport {port}", f"-p udp --dport {port}")
-                message = f"{chain_title(table, chain)} drops UDP port {port} on {interface}, which carries the {purpose}."
+                title = chain_title(table, chain)
+                message = f"{title} drops UDP port {port} on {interface}, which carries the {purpose}."
                 yield Result("tunnel", "failed", message, f"Run `{command}`. {PERSIST}", (link.name,))
 
 

@@ -7,9 +7,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
+from apps.wan.agent.headquarters.lan_ports import LanPorts
 from apps.wan.agent.headquarters.selection import selected
 from apps.wan.agent.shared.echo import EchoSocket
-from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.agent.shared.part import GatewayState, Hearing, Part
+from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.reachability import PING_TIMEOUT_S, TAKEOVER_S, Reachability, Standing
 from apps.wan.formats.gateway_spec import AskedPair
 from apps.wan.formats.pair_spec import PairSpec
@@ -33,6 +35,8 @@ class HeadquartersPart(Part):
         self._asked: Mapping[int, AskedPair] = {}
         self._report: Mapping[str, object] = {}
         self._watcher: asyncio.Task[None] | None = None
+        self._ports = LanPorts(context.state_dir)
+        self._unplugged: Mapping[int, list[str]] = {}
         self._lost: list[int] = []
         with contextlib.suppress(InvalidInputError, OSError, TypeError):
             self._lost = sorted(read_json(self._record, []))
@@ -42,10 +46,11 @@ class HeadquartersPart(Part):
         state = self.state
         if state.is_new:
             await self._watch_pairs()
-        standings = self._current()
-        if state.is_new or standings != self._standings:
-            state.is_new, self._standings = True, standings
+        unplugged, standings = await self._check_lan(), self._current()
+        if state.is_new or (standings, unplugged) != (self._standings, self._unplugged):
+            state.is_new, self._standings, self._unplugged = True, standings, unplugged
             pairs = {pair.number: pair for pair, _ in self._watched.values()}
+            pairs |= {number: replace(pairs[number], lacks_lan=True) for number in unplugged}
             pairs |= {pair.number: pair for pair in selected(pairs.values(), standings)}
             self._asked = {
                 number: replace(item, spec=pairs[number]) if item.spec and number in pairs else item
@@ -53,7 +58,9 @@ class HeadquartersPart(Part):
             }
             self._conclude([pair for pair in pairs.values() if pair.side == "a"])
         state.asked = self._asked
-        if (lost := sorted(key for key, each in standings.items() if each == Standing.LOST)) != self._lost:
+        lost = sorted(key for key, each in standings.items() if each == Standing.LOST)
+        state.lost_since_s = {number: state.lost_since_s.get(number, time.monotonic()) for number in lost}
+        if lost != self._lost:
             self._lost = lost
             await asyncio.to_thread(replace_json, self._record, lost)
 
@@ -71,6 +78,19 @@ class HeadquartersPart(Part):
         await self.close()
         self._watched, self._report, self._lost = {}, {}, []
         self._record.unlink(missing_ok=True)
+
+    async def _check_lan(self) -> dict[int, list[str]]:
+        """Return the pairs whose networks this headquarters cannot reach, each with the ports to them."""
+        pairs = [pair for pair, _ in self._watched.values() if pair.served_prefixes]
+        if pairs:
+            await asyncio.to_thread(self._ports.read)
+        ports = {each: self._ports.unplugged(each) for each in {pair.served_prefixes for pair in pairs}}
+        fix = "Branches prefer another headquarters meanwhile. Check the cable and the switch."
+        names = sorted({name for each in ports.values() for name in each})
+        self.state.set_findings(
+            self, [Result("lan", "failed", f"{name} has no carrier.", fix) for name in names]
+        )
+        return {pair.number: lost for pair in pairs if (lost := ports[pair.served_prefixes])}
 
     def _current(self) -> dict[int, Standing]:
         return {number: each.standing for number, (_, each) in self._watched.items()}
@@ -118,9 +138,10 @@ class HeadquartersPart(Part):
                     if any(link.peer in replied for link in pair.links):
                         each.replied_s = now_s
                     timeout_s = TAKEOVER_S if pair.has_twin_peer else PING_TIMEOUT_S
-                    each.update(
-                        now_s, hearing.get(number), timeout_s=timeout_s, hold_down_s=pair.hold_down.max_s
-                    )
+                    is_heard, lacks_lan = hearing.get(number, Hearing())
+                    each.update(now_s, is_heard, timeout_s=timeout_s, hold_down_s=pair.hold_down.max_s)
+                    if lacks_lan:
+                        each.hold(now_s)
                     for link in pair.links if each.needs_ping else ():
                         echo.send(link.peer, now_s)
                 if self._current() != self._standings:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from apps.wan.agent.links.arrival_history import ArrivalHistory
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.links.site_pair import SAMPLE_EVERY_S, QualityWindow, SitePair
+from apps.wan.agent.shared.part import Hearing
 from apps.wan.engine.silence_habit import SilenceHabit
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.probe_socket import ProbeSocket
@@ -84,10 +85,10 @@ class Prober(threading.Thread):
         with self._lock:
             return {number: pair.state() for number, pair in self._pairs.items()}
 
-    def hearing(self) -> dict[int, bool | None]:
-        """Return ``SitePair.is_heard`` of every pair by number."""
+    def hearing(self) -> dict[int, Hearing]:
+        """Return ``SitePair.hearing`` of every pair by number."""
         with self._lock:
-            return {number: pair.is_heard for number, pair in self._pairs.items()}
+            return {number: pair.hearing for number, pair in self._pairs.items()}
 
     def put(self, pair: SitePair, mapping: Mapping[int, str]) -> None:
         """Take over a pair with its open sockets, in place of the one that had its number."""

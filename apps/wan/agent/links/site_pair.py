@@ -11,7 +11,7 @@ from apps.wan.agent.links.carried_data import CarriedData
 from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.shared.detours import class_detours
-from apps.wan.agent.shared.part import LinkHealth
+from apps.wan.agent.shared.part import Hearing, LinkHealth
 from apps.wan.engine.bulk_sending import NO_BULK, Bulk, BulkSending
 from apps.wan.engine.detector import Action as DetectorAction
 from apps.wan.engine.detector import DataReceived, Detector, LinkDown, LinkUp
@@ -166,9 +166,9 @@ class SitePair:
         return [link.problem for link in self._links.values() if link.problem is not None]
 
     @property
-    def is_heard(self) -> bool | None:
-        """See ``Detector.is_heard``."""
-        return self._detector.is_heard
+    def hearing(self) -> Hearing:
+        """What the peer's probes show."""
+        return Hearing(self._detector.is_heard, self._exchange.peer_lacks_lan)
 
     def update(self, spec: PairSpec) -> None:
         """Take over a spec with the same links and probes but other maps or routes."""
@@ -245,6 +245,7 @@ class SitePair:
 
     def _send(self, now_s: float) -> None:
         detector = self._detector
+        self._exchange.lacks_lan = self.spec.lacks_lan
         due = detector.to_probe(now_s)
         told = detector.rx_down, detector.avoided, detector.calm
         for name, link in self._links.items():

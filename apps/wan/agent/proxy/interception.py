@@ -87,8 +87,11 @@ class TcpProxy:
         self._process: asyncio.subprocess.Process | None = None
         self._keeper: asyncio.Task[None] | None = None
 
-    async def reconcile(self, pairs: Collection[PairSpec]) -> None:
+    async def reconcile(self, pairs: Collection[PairSpec], lost: Collection[int] = ()) -> None:
         """Take what these site pairs ask for, and nothing else; what is carried already goes on until it ends.
+
+        Args:
+            lost: the numbers of the pairs whose connections are reset.
 
         Raises:
             InvalidInputError: the device lacks something; says what.
@@ -99,7 +102,8 @@ class TcpProxy:
         trouble = await asyncio.to_thread(_way_around) if pairs else ""
         if trouble:
             pairs = []
-        line = json.dumps([_end_of(pair) for pair in pairs]).encode() + b"\n"
+        ends = [_end_of(pair)._replace(is_lost=pair.number in lost) for pair in pairs]
+        line = json.dumps(ends).encode() + b"\n"
         shut_out = await asyncio.to_thread(self._set_up, pairs) if pairs else []
         if line != self._line:
             self._line, self._numbers = line, [pair.number for pair in pairs]

@@ -16,6 +16,8 @@ from nfvportal.linux.trace_records import Packet, Trace
 
 # How long a fault may last, by its place: the other gateway must apply the same change, and a process must start.
 GRACE_S: Final = {"here": 0.0, "peer": 10.0, "process": 30.0}
+# Hosts cannot notice an outage, because the proxy acknowledges their data. A shorter one costs no connection.
+RESET_AFTER_S: Final = 10.0
 SETTLE_STEP_S: Final = 0.05
 
 
@@ -30,9 +32,11 @@ class ProxyPart(Part):
         self._faulty_since_s: dict[tuple[int, str], float] = {}
 
     async def reconcile(self) -> None:
-        """Intercept what the pairs ask for. Open connections go on until they end."""
+        """Intercept what the pairs ask for. Open connections go on until they end, or their peer is lost."""
+        until_s = time.monotonic() - RESET_AFTER_S
+        lost = {number for number, since_s in self.state.lost_since_s.items() if since_s <= until_s}
         try:
-            await self._proxy.reconcile(self.users())
+            await self._proxy.reconcile(self.users(), lost)
         finally:
             self.state.is_proxying = self._proxy.is_intercepting
             self._judge()

@@ -66,6 +66,7 @@ class End(NamedTuple):
         called_at: where the headquarters waits for the branch.
         peer_hosts: prefixes of the hosts for which the other gateway may speak.
         sources: side ``a``: own addresses, of which the first one calls.
+        is_lost: whether the other gateway is gone, so that hosts must learn that their connections are.
     """
 
     number: int
@@ -75,6 +76,7 @@ class End(NamedTuple):
     called_at: Address
     peer_hosts: tuple[str, ...]
     sources: tuple[str, ...] = ()
+    is_lost: bool = False
 
 
 class Fault(NamedTuple):
@@ -296,6 +298,8 @@ class Proxy:
                 self._headquarters.pop(gone.number, None)
                 self._branches.pop(gone.number, None)
         for new in wanted - self._tasks.keys():
+            if isinstance(new, End) and new.is_lost:
+                self.carried.reset(new.number)
             if not isinstance(new, End):
                 work = self.carried.listen(new, IPPROTO_MPTCP, self._answer)
             elif new.side == "a":

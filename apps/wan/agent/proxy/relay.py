@@ -60,6 +60,7 @@ class Carried:
         self.listen_errors: dict[Address, str] = {}
         self.has_news = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._pumps: dict[_Pump, int] = {}
         self._buffer = memoryview(bytearray(CHUNK_BYTES))
 
     async def listen(self, place: Address, protocol: int, serve: Serve) -> None:
@@ -106,6 +107,7 @@ class Carried:
         """Carry both ways until both have ended; an error resets both halves."""
         self.counts[number] += 1
         pumps = _Pump(one, other, self._buffer), _Pump(other, one, self._buffer)
+        self._pumps |= dict.fromkeys(pumps, number)
         try:
             await asyncio.gather(*(pump.start() for pump in pumps))
             for each in (one, other):
@@ -114,6 +116,13 @@ class Carried:
             self.counts[number] -= 1
             for pump in pumps:
                 pump.stop()
+                del self._pumps[pump]
+
+    def reset(self, number: int) -> None:
+        """Reset the connections of a site pair."""
+        for pump, pair in self._pumps.items():
+            if pair == number:
+                pump.fail(ConnectionAbortedError("the other gateway is lost"))
 
 
 def _listening(place: Address, protocol: int) -> socket.socket:
@@ -183,6 +192,11 @@ class _Pump:
         """Stop copying. Call it before either socket is closed."""
         self._unregister()
         self._ended.cancel()
+
+    def fail(self, error: OSError) -> None:
+        """End with an error, unless the stream has ended."""
+        if not self._ended.done():
+            self._ended.set_exception(error)
 
     def _unregister(self) -> None:
         self._loop.remove_reader(self._source.fileno())

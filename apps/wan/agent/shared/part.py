@@ -41,6 +41,13 @@ class LinkHealth(NamedTuple):
     mtu_bytes: int = 0
 
 
+class Hearing(NamedTuple):
+    """Whether a pair's probes pass, as in ``Detector.is_heard``, and whether they report that the peer has no LAN."""
+
+    is_heard: bool | None = None
+    lacks_lan: bool = False
+
+
 class ProviderDns(NamedTuple):
     """The uplink of the active provider, and the name servers that work through it."""
 
@@ -70,6 +77,8 @@ class GatewayState:
     # Headquarters. ``asked`` is ``described`` with each remote prefix at the pair that shall carry it now.
     asked: Mapping[int, AskedPair] = field(default_factory=dict)
     is_headquarters_lost: bool = False
+    # Pair that has an alternative -> since when its other site is lost, on the monotonic clock.
+    lost_since_s: Mapping[int, float] = field(default_factory=dict)
     # Tunnels. It also puts the resolved addresses into ``asked``.
     uplinks: Uplinks = field(default_factory=Uplinks)
     tunnels: Sequence[TunnelFacts] = ()
@@ -77,7 +86,7 @@ class GatewayState:
     # Links. ``pair_states`` takes the prober's lock; ``link_states`` is up to 0.25 s old and needs none.
     running: Sequence[PairSpec] = ()
     pair_states: Callable[[], Mapping[int, Mapping[str, Any]]] = dict
-    hearing: Callable[[], Mapping[int, bool | None]] = dict
+    hearing: Callable[[], Mapping[int, Hearing]] = dict
     link_states: dict[str, str] = field(default_factory=dict)
     round_trips_ms: Mapping[str, float] = field(default_factory=dict)
     report_soon: Callable[[], None] = lambda: None
