@@ -14,7 +14,7 @@ from typing import Final
 
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE
 from apps.chains.agent.fast.pieces import PIECE, cut_segment, segment_bytes
-from apps.chains.agent.fast.releases import IS_RELEASED, REUSES, count_passed, release_of
+from apps.chains.agent.fast.releases import IS_RELEASED, REUSES, count_passed, note_dropped, release_of
 from apps.chains.agent.fast.slots import (
     ASLEEP,
     BELL,
@@ -212,6 +212,18 @@ def settle(crossing: int, number: int, at_ns: int) -> None:
         count_passed(load64(owner + _RELEASE))
 
 
+@inlined
+def _note_drops(crossing: int, done: int, at_ns: int) -> None:
+    """Keep the connections of the dropped packets among the newly finished slots from being released."""
+    host = load64(crossing + _HOST)
+    for number in range(load64(host + DONE), done):
+        slot = slot_at(host, number)
+        flags = load64(slot + FLAGS)
+        is_dropped = load64(slot + FATE) == 0 or (flags & PIECE != 0 and load64(slot + SEGMENT_FATES) != 0)
+        if is_dropped and not flags & (NIL | QUESTION):
+            note_dropped(load64(crossing + _RELEASES), slot + FRAME, load64(slot + SIZE), at_ns)
+
+
 @compiled
 def take_out(crossing: int) -> int:
     """Settle what came out, and hand back the slots that are done; return whether Python must look at a frame first."""
@@ -234,6 +246,8 @@ def take_out(crossing: int) -> int:
         expire(inside, at_ns // 1000 - load64(crossing + _TIMEOUT_US))
     done = load64(_owner(crossing, load64(inside + FIRST)) if _depth(crossing) else crossing + _NEXT_SLOT)
     if done != load64(host + DONE):
+        if load64(crossing + _RELEASES):
+            _note_drops(crossing, done, at_ns)
         answer(host, load64(crossing + _BELL), done)
     return 0
 

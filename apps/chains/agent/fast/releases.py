@@ -6,7 +6,8 @@
              uses of its ports after a release, plus one while it is released
 
 A SYN ends a release, and so does a pause: the same ports may then be another connection. A Multipath TCP subflow is
-never released here, because the rest of its connection is elsewhere; see ``streams/stage``.
+never released here, because the rest of its connection is elsewhere; see ``streams/stage``. Nor is a connection of
+which the NF has dropped a packet: its sender would repeat that packet.
 """
 
 import ctypes
@@ -29,6 +30,7 @@ IDLE_NS: Final = 60_000_000_000
 _TABLE, _JOURNAL, _FIRST_PACKETS, REUSES, _SEEN = range(0, 40, 8)
 _SEEN_NS, _LEFT, _HISTORY = VALUE, VALUE + 8, VALUE + 16
 _NEVER: Final = 1 << 62
+_HAS_DROPS: Final = _NEVER + _NEVER // 2
 _VALUE: Final = struct.Struct("=3q")
 
 
@@ -65,6 +67,19 @@ def count_passed(entry: int) -> None:
     store64(entry + _LEFT, load64(entry + _LEFT) - 1)
 
 
+@compiled
+def note_dropped(releases: int, frame: int, size: int, now_ns: int) -> None:
+    """Note that the NF has dropped a packet."""
+    table, journal, seen = load64(releases + _TABLE), load64(releases + _JOURNAL), releases + _SEEN
+    if read_plain(frame, size, seen) and load64(seen + PROTO) in (TCP, UDP):
+        entry = flow_get(journal, table, seen, 1) or flow_get(journal, table, seen + BACK, 1)
+        if not entry:
+            entry = flow_add(journal, table, seen)
+            put64(journal, entry + _HISTORY, 0)
+        put64(journal, entry + _SEEN_NS, now_ns)
+        put64(journal, entry + _LEFT, _HAS_DROPS)
+
+
 class Releases:
     """``address``: what ``release_of`` takes. Only one thread may use it.
 
@@ -85,8 +100,13 @@ class Releases:
         """Release the connection of a flow key, once the NF has passed some more of its packets."""
         if self._table.get(reverse_key(key)) is not None:
             key = reverse_key(key)
-        history = known[2] if (known := self._table.get(key)) else 0
-        self._table.put(key, (time.monotonic_ns(), after_packets, history | 1))
+        _, left, history = self._table.get(key) or (0, 0, 0)
+        self._table.put(key, (time.monotonic_ns(), left if left > _NEVER else after_packets, history | 1))
+
+    def note_dropped(self, frame: bytes) -> None:
+        """Never release the connection of this packet."""
+        held = ctypes.create_string_buffer(frame, len(frame))
+        note_dropped(self.address, ctypes.addressof(held), len(frame), time.monotonic_ns())
 
     def of(self, frame: bytes) -> int:
         """Return what ``release_of`` does."""

@@ -246,6 +246,8 @@ class PackageHost(FunctionHost):
             return self._is_passive or not packet.ip_version or packet.is_for_neighbours
         nf = self._nf
         is_kept = nf.process(packet, at_us)
+        if self._releases and not is_kept:
+            self._releases.note_dropped(bytes(packet.data))
         if nf.released:
             self._release(nf.released)
         if nf.counters:

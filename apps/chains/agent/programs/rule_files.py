@@ -114,6 +114,8 @@ class _Rewriter:
                 self.skipped.append(f"{reason}; {name} at line {number}")
                 continue
             changed = self._changed(rule)
+            if self._releases_flows and self._manifest.is_inline:
+                changed = rule_text.without_bypass_after_drop(changed)
             if len(changed.encode(errors="surrogateescape")) > rule_text.RULE_BYTES_MAX:
                 self.skipped.append(f"it is too long; {name} at line {number}")
             else:
@@ -144,7 +146,8 @@ def _prepared(request: RuleRequest) -> dict[str, Any]:
         if "rules" in params:
             params["rules"] = rewriter.rewrite("portal.rules", params["rules"], is_trusted=True)
             if releases_flows(params):
-                params["rules"] += rule_text.release_rules(1000 * params.get("stream_depth_kb", 0))
+                added = rule_text.release_rules(1000 * params.get("stream_depth_kb", 0))
+                params["rules"] += rewriter.rewrite("portal.rules", added, is_trusted=True)
         if request.rule_sets or params.get("rule_files"):
             params["rule_files"] = _write(directory, rewriter, _sources(request))
         record.write_text("\n".join(rewriter.unchanged))

@@ -96,6 +96,8 @@ class ProgramStreamHost(ForeignHost):
                 stage.block(connection)
             if is_dropped or not may_pass or (connection and connection.is_blocked):
                 self.memory.write(slot + FATE, bytes(8))
+                if self._releases:
+                    self._releases.note_dropped(packets[slot])
             elif self._counted[slot]:
                 count_passed(self._counted[slot])
             self.memory.write(slot + TIMES, now)

@@ -18,6 +18,7 @@ _FLOW_KEYWORDS: Final = frozenset({
 })  # fmt: skip
 # The group of the alerts that only announce a release; ``shipped/suricata_ids.yaml`` has it too.
 RELEASE_GID: Final = 2_000_000_054
+_DROPPED_BIT: Final = "nfvportal.dropped"
 _NO_ALERT: Final = re.compile(r"(?<=[^\\][;(])\s*(?:flowbits\s*:\s*)?noalert\s*;", re.IGNORECASE)
 
 
@@ -122,6 +123,19 @@ def announcing(rule: str) -> str:
         return rule
     loud = _NO_ALERT.sub("", rule)
     return rule if loud == rule else _with_option(loud, f"gid:{RELEASE_GID}")
+
+
+def without_bypass_after_drop(rule: str) -> str:
+    """Return a drop rule that marks its flow, or a ``bypass`` rule that skips marked flows.
+
+    Many rules drop only the packet, and Suricata would pass its retransmission in a bypassed flow. It checks drop
+    rules before alert rules, so this also holds if one packet matches both.
+    """
+    if rule.startswith(("drop", "reject")):
+        return _with_option(rule, f"flowbits:set,{_DROPPED_BIT}")
+    if rule.startswith("alert") and has_bypass(rule):
+        return _with_option(rule, f"flowbits:isnotset,{_DROPPED_BIT}")
+    return rule
 
 
 def release_rules(depth_bytes: int) -> str:

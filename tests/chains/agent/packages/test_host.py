@@ -221,7 +221,7 @@ def test_an_nf_that_got_no_packet_does_not_claim_to_drop_any(start):
 def test_a_released_connection_skips_the_nf_until_its_ports_are_used_again(start, is_allowed, reassembly):
     bench = start("sampler", {"releases_flows": is_allowed}, reassembly=reassembly)
     first, second = Connection(1), Connection(2)
-    bench.run(first.send(b"DONE"), second.send(b"DONE, but BAD"))
+    bench.run(first.send(b"DONE"), second.send(b"DONE, but BAD"), second.send(b"DONE"))
     bench.kill()
     assert [bool(one) for one in bench.run(first.send(b"BAD", True), second.send(b"BAD"))] == [
         is_allowed,

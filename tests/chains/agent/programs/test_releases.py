@@ -85,6 +85,24 @@ def test_a_flow_that_is_blocked_by_its_releasing_packet_stays_blocked():
 
 
 @with_tool("suricata")
+def test_a_flow_with_a_dropped_packet_is_never_released():
+    rules = """
+drop tls any any -> any any (flow:established,to_client; sid:6;)
+drop udp any any -> any any (dsize:7; sid:7;)
+drop udp any any -> any any (dsize:8; bypass; sid:8;)
+"""
+    bed = Bed("suricata_ips", {"rules": RULES + rules, "releases_flows": True})
+    _, frames = tls_connection(1, "TLSv1_3")
+    dropped = [frames[4], datagram(b"VIDEO 2", 2), datagram(b"7 bytes", 3)]
+    assert bed.passed([*frames[:4], *dropped, datagram(bytes(8), 5)])[4:] == [None] * 4
+    bed.passed([datagram(b"VIDEO", 3), datagram(b"VIDEO", 4)])
+    wait_released(bed, datagram(b"", 4))  # so earlier announcements would have arrived
+    bed.passed([frames[2], *(datagram(b"", port) for port in (2, 3, 5))])
+    assert bed.passed(dropped) == [None] * 3
+    assert not any(passes_probe(bed, frame) for frame in (*dropped, datagram(b"", 5)))
+
+
+@with_tool("suricata")
 def test_without_the_setting_nothing_is_released():
     bed = Bed("suricata_ips", {"rules": RULES, "stream_depth_kb": 1})
     connection, frames = Connection(1), [datagram(b"VIDEO")]
