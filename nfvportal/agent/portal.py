@@ -173,6 +173,7 @@ class Portal:
         return sorted(paths, key=lambda path: _source_of(path) == failed) if failed else paths
 
     async def _dial(self, path: NetworkPath) -> socket.socket:
+        self.routes.note_server(path.server.partition("%")[0], self._port)
         with contextlib.ExitStack() as stack:
             made = stack.enter_context(self.routes.socket_for(path))
             # asyncio sets this only on sockets that it has made.

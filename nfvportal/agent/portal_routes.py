@@ -19,6 +19,7 @@ from nfvportal.linux.uplinks import Uplink, find_uplink
 
 logger = logging.getLogger(__name__)
 KEEP_S: Final = 600.0  # after the last use, so that an unstable provider does not keep changing the rules
+MAX_SERVERS: Final = 8
 IDLE_KEEP_S: Final = 10.0  # on a device without roles; long enough for an attempt to connect
 
 
@@ -31,11 +32,21 @@ class NetworkPath:
 
 
 class PortalRoutes:
-    """The rules and routes of the paths that were used recently."""
+    """The rules and routes of the paths that were used recently.
+
+    Attributes:
+        servers: address and TCP port of the portal's servers that were dialled, for a role that shapes traffic.
+    """
 
     def __init__(self) -> None:
+        self.servers: tuple[tuple[str, int], ...] = ()
         self._used_s: dict[NetworkPath, float] = {}
         self._is_clean = False  # an earlier process may have left some
+
+    def note_server(self, address: str, port: int) -> None:
+        """Add to ``servers``. Other threads read it, so it is replaced."""
+        if (address, port) not in self.servers:
+            self.servers = (*self.servers, (address, port))[-MAX_SERVERS:]
 
     def socket_for(self, path: NetworkPath, kind: int = socket.SOCK_STREAM) -> socket.socket:
         """Return a non-blocking socket that will use the path. Raises ``OSError`` if the uplink is gone."""

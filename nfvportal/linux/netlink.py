@@ -40,7 +40,7 @@ IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_MASTER, IFLA_LINKINFO, IFLA_STATS64 = 
 IFLA_IFALIAS, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND = 20, 1, 4
 
 IFLA_STATS_LINK_64 = 1
-TCA_KIND, TCA_OPTIONS, TCA_STATS2, TCA_STATS_BASIC, TCA_STATS_QUEUE = 1, 2, 7, 1, 3
+TCA_KIND, TCA_OPTIONS, TCA_STATS2, TCA_STATS_BASIC, TCA_STATS_QUEUE, TCA_STATS_APP = 1, 2, 7, 1, 3, 4
 RTM_NEWSTATS, RTM_GETSTATS = 92, 94
 
 SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
@@ -189,6 +189,7 @@ class QueueCounters:
 
     sent_bytes: int
     dropped_count: int
+    details: bytes = b""  # the statistics that only its kind of qdisc has
 
 
 class NetlinkError(OSError):
@@ -467,7 +468,7 @@ class Netlink:
             if TCA_STATS_BASIC in counters and TCA_STATS_QUEUE in counters:
                 (sent_bytes,) = struct.unpack_from("=Q", counters[TCA_STATS_BASIC])
                 dropped_count = struct.unpack_from("=III", counters[TCA_STATS_QUEUE])[2]
-                found[handle] = QueueCounters(sent_bytes, dropped_count)
+                found[handle] = QueueCounters(sent_bytes, dropped_count, counters.get(TCA_STATS_APP, b""))
         return found
 
     def link(self, name: str) -> Link | None:

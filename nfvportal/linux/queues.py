@@ -2,6 +2,7 @@
 
 import re
 import socket
+import struct
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 from dataclasses import replace
@@ -16,6 +17,9 @@ HANDLE: Final = f"{QDISC_HANDLE:x}:"
 MAJOR: Final = QDISC_HANDLE << 16
 IFB_PREFIX: Final = "nfvq"
 _OUR_IFB: Final = re.compile(f"{IFB_PREFIX}[0-9]+(up|down)")
+# ``ctokens`` of struct tc_htb_xstats, in ticks of 64 ns: while it is negative, the class may not send.
+_CEILING_TOKENS: Final = struct.Struct("=16xi")
+_MAX_DEBT_TICKS: Final = 10**9 // 64
 # Number of a class -> the commands that create or change it. A parent's number is lower than its children's.
 Tree = Mapping[int, str]
 
@@ -76,6 +80,13 @@ class HtbTrees:
             if MAJOR in (node.handle & ~0xFFFF, node.parent & ~0xFFFF)
         }
 
+    def _is_in_debt(self, name: str, numbers: Collection[int]) -> bool:
+        """Whether one of these classes is blocked for over a second. HTB keeps that debt when its rate changes."""
+        return any(
+            handle - MAJOR in numbers and _CEILING_TOKENS.unpack_from(each.details)[0] < -_MAX_DEBT_TICKS
+            for handle, each in self._kernel.queues(socket.if_nametoindex(name)).items()
+        )
+
     def _install(self, name: str, tree: Tree, qdiscs: Collection[QueueNode]) -> None:
         """Give an interface its tree. An intact one is changed in place, so other classes lose no packets."""
         nodes = self._nodes(name, qdiscs)
@@ -91,6 +102,11 @@ class HtbTrees:
             lines.append(f"qdisc add dev {name} root handle {HANDLE} htb")
         lines += [commands for number, commands in tree.items() if held.get(number) != commands]
         run_program("tc", "-batch", "-", text="\n".join(lines))
+        if held and self._is_in_debt(name, [number for number in tree if held.get(number) != tree[number]]):
+            self._install(
+                name, tree, self._qdiscs().get(name, [])
+            )  # as a new tree, since it is no longer recorded
+            return
         self._installed[name] = tree, self._nodes(name, self._qdiscs().get(name, []))
         if before and before[1] != nodes:
             record_repair(f"queues of {name}")

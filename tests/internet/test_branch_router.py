@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -19,9 +20,10 @@ from tests.internet.network import (
     renumber,
     second_provider_route,
 )
-from tests.sites.network import PREFIX, inside, ip, run
+from tests.internet.observed import socket_of
+from tests.sites.network import PORTAL_ADDRESS, PREFIX, inside, ip, run
 from tests.sites.site_operator import traffic, wait_answered
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.lab
 
@@ -149,3 +151,30 @@ def test_a_tunnel_follows_a_new_public_address(operator):
         wait_until(lambda: endpoint_of(operator, "b2-wan1") == "198.51.100.51", "the endpoint", every_s=0.5)
     finally:
         renumber("isp3", "up0", f"{PUBLIC['isp3']}/28", "198.51.100.49")
+
+
+def test_a_branch_with_a_mistyped_bandwidth_stays_manageable(operator):
+    def is_shaped_to_bits():
+        names = re.findall(r"nfvq\w+", run(*inside("b2-gw", "ip", "-brief", "link")))
+        shown = [run(*inside("b2-gw", "tc", "class", "show", "dev", name)) for name in names]
+        return [bool(re.search(r"ceil \d\dbit", each)) for each in shown]
+
+    def reaches_portal():
+        with socket_of("b2-gw", "tcp", port=None) as client:
+            client.settimeout(PATIENCE_S)
+            client.connect((PORTAL_ADDRESS, urlsplit(operator.portal.url).port))
+            client.sendall(f"GET /static/js/live.js HTTP/1.0\r\nHost: {PORTAL_ADDRESS}\r\n\r\n".encode())
+            with client.makefile("rb") as response:
+                return len(response.read()) > 5000  # over ten minutes at the shaped rate
+
+    operator.change_pair("b2", traffic_classes=["voice"])
+    try:
+        operator.change("inventory/links", {"name": "b2-wan1"}, capacity_bps=100)
+        wait_until(lambda: is_shaped_to_bits() == [True, True], "both directions are shaped", every_s=0.5)
+        assert reaches_portal()
+        operator.change("inventory/links", {"name": "b2-wan1"}, capacity_bps=10**8)
+        wait_until(lambda: is_shaped_to_bits() == [False, False], "the correction applies", every_s=0.5)
+        wait_seen_as("b2-host", HOSTS["hq"], HOSTS["b2"])
+    finally:
+        operator.change("inventory/links", {"name": "b2-wan1"}, capacity_bps=10**8)
+        operator.change_pair("b2", traffic_classes=[])

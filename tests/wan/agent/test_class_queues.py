@@ -73,6 +73,21 @@ def test_each_class_waits_in_its_own_queue_of_the_link_it_takes() -> None:
 
 
 @in_namespace
+def test_a_corrected_bandwidth_leaves_no_debt_of_the_wrong_one():
+    def least_tokens():
+        return min(map(int, re.findall(r"ctokens: (-?\d+)", run("tc", "-s", "class", "show", "dev", "wan1"))))
+
+    add_wan_wires()
+    ip("neighbour replace 192.0.2.2 lladdr 02:00:00:00:00:01 dev wan1")
+    queues = ClassQueues()
+    queues.reconcile([sorted_pair(links=[link | {"rate_bps": 100} for link in GATEWAY["links"]])], {})
+    send(30, "192.0.2.2", 9)
+    assert least_tokens() < 0
+    queues.reconcile([sorted_pair()], {})
+    assert least_tokens() > 0
+
+
+@in_namespace
 def test_queues_stay_while_nothing_changes_and_go_without_a_trace() -> None:
     add_wan_wires()
     kernel, queues = Netlink(), ClassQueues()

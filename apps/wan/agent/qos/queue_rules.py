@@ -1,7 +1,8 @@
 """The nftables rules that select each packet's queue, and redirect the traffic of shared uplinks to their IFB devices.
 
 Tunnel traffic is queued unencrypted, where its class can be seen, so the encrypted packets bypass the queues. So do
-probes and link protocols, whose loss would look like a failure.
+probes and link protocols, whose loss would look like a failure, and a small rate to and from the portal, so that
+no bandwidth setting can cut a site off from it.
 """
 
 import socket
@@ -17,6 +18,9 @@ from nfvportal.linux.nftables import FAMILIES, chain
 from nfvportal.linux.numbers import CLASS_QUEUEING, QUEUE_EGRESS, QUEUE_INGRESS
 
 TABLE: Final = "nfvportal_wan_classes"
+# Limited, because hosts may use the portal's address too. What exceeds this is queued.
+_PORTAL_RATE: Final = "limit rate 32 kbytes/second"
+Servers = Collection[tuple[str, int]]
 _IS_MEASUREMENT: Final = f"icmp type {{ echo-request, echo-reply }} {HAS_MAGIC}"
 _LINK_PROTOCOLS: Final = (
     "meta protocol != { ip, ip6 }",
@@ -26,18 +30,30 @@ _LINK_PROTOCOLS: Final = (
 )
 
 
-def rules_text(lanes: Sequence[Lane], pairs: Collection[PairSpec]) -> str:
+def rules_text(lanes: Sequence[Lane], pairs: Collection[PairSpec], portal: Servers = ()) -> str:
     """Return the tables for the lanes of all site pairs of a gateway."""
     sending = [lane for lane in lanes if not lane.is_download]
-    lines = [line for version in FAMILIES for line in _classification(sending, version)]
+    lines = [line for version in FAMILIES for line in _classification(sending, version, portal)]
     if shared := [lane for lane in lanes if lane.uplink]:
         present = {name for _, name in socket.if_nameindex()}
-        chains = (text for lane in shared for name, text in _redirections(lane, pairs) if name in present)
+        chains = (
+            text for lane in shared for name, text in _redirections(lane, pairs, portal) if name in present
+        )
         lines += [f"table netdev {TABLE} {{", *chains, "}"]
     return "\n".join(lines)
 
 
-def _classification(lanes: Sequence[Lane], version: int) -> Iterator[str]:
+def _portal_bypass(portal: Servers, ends: str, versions: Collection[int] = FAMILIES) -> list[str]:
+    """Return the rules for packets from (``s``) or to (``d``) the portal."""
+    return [
+        f"{FAMILIES[version_of(address)]} {end}addr {address} tcp {end}port {port} {_PORTAL_RATE} accept"
+        for address, port in portal
+        for end in ends
+        if version_of(address) in versions
+    ]
+
+
+def _classification(lanes: Sequence[Lane], version: int, portal: Servers) -> Iterator[str]:
     """Yield the table for packets that leave. Site pairs with the same classes share their rules."""
     tunnelled = [lane for lane in lanes if lane.link.peer_of(version)]
     lanes = [lane for lane in lanes if lane.uplink or lane.link.peer_of(version)]
@@ -65,6 +81,7 @@ def _classification(lanes: Sequence[Lane], version: int) -> Iterator[str]:
         yield chain(
             f"sort_{number}",
             "",
+            *_portal_bypass(portal, "sd", [version]),
             *(
                 f"{match} goto class_{name}"
                 for each, name in named
@@ -86,7 +103,7 @@ def _classification(lanes: Sequence[Lane], version: int) -> Iterator[str]:
     yield "}"
 
 
-def _redirections(lane: Lane, pairs: Collection[PairSpec]) -> Iterator[tuple[str, str]]:
+def _redirections(lane: Lane, pairs: Collection[PairSpec], portal: Servers) -> Iterator[tuple[str, str]]:
     """Yield interface and chain for the tunnel of a shared lane, and for its uplink."""
     hook, redirect = QUEUE_INGRESS if lane.is_download else QUEUE_EGRESS, f'fwd to "{lane.device}"'
     inside = [f"ip dscp cs6 udp dport {lane.pair.probe_port} accept"]
@@ -103,8 +120,8 @@ def _redirections(lane: Lane, pairs: Collection[PairSpec]) -> Iterator[tuple[str
         classes = [
             f"{match} meta priority set {queue} {redirect}" for match, queue in _download_classes(lane)
         ]
-        inside += [f"{_IS_MEASUREMENT} accept", *reserved, *classes]
-        outside += classes
+        inside += [f"{_IS_MEASUREMENT} accept", *reserved, *_portal_bypass(portal, "s"), *classes]
+        outside += [*_portal_bypass(portal, "s"), *classes]
     else:
         inside.append(redirect)
         outside.append(redirect)

@@ -18,6 +18,7 @@ from apps.wan.agent.qos.reserved_classes import reserved_classes
 from apps.wan.agent.shared.queue_layout import REPLAY_CLASS, Lane, class_id, lanes_of
 from apps.wan.engine.reservations import Grant
 from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_codec import HEADER_BYTES, PROBE_BYTES
 from nfvportal.linux.netlink import ETHERNET_BYTES, QueueCounters
@@ -128,7 +129,7 @@ class ClassQueues:
         for name in self._install_trees():
             problem = f"needs {name} without a custom qdisc; run: tc qdisc delete dev {name} root"
             self._fail((lane for lane in self._lanes if lane.device == name), problem)
-        self._table.ensure(rules_text(self._lanes, pairs))
+        self._table.ensure(rules_text(self._lanes, pairs, ROUTES.servers))
         prune_ifbs({lane.device for lane in self._lanes})  # last: a redirection to a missing device drops
 
     def _install_trees(self) -> list[str]:
