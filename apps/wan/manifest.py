@@ -69,14 +69,15 @@ MANIFEST = AppManifest(
                 "wireguard-go": "wireguard-go",
                 "bird": "bird2",
                 "keepalived": "keepalived",
+                "conntrackd": "conntrackd",
                 "openssl": "openssl",
                 "dnsmasq": "dnsmasq-base",
                 "ping": "iputils-ping",
             },
             description="SD-WAN gateway: builds tunnels, probes links, routes virtual subnets and fails over.",
             requires="`wireguard-tools` for Internet links, and `wireguard-go` if the kernel has no WireGuard. "
-            "Optional: `keepalived` and `openssl` for a standby, `dnsmasq-base` for LAN networks, `bird2` for BGP, "
-            "kernel MPTCP and "
+            "Optional: `keepalived`, `openssl` and `conntrackd` for a standby, `dnsmasq-base` for LAN networks, "
+            "`bird2` for BGP, kernel MPTCP and "
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
         "wan.host": AgentRole(

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 from random import Random
 
+from nfvportal.agent.packages import switch_python
 from nfvportal.agent.portal import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
@@ -62,8 +63,10 @@ if __name__ == "__main__":
     )
     logging.getLogger("websockets").setLevel(logging.WARNING)
     given = _options(sys.argv[1:])
+    if archive := running_archive():
+        switch_python(archive.parent)
     keep_private(filter(None, (given.token_file, given.state_dir)))
-    service_prepare(running_archive())
+    service_prepare(archive)
     next_archive = asyncio.run(_main(given))
     cgroup.remove_unused()
     if next_archive:

@@ -3,10 +3,14 @@
 import argparse
 import logging
 import os
+import subprocess
 from pathlib import Path
 
+from nfvportal.agent import packages
+from nfvportal.agent.desired import DesiredStore
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import uninstall
+from nfvportal.lib.errors import InvalidInputError
 
 
 def main() -> None:
@@ -22,11 +26,42 @@ def main() -> None:
     removal.add_argument(
         "--delete-data", action="store_true", help="also delete the data of cluster members on this device"
     )
+    commands.add_parser("install-packages", help="install the packages that this device's roles lack")
+    permission = commands.add_parser(
+        "automatic-packages", help="allow or forbid the agent to do that by itself"
+    )
+    permission.add_argument("state", choices=("on", "off"))
     given = parser.parse_args()
     if os.geteuid():
         raise SystemExit("Run this command as root.")
     logging.basicConfig(level=logging.ERROR, format="%(message)s")
-    uninstall(Service(given.folder.absolute()), deletes_data=given.delete_data)
+    service = Service(given.folder.absolute())
+    if given.command == "uninstall":
+        uninstall(service, deletes_data=given.delete_data)
+    elif not service.archive.exists():
+        raise SystemExit(f"No agent is installed in {service.folder}. Name its directory with --folder.")
+    elif given.command == "automatic-packages":
+        packages.permission_set(service.folder, is_allowed=given.state == "on")
+        print(f"Automatic installation of packages is {given.state}.")
+    else:
+        try:
+            _packages_install(service)
+        except (InvalidInputError, OSError, subprocess.CalledProcessError) as error:
+            raise SystemExit(f"The packages could not be installed: {error}") from error
+
+
+def _packages_install(service: Service) -> None:
+    roles = DesiredStore(service.state_dir / "desired.json").load()
+    subprocess.run(packages.install_command(service.folder, roles), check=True)
+    if not packages.other_python(service.folder):
+        if missing := packages.missing_packages(roles):
+            raise SystemExit(f"Still missing: {', '.join(missing)}.")
+        print("All packages are installed. The agent uses them within 30 s.")
+    elif service.is_installed:
+        service.restart()
+        print("The agent was restarted with its own Python environment.")
+    else:
+        print("Restart the agent, so that it uses its own Python environment.")
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from nfvportal.agent.files import replace_text
+from nfvportal.agent.packages import permission_set
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import settings_record
 from nfvportal.linux.daemons import SYSTEMD
@@ -73,10 +74,16 @@ def main() -> None:
     parser.add_argument(
         "--foreground", action="store_true", help="run the agent in this shell, without systemd"
     )
+    parser.add_argument(
+        "--no-automatic-packages",
+        action="store_true",
+        help="forbid the agent to install packages for later roles",
+    )
     given = parser.parse_args()
     answer = enrol(given.portal, given.code)
     service, token = Service(given.folder), given.folder / "token"
     settings_record(service)
+    permission_set(given.folder, is_allowed=not given.no_automatic_packages)
     replace_text(token, answer["token"] + "\n")
     command = [
         sys.executable, "-m", "nfvportal.agent", "--device", answer["device"], "--token-file", str(token),

@@ -7,7 +7,7 @@ import math
 import os
 import secrets
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -23,6 +23,7 @@ from nfvportal.agent.connection import Connection, RefusedError
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.outbox import Outbox
+from nfvportal.agent.packages import PackageInstaller
 from nfvportal.agent.portal import Opened, Portal
 from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.agent.questions import Questions
@@ -76,6 +77,10 @@ class Agent:
         self._kept_ids: list[int] = []
         self._update: asyncio.Task[None] | None = None
         self.next_archive: Path | None = None
+        self._packages: PackageInstaller | None = None
+        if archive := updates.running_archive():
+            restart = partial(self._start_again, archive, "Python packages installed")
+            self._packages = PackageInstaller(archive.parent, lambda: self._desired, restart)
 
     async def run(self) -> None:
         """Run until ``stop`` is called, or another version should take over: ``next_archive``."""
@@ -104,6 +109,8 @@ class Agent:
                 options.portal.names.restore(options.state_dir / "portal.json")
                 stack.callback(options.portal.routes.close)
                 talks.append(self._guard_access(options.portal))
+            if self._packages:
+                talks.append(self._packages.run())
             tasks = [asyncio.create_task(talk) for talk in talks]
             await self._stop.wait()
             for task in tasks:
@@ -146,6 +153,8 @@ class Agent:
             self._connection.wake.set()
 
     def _on_applied(self, outcome: Applied) -> None:
+        if outcome.error and self._packages and (advice := self._packages.advice(outcome.role)):
+            outcome = replace(outcome, error=outcome.error[:1500].rstrip(".") + advice)
         self._guard.applied(outcome)
 
     def _report(self, outcome: Applied) -> None:

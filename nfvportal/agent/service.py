@@ -175,6 +175,10 @@ class Service:
         """Remove the guard if the archive is now one from before it; errors as of ``update``."""
         run_command(["sh", "-c", self._release], timeout_s=SYSTEMCTL_TIMEOUT_S)
 
+    def restart(self) -> None:
+        """Restart the agent if it runs; errors as of ``update``."""
+        _systemctl("try-restart", AGENT)
+
     def stop(self) -> None:
         """End the agent for good; errors as of ``update``."""
         _systemctl("disable", "--now", AGENT)

@@ -8,6 +8,7 @@ from typing import Final
 
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.outbox import Outbox
+from nfvportal.agent.packages import LOG, PERMISSION, SCRIPT
 from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.agent.role import LastingRole
 from nfvportal.agent.role_host import HostedContext
@@ -19,7 +20,18 @@ from nfvportal.linux.sysctls import FORWARDING, MANAGED, managed_sysctls, read_s
 
 RECORD: Final = "before.json"
 # What enrolment and updates put into the folder, which may hold other things too.
-OWN_FILES: Final = ("venv", "token", KEYS_FILE, RECORD, "agent.previous", "agent.new", "agent.zip")
+OWN_FILES: Final = (
+    "venv",
+    "token",
+    KEYS_FILE,
+    RECORD,
+    PERMISSION,
+    SCRIPT,
+    LOG,
+    "agent.previous",
+    "agent.new",
+    "agent.zip",
+)
 
 
 def settings_record(service: Service) -> None:

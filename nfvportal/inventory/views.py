@@ -11,6 +11,7 @@ from django.utils.cache import add_never_cache_headers
 from django.views.decorators.http import require_http_methods, require_safe
 
 from nfvportal.accounts.access import Role, role_required, within_sites
+from nfvportal.agent.package_script import package_script
 from nfvportal.desired import SPECS
 from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
 from nfvportal.inventory.agent_signatures import current_signature, signing_keys
@@ -152,9 +153,7 @@ def join_script(request: HttpRequest, code: str) -> HttpResponse:
         "code": code,
         "sha256": agent_sha256(),
         "signing_keys": keys,
-        "programs": dict(item for role in roles for item in role.programs.items()),
-        "python_packages": dict(item for role in roles for item in role.python_packages.items()),
-        "pypi_packages": dict(item for role in roles for item in role.pypi_packages.items()),
+        "install_packages": package_script(roles),
     }
     return render(request, "inventory/join.sh", shown, content_type="text/x-shellscript")
 

@@ -56,6 +56,13 @@ def find_program(name: str) -> str:
     return found
 
 
+def has_program(name: str) -> bool:
+    """Whether a program is installed."""
+    with contextlib.suppress(ProgramMissingError):
+        return bool(find_program(name))
+    return False
+
+
 def at_normal_priority(*argv: str) -> list[str]:
     """Return a command that does not inherit the calling thread's priority. On a WAN gateway, that is real-time."""
     command = list(argv)

@@ -17,6 +17,15 @@ from nfvportal.linux.repairs import record_check
 logger = logging.getLogger(__name__)
 # There while systemd runs.
 SYSTEMD: Final = Path("/run/systemd/system")
+_SCOPE: Final = ("systemd-run", "--quiet", "--scope", "--collect")
+
+
+def in_own_scope(name: str, *command: str, delegates_memory: bool = False) -> tuple[str, ...]:
+    """Return a command that leaves the agent's service, where systemd would end it with the agent."""
+    if not SYSTEMD.exists() or "/nfvportal-agent.service" not in Path("/proc/self/cgroup").read_text():
+        return command
+    options = ("--property=Delegate=memory",) if delegates_memory else ()
+    return (*_SCOPE, f"--unit=nfvportal-{name}", f"--description=nfvportal {name}", *options, *command)
 
 
 def start_outside(name: str, *command: str, is_urgent: bool = False) -> None:
@@ -29,9 +38,8 @@ def start_outside(name: str, *command: str, is_urgent: bool = False) -> None:
     if is_urgent and is_realtime():
         command = ("chrt", "--rr", str(SUPPORT_PRIORITY), find_program(command[0]), *command[1:])
     if SYSTEMD.exists():
-        scope = ("systemd-run", "--quiet", "--scope", "--collect", f"--unit=nfvportal-{name}")
         try:
-            run_program(*scope, *command)
+            run_program(*_SCOPE, f"--unit=nfvportal-{name}", *command)
         except (OSError, InvalidInputError) as error:
             logger.warning("%s will stop when the agent stops: %s", name, error)
         else:

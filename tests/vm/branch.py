@@ -40,6 +40,7 @@ PREINSTALLED: Final = (
     "wireguard-go",
     "bird2",
     "keepalived",
+    "conntrackd",
     "dnsmasq-base",
     "python3-venv",
 )

@@ -30,7 +30,7 @@ INSTALLED: Final = (
 OFFERED: Final = (
     "wireguard-tools", "wireguard-go", "bird2", "keepalived", "openssl", "dnsmasq-base", "iputils-ping", "nftables",
     "python3-venv", "python3-numpy", "etcd-server", "network-manager", "git", "postgresql", "redis-server", "nginx",
-    "tcpdump", "ethtool", "iperf3",
+    "tcpdump", "ethtool", "iperf3", "conntrackd",
 )  # fmt: skip
 CARDS: Final = ("lan0", "wan1", "wan2")
 

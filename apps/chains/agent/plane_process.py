@@ -58,9 +58,7 @@ class PlaneRole:
             TimeoutError: it did not answer.
         """
         if find_spec("numba") is None:
-            raise InvalidInputError(
-                "", "numba is not installed on this device: run a new enrolment command on it"
-            )
+            raise InvalidInputError("", "numba is not installed on this device")
         await self._use_local_fabric(local_fabric_of(spec))
         if self._keeper is None:
             self._keeper = asyncio.create_task(self._keep(), name=f"chains {self._kind}")
