@@ -13,7 +13,8 @@ apt_try() {
 apt_install() {
     command -v apt-get >/dev/null || fail "Install these packages first: $*"
     echo "Installing $*"
-    apt_try "$@" 2>/dev/null || { apt-get update -q -o Acquire::Languages=none </dev/null >/dev/null && apt_try "$@"; } ||
+    apt_try "$@" 2>/dev/null ||
+        { apt-get update -q -o Acquire::Languages=none </dev/null >/dev/null && apt_try "$@"; } ||
         fail "Installation failed. Install these packages manually: $*"
 }
 missing=

@@ -2,7 +2,7 @@
 
 ``serve`` answers on ``PORTS`` how much came, and from where, once the sender has ended its half; a connection to
 ``END_PORT`` ends it. ``hold`` says how a connection ends in which nobody has ended anything: ``reset`` or ``end``.
-``fetch`` downloads, and says how much came.
+``fetch`` downloads, and says how much came. ``try`` is ``hold`` with little patience.
 """
 
 import contextlib
@@ -46,7 +46,11 @@ def serve() -> None:
 
 def ask(action: str, server: str, port: int, size: int = 1) -> str:
     """Send and return what comes back, with our own address."""
-    with socket.create_connection((server, port), timeout=120) as client:
+    try:
+        client = socket.create_connection((server, port), timeout=3 if action == "try" else 120)
+    except (ConnectionRefusedError, TimeoutError) as error:
+        return type(error).__name__
+    with client:
         try:
             client.sendall(bytes(size))
             if action == "send":

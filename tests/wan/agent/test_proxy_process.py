@@ -6,6 +6,7 @@ import socket
 import pytest
 
 from apps.wan.agent.proxy import process as proxy_process
+from apps.wan.agent.proxy.handshakes import Handshakes
 from apps.wan.agent.proxy.process import End, Headquarters
 from apps.wan.agent.proxy.relay import Carried
 from tests.nfvportal.agent.in_namespace import in_namespace
@@ -19,7 +20,7 @@ def test_the_headquarters_takes_connections_as_long_as_ways_come_however_fast_th
 
     async def use() -> None:
         carried = Carried()
-        headquarters = Headquarters(END, carried)
+        headquarters = Headquarters(END, carried, Handshakes())
         running = asyncio.create_task(headquarters.run())
         for turn in range(10):
             for end in socket.socketpair():

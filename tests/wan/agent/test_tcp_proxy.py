@@ -132,6 +132,18 @@ def test_a_download_uses_all_links(carrying: Branch) -> None:
     assert min(after[name] - before[name] for name in ("fiber", "dsl")) > SIZE / 20
 
 
+@pytest.mark.parametrize("host", HOSTS)
+def test_a_client_connects_only_if_its_server_accepts(carrying, host):
+    (server,) = HOSTS.keys() - {host}
+    assert ask(carrying, host, "hold", 8009) == "ConnectionRefusedError"
+    rule = "type filter hook input priority 0 ; tcp dport 8009 drop"
+    carrying.output(server, f"nft table ip silent {{ chain input {{ {rule} ; }} ; }}")
+    try:
+        assert ask(carrying, host, "try", 8009) == "TimeoutError"
+    finally:
+        carrying.output(server, "nft delete table ip silent")
+
+
 def test_the_proxy_is_confined(carrying: Branch) -> None:
     status = carrying.output("gw-a", f"cat /proc/{proxy_pid(carrying, 'gw-a')}/status")
     assert_status_confined(status, "net_raw", "net_bind_service")
@@ -145,7 +157,8 @@ def test_a_gateway_speaks_for_the_hosts_of_its_site_only(proxied: Branch) -> Non
     strangers = {**PROXIES["gw-b"], "peer_hosts": ["10.7.0.0/24"]}
     proxied.tell("gw-b", "wan.gateway", {**gateway_spec("b"), "proxy": strangers}, 5)
     wait_until(
-        lambda: ask(proxied, "branch-legacy", "send", PORTS[0], 1).startswith("reset"), "it is refused"
+        lambda: ask(proxied, "branch-legacy", "send", PORTS[0], 1) == "ConnectionRefusedError",
+        "it is refused",
     )
 
 
@@ -238,15 +251,23 @@ def test_nothing_is_taken_while_the_other_gateway_does_not_answer(proxied: Branc
     assert links_used(proxied, host) == {"fiber"}
 
 
-@pytest.mark.parametrize("victim", ["gw-a", "gw-b", "agent"])
+@pytest.mark.parametrize("victim", ["gw-a", "gw-b"])
 def test_death_resets_what_was_carried_and_holds_up_nobody_else(
     proxied: Branch, threads: ThreadPoolExecutor, victim: str
 ) -> None:
     answer = held(proxied, threads)
-    if victim == "agent":
-        proxied.lab.agent_kill("gw-a")
-    else:
-        proxied.output(victim, f"kill -KILL {proxy_pid(proxied, victim)}")
+    proxied.output(victim, f"kill -KILL {proxy_pid(proxied, victim)}")
     assert answer.result().startswith("reset"), "nobody takes half a file for a whole one"
     assert links_used(proxied), "new connections go on, by whatever way there is"
     wait_until(lambda: {"fiber", "dsl"} <= links_used(proxied), "all links are used again")
+
+
+def test_the_proxy_drains_when_its_agent_is_killed_and_ends_with_the_role(proxied, threads):
+    answer, old = held(proxied, threads), proxy_pid(proxied, "gw-a")
+    proxied.lab.agent_kill("gw-a")
+    wait_until(lambda: proxy_pid(proxied, "gw-a") not in ("", old), "a new process takes connections")
+    wait_until(lambda: {"fiber", "dsl"} <= links_used(proxied), "all links are used again")
+    assert ask(proxied, "branch-legacy", "hold", 8009) == "ConnectionRefusedError"
+    assert not answer.done()
+    proxied.tell("gw-a", "wan.gateway", None, 8)
+    assert answer.result().startswith("reset")

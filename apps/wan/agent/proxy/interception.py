@@ -2,7 +2,7 @@
 
 The kernel hands the first packet of a connection to the process (``tproxy``) when it would leave over a link of the
 site pair and brings no Multipath TCP of its own. While nobody listens, that rule does not match and the packet is
-forwarded as ever: a process, or an agent, that died costs the connections it carried, never new ones.
+forwarded as ever: a process that died costs the connections it carried, never new ones.
 
 What is handed over passes the device's input chains instead of those for forwarded packets. Where a firewall filters
 the latter, nothing is taken until it knows our mark: the proxy must be no way around it. Input chains may refuse what
@@ -10,44 +10,47 @@ others let through. So each first packet shuts its port out, and opens it again 
 """
 
 import asyncio
-import contextlib
 import hashlib
 import json
 import logging
 import re
-import sys
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network, collapse_addresses
+from pathlib import Path
 from typing import Any, Final
 
-from apps.wan.agent.proxy.process import MAX_LINE_BYTES, End, Fault, Report
+from apps.wan.agent.proxy.process import End
+from apps.wan.agent.proxy.supervision import ProxyProcesses
 from apps.wan.agent.shared.marks import IS_RESERVED
 from apps.wan.engine.addresses import EVERYWHERE, of_version
 from apps.wan.engine.multipath_switches import SENDER_SWITCHES
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.agent.role import end_task
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import at_normal_priority
+from nfvportal.linux.commands import CommandTimeoutError
 from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
 from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
-from nfvportal.linux.nftables import NftTable, has_table, nft
+from nfvportal.linux.nftables import NftTable, chain, has_table, nft
 from nfvportal.linux.numbers import (
     PROXY_BEFORE_INPUT,
     PROXY_ENDPOINTS,
+    PROXY_HANDLE,
+    PROXY_HANDSHAKES,
     PROXY_INPUT,
     PROXY_INTERCEPTION,
+    PROXY_LOG_GROUP,
     PROXY_MARK,
     PROXY_RULE,
     STEERING_PROTOCOL,
 )
 from nfvportal.linux.policy_routes import PolicyRoutes
 from nfvportal.linux.repairs import record_check
-from nfvportal.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)
 
 TABLE: Final = "nfvportal_wan_proxy"
+# Apart, because the proxy also works on a kernel that rejects it.
+HANDSHAKES_TABLE: Final = "nfvportal_wan_proxy_handshakes"
 # Packets of proxied connections have the mark, whose table delivers everything locally.
 RULE: Final = Rule(EVERYWHERE[4], PROXY_MARK, PROXY_RULE, STEERING_PROTOCOL, mark=PROXY_MARK)
 LOOPBACK_INDEX: Final = 1
@@ -58,11 +61,7 @@ FORWARD_FILTER: Final = re.compile(r"type filter hook forward [^;]*; policy (dro
 SHUT_OUT: Final = "shut_out"
 # Of subflows beside the first: ours, and the kernel's own.
 SUBFLOW_LIMIT, SUBFLOW_LIMIT_BEFORE = 8, 2
-RESTART_PAUSE_S: Final = 1.0
 MAX_PORTS_TOLD: Final = 5
-NOTHING: Final = b"[]\n"
-TELL_AGAIN_S: Final = 10.0
-STARTING: Final = Fault("has not started", "process")
 
 
 class TcpProxy:
@@ -72,20 +71,15 @@ class TcpProxy:
         sample: takes how many connections are carried, as columns; ``None``: the other gateway does not answer.
     """
 
-    def __init__(self, sample: Callable[[Mapping[str, list[Any]]], None]) -> None:
+    def __init__(self, state_dir: Path, sample: Callable[[Mapping[str, list[Any]]], None]) -> None:
         self._sample = sample
         self._names: dict[int, str] = {}
-        self._line = NOTHING
-        self._numbers: list[int] = []
-        # Of the running process: the lines that it was sent, and its last report.
-        self._line_count, self._report = 0, Report(0, {}, {})
-        self._stopped = STARTING
-        self._table = NftTable(TABLE)
+        self.processes = ProxyProcesses(state_dir, self._tell)
+        self._table, self._handshakes = NftTable(TABLE), NftTable(HANDSHAKES_TABLE)
+        self._rejected = ""
         self._routes = PolicyRoutes("TCP proxy", STEERING_PROTOCOL, {RULE.table})
         # Whether the kernel may hold our state; ``None``: unknown, an earlier agent may have left some.
         self._is_installed: bool | None = None
-        self._process: asyncio.subprocess.Process | None = None
-        self._keeper: asyncio.Task[None] | None = None
 
     async def reconcile(self, pairs: Collection[PairSpec], lost: Collection[int] = ()) -> None:
         """Take what these site pairs ask for, and nothing else; what is carried already goes on until it ends.
@@ -103,15 +97,9 @@ class TcpProxy:
         if trouble:
             pairs = []
         ends = [_end_of(pair)._replace(is_lost=pair.number in lost) for pair in pairs]
-        line = json.dumps(ends).encode() + b"\n"
         shut_out = await asyncio.to_thread(self._set_up, pairs) if pairs else []
-        if line != self._line:
-            self._line, self._numbers = line, [pair.number for pair in pairs]
-            self._send_line()
-        is_kept = self._keeper is not None and not self._keeper.done()
-        if pairs and not is_kept:
-            self._keeper = asyncio.create_task(self._keep(), name="wan-proxy")
-        elif not pairs and is_kept:  # its last connections still need the rules
+        await self.processes.follow(ends, lost)
+        if not pairs and self.processes.is_running:  # its last connections still need the rules
             await asyncio.to_thread(self._ensure_rules, [])
         elif not pairs and self._is_installed is not False:
             await asyncio.to_thread(self._remove)
@@ -121,19 +109,7 @@ class TcpProxy:
     @property
     def is_intercepting(self) -> bool:
         """Whether new connections are proxied."""
-        return self._line != NOTHING
-
-    @property
-    def faults(self) -> dict[int, Fault]:
-        """Why the process does not work for some site pairs, by their number."""
-        if self._process is None or self._report.line_count != self._line_count:
-            return dict.fromkeys(self._numbers, self._stopped)
-        return {int(number): Fault(*fault) for number, fault in self._report.faults.items()}
-
-    async def close(self) -> None:
-        """End the process; new connections are forwarded from now on."""
-        await end_task(self._keeper)
-        self._keeper = None
+        return bool(self.processes.ends)
 
     def _set_up(self, pairs: Collection[PairSpec]) -> list[tuple[str, int]]:
         """Tell the kernel whose packets are ours, and over which addresses it opens subflows.
@@ -152,6 +128,12 @@ class TcpProxy:
         if refused := self._routes.ensure([ROUTE], [RULE]).refused:
             raise OSError(f"the kernel rejected the proxy's route: {refused[RULE.table]}")
         try:
+            if (text := _delay_rules(pairs)) != self._rejected or not text:
+                self._handshakes.ensure(text)
+        except OSError as error:
+            self._rejected = "" if isinstance(error, CommandTimeoutError) else text
+            logger.warning("clients of the TCP proxy connect before their servers respond: %s", error)
+        try:
             return self._table.ensure(_filter(pairs))
         except OSError as error:
             words = f"needs a kernel with nft_tproxy, nft_socket and nft_fib on this device ({error})"
@@ -161,57 +143,11 @@ class TcpProxy:
         """Take back what this life or an earlier one set."""
         if self._is_installed or _is_left_over():
             self._table.ensure("")
+            self._handshakes.ensure("")
             _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
             switches_set(SENDER_SWITCHES, is_wanted=False)
             self._routes.ensure([], [])
         self._is_installed = False
-
-    async def _keep(self) -> None:
-        while True:
-            try:
-                await self._run_once()
-            except OSError as error:
-                self._stopped = Fault(f"cannot start: {error}", "process")
-            if self._line == NOTHING:
-                return
-            logger.warning("the TCP proxy %s; its connections were reset", self._stopped.words)
-            await asyncio.sleep(RESTART_PAUSE_S)
-
-    def _send_line(self) -> None:
-        if self._process is not None and self._process.stdin is not None:
-            self._process.stdin.write(self._line)
-            self._line_count += 1
-
-    async def _run_once(self) -> None:
-        pipe = asyncio.subprocess.PIPE
-        self._process = process = await asyncio.create_subprocess_exec(
-            # Probes must not wait for data.
-            *at_normal_priority(sys.executable, "-m", "apps.wan.agent.proxy.process"),
-            stdin=pipe,
-            stdout=pipe,
-            env=child_environment(),
-            limit=MAX_LINE_BYTES,
-        )
-        assert process.stdout is not None
-        try:
-            self._line_count, self._report = 0, Report(0, {}, {})
-            self._send_line()
-            while True:
-                try:
-                    async with asyncio.timeout(TELL_AGAIN_S):
-                        line = await process.stdout.readline()
-                    if not line:
-                        return
-                    self._report, self._stopped = Report(*json.loads(line)), STARTING
-                except TimeoutError:
-                    pass  # tell them again: the portal may have missed them
-                self._tell(self._report.counts)
-        finally:
-            self._process = None
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            self._stopped = Fault(f"exited with status {await process.wait()}", "process")
-            self._tell({})
 
     def _tell(self, counts: Mapping[str, int]) -> None:
         if self._names:
@@ -281,6 +217,16 @@ def _filter(pairs: Collection[PairSpec]) -> str:
         "}\n}\n",
     )
     return "\n".join(sentences)
+
+
+def _delay_rules(pairs: Collection[PairSpec]) -> str:
+    """Return the table for ``handshakes.py``. It comes before connection tracking, which must see only what is sent."""
+    copies = (
+        f'meta priority {PROXY_HANDLE:x}:{pair.number:x} log prefix "{pair.number}" group {PROXY_LOG_GROUP} drop'
+        for pair in pairs
+    )
+    output = chain("output", PROXY_HANDSHAKES, "tcp flags & (syn | ack) == syn | ack goto delay")
+    return f"table ip {HANDSHAKES_TABLE} {{\n{chain('delay', '', *copies)}\n{output}\n}}\n" if pairs else ""
 
 
 def _shut_out() -> list[tuple[str, int]]:

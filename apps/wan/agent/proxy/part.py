@@ -28,7 +28,7 @@ class ProxyPart(Part):
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
-        self._proxy = TcpProxy(context.sample)
+        self._proxy = TcpProxy(context.state_dir, context.sample)
         self._faulty_since_s: dict[tuple[int, str], float] = {}
 
     async def reconcile(self) -> None:
@@ -36,6 +36,8 @@ class ProxyPart(Part):
         until_s = time.monotonic() - RESET_AFTER_S
         lost = {number for number, since_s in self.state.lost_since_s.items() if since_s <= until_s}
         try:
+            if not self.state.is_active:
+                await self._proxy.processes.abort()
             await self._proxy.reconcile(self.users(), lost)
         finally:
             self.state.is_proxying = self._proxy.is_intercepting
@@ -60,7 +62,7 @@ class ProxyPart(Part):
         }
         faults = {
             number: fault
-            for number, fault in self._proxy.faults.items()
+            for number, fault in self._proxy.processes.faults.items()
             if fault.place != "peer" or number in heard
         }
         places = ((number, fault.place) for number, fault in faults.items())
@@ -92,12 +94,12 @@ class ProxyPart(Part):
 
     async def withdraw(self) -> None:
         """End the process, and remove its rules."""
-        await self._proxy.close()
+        await self._proxy.processes.abort()
         await self._proxy.reconcile([])
 
     async def close(self) -> None:
-        """End the process."""
-        await self._proxy.close()
+        """Leave the process to drain. New connections are forwarded until the next agent has started its own."""
+        await self._proxy.processes.close()
 
 
 def _is_from_peer(pair: PairSpec, packet: Packet) -> bool:

@@ -4,15 +4,18 @@ The gateway on the host's side ends the connection of its host and hands the byt
 other half to the server from the host's own address and port. Between them lies one Multipath TCP connection for each
 that is carried, called a *way* here. The branch (side ``a``) opens all ways, since only its gateway has an address on
 each link, and keeps some ready for either side, so that nobody waits for them. A gateway takes connections only while
-it has ways: without a listener the kernel forwards them as ever, see ``tcp_proxy.py``.
+it has ways: without a listener the kernel forwards them as ever, see ``interception.py``.
 
 How a way begins: the headquarters sends ``NONCE_BYTES``, the branch answers with the number of the site pair, whose
 hosts it is for, and their keyed digest, the headquarters with one byte. Later the side that needs it sends addresses
 and ports of host and server, then come their bytes. An end is passed on as an end, everything else as a reset, also
 when this process is killed: nobody may take half a file for a whole one.
 
-Standard input brings lists of ``End``, a line each; when it ends, so does the process, and after an empty list once
-nothing is carried any more. Standard output has a ``Report`` whenever one differs from the last.
+Each side of that handshake also says whether it can confirm a connection. If it can, its peer sends ``_CONFIRM`` before
+the addresses, and gets one byte back: whether the server has accepted.
+
+Standard input is a listening socket for the agent, which sends an ``Order`` per line, and gets a ``Report`` whenever
+one differs from the last. Without an agent or without ends, the process drains: it exits after its last connection.
 """
 
 import asyncio
@@ -26,12 +29,15 @@ import secrets
 import socket
 import struct
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from ipaddress import IPv4Address, IPv4Network
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple, TypedDict
+from weakref import WeakSet
 
+from apps.wan.agent.proxy.handshakes import Handshakes
 from apps.wan.agent.proxy.relay import (
     IPPROTO_MPTCP,
+    SERVER_WITHIN_S,
     SPARE_S,
     Address,
     Carried,
@@ -53,8 +59,13 @@ CALL_WITHIN_S: Final = 2 * SPARE_S
 MAX_LINE_BYTES: Final = 1 << 24
 # It speaks with the addresses and ports of hosts.
 CONFINEMENT: Final = Confinement("wan.proxy", 2048, ("net_raw", "net_bind_service"), ("inet",))
-_PROOF: Final = struct.Struct("!I?16s")
+_PROOF: Final = struct.Struct("!IB16s")
 _CALL: Final = struct.Struct("!4sH4sH")
+_CONFIRM: Final = bytes(_CALL.size)
+# Older agents send 1 in its place, and treat both alike.
+_CAN_CONFIRM: Final = 2
+# The connections whose other end has said so.
+_confirming: Final[WeakSet[socket.socket]] = WeakSet()
 
 
 class End(NamedTuple):
@@ -66,7 +77,7 @@ class End(NamedTuple):
         called_at: where the headquarters waits for the branch.
         peer_hosts: prefixes of the hosts for which the other gateway may speak.
         sources: side ``a``: own addresses, of which the first one calls.
-        is_lost: whether the other gateway is gone, so that hosts must learn that their connections are.
+        is_lost: whether the other gateway is gone. A change discards the idle connections to it.
     """
 
     number: int
@@ -77,6 +88,20 @@ class End(NamedTuple):
     peer_hosts: tuple[str, ...]
     sources: tuple[str, ...] = ()
     is_lost: bool = False
+
+
+class Order(TypedDict, total=False):
+    """What the agent wants. Later versions send it to a draining process too, so a key never changes its meaning.
+
+    Attributes:
+        ends: each an ``End``.
+        lost: the site pairs whose connections are reset.
+        aborts: reset all connections, and exit.
+    """
+
+    ends: Sequence[Sequence[Any]]
+    lost: Sequence[int]
+    aborts: bool
 
 
 class Fault(NamedTuple):
@@ -110,43 +135,62 @@ class Taker:
         find_way: returns a way to the other gateway, or raises ``OSError``.
     """
 
-    def __init__(self, end: End, carried: Carried, find_way: Callable[[], Awaitable[socket.socket]]) -> None:
+    def __init__(
+        self,
+        end: End,
+        carried: Carried,
+        handshakes: Handshakes,
+        find_way: Callable[[], Awaitable[socket.socket]],
+    ) -> None:
         self._end = end
         self._carried = carried
+        self._handshakes = handshakes
         self._find_way = find_way
         self._listener: asyncio.Task[None] | None = None
 
     def switch(self, is_on: bool) -> None:
         """Take new connections from now on, or none; those under way go on."""
         if is_on and self._listener is None:
-            listening = self._carried.listen(self._end.takes_at, socket.IPPROTO_TCP, self._take)
+            priority = self._handshakes.start(self._end.number, self._connect)
+            listening = self._carried.listen(self._end.takes_at, socket.IPPROTO_TCP, self._take, priority)
             self._listener = asyncio.create_task(listening)
             self._carried.taking.add(self._end.number)
         elif not is_on and self._listener is not None:
             self._listener.cancel()
             self._listener = None
+            self._handshakes.stop(self._end.number)
             self._carried.taking.discard(self._end.number)
 
     async def _take(self, host: socket.socket) -> None:
-        """Carry a host's connection; alone and over one link when the other gateway does not answer any more."""
         with host, contextlib.suppress(OSError):
-            source, target = host.getpeername(), host.getsockname()
-            try:
-                way = await self._find_way()
-                await _call_over(way, source, target)
-            except OSError:
-                way = await connect_as(source, target)
-            with way:
+            ends = host.getpeername(), host.getsockname()
+            with self._handshakes.take(*ends) or await self._connect(*ends) as way:
                 await self._carried.relay(self._end.number, host, way)
+
+    async def _connect(self, source: Address, target: Address) -> socket.socket:
+        """Return a connection that leads to a server; a direct one if the other gateway does not respond.
+
+        Raises:
+            OSError: the server refuses, or does not respond.
+        """
+        try:
+            way = await self._find_way()
+            is_accepted = await _call_over(way, source, target)
+        except OSError:
+            return await connect_as(source, target)
+        if not is_accepted:
+            way.close()
+            raise ConnectionRefusedError
+        return way
 
 
 class Branch:
     """Side ``a`` of a site pair: opens ways, for its own hosts and for those at the headquarters."""
 
-    def __init__(self, end: End, carried: Carried) -> None:
+    def __init__(self, end: End, carried: Carried, handshakes: Handshakes) -> None:
         self._end = end
         self._carried = carried
-        self._taker = Taker(end, carried, self._find_way)
+        self._taker = Taker(end, carried, handshakes, self._find_way)
         self._ready = Spare()
         self._is_short = asyncio.Event()
         self._peer = f"the headquarters at {end.called_at[0]}, TCP port {end.called_at[1]}"
@@ -231,8 +275,9 @@ class Branch:
                 await loop.sock_connect(way, self._end.called_at)
                 nonce = await read_exactly(way, NONCE_BYTES)
                 digest = _digest(self._end.key, is_lent, nonce)
-                await loop.sock_sendall(way, _PROOF.pack(self._end.number, is_lent, digest))
-                await read_exactly(way, 1)
+                await loop.sock_sendall(way, _PROOF.pack(self._end.number, _CAN_CONFIRM * is_lent, digest))
+                if (await read_exactly(way, 1))[0] >= _CAN_CONFIRM:
+                    _confirming.add(way)
         except BaseException:
             way.close()
             raise
@@ -242,9 +287,9 @@ class Branch:
 class Headquarters:
     """Side ``b`` of a site pair: uses the ways that the branch has opened for it."""
 
-    def __init__(self, end: End, carried: Carried) -> None:
+    def __init__(self, end: End, carried: Carried, handshakes: Handshakes) -> None:
         self.end = end
-        self._taker = Taker(end, carried, self.find_way)
+        self._taker = Taker(end, carried, handshakes, self.find_way)
         self._lent = Spare()
         self._has_way = asyncio.Event()
         self._empty_count = 2  # looks that found no way since the last one came
@@ -284,7 +329,7 @@ class Proxy:
     """Everything that this process does."""
 
     def __init__(self) -> None:
-        self.carried = Carried()
+        self.carried, self.handshakes = Carried(), Handshakes()
         self._headquarters: dict[int, Headquarters] = {}
         self._branches: dict[int, Branch] = {}
         self._tasks: dict[End | Address, asyncio.Task[None]] = {}
@@ -298,15 +343,13 @@ class Proxy:
                 self._headquarters.pop(gone.number, None)
                 self._branches.pop(gone.number, None)
         for new in wanted - self._tasks.keys():
-            if isinstance(new, End) and new.is_lost:
-                self.carried.reset(new.number)
             if not isinstance(new, End):
                 work = self.carried.listen(new, IPPROTO_MPTCP, self._answer)
             elif new.side == "a":
-                self._branches[new.number] = Branch(new, self.carried)
+                self._branches[new.number] = Branch(new, self.carried, self.handshakes)
                 work = self._branches[new.number].run()
             else:
-                self._headquarters[new.number] = Headquarters(new, self.carried)
+                self._headquarters[new.number] = Headquarters(new, self.carried, self.handshakes)
                 work = self._headquarters[new.number].run()
             self._tasks[new] = asyncio.create_task(work)
 
@@ -332,12 +375,14 @@ class Proxy:
             async with asyncio.timeout(ANSWER_WITHIN_S):
                 nonce = secrets.token_bytes(NONCE_BYTES)
                 await loop.sock_sendall(way, nonce)
-                number, is_lent, proof = _PROOF.unpack(await read_exactly(way, _PROOF.size))
+                number, lent, proof = _PROOF.unpack(await read_exactly(way, _PROOF.size))
                 asked = self._headquarters.get(number)
-                if asked is None or not hmac.compare_digest(proof, _digest(asked.end.key, is_lent, nonce)):
+                if asked is None or not hmac.compare_digest(proof, _digest(asked.end.key, bool(lent), nonce)):
                     return
-                await loop.sock_sendall(way, b"\1")
-            if is_lent:
+                await loop.sock_sendall(way, bytes([_CAN_CONFIRM]))
+            if lent >= _CAN_CONFIRM:
+                _confirming.add(way)
+            if lent:
                 closing.pop_all()
                 asked.lend(way)
             else:
@@ -356,11 +401,13 @@ def _digest(key: str, is_lent: bool, nonce: bytes) -> bytes:
     return hashlib.blake2s(text, key=bytes.fromhex(key), digest_size=16, person=b"tcpproxy").digest()
 
 
-async def _call_over(way: socket.socket, source: Address, target: Address) -> None:
-    """Tell the other gateway whose connection this way carries, and to whom."""
+async def _call_over(way: socket.socket, source: Address, target: Address) -> bool:
+    """Ask the other gateway for a connection; return false if it reports that there is none."""
     call = _CALL.pack(socket.inet_aton(source[0]), source[1], socket.inet_aton(target[0]), target[1])
     try:
-        await asyncio.get_running_loop().sock_sendall(way, call)
+        await asyncio.get_running_loop().sock_sendall(way, _CONFIRM + call if way in _confirming else call)
+        async with asyncio.timeout(SERVER_WITHIN_S + ANSWER_WITHIN_S):
+            return way not in _confirming or await read_exactly(way, 1) == b"\1"
     except BaseException:
         way.close()
         raise
@@ -374,44 +421,88 @@ async def _hear_call(way: socket.socket) -> bytes:
 
 async def _deliver(carried: Carried, end: End, way: socket.socket, call: bytes) -> None:
     """Carry a connection that the other gateway has taken to its server, unless it speaks for hosts not its own."""
-    host, host_port, server, server_port = _CALL.unpack(call)
     with way, contextlib.suppress(OSError):
-        if not any(IPv4Address(host) in IPv4Network(prefix) for prefix in end.peer_hosts):
-            return
-        source, target = (socket.inet_ntoa(host), host_port), (socket.inet_ntoa(server), server_port)
-        with await connect_as(source, target) as to_server:
-            await carried.relay(end.number, way, to_server)
+        confirms = call == _CONFIRM
+        server = await _server_of(end, await _hear_call(way) if confirms else call)
+        with server or contextlib.nullcontext():
+            if confirms:
+                await asyncio.get_running_loop().sock_sendall(way, bytes([server is not None]))
+            if server:
+                await carried.relay(end.number, way, server)
+            elif confirms:  # until the peer closes: our reset could overtake the answer
+                await _hear_call(way)
+
+
+async def _server_of(end: End, call: bytes) -> socket.socket | None:
+    host, host_port, server, server_port = _CALL.unpack(call)
+    if any(IPv4Address(host) in IPv4Network(prefix) for prefix in end.peer_hosts):
+        with contextlib.suppress(OSError):
+            return await connect_as(
+                (socket.inet_ntoa(host), host_port), (socket.inet_ntoa(server), server_port)
+            )
+    return None
+
+
+class Control:
+    """Follows the agent that started this process, and later ones while it drains."""
+
+    def __init__(self, proxy: Proxy) -> None:
+        self._proxy = proxy
+        self._agent: asyncio.StreamWriter | None = None
+        self._line_count, self._has_ends, self._is_aborted = 0, True, False
+
+    async def run(self, listener: socket.socket) -> None:
+        """Report, until there is nothing left to do."""
+        carried, reported = self._proxy.carried, None
+        server = await asyncio.start_server(self._follow, sock=listener, limit=MAX_LINE_BYTES)
+        while not self._is_aborted and (self._has_ends or carried.counts.total()):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(TELL_EVERY_S):
+                    await carried.has_news.wait()
+            await asyncio.sleep(0)  # new ends open their sockets
+            carried.has_news.clear()
+            if self._agent and (report := self._proxy.report(self._line_count)) != reported:
+                self._agent.write(json.dumps(report).encode() + b"\n")
+                reported = report
+        server.close()
+
+    async def _follow(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._agent = writer
+        with contextlib.suppress(OSError, ValueError, asyncio.CancelledError):
+            while line := await reader.readline():
+                self._obey(json.loads(line))
+        # Only an agent notices when a new firewall makes interception unsafe.
+        self._obey({})
+        self._proxy.handshakes.close()
+        self._agent = None
+        writer.close()
+
+    def _obey(self, order: Order) -> None:
+        ends = set(map(_end, order.get("ends", ())))
+        self._proxy.reconcile(ends)
+        for number in order.get("lost", ()):
+            self._proxy.carried.reset(number)
+        self._has_ends, self._line_count = bool(ends), self._line_count + 1
+        self._is_aborted |= order.get("aborts", False)
+        self._proxy.carried.has_news.set()
 
 
 async def main() -> None:
-    """Follow standard input until it ends."""
+    """Run the proxy."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    proxy = Proxy()
+    try:
+        proxy.handshakes.open()
+    except OSError as error:
+        sys.stderr.write(
+            f"clients of the TCP proxy connect before their servers respond: no packet log ({error})\n"
+        )
     CONFINEMENT.apply()
-    proxy, told, is_needed, line_count = Proxy(), None, True, 0
-    reader = asyncio.StreamReader(limit=MAX_LINE_BYTES)
-    loop = asyncio.get_running_loop()
-    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
-    line = asyncio.create_task(reader.readline())
-    while is_needed or proxy.carried.counts.total():
-        news = asyncio.create_task(proxy.carried.has_news.wait())
-        await asyncio.wait((line, news), timeout=TELL_EVERY_S, return_when=asyncio.FIRST_COMPLETED)
-        news.cancel()
-        if line.done():
-            if not line.result():
-                return
-            ends = set(map(_end, json.loads(line.result())))
-            proxy.reconcile(ends)
-            is_needed, line_count = bool(ends), line_count + 1
-            line = asyncio.create_task(reader.readline())
-            await asyncio.sleep(0)  # the new ends open their sockets
-        proxy.carried.has_news.clear()
-        if (report := proxy.report(line_count)) != told:
-            print(json.dumps(report), flush=True)
-            told = report
+    await Control(proxy).run(socket.socket(fileno=os.dup(sys.stdin.fileno())))
 
 
-def _end(values: list[Any]) -> End:
+def _end(values: Sequence[Any]) -> End:
     """Return an end as JSON brings it."""
     return End._make(tuple(value) if isinstance(value, list) else value for value in values)
 

@@ -63,10 +63,16 @@ class Carried:
         self._pumps: dict[_Pump, int] = {}
         self._buffer = memoryview(bytearray(CHUNK_BYTES))
 
-    async def listen(self, place: Address, protocol: int, serve: Serve) -> None:
-        """Serve every connection that comes to a place, which may come later than we."""
+    async def listen(self, place: Address, protocol: int, serve: Serve, priority: int = 0) -> None:
+        """Serve every connection that comes to a place, which may come later than we.
+
+        Args:
+            priority: the packet priority of its SYN-ACKs.
+        """
         loop = asyncio.get_running_loop()
         with await self._listener(place, protocol) as listener:
+            with contextlib.suppress(OSError):
+                listener.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)
             try:
                 while True:
                     try:

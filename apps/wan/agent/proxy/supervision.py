@@ -1,0 +1,204 @@
+"""Starts the proxy's process, and finds those that earlier runs of the agent left draining.
+
+Each process listens on a Unix socket that is named after its ID.
+"""
+
+import asyncio
+import contextlib
+import json
+import logging
+import os
+import secrets
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from apps.wan.agent.proxy.process import MAX_LINE_BYTES, End, Fault, Order, Report
+from nfvportal.agent.role import end_task
+from nfvportal.linux.commands import at_normal_priority
+from nfvportal.linux.daemons import in_own_scope
+from nfvportal.plane.sources import child_environment
+
+logger = logging.getLogger(__name__)
+RESTART_PAUSE_S: Final = 1.0
+REPORT_AGAIN_S: Final = 10.0
+EXIT_WITHIN_S: Final = 3.0
+STARTING: Final = Fault("has not started", "process")
+
+
+class ProxyProcesses:
+    """For the event loop's thread.
+
+    Args:
+        report: takes the current process's number of connections for each site pair that it serves.
+    """
+
+    def __init__(self, folder: Path, report: Callable[[Mapping[str, int]], None]) -> None:
+        self.ends: Sequence[End] = []
+        self._folder, self._report_counts = folder, report
+        self._lost: list[int] = []
+        # Of the current process: the lines that it was sent, and its last report.
+        self._line_count, self._report = 0, Report(0, {}, {})
+        self._stopped = STARTING
+        self._current: asyncio.StreamWriter | None = None
+        self._keeper: asyncio.Task[None] | None = None
+        self._draining: dict[asyncio.Task[None], asyncio.StreamWriter] = {}
+        self._has_searched = False
+
+    @property
+    def is_running(self) -> bool:
+        """Whether any process may still have connections."""
+        return bool(self._tasks)
+
+    @property
+    def faults(self) -> dict[int, Fault]:
+        """Why the current process does not work for some site pairs, by their number."""
+        if self._current is None or self._report.line_count != self._line_count:
+            return {end.number: self._stopped for end in self.ends}
+        return {int(number): Fault(*fault) for number, fault in self._report.faults.items()}
+
+    async def follow(self, ends: Sequence[End], lost: Collection[int]) -> None:
+        """Serve these ends, and reset the connections of the lost site pairs."""
+        if not self._has_searched:
+            await self._find_draining()
+        if (ends, sorted(lost)) != (self.ends, self._lost):
+            self.ends, self._lost = ends, sorted(lost)
+            self._send_ends()
+            for writer in self._draining.values():
+                _send(writer, {"lost": self._lost})
+        if ends and (self._keeper is None or self._keeper.done()):
+            self._keeper = asyncio.create_task(self._keep(), name="wan-proxy")
+
+    async def abort(self) -> None:
+        """End all processes, which resets their connections."""
+        await self.follow([], ())
+        for writer in filter(None, (self._current, *self._draining.values())):
+            _send(writer, {"aborts": True})
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=EXIT_WITHIN_S)
+            await self.close()
+
+    async def close(self) -> None:
+        """Leave the processes to drain."""
+        for task in self._tasks:
+            await end_task(task)
+
+    @property
+    def _tasks(self) -> list[asyncio.Task[None]]:
+        return [task for task in (self._keeper, *self._draining) if task and not task.done()]
+
+    def _send_ends(self) -> None:
+        if self._current is not None:
+            _send(self._current, {"ends": self.ends, "lost": self._lost})
+            self._line_count += 1
+
+    async def _find_draining(self) -> None:
+        self._has_searched = True
+        for path in self._folder.glob("proxy-[0-9]*.sock"):
+            try:
+                with _short(path) as name:
+                    reader, writer = await asyncio.open_unix_connection(name)
+            except OSError:
+                _clear(path)
+            else:
+                task = asyncio.create_task(_await_exit(path, reader, writer))
+                self._draining[task] = writer
+                task.add_done_callback(self._draining.pop)
+
+    async def _keep(self) -> None:
+        while self.ends:
+            try:
+                await self._run_once()
+            except OSError as error:
+                self._stopped = Fault(f"cannot start: {error}", "process")
+            if self.ends:
+                logger.warning("the TCP proxy %s; its connections were reset", self._stopped.words)
+                await asyncio.sleep(RESTART_PAUSE_S)
+
+    async def _run_once(self) -> None:
+        process, path, link = _start(self._folder)
+        reader, writer = await asyncio.open_unix_connection(sock=link, limit=MAX_LINE_BYTES)
+        self._current, self._line_count, self._report = writer, 0, Report(0, {}, {})
+        try:
+            self._send_ends()
+            with contextlib.suppress(ConnectionError):
+                await self._read_reports(reader)
+        finally:
+            self._current = None
+            writer.close()
+            self._report_counts({})
+        self._stopped = Fault(f"exited with status {await asyncio.to_thread(_status_of, process)}", "process")
+        _clear(path)
+
+    async def _read_reports(self, reader: asyncio.StreamReader) -> None:
+        while True:
+            with contextlib.suppress(TimeoutError):  # the portal may have missed the last counts
+                async with asyncio.timeout(REPORT_AGAIN_S):
+                    line = await reader.readline()
+                if not line.endswith(b"\n"):
+                    return
+                self._report, self._stopped = Report(*json.loads(line)), STARTING
+            self._report_counts(self._report.counts)
+
+
+def _start(folder: Path) -> tuple[subprocess.Popen[bytes], Path, socket.socket]:
+    """Return a new process, its socket's path, and a connection to it. asyncio would kill it with the agent."""
+    program = (sys.executable, "-m", "apps.wan.agent.proxy.process")
+    # Probes must not wait for data.
+    command = at_normal_priority(
+        *in_own_scope(f"proxy-{secrets.token_hex(4)}", *program, delegates_memory=True)
+    )
+    path = folder / "proxy-new.sock"
+    path.unlink(missing_ok=True)
+    with (
+        socket.socket(socket.AF_UNIX) as listener,
+        socket.socket(socket.AF_UNIX) as link,
+        _short(path) as name,
+    ):
+        listener.bind(name)
+        path.chmod(0o600)
+        listener.listen()
+        link.connect(name)
+        process = subprocess.Popen(
+            command, stdin=listener.fileno(), env=child_environment(), start_new_session=True
+        )
+        return process, path.replace(folder / f"proxy-{process.pid}.sock"), link.dup()
+
+
+def _status_of(process: subprocess.Popen[bytes]) -> int:
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        return process.wait(EXIT_WITHIN_S)
+    process.kill()
+    return process.wait()
+
+
+async def _await_exit(path: Path, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+        while await reader.read(MAX_LINE_BYTES):
+            pass
+    await asyncio.sleep(RESTART_PAUSE_S)
+    _clear(path)
+
+
+def _clear(path: Path) -> None:
+    """Remove what a process has left. After an update, which keeps the agent's ID, it is still our child."""
+    path.unlink(missing_ok=True)
+    with contextlib.suppress(ChildProcessError):
+        os.waitpid(int(path.stem.removeprefix("proxy-")), os.WNOHANG)
+
+
+@contextlib.contextmanager
+def _short(path: Path) -> Iterator[str]:
+    """Yield a name for a path that fits into a socket address."""
+    folder = os.open(path.parent, os.O_PATH)
+    try:
+        yield f"/proc/self/fd/{folder}/{path.name}"
+    finally:
+        os.close(folder)
+
+
+def _send(writer: asyncio.StreamWriter, order: Order) -> None:
+    writer.write(json.dumps(order).encode() + b"\n")
