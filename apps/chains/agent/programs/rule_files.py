@@ -146,7 +146,9 @@ def _prepared(request: RuleRequest) -> dict[str, Any]:
         if "rules" in params:
             params["rules"] = rewriter.rewrite("portal.rules", params["rules"], is_trusted=True)
             if releases_flows(params):
-                added = rule_text.release_rules(1000 * params.get("stream_depth_kb", 0))
+                added = rule_text.release_rules(
+                    1000 * params.get("stream_depth_kb", 0), is_inline=manifest.is_inline
+                )
                 params["rules"] += rewriter.rewrite("portal.rules", added, is_trusted=True)
         if request.rule_sets or params.get("rule_files"):
             params["rule_files"] = _write(directory, rewriter, _sources(request))

@@ -18,7 +18,8 @@ _FLOW_KEYWORDS: Final = frozenset({
 })  # fmt: skip
 # The group of the alerts that only announce a release; ``shipped/suricata_ids.yaml`` has it too.
 RELEASE_GID: Final = 2_000_000_054
-_DROPPED_BIT: Final = "nfvportal.dropped"
+_DROPPED_BIT, _RELEASE_BIT = "nfvportal.dropped", "nfvportal.release"
+_BYPASS: Final = re.compile(r"(?<=[^\\][;(])\s*bypass\s*;", re.IGNORECASE)
 _NO_ALERT: Final = re.compile(r"(?<=[^\\][;(])\s*(?:flowbits\s*:\s*)?noalert\s*;", re.IGNORECASE)
 
 
@@ -129,16 +130,21 @@ def without_bypass_after_drop(rule: str) -> str:
     """Return a drop rule that marks its flow, or a ``bypass`` rule that skips marked flows.
 
     Many rules drop only the packet, and Suricata would pass its retransmission in a bypassed flow. It checks drop
-    rules before alert rules, so this also holds if one packet matches both.
+    rules before alert rules, so this also holds if one packet matches both. It ignores such a condition in a rule
+    for frames, which therefore leaves the bypass to one of ``release_rules``, at the next packet.
     """
     if rule.startswith(("drop", "reject")):
         return _with_option(rule, f"flowbits:set,{_DROPPED_BIT}")
-    if rule.startswith("alert") and has_bypass(rule):
+    if not (rule.startswith("alert") and has_bypass(rule)):
+        return rule
+    options = dict(options_of(rule))
+    if "frame" not in options:
         return _with_option(rule, f"flowbits:isnotset,{_DROPPED_BIT}")
-    return rule
+    quiet = " noalert;" if options.get("gid") == str(RELEASE_GID) else ""
+    return _BYPASS.sub(f" flowbits:set,{_RELEASE_BIT};{quiet}", rule)
 
 
-def release_rules(depth_bytes: int) -> str:
+def release_rules(depth_bytes: int, *, is_inline: bool = False) -> str:
     """Return the rules that bypass a flow after its TLS handshake, and at a stream depth unless that is 0.
 
     Suricata can do both by its configuration, but reports that only when the flow has ended. The handshake is over with
@@ -147,6 +153,8 @@ def release_rules(depth_bytes: int) -> str:
     rules = {"tls": 'flow:to_client; frame:tls.pdu; content:"|17 03|"; startswith;'}
     if depth_bytes:
         rules["tcp"] = f"stream_size:either,>,{depth_bytes};"
+    if is_inline:
+        rules["ip"] = f"flowbits:isset,{_RELEASE_BIT};"
     return "".join(
         f'alert {proto} any any -> any any (msg:"Flow released"; {test} bypass; gid:{RELEASE_GID}; sid:{sid};)\n'
         for sid, (proto, test) in enumerate(rules.items(), RELEASE_GID)
