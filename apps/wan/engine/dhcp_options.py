@@ -20,12 +20,19 @@ OPTION_NAMES: Final = {
     "tftp-server": TFTP_SERVER, "bootfile-name": BOOT_FILE, "domain-search": DOMAIN_SEARCH, "sip-server": SIP_SERVER,
     "classless-static-route": ROUTES,
 }  # fmt: skip
+VENDOR: Final = 43
 TEXT: Final = "text:"
 _ADDRESS_OPTIONS: Final = frozenset({
-    3, 6, 7, 9, 16, 21, 28, 32, 33, 41, 42, 44, 45, 48, 49, 65, 68, 69, 70, 71, 74, 138, 150,
+    3, 6, 7, 9, 16, 21, 28, 32, 33, 41, 42, 44, 45, 48, 49, 65, 68, 69, 70, 71, 74, 118, 138, 150,
 })  # fmt: skip
 _LIST_OPTIONS: Final = _ADDRESS_OPTIONS | {DOMAIN_SEARCH, SIP_SERVER, ROUTES}
 _TEXT_OPTIONS: Final = frozenset({15, 17, 18, 40, 64, TFTP_SERVER, BOOT_FILE})
+_NUMBER_OPTIONS: Final = {
+    **dict.fromkeys((19, 20, 27, 29, 30, 31, 34, 36, 39), range(2)),
+    **dict.fromkeys((23, 37), range(1, 256)),
+    22: range(576, 65_536),
+    26: range(68, 65_536),
+}
 # The server itself sets these.
 _PROTOCOL_OPTIONS: Final = frozenset({1, 12, *range(50, 60), 61, 81, 82})
 # dnsmasq's quotes have escapes for the two missing characters.
@@ -99,6 +106,9 @@ def _check_value(code: int, text: str) -> None:
             address(4)("", item)
     elif code in _TEXT_OPTIONS or (_BYTES.fullmatch(text) and code != DOMAIN_SEARCH):
         return
+    elif numbers := _NUMBER_OPTIONS.get(code):
+        if not (text.isdigit() and int(text) in numbers):
+            raise InvalidInputError("", f"must be a number from {numbers[0]} to {numbers[-1]}")
     elif code in (DOMAIN_SEARCH, SIP_SERVER):
         if len(text) > _MAX_LIST_LENGTH:
             raise InvalidInputError("", f"must be at most {_MAX_LIST_LENGTH} characters")
@@ -106,7 +116,11 @@ def _check_value(code: int, text: str) -> None:
             parse_domain("", item)
     elif code == ROUTES:
         if ["/" in item for item in items] != [True, False] * (len(items) // 2) or not _are_addresses(items):
-            raise InvalidInputError("", "must be prefixes, each with its router, like 10.9.0.0/16,10.1.1.2")
+            raise InvalidInputError(
+                "", "must be prefixes, each with its router, like 10.9.0.0/16 via 10.1.1.2"
+            )
+    elif code == VENDOR and re.fullmatch("[0-9]+[bsi]?", text):
+        raise InvalidInputError("", f"must be bytes like 01:04:0a; to send it as text, write {TEXT}{text}")
     elif _GUESSED_ADDRESSES.fullmatch(text) and not _are_addresses(items):
         raise InvalidInputError("", f"must be IPv4 addresses; to send it as text, write {TEXT}{text}")
     elif _GUESSED_BYTES.fullmatch(text):

@@ -72,3 +72,10 @@ def test_a_name_server_is_down_after_three_queries_until_it_responds():
         assert watch.unresponsive(servers, 20) == servers
         server.sendto(*server.recvfrom(512))
         wait_until(lambda: not watch.unresponsive(servers, 21), "it is up")
+
+
+@pytest.mark.parametrize("option", ["mtu=big", "mtu=10", "mtu=70000", "19=2"])
+def test_numbers_must_be_within_their_range(option):
+    assert check_option("", "mtu=1400") == "mtu=1400"
+    with pytest.raises(InvalidInputError, match="must be a number from"):
+        check_option("", option)
