@@ -1,14 +1,18 @@
 """The pages of clusters: a real etcd loses a member; and on the lab's control network an operator cuts and repairs."""
 
 import re
+from contextlib import suppress
+from functools import partial
 from typing import Literal
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Error as PlaywrightError
 
 from tests.browser.test_pages import assert_all_looks, assert_fits_and_reads, look
 from tests.browser.watch import WatchedPage, press_until_focused, watched_page
 from tests.support.etcd import etcd_run
+from tests.support.waiting import wait_until
 from tests.support.whole_portal import whole_portal
 
 ENTER = """async (endpoint) => {
@@ -46,6 +50,13 @@ def press(page: Page, role: Literal["button", "link"], name: str) -> None:
     page.keyboard.press("Enter")
 
 
+def is_restored(page, link):
+    """An alarm that opens reloads the page, which can swallow a key press."""
+    with suppress(PlaywrightError):
+        page.get_by_role("button", name=f"Restore {link}", exact=True).press("Enter", timeout=1000)
+    return page.get_by_role("button", name=f"Cut {link}", exact=True).is_visible()
+
+
 def cut_repair_undo(page: Page) -> None:
     """Cut both links, read who suffers, lead packets around, take that back, and mend the links."""
     verdict = page.locator("#state .verdict")
@@ -74,7 +85,7 @@ def cut_repair_undo(page: Page) -> None:
     expect(verdict).to_contain_text("cannot reach")
     page.get_by_role("tab", name="Lab").click()
     for link in CUTS:
-        press(page, "button", f"Restore {link}")
+        wait_until(partial(is_restored, page, link), f"{link} is restored", every_s=1)
     expect(verdict).not_to_contain_text("cannot reach")
 
 

@@ -83,6 +83,7 @@ def test_a_task_that_the_database_fails_is_run_again(
 @pytest.mark.parametrize(
     "request_of", [{"called_directly": True}, {"called_directly": False, "retries": DATABASE_RETRIES}]
 )
+@pytest.mark.django_db(transaction=True)  # a task checks the connection that an earlier test left open
 def test_no_task_is_run_again_for_ever_or_for_who_calls_it_directly(request_of: dict[str, int]) -> None:
     def fail() -> None:
         raise OperationalError("the disk is full")
