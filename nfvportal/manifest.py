@@ -192,6 +192,16 @@ MANIFEST = AppManifest(
             description="Two machines connect with the token of one device, usually after a machine was cloned. "
             "Add the clone as a separate device and enrol it.",
         ),
+        "inventory.standby_not_ready": AlarmKind(
+            "Standby not ready",
+            "warning",
+            25,
+            0,
+            "/devices/{device}/",
+            flaps=0,
+            description="The idle one of a site's two gateways does not run a role that acts on the site's traffic. "
+            "The message states whether a takeover would block that traffic, or forward it unfiltered.",
+        ),
         "notices.not_taken": AlarmKind(
             "Notification delivery failed",
             "warning",
@@ -258,6 +268,7 @@ MANIFEST = AppManifest(
     seeds=["nfvportal.automation.services:rules_seed"],
     subscriptions={"automation.process_event": "nfvportal.automation.selectors:is_awaited"},
     schedule=[
+        Periodic("inventory.check_standbys", 20, "engine", "warn of standbys that lack an inherited role"),
         Periodic("automation.check_rules", 60, "control", "check stored rules for unknown placeholders"),
         Periodic("automation.undo", 5, "control", "undo the actions of rules that are due"),
         Periodic(

@@ -11,6 +11,7 @@ from nfvportal.plugins import (
     JobKind,
     KernelNeed,
     NavItem,
+    OnStandby,
     Owner,
     Periodic,
     Retention,
@@ -58,6 +59,7 @@ MANIFEST = AppManifest(
             requires="NumPy 2.2 and Numba 0.61 or newer for the system Python; enrolment does not install them.",
             samples_task="mptcp.ingest_samples",
             samples_owner={},
+            standby=OnStandby(),
         ),
         "mptcp.collector": AgentRole(
             "apps.mptcp.agent.collector:Collector",
@@ -74,6 +76,7 @@ MANIFEST = AppManifest(
             summary="apps.mptcp.specs:enforcer_words",
             description="Drops the packets of blocked connections. The traffic must be routed through the device.",
             requires="`nftables`.",
+            standby=OnStandby(),
         ),
         "mptcp.traffic": AgentRole(
             "nfvportal.lab.traffic.role:Traffic",

@@ -47,8 +47,9 @@ from apps.mptcp.models import (
 from apps.mptcp.specs import COLLECTOR_ROLE, SENSOR_ROLE
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import alarm_list
-from nfvportal.inventory.answers import Answer, AnswerWord, answers_of
-from nfvportal.inventory.models import Device, Link, Site
+from nfvportal.inventory.answers import Answer, AnswerWord
+from nfvportal.inventory.models import Device, DeviceStatus, Link, Site
+from nfvportal.inventory.standby import active_answers
 
 # Where samples are usually sent, and how many datagrams per second one router usually needs.
 SFLOW_PORT, IPFIX_PORT, DATAGRAM_RATE_MAX = 6343, 4739, 2000
@@ -366,7 +367,7 @@ def _said(
     Args:
         places: device -> the interface or exporter under whose name it speaks of itself.
     """
-    answers: dict[str, Answer] = {answer.device: answer for answer in answers_of(places, [role])}
+    answers: dict[str, Answer] = {answer.device: answer for answer in active_answers(places, role)}
     at_home = Observer.objects.filter(device__in=places, domain__site=F("device__site"))
     rows = {(row.device_id, row.interface): row for row in at_home.filter(interface__in=places.values())}
     said: dict[int, tuple[LookingData, bool]] = {}
@@ -379,7 +380,7 @@ def _said(
             "device": device.name,
             "device_id": device.pk,
             "site": device.site.name,
-            "status": device.status,
+            "status": DeviceStatus.ONLINE.value if answer and answer.is_applied else device.status,
             "error": _with_advice(answer.reason) if answer and is_no else "",
             "statistics": statistics,
             "reported_at_s": reported_at_s,

@@ -30,7 +30,7 @@ def main() -> None:
     permission = commands.add_parser(
         "automatic-packages", help="allow or forbid the agent to do that by itself"
     )
-    permission.add_argument("state", choices=("on", "off"))
+    permission.add_argument("state", choices=("on", "off"), help="on or off")
     given = parser.parse_args()
     if os.geteuid():
         raise SystemExit("Run this command as root.")

@@ -50,7 +50,7 @@ def devices_of(site: Site) -> list[Device]:
 
 
 def _roles_of(device: Device) -> frozenset[str]:
-    return frozenset(registry().explain_roles).intersection(device.roles)
+    return frozenset(registry().explain_roles).intersection(device.all_roles)
 
 
 def _packet_of(
@@ -82,7 +82,7 @@ def _answer(question: Question, asked: Packet) -> Explanation:
     facts = {
         role: object_of(f"facts.{role}", each)
         for role, each in object_of("facts", data.get("facts")).items()
-        if role in question.device.roles
+        if role in question.device.all_roles
     }
     return Explanation(question.device, asked, roles, record(Trace)("trace", data.get("trace")), facts)
 

@@ -19,10 +19,11 @@ from django.db.models import Prefetch
 from django.utils import timezone
 
 from nfvportal.celery import app
-from nfvportal.desired import SPECS, Spec, spec_function, specs_of
+from nfvportal.desired import SPECS, Spec, specs_of
 from nfvportal.inventory.agent_messages import agent_tell
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus
+from nfvportal.inventory.standby import inheritance, role_spec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.parts import MAX_SPEC_BYTES, spec_text
 from nfvportal.live.publish import publish
@@ -42,7 +43,9 @@ def devices_mark(device_ids: Iterable[int | None]) -> None:
 
 
 def _marks_write(device_ids: list[int]) -> None:
-    if marked := sorted(set(device_ids)):
+    if device_ids:
+        standbys = Device.objects.order_by().filter(standby_for__in=set(device_ids))
+        marked = sorted({*device_ids, *standbys.values_list("pk", flat=True)})
         DeviceMark.objects.bulk_create([DeviceMark(device_id=pk) for pk in marked])
         transaction.on_commit(lambda: _ask(marked), robust=True)
 
@@ -232,9 +235,12 @@ def device_reconcile(device_id: int, *, only_marked: bool = False) -> bool:
 
 
 def _states_write(device: Device, known: KnownSpecs) -> bool:
+    if (inherited := inheritance(device)[0]) != device.inherited_roles:
+        device.inherited_roles = inherited
+        device.save(update_fields=["inherited_roles"])
     held = {state.role: state for state in device.desired_states.all()}
     # The state of a disabled app's role is left as it is: disabling an app must not reconfigure devices.
-    roles = sorted(SPECS.keys() & device.roles | held.keys() - device.roles)
+    roles = sorted(SPECS.keys() & device.all_roles | held.keys() - device.all_roles)
     changes = [_state_write(device, role, held.get(role), known) for role in roles]
     return any(changes)
 
@@ -261,11 +267,12 @@ def _state_write(device: Device, role: str, held: DesiredState | None, known: Kn
 
 def _spec_of(device: Device, role: str, state: DesiredState, known: KnownSpecs) -> tuple[Spec | None, str]:
     """Return the role's spec and what is wrong; when something is, the spec is the one before."""
-    if role not in device.roles:
+    if role not in device.all_roles:
         return None, ""
     try:
         key = device.pk, role
-        text = spec_text(known[key] if key in known else spec_function(role)(device))
+        is_known = key in known and role not in device.inherited_roles
+        text = spec_text(known[key] if is_known else role_spec(device, role))
         if len(text) > MAX_SPEC_BYTES:
             raise InvalidInputError(role, f"would be {len(text)} bytes; the limit is {MAX_SPEC_BYTES}")
     except InvalidInputError as error:

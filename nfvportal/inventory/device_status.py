@@ -140,17 +140,20 @@ def role_lines(device: Device) -> list[RoleLine]:
     specs = {state.role: state.spec for state in device.desired_states.all()}
     return [
         _role_line(device, role, specs.get(role), answers.get(role))
-        for role in sorted({*device.roles, *answers})
+        for role in sorted({*device.all_roles, *answers})
     ]
 
 
 def _role_line(device: Device, role: str, spec: Spec | None, answer: Answer | None) -> RoleLine:
-    if role not in device.roles:
+    if role not in device.all_roles:
         words = Words("Role removed; its configuration is being reverted")
     elif spec is None and answer and answer.word == AnswerWord.INCOMPLETE:
         words = Words("Not computed yet")
     else:
-        words = spec_summary(role, device, spec)
+        words = spec_summary(role, principal := device.principal(role), spec)
+        if principal != device:
+            capacity = "Active in place of" if device.has_taken_over else "As the standby of"
+            words = Words(f"{capacity} {principal}: {words.text}", words.pages)
     text = "" if spec is None else json.dumps(without_secrets(spec), indent=2, ensure_ascii=False)
     if len(text) > SPEC_SHOWN:
         text = f"{text[:SPEC_SHOWN]}\n… and {len(text) - SPEC_SHOWN} more characters"

@@ -1,5 +1,7 @@
 """The inventory's tables."""
 
+import re
+
 from django.core.exceptions import ValidationError
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
@@ -100,6 +102,17 @@ class Device(models.Model):
     )
     capabilities = models.JSONField(default=dict, blank=True, editable=False)
     note = models.TextField(blank=True, default="", max_length=4000)
+    # Of a standby; see ``standby.py``.
+    standby_for = models.OneToOneField(
+        "self",
+        null=True,
+        blank=True,
+        editable=False,
+        on_delete=models.SET_NULL,
+        related_name="standby_device",
+    )
+    has_taken_over = models.BooleanField(default=False, db_default=False, editable=False)
+    inherited_roles = models.JSONField(default=list, db_default=[], blank=True, editable=False)
 
     class Meta:
         ordering = ("name",)
@@ -110,6 +123,20 @@ class Device(models.Model):
     def get_absolute_url(self) -> str:
         """Return the address of its page."""
         return f"/devices/{self.pk}/"
+
+    @property
+    def all_roles(self) -> list[str]:
+        """Its own roles, and those that it runs as a standby."""
+        return list(dict.fromkeys([*self.roles, *self.inherited_roles]))
+
+    def is_agent_older(self, version: tuple[int, int]) -> bool:
+        """Whether its agent has reported a version below this major and minor number."""
+        found = re.match(r"(\d+)\.(\d+)", self.agent_version)
+        return found is not None and (int(found[1]), int(found[2])) < version
+
+    def principal(self, role: str) -> "Device":
+        """Return the device whose settings it follows in a role: the one that it stands by for, or itself."""
+        return (self.standby_for if role in self.inherited_roles else None) or self
 
     def clean(self) -> None:
         """Reject unknown roles. A role that the device already has stays valid while its app is disabled."""

@@ -11,6 +11,7 @@ from typing import Any, Final
 from prometheus_client import Counter
 
 from nfvportal.audit.services import audit_record
+from nfvportal.inventory.standby import principal_id
 from nfvportal.plugins.registry import registry
 from nfvportal.southbound.refusals import RefusalBrake
 
@@ -40,6 +41,7 @@ def event_problem(*, device_id: int, device_name: str, frame: Mapping[str, Any])
     if frame["role"] not in owner.roles:
         return f"only {' or '.join(owner.roles) or 'the portal'} sends this event"
     named = {name: value for name in owner.fields if (value := frame["data"].get(name)) not in (None, "")}
+    device_id = principal_id(device_id, frame["role"]) if named else device_id
     confirmed: set[tuple[str, str | int]] = set()
     for name, value in named.items():
         function = owner.fields[name]

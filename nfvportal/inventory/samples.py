@@ -9,11 +9,13 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from django.db.models import Q
 from prometheus_client import Counter
 
 from nfvportal.celery import app
 from nfvportal.desired import SPECS
 from nfvportal.health.heartbeats import waiting_counts
+from nfvportal.inventory.models import Device
 from nfvportal.inventory.ownership import owned_rows
 from nfvportal.live.publish import followed_kinds
 
@@ -115,9 +117,26 @@ def _merged(batches: Sequence[Batch]) -> list[Batch]:
     return merged
 
 
+def _of_active_machines(batches: Sequence[Batch]) -> list[Batch]:
+    """Drop the batches of idle machines, and give those of an active standby the ID of the device that it replaces."""
+    ids = {device_id for role, device_id, _ in batches if role in SPECS and SPECS[role].standby}
+    rows = Device.objects.order_by().filter(Q(pk__in=ids) | Q(standby_for__in=ids)).exclude(standby_for=None)
+    owners: dict[tuple[str, int | None], int | None] = {}
+    for pk, principal, is_active, roles in rows.values_list(
+        "pk", "standby_for", "has_taken_over", "inherited_roles"
+    ):
+        for role in roles:
+            owners[role, pk], owners[role, principal] = (principal, None) if is_active else (None, principal)
+    return [
+        (role, owner, columns)
+        for role, pk, columns in batches
+        if (owner := owners.get((role, pk), pk)) is not None
+    ]
+
+
 def samples_ingest(batches: Sequence[Batch]) -> None:
     """Give each batch to the task of its role; what fails costs nobody else's."""
-    for role, device_id, columns in _merged(batches):
+    for role, device_id, columns in _merged(_of_active_machines(batches)):
         try:
             if (own := owned_rows(role=role, device_id=device_id, columns=columns)) is not None:
                 app.tasks[SPECS[role].samples_task].run(device_id=device_id, columns=own)

@@ -13,7 +13,7 @@ from django.utils import timezone
 from nfvportal.alarms.services import alarm_report
 from nfvportal.events.services import event_publish
 from nfvportal.events.words import severity_of
-from nfvportal.inventory.desired_states import device_announce, held_roles_note
+from nfvportal.inventory.desired_states import device_announce, devices_mark, held_roles_note
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
 from nfvportal.inventory.ownership import event_problem, event_subject, rejection_record
 from nfvportal.inventory.services import device_authenticate, token_hash
@@ -62,14 +62,14 @@ def device_again(device_id: int) -> KnownDevice | None:
     """Return the device as it is now; ``None`` when it was deleted."""
     device = (
         Device.objects.filter(pk=device_id)
-        .only("name", "roles", "token_hash", "agent_name", "clock_offset_s")
+        .only("name", "roles", "inherited_roles", "token_hash", "agent_name", "clock_offset_s")
         .first()
     )
     return None if device is None else _known(device)
 
 
 def _known(device: Device) -> KnownDevice:
-    identity = Identity(device.name, frozenset(device.roles), device.agent_name)
+    identity = Identity(device.name, frozenset(device.all_roles), device.agent_name)
     return KnownDevice(device.pk, device.token_hash or "", identity, device.clock_offset_s)
 
 
@@ -79,6 +79,9 @@ def device_online(*, device_id: int, session_id: str, hello: GoOnline) -> None:
     with transaction.atomic():
         device = Device.objects.select_for_update(of=("self",)).get(pk=device_id)
         was_online = device.status == DeviceStatus.ONLINE
+        is_updated = device.agent_version != hello.version and bool(
+            device.agent_version or device.standby_for_id
+        )
         is_new_boot = device.boot_id != hello.boot_id
         if is_new_boot:
             if hello.boot_id == device.former_boot_id:
@@ -98,6 +101,8 @@ def device_online(*, device_id: int, session_id: str, hello: GoOnline) -> None:
                 "session_id", "status", "status_since",
             ]
         )  # fmt: skip
+        if is_updated:  # specs depend on the version
+            devices_mark([device_id])
         held_roles_note(device_id, hello.held)
         if not was_online or is_new_boot:
             data = {"version": hello.version, "boot_id": hello.boot_id, "is_new_boot": is_new_boot}
@@ -130,8 +135,10 @@ def sessions_seen(session_ids: Sequence[str]) -> set[str]:
 
 def device_states(device_ids: Sequence[int]) -> dict[int, DeviceState]:
     """Return how devices stand that still exist. Two queries."""
-    rows = Device.objects.filter(pk__in=device_ids).only("name", "roles", "token_hash")
-    states = {row.pk: DeviceState(row.token_hash or "", row.name, frozenset(row.roles), {}) for row in rows}
+    rows = Device.objects.filter(pk__in=device_ids).only("name", "roles", "inherited_roles", "token_hash")
+    states = {
+        row.pk: DeviceState(row.token_hash or "", row.name, frozenset(row.all_roles), {}) for row in rows
+    }
     revisions = DesiredState.objects.filter(device_id__in=states, revision__gt=0)
     for pk, role, revision in revisions.values_list("device_id", "role", "revision"):
         states[pk].revisions[role] = revision

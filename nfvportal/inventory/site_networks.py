@@ -6,7 +6,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pkgutil import resolve_name
 from typing import NamedTuple
 
-from nfvportal.inventory.models import Interface
+from nfvportal.inventory.models import Device, Interface
 from nfvportal.plugins.registry import registry
 
 
@@ -44,6 +44,16 @@ def locations_of(addresses: Collection[str]) -> dict[str, Location]:
             around = [one for one in configured if one.network.prefixlen == longest]
         locations[text] = Location(frozenset(one.site for one in around), bool(configured))
     return locations
+
+
+def routed_networks(device: Device) -> dict[str, str]:
+    """Return name -> interface of the LAN networks that a device routes. Those of a disabled app still exist."""
+    apps = (app for app in (*registry().manifests, *registry().dormant) if app.routed_networks)
+    return {
+        name: interface
+        for app in apps
+        for name, interface in resolve_name(app.routed_networks)(device).items()
+    }
 
 
 def _networks() -> Iterator[_Network]:

@@ -9,6 +9,7 @@ from nfvportal.inventory.device_alarms import device_alarms_sweep
 from nfvportal.inventory.models import Device
 from nfvportal.inventory.samples import Batch, samples_ingest
 from nfvportal.inventory.sessions import devices_sweep
+from nfvportal.inventory.takeovers import standby_alarms_sweep
 from nfvportal.jobs.turns import next_turn
 
 # Less than the period of the sweep, which continues with the rest.
@@ -22,6 +23,12 @@ def sweep_offline() -> int:
     count = devices_sweep()
     device_alarms_sweep()
     return count
+
+
+@shared_task(name="inventory.check_standbys")
+def check_standbys() -> None:
+    """Warn of standbys that do not run their inherited roles."""
+    standby_alarms_sweep()
 
 
 @shared_task(name="inventory.reconcile")

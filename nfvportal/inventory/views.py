@@ -29,6 +29,7 @@ from nfvportal.inventory.guided_form import guided_page
 from nfvportal.inventory.kernel_needs import capability_lines, kernel_warnings
 from nfvportal.inventory.models import Device, DeviceKind
 from nfvportal.inventory.selectors import device_list
+from nfvportal.inventory.standby import inheritance
 from nfvportal.inventory.update_job import outdated_agents
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.listing import Choice, Column, listing_of
@@ -126,7 +127,7 @@ def _device_page(request: HttpRequest, row: Device, command: str = "") -> HttpRe
         "roles": roles,
         "wires": wires_of(row),
         "kernel_lines": capability_lines(row),
-        "kernel_warnings": kernel_warnings([row], row.roles),
+        "kernel_warnings": kernel_warnings([row], row.all_roles),
         "about": " ".join([f"device:{row.pk}", *pages]),
         "is_outdated": row.capabilities.get("archive") and row.capabilities["archive"] != agent_sha256(),
         "command": command,
@@ -146,7 +147,7 @@ def join_script(request: HttpRequest, code: str) -> HttpResponse:
         keys = signing_keys()
     except InvalidInputError as error:
         return _failing_script(f"Correct the portal's setting {error}")
-    roles = [SPECS[role] for role in device.roles if role in SPECS]
+    roles = [SPECS[role] for role in (*device.roles, *inheritance(device)[0]) if role in SPECS]
     shown = {
         "device": device.name,
         "portal": portal_url(request),

@@ -3,14 +3,22 @@
 import contextlib
 import logging
 import os
+import secrets
 import select
 import signal
+import subprocess
 import time
 from pathlib import Path
 from typing import Final
 
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import COMMAND_TIMEOUT_S, find_program, require_program, run_program
+from nfvportal.linux.commands import (
+    COMMAND_TIMEOUT_S,
+    at_normal_priority,
+    find_program,
+    require_program,
+    run_program,
+)
 from nfvportal.linux.realtime import SUPPORT_PRIORITY, is_realtime
 from nfvportal.linux.repairs import record_check
 
@@ -61,13 +69,14 @@ def process_end(pid: int, number: int, within_s: float) -> bool:
 
 
 class Daemon:
-    """A program with one file of settings, which puts itself into the background.
+    """A program with one file of settings.
 
     Args:
         package: that has it; also the name of its files in ``state_dir``.
         command: starts it; ``{}`` stands for the path of those files without ``.conf`` and ``.pid``.
         can_reload: whether it reads its settings again on SIGHUP.
         is_urgent: as of ``start_outside``.
+        forks: whether it puts itself into the background, and writes its process ID.
     """
 
     def __init__(
@@ -78,7 +87,10 @@ class Daemon:
         *,
         can_reload: bool = False,
         is_urgent: bool = False,
+        forks: bool = True,
     ) -> None:
+        self._forks = forks
+        self._child: subprocess.Popen[bytes] | None = None
         self._package, self._can_reload, self._is_urgent = package, can_reload, is_urgent
         stem = state_dir.absolute() / package
         self._settings, self._pid = stem.with_suffix(".conf"), stem.with_suffix(".pid")
@@ -113,13 +125,25 @@ class Daemon:
         if settings and not pid:
             for path in self._pid.parent.glob(f"{self._package}*.pid"):
                 path.unlink()  # since the machine restarted, others may have these numbers
-            start_outside(self._package, *self._command, is_urgent=self._is_urgent)
+            self._start()
             self._wait_for_start()
         if settings:
             record_check(f"process {self._package}", settings, is_intact=bool(pid))
 
+    def _start(self) -> None:
+        if self._forks:
+            start_outside(self._package, *self._command, is_urgent=self._is_urgent)
+            return
+        require_program(self._command[0])
+        unit = f"{self._package}-{secrets.token_hex(4)}"  # systemd may still know the last one
+        command = at_normal_priority(*in_own_scope(unit, find_program(self._command[0]), *self._command[1:]))
+        self._child = subprocess.Popen(command, stdout=subprocess.DEVNULL, start_new_session=True)
+        self._pid.write_text(f"{self._child.pid}\n")
+
     def _running(self) -> int:
         """Return its process; 0: there is none."""
+        if self._child:
+            self._child.poll()
         with contextlib.suppress(OSError, ValueError):
             pid = int(self._pid.read_text())
             if bytes(self._settings) in Path(f"/proc/{pid}/cmdline").read_bytes():
@@ -129,6 +153,6 @@ class Daemon:
     def _wait_for_start(self) -> None:
         until_s = time.monotonic() + COMMAND_TIMEOUT_S
         while not self._running():
-            if time.monotonic() > until_s:
+            if time.monotonic() > until_s or (self._child and self._child.returncode is not None):
                 raise OSError(f"{self._package} did not start; see the system log")
             time.sleep(0.02)

@@ -105,6 +105,7 @@ FORWARDER_INGRESS: Final = _hook("Attachment points: the forwarder's own interfa
 
 FAILOVER_TEST: Final = _hook("Failover tests", "prerouting", -301)
 DEDUPLICATION: Final = _hook("Packet duplication: drop the second copy", "prerouting", -300)
+BLOCK_FROM_LAN: Final = _hook("Attachment points: block networks without their chain", "prerouting", -160)
 HAIRPIN_MARKING: Final = _hook("Port forwards: recognise hairpin access", "prerouting", -153)
 RESERVATION_MARKING: Final = _hook("Reservations: classify", "prerouting", -152)
 INTERNET_STEERING: Final = _hook("Internet access: select the exit", "prerouting", -151)
@@ -115,6 +116,7 @@ DNS_REDIRECTION: Final = _hook("Internet access: replace a failed resolver", "pr
 AFTER_DNAT: Final = _hook("Internet access: connections redirected into the site", "prerouting", -95)
 SUBFLOW_STEERING: Final = _hook("Disjoint paths", "prerouting", -90)
 
+SYNC_INPUT: Final = _hook("Standby: protect the port of conntrackd", "input", -13)
 P4_INPUT: Final = _hook("P4 switch: protect its control port", "input", -12)
 ZONES_INPUT: Final = _hook("Zones", "input", -11)
 BLOCK_INPUT: Final = _hook("Block rules", "input", -10)
@@ -143,9 +145,11 @@ USAGE_OUTPUT: Final = _hook("Usage: proxied downloads", "output", 120)
 
 CLASS_QUEUEING: Final = _hook("QoS: select the queue", "postrouting", -150)
 RESERVATION_QUEUEING: Final = _hook("Reservations: select the queue", "postrouting", -149)
+CONNECTION_HELPERS: Final = _hook("Connection helpers", "postrouting", 90)
 HAIRPIN_NAT: Final = _hook("Port forwards: hairpin NAT", "postrouting", 104, "nat")
 SOURCE_NAT: Final = _hook("Internet access: NAT", "postrouting", 105, "nat")
 AFTER_SNAT: Final = _hook("Internet access: drop untranslated packets", "postrouting", 110)
+BLOCK_TO_LAN: Final = _hook("Attachment points: block networks without their chain", "postrouting", 999)
 GUARD_WITNESS: Final = _hook("Guard: mark packets while the attachment point exists", "postrouting", 1_000)
 GUARD_CHECK: Final = _hook("Guard: drop unmarked packets of a fail-closed chain", "postrouting", 1_001)
 GUARD_WITNESS_END: Final = _hook("Guard: clear that mark", "postrouting", 1_002)

@@ -20,6 +20,7 @@ MANAGED: Final = (
     "net/ipv4/nexthop_compat_mode",
     "net/ipv4/conf/all/accept_redirects",
     "net/ipv4/conf/all/promote_secondaries",
+    "net/netfilter/nf_conntrack_tcp_be_liberal",
     "net/ipv[46]/neigh/default/gc_thresh[23]",
     "net/ipv4/conf/*/forwarding",
     "net/ipv4/conf/*/rp_filter",

@@ -26,6 +26,40 @@ class UserRole(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class OnStandby:
+    """Makes a device's standby inherit a role. Without arguments, both machines get the same spec.
+
+    Owner checks treat the standby as the device. The role's task gets only the active machine's samples, under the
+    device's ID.
+
+    Args:
+        spec: ``(standby) -> dict | None``, if its spec differs. ``standby.standby_for`` is the device.
+        applies: ``(device, standby) -> bool``. It raises ``InvalidInputError`` if the standby should inherit the role
+            and cannot, which opens an alarm. By default it inherits the role unless it has that role itself.
+        effects: ``(device, idle machine) -> TakeoverEffects``.
+        after_takeover: ``(device) -> None``, in the transaction that records a takeover in either direction.
+    """
+
+    spec: str = ""
+    applies: str = ""
+    effects: str = ""
+    after_takeover: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class TakeoverEffects:
+    """What a takeover would do to a role's traffic.
+
+    Args:
+        if_not_ready: a sentence for the alarm that opens while the idle machine has not applied the role.
+        ended: the connections that end even so, each as a phrase such as ``Connections through the cache``.
+    """
+
+    if_not_ready: str = ""
+    ended: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class AgentRole:
     """A function that a device can have: the portal computes its spec, and the agent applies it.
 
@@ -53,6 +87,7 @@ class AgentRole:
         keeps_data: whether its state directory holds users' data, which uninstalling the agent deletes only on request.
         samples_owner: like ``Owner.fields``, for the columns of its samples; rows about others' objects are dropped.
             Empty: the samples concern only the sender. ``None``: unchecked.
+        standby: set it if the role acts on the traffic that its device routes.
     """
 
     implementation: str
@@ -72,6 +107,7 @@ class AgentRole:
     rolls_back: bool = False
     keeps_data: bool = False
     samples_owner: Mapping[str, str] | None = None
+    standby: OnStandby | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -408,6 +444,7 @@ class AppManifest:
 
     # Like ``site_sections``. New fields come last, because callers may pass arguments by position.
     site_tabs: str = ""
+    routed_networks: str = ""
 
     @property
     def unchecked(self) -> list[str]:
