@@ -42,10 +42,11 @@ def inspection(known: Explanation, packet: Packet, *, is_leaving: bool) -> Inspe
         return None
     lan, wan, trace = text_of("lan", facts.get("lan"), 15), text_of("wan", facts.get("wan"), 15), known.trace
     if facts.get("is_routed"):
+        lans = [lan, *list_of("other_lans", facts.get("other_lans", []), 0, MAX_RULES)]
         is_diverted = (
-            trace.interface == lan and not trace.is_from_device
+            trace.interface in lans and not trace.is_from_device
             if is_leaving
-            else packet.interface == lan and not trace.is_to_device and trace.verdict != "unknown"
+            else packet.interface in lans and not trace.is_to_device and trace.verdict != "unknown"
         )
         return _classify(known, facts, packet, is_to_lan=is_leaving) if is_diverted else None
     # A transparent classifier joins two interfaces of its own. The device's other roles route between the others.
@@ -106,7 +107,8 @@ def _path_of(rules: list[Facts], packet: Packet) -> int:
 def _run_chain(known: Explanation, path: int, epoch: int, packet: Packet) -> Iterator[Inspection]:
     """Yield the chain's step, and then that of each NF. Parallel NFs act as they would in sequence."""
     number, is_return = direction_of(path)
-    rows = Deployment.objects.filter(chain__path=number, epoch=epoch, device_ids__classifier=known.device.pk)
+    classifier = known.device.principal(CLASSIFIER_ROLE)
+    rows = Deployment.objects.filter(chain__path=number, epoch=epoch, device_ids__classifier=classifier.pk)
     if (row := rows.select_related("chain", "plan").order_by("pk").last()) is None:
         raise InvalidInputError(
             "active", f"names epoch {epoch} of path {number}, which is not deployed there"

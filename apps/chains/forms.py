@@ -16,6 +16,7 @@ from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
 from nfvportal.inventory.models import Device, DeviceKind, Interface
 from nfvportal.inventory.services import Actor
+from nfvportal.inventory.site_networks import routed_networks
 
 SUGGESTIONS_MAX = 100
 _FABRIC = "Name the interface towards the {} “fabric” and bring it up."
@@ -62,6 +63,18 @@ class InterfaceInput(forms.TextInput):
         return format_html('{}<datalist id="{}-names">{}</datalist>', field, name, options)
 
 
+class WordsField(forms.CharField):
+    """A list, separated by spaces or commas."""
+
+    def prepare_value(self, value: Any) -> Any:
+        """Show a stored list as text."""
+        return " ".join(value) if isinstance(value, list) else value
+
+    def clean(self, value: Any) -> list[str]:
+        """Return the words."""
+        return str(super().clean(value)).replace(",", " ").split()
+
+
 class VariablesField(forms.CharField):
     """Pairs of ``name=value``, separated by spaces."""
 
@@ -93,6 +106,7 @@ class AttachmentForm(GuidedForm):
     steps = (
         Step("Device", ["site", "name", "runs_functions"]),
         Step("Interfaces", ["mode", "lan_interface", "wan_interface"]),
+        Step("Networks", ["covers_all_networks", "skipped_networks", "other_interfaces"]),
         Step(
             "Options",
             ["on_failure", "variables", "server_prefixes", "propagates_link_state", "offloads_flows"],
@@ -136,7 +150,21 @@ class AttachmentForm(GuidedForm):
         initial=True,
         help_text=AttachmentPoint._meta.get_field("offloads_flows").help_text,
     )
-    server_prefixes = forms.CharField(
+    covers_all_networks = forms.BooleanField(
+        label="Inspect all networks",
+        required=False,
+        initial=True,
+        help_text=AttachmentPoint._meta.get_field("covers_all_networks").help_text,
+    )
+    skipped_networks = WordsField(
+        label="Except",
+        required=False,
+        help_text=AttachmentPoint._meta.get_field("skipped_networks").help_text,
+    )
+    other_interfaces = WordsField(
+        required=False, help_text=AttachmentPoint._meta.get_field("other_interfaces").help_text
+    )
+    server_prefixes = WordsField(
         required=False, help_text=AttachmentPoint._meta.get_field("server_prefixes").help_text
     )
     variables = VariablesField(
@@ -161,12 +189,7 @@ class AttachmentForm(GuidedForm):
             "name": device.name,
             "runs_functions": SERVER_ROLE in device.roles,
             **stored,
-            "server_prefixes": " ".join(stored["server_prefixes"]),
         }
-
-    def clean_server_prefixes(self) -> list[str]:
-        """Split the prefixes at spaces and commas."""
-        return str(self.cleaned_data["server_prefixes"]).replace(",", " ").split()
 
     def kernel_needs(self) -> list[str]:
         """Return those of the options that are newly chosen."""
@@ -188,6 +211,8 @@ class AttachmentForm(GuidedForm):
             fields[name] = fields[name] or getattr(defaults, name)
         attachment_save(point=attachment_of(device), fields=fields, actor=actor)
         notes = [] if is_local else [_FABRIC.format("chain servers")]
+        if unknown := ", ".join(sorted(set(data["skipped_networks"]) - routed_networks(device).keys())):
+            notes.append(f"{device.name} has no network {unknown} yet, so leaving it out has no effect.")
         return Added(
             f"Attachment point {device.name} saved", [device], reverse("chain-devices"), "Show status", notes
         )

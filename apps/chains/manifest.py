@@ -15,6 +15,7 @@ from nfvportal.plugins import (
     JobKind,
     KernelNeed,
     NavItem,
+    OnStandby,
     Periodic,
     Retention,
     Setting,
@@ -37,6 +38,16 @@ _NF = {
     "nf_type": Field("string", "Its type."),
 }
 
+
+def _on_standby(spec: str) -> OnStandby:
+    return OnStandby(
+        spec=f"apps.chains.specs:{spec}",
+        applies="apps.chains.standby:applies",
+        effects="apps.chains.standby:effects",
+        after_takeover="apps.chains.standby:peers_mark",
+    )
+
+
 MANIFEST = AppManifest(
     name="chains",
     title="Chains",
@@ -51,7 +62,7 @@ MANIFEST = AppManifest(
     tile="apps.chains.overview:tile",
     explain_roles=["chains.classifier"],
     explain_inspection="apps.chains.explain:inspection",
-    site_sections=("apps.chains.overview:site_chains",),
+    site_sections=("apps.chains.overview:site_chains", "apps.chains.overview:site_skipped_networks"),
     site_removal=["apps.chains.services.site_removal:removal_steps"],
     search={
         "Chains": "apps.chains.overview:search_chains",
@@ -86,6 +97,7 @@ MANIFEST = AppManifest(
             samples_owner=owners.PATH,
             has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
+            standby=_on_standby("classifier_spec"),
         ),
         "chains.server": AgentRole(
             "apps.chains.agent.server:Server",
@@ -99,6 +111,7 @@ MANIFEST = AppManifest(
             samples_owner=owners.PATH,
             has_mergeable_samples=True,
             kernels="apps.chains.agent.fast.warming",
+            standby=_on_standby("server_spec"),
         ),
         "chains.switch": AgentRole(
             "apps.chains.agent.switch:Switch",

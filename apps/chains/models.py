@@ -91,6 +91,23 @@ class AttachmentPoint(models.Model):
         blank=True,
         help_text="The interface to the router. In routed mode: the uplink of a NAT's public address, or empty.",
     )
+    covers_all_networks = models.BooleanField(
+        default=False,
+        db_default=False,
+        help_text="Routed mode on a WAN gateway: also inspect the site's other networks, including future ones.",
+    )
+    skipped_networks = models.JSONField(
+        default=list,
+        db_default=[],
+        blank=True,
+        help_text="Names of the networks to leave out of that, e.g. guests.",
+    )
+    other_interfaces = models.JSONField(
+        default=list,
+        db_default=[],
+        blank=True,
+        help_text="Routed mode: further LAN interfaces or VLANs that the system configures, e.g. eth1.20.",
+    )
     on_failure = models.CharField(max_length=8, choices=FailurePolicy.choices, default=FailurePolicy.CLOSED)
     propagates_link_state = models.BooleanField(
         default=False, help_text="Transparent mode: when one interface loses its link, take the other down."

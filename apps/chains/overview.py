@@ -11,11 +11,12 @@ from django.template.defaultfilters import pluralize
 from django.urls import reverse
 from django.utils import timezone
 
+from apps.chains.coverage import coverage_of
 from apps.chains.events import ChainRow
 from apps.chains.models import Chain, Deployment, LatencySample, NfType
 from apps.chains.selectors import chain_alarm_list, chain_list, chain_rows
 from apps.chains.selectors.devices import devices_with_role
-from apps.chains.specs import SERVER_ROLE
+from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.accounts.access import AnyUser, Role, has_role
 from nfvportal.inventory.models import DeviceStatus, Site
 from nfvportal.plugins.overview import Cell, Chart, Metric, SearchHit, SiteSection, State, Tile
@@ -54,6 +55,25 @@ def site_chains(site: Site, user: AnyUser) -> SiteSection:
     cells = [_site_row(row) for row in rows[:SITE_ROWS_MAX]]
     columns = ["Chain", "Status", "Network functions", "p99 latency"]
     return SiteSection("Chains", columns, cells, len(rows), reverse("chains"))
+
+
+def site_skipped_networks(site: Site, user: AnyUser) -> SiteSection:
+    """Return the networks that the site's attachment points do not inspect."""
+    classifiers = devices_with_role(CLASSIFIER_ROLE).filter(site=site).select_related("attachment_point")
+    rows = [
+        [
+            Cell(name),
+            Cell("not inspected", state="degraded"),
+            Cell(interface),
+            Cell(device.name, reverse("chain-devices")),
+        ]
+        for device in (classifiers if has_role(user, Role.VIEWER) else ())
+        for name, interface in coverage_of(attachment_of(device)).skipped.items()
+    ]
+    columns = ["Network", "Status", "Interface", "Attachment point"]
+    return SiteSection(
+        "Networks that skip the chains", columns, rows[:SITE_ROWS_MAX], len(rows), reverse("chain-devices")
+    )
 
 
 def search_chains(user: AnyUser, text: str, limit: int) -> list[SearchHit]:

@@ -80,7 +80,7 @@ def rule_set_file(request: HttpRequest, sha256: str) -> HttpResponse:
     device = device_authenticate(request.headers.get("Authorization", "").removeprefix("Bearer "))
     if device is None:
         return role_required(Role.ADMIN)(_file)(request, sha256)
-    return _file(request, sha256) if SERVER_ROLE in device.roles else HttpResponse(status=403)
+    return _file(request, sha256) if SERVER_ROLE in device.all_roles else HttpResponse(status=403)
 
 
 def _file(request: HttpRequest, sha256: str) -> HttpResponse:

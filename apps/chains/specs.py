@@ -6,13 +6,13 @@ made; a deployment knows which devices those are (``device_ids``), so a device m
 
 import hashlib
 import json
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from django.template.defaultfilters import pluralize
 
+from apps.chains.coverage import coverage_of
 from apps.chains.engine.analysis.pairs import decrements_ttl
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
@@ -31,12 +31,13 @@ from apps.chains.engine.streams.profile import reassembly_to_json
 from apps.chains.formats.plan_json import profile_to_json
 from apps.chains.mapping import FABRIC as FABRIC
 from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
-from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
+from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
 from apps.chains.rule_specs import RuleParameters
 from apps.chains.store_specs import store_views
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.selectors import links_of
+from nfvportal.inventory.standby import active_ids
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.testbed.demo import is_demo, is_traffic_heavy
 
@@ -49,6 +50,7 @@ REASSEMBLY_SINCE: Final = (0, 7)
 STACKING_SINCE: Final = (0, 9)
 REPLIES_SINCE: Final = (0, 10)
 RULE_SETS_SINCE: Final = (0, 10)
+STANDBY_SINCE = OTHER_INTERFACES_SINCE = (0, 11)
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -118,7 +120,7 @@ def attachment_of(classifier: Device) -> AttachmentPoint:
 
 def is_combined(device: Device) -> bool:
     """Whether a device is both a classifier and a chain server."""
-    return CLASSIFIER_ROLE in device.roles and SERVER_ROLE in device.roles
+    return CLASSIFIER_ROLE in device.all_roles and SERVER_ROLE in device.all_roles
 
 
 def classifier_spec(device: Device) -> dict[str, Any]:
@@ -127,16 +129,19 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     Of rules that match the same packet the first one decides, also for replies: ``engine/analysis/overlap.py``.
     Stacked rules are a layer of their own, except on older agents, which ignore ``is_stacked``.
     """
-    rows = _installed(Deployment.objects.filter(is_installed=True, device_ids__classifier=device.pk))
+    principal = device.principal(CLASSIFIER_ROLE)
+    rows = _installed(
+        Deployment.objects.filter(is_installed=True, device_ids__classifier=principal.pk), device
+    )
     fabric = _fabric(rows)
     active = sorted(
         (row for row in rows if row.deployment.is_active),
         key=lambda row: rule_of(row.chain, row.deployment.plan).rank,
     )
-    point = attachment_of(device)
+    point = attachment_of(principal)
     spec: dict[str, Any] = {
         **_fabric_spec(device, CLASSIFIER_ROLE),
-        **_attachment_spec(point),
+        **_attachment_spec(point, device),
         "rules": [
             _rule_spec(row, rule_of(row.chain, row.deployment.plan).match)
             for row in active
@@ -152,6 +157,12 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     }
     if addresses := [one for row in active for one in addresses_to_json(row.path, row.nfs)]:
         spec["addresses"] = addresses
+        if device != principal and not can_stand_by(device):  # both machines would answer ARP requests
+            raise InvalidInputError(
+                "", f"update the agent of {device.name} to use a NAT or load balancer there"
+            )
+    if point.mode == AttachmentMode.ROUTED and Device.objects.filter(standby_for=principal).exists():
+        spec["has_standby"] = True
     traced = [row for row in active if row.chain.trace_nonce]
     if traced:
         spec["trace"] = {"path": traced[0].chain.path, "count": 1, "nonce": traced[0].chain.trace_nonce}
@@ -165,15 +176,20 @@ def _rule_spec(row: Installed, match: Mapping[str, Any]) -> dict[str, Any]:
 
 def can_stack(classifier: Device) -> bool:
     """Whether a classifier's agent can pass a packet through both the site's chain and a managed chain."""
-    return not _is_agent_older(classifier, STACKING_SINCE)
+    return not classifier.is_agent_older(STACKING_SINCE)
+
+
+def can_stand_by(classifier: Device) -> bool:
+    """Whether a classifier's agent follows ``has_standby``: it blocks traffic until its chains run."""
+    return not classifier.is_agent_older(STANDBY_SINCE)
 
 
 def takes_rule_sets(server: Device) -> bool:
     """Whether a server's agent downloads rule sets, and applies overrides of signatures."""
-    return not _is_agent_older(server, RULE_SETS_SINCE)
+    return not server.is_agent_older(RULE_SETS_SINCE)
 
 
-def _attachment_spec(point: AttachmentPoint) -> dict[str, Any]:
+def _attachment_spec(point: AttachmentPoint, device: Device) -> dict[str, Any]:
     """Return the fields of an attachment point.
 
     Raises:
@@ -182,23 +198,20 @@ def _attachment_spec(point: AttachmentPoint) -> dict[str, Any]:
     spec: dict[str, Any] = {"ingress": point.lan_interface, "egress": point.wan_interface}
     options = {name: getattr(point, name) for name in ("mode", "on_failure", "propagates_link_state")}
     is_plain = all(value == getattr(AttachmentPoint(), name) for name, value in options.items())
-    if not is_plain and _is_agent_older(point.device, ATTACHMENTS_SINCE):
-        raise InvalidInputError(
-            "", f"update the agent of {point.device.name} to use these attachment options"
-        )
+    if not is_plain and device.is_agent_older(ATTACHMENTS_SINCE):
+        raise InvalidInputError("", f"update the agent of {device.name} to use these attachment options")
+    if others := coverage_of(point).interfaces[1:]:
+        if device.is_agent_older(OTHER_INTERFACES_SINCE):
+            raise InvalidInputError("", f"update the agent of {device.name} to inspect several networks")
+        options["other_ingress"] = others
     return spec | options if point.pk else spec
-
-
-def _is_agent_older(device: Device, version: tuple[int, int]) -> bool:
-    found = re.match(r"(\d+)\.(\d+)", device.agent_version)
-    return found is not None and (int(found[1]), int(found[2])) < version
 
 
 def _fabric_spec(device: Device, role: str) -> dict[str, Any]:
     """Return the interface on which a role reaches the fabric; see ``agent/local_fabric.py``."""
     if not is_combined(device):
         return {"fabric": FABRIC}
-    parent = FABRIC if device.interfaces.filter(name=FABRIC).exists() else ""
+    parent = FABRIC if device.principal(role).interfaces.filter(name=FABRIC).exists() else ""
     names = {each: f"nfv-{each.rpartition('.')[2]}" for each in (CLASSIFIER_ROLE, SERVER_ROLE)}
     ends = {name: _virtual_mac(device.name, each) for each, name in names.items()}
     return {"fabric": names[role], "local_fabric": {"parent": parent, "ends": ends}}
@@ -254,8 +267,11 @@ def server_spec(device: Device) -> dict[str, Any]:
         **_fabric_spec(device, SERVER_ROLE),
         "paths": [_path_spec(row, fabric, device) for row in rows],
         "nfs": [processes[key] for key in sorted(processes)],
-        **_views_spec(device, [nf for nf in processes.values() if nf.get("is_plugin")]),
-        "has_trials": not is_demo() or device.name == DEMO_TRIAL_SERVER,
+        **_views_spec(
+            device.principal(SERVER_ROLE), [nf for nf in processes.values() if nf.get("is_plugin")]
+        ),
+        "has_trials": (not is_demo() and SERVER_ROLE not in device.inherited_roles)
+        or device.name == DEMO_TRIAL_SERVER,
     }
 
 
@@ -285,8 +301,7 @@ def server_words(device: Device, spec: Spec | None) -> Words:
 
 def switch_spec(device: Device) -> dict[str, Any]:
     """Return the spec of ``chains.switch``: which frames it copies to which ports; with two switches, none."""
-    del device
-    rows = _installed(Deployment.objects.filter(is_installed=True))
+    rows = _installed(Deployment.objects.filter(is_installed=True), device)
     fabric = _fabric(rows)
     groups: dict[str, list[str]] = {}
     for row in (row for row in rows if fabric.replicates(row.deployment)):
@@ -329,13 +344,19 @@ def servers_of(table: OperatorTable) -> set[str]:
 def _installed_on_server(device: Device) -> list[Installed]:
     """Return the deployments that run NFs on a device, by path and epoch."""
     held = Deployment.objects.filter(is_installed=True).values_list("pk", "device_ids")
-    own = [pk for pk, ids in held if any(device.pk == ids[name] for name in ids.keys() - {CLASSIFIER})]
-    return _installed(Deployment.objects.filter(pk__in=own))
+    principal = device.principal(SERVER_ROLE)
+    own = [pk for pk, ids in held if any(principal.pk == ids[name] for name in ids.keys() - {CLASSIFIER})]
+    return _installed(Deployment.objects.filter(pk__in=own), device)
 
 
-def _installed(rows: Any) -> list[Installed]:
+def _installed(rows: Any, device: Device) -> list[Installed]:
+    """Return deployments as a machine sees them: itself in its principal's place, and the active machines of others."""
     types = dict(NfType.objects.values_list("slug", "implementation"))
     ordered = rows.select_related("chain__managed", "plan").order_by("chain__path", "epoch")
+    machines = active_ids({pk for row in ordered for pk in row.device_ids.values()}, CLASSIFIER_ROLE)
+    machines[device.principal(CLASSIFIER_ROLE).pk] = device.pk
+    for row in ordered:
+        row.device_ids = {name: machines[pk] for name, pk in row.device_ids.items()}
     return [one for row in ordered for one in _directions(row, types)]
 
 
@@ -383,9 +404,11 @@ def _fabric(rows: Sequence[Installed]) -> Fabric:
     ends = Interface.objects.filter(name=FABRIC, device__in=devices).exclude(mac="")
     macs = dict(ends.values_list("device_id", "mac"))
     switches = list(Device.objects.filter(roles__contains=[SWITCH_ROLE]).values_list("pk", flat=True)[:2])
-    combined = Device.objects.filter(pk__in=devices, roles__contains=[CLASSIFIER_ROLE, SERVER_ROLE])
+    combined = filter(
+        is_combined, Device.objects.filter(pk__in=devices).only("name", "roles", "inherited_roles")
+    )
     ports = _ports(switches[0]) if len(switches) == 1 else {}
-    return Fabric(macs, ports, dict(combined.values_list("pk", "name")))
+    return Fabric(macs, ports, {each.pk: each.name for each in combined})
 
 
 def _ports(switch_id: int) -> dict[int, str]:
@@ -415,10 +438,10 @@ def writes_checked(profile: ActionProfile) -> list[str]:
 
 def _path_spec(row: Installed, fabric: Fabric, device: Device) -> dict[str, Any]:
     """Return one epoch of one path for a device, with the addresses of everybody who takes part."""
-    if any("reassembly" in nf for nf in row.nfs) and _is_agent_older(device, REASSEMBLY_SINCE):
+    if any("reassembly" in nf for nf in row.nfs) and device.is_agent_older(REASSEMBLY_SINCE):
         raise InvalidInputError("", f"update the agent of {device.name} to use an MPTCP-aware NF")
     repliers = [name for name, nf in zip(row.names, row.nfs, strict=True) if nf.get("may_reply")]
-    if repliers and _is_agent_older(device, REPLIES_SINCE):
+    if repliers and device.is_agent_older(REPLIES_SINCE):
         raise InvalidInputError(
             "", f"update the agent of {device.name}: the NF {repliers[0]} replies to senders"
         )

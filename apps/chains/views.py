@@ -6,7 +6,10 @@ from django.contrib.auth.models import User
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 
+from apps.chains.coverage import coverage_of
+from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.forms import AttachmentForm, RolloutForm, ServerForm
+from apps.chains.models import AttachmentPoint
 from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.selectors import chain_get, chain_list, chain_rows, plan_data, plan_list, steering_list
 from apps.chains.selectors.devices import ROLE_TITLES, chain_devices, devices_with_role
@@ -21,6 +24,7 @@ from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.accounts.access import Role, role_required
 from nfvportal.alarms.selectors import alarm_list
 from nfvportal.inventory.guided_form import guided_page
+from nfvportal.inventory.standby import standbys_with
 from nfvportal.jobs.models import Job
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.listing import Choice, Column, listing_of
@@ -170,11 +174,16 @@ def chain(request: HttpRequest, name: str) -> HttpResponse:
     """Show one chain: live state, drawing board, plans."""
     row = chain_get(name)
     rule_types = {one.slug for one in types_of(row.definition) if has_rule_parameters(one)}
+    live = row.deployments.filter(is_active=True).first()
+    point = live and AttachmentPoint.objects.filter(device=live.device_ids.get(CLASSIFIER)).first()
     shown = {
         "chain_name": row.name,
         "chain_title": row.title or row.name,
         "about": f"chain:{row.pk}",
-        "is_live": row.deployments.filter(is_active=True).exists(),
+        "is_live": live is not None,
+        "active_standby": point
+        and standbys_with(CLASSIFIER_ROLE).filter(standby_for=point.device_id, has_taken_over=True).first(),
+        "skipped_networks": list(coverage_of(point).skipped) if point else [],
         "rule_nfs": [nf["name"] for nf in row.definition["nfs"] if nf["type"] in rule_types],
         "steering": steering_list(),
         "baseline": baseline_pair(row),

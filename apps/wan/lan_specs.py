@@ -120,6 +120,7 @@ class LanSpecs:
             forwards=(*map(_forward, forwards), *relayed.values()),
             proxy_addresses=tuple(sorted({each[:-3] for each in own if is_proxy_subnet(each)})),
             counts_usage=counts_usage(row, has_networks=bool(networks)),
+            helpers=tuple(sorted(set(row.connection_helpers))) if row else (),
         )
 
 

@@ -43,6 +43,7 @@ KINDS: Final = {
 SETTINGS: Final = {
     "dns": ("DNS", "dhcp", ("has_resolver", "domain", "name_servers", "forwarded_domains")),
     "policy": ("Select a zone policy", "firewall", ("zone_policy",)),
+    "helpers": ("Connection helpers", "firewall", ("connection_helpers",)),
     "usage": ("Usage records", "usage", ("counts_usage",)),
 }
 

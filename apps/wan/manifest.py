@@ -108,6 +108,7 @@ MANIFEST = AppManifest(
         "apps.wan.reservation_declarations",
     ],
     kernel_needs=KERNEL_NEEDS,
+    routed_networks="apps.wan.selectors.ownership:routed_networks",
     site_networks="apps.wan.selectors.ownership:site_networks",
     events=EVENTS,
     queries=QUERIES | RESERVATION_QUERIES,

@@ -12,6 +12,7 @@ from apps.wan.engine.internet_policy import HEADQUARTERS
 from apps.wan.engine.lan_values import parse_range
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import TRUSTED, ZoneRule, parse_rule
+from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.internet_specs import effective_mode, uses_mode
 from apps.wan.models import GatewayRouting, SitePair
 from apps.wan.selectors.lan import LanStatus, Status
@@ -62,7 +63,7 @@ class _Panels:
         """Yield each panel with its tab."""
         yield "networks", self._networks()
         yield from (("dhcp", each) for each in (self._leases(), self._reserved(), self._dns()))
-        yield from (("firewall", each) for each in (self._rules(), self._forwards()))
+        yield from (("firewall", each) for each in (self._rules(), self._forwards(), self._helpers()))
         if pairs := list(
             self._gateway.pairs_a.select_related("gateway_b__site").order_by("headquarters_rank", "pk")
         ):
@@ -228,6 +229,19 @@ class _Panels:
             rows,
             "No port forwards.",
             actions=self._actions(("Add port forward", "forwards/add/")),
+        )
+
+    def _helpers(self) -> SitePanel:
+        names = self._status.settings.connection_helpers
+        return SitePanel(
+            "Connection helpers",
+            ("Protocol", "Control port"),
+            [[Cell(name.upper()), Cell(str(HELPERS[name][1]))] for name in names],
+            "None. Active FTP, TFTP, and some SIP and PPTP clients need one to pass NAT.",
+            warning="Update the gateway's agent: it ignores these."
+            if names and self._gateway.is_agent_older((0, 11))
+            else "",
+            actions=self._actions(("Edit helpers", "settings/helpers/")),
         )
 
     def _headquarters(self, pairs: Sequence[SitePair]) -> SitePanel:

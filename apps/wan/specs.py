@@ -155,8 +155,14 @@ def _near(devices: Sequence[Device]) -> Q:
 
 def _standby_spec(standby: Standby, device: Device) -> StandbySpec:
     is_first = device == standby.gateway
-    peer_key = standby.word_of(standby.device if is_first else standby.gateway).get("public_key", "")
-    return StandbySpec(standby.vrrp_id, parse_shared("addresses", standby.addresses), is_first, peer_key)
+    peer = standby.word_of(standby.device if is_first else standby.gateway)
+    return StandbySpec(
+        standby.vrrp_id,
+        parse_shared("addresses", standby.addresses),
+        is_first,
+        peer.get("public_key", ""),
+        peer.get("address", ""),
+    )
 
 
 def _drill_spec(drill: Drill, device: Device) -> DrillSpec:

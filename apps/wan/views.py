@@ -18,6 +18,7 @@ from apps.wan.selectors.diagnoses import findings_of, gateway_runs
 from apps.wan.selectors.faults import proxy_warnings
 from apps.wan.selectors.kernel_warnings import pair_warnings
 from apps.wan.selectors.pair_lines import STATES, lines_verdict, pair_lines
+from apps.wan.selectors.takeover import takeover_of
 from apps.wan.services.branch_import import branch_import_start
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
 from apps.wan.specs import link_counts, probe_interval_ms
@@ -160,8 +161,12 @@ def _standby(request: HttpRequest, name: str) -> Standby:
 def _gateways_page(
     request: HttpRequest, standby: Standby, addresses: list[str], error: str = ""
 ) -> HttpResponse:
-    machines = [(each, standby.word_of(each)) for each in (standby.gateway, standby.device) if each]
-    shown = {"standby": standby, "machines": machines, "addresses": "\n".join(addresses), "error": error}
+    shown = {
+        "standby": standby,
+        "takeover": takeover_of(standby),
+        "addresses": "\n".join(addresses),
+        "error": error,
+    }
     return render(request, "wan/gateways.html", shown)
 
 

@@ -1,20 +1,27 @@
 """Two gateways at one site, as the portal sees them."""
 
 from datetime import timedelta
+from importlib import import_module
 from typing import Any
 
 import pytest
+from django.apps import apps as django_apps
+from django.db.models import F
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_settings
 from apps.wan.models import LinkState, SitePair, Standby
 from apps.wan.selectors import pair_data, pair_list, site_addresses
+from apps.wan.selectors.takeover import takeover_of
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
 from apps.wan.specs import gateway_spec, gateway_specs
 from apps.wan.tasks import reconcile_state, record_failover
+from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
+from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import Device, DeviceMark
 from nfvportal.inventory.reported_interfaces import interfaces_report
+from nfvportal.inventory.takeovers import NOT_READY, standby_alarms_sweep
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.demo import failed_event
 from tests.wan.test_alarms import _lasting
@@ -31,12 +38,12 @@ def standby(pair: SitePair) -> Standby:
     return Standby.objects.get()
 
 
-def tell(name: str, is_active: bool, ago_s: int = 0) -> None:
+def tell(name: str, is_active: bool, ago_s: int = 0, **more: object) -> None:
     event = Event.objects.create(
         type="wan.gateway.state",
         device_id=Device.objects.get(name=name).pk,
         at=timezone.now() - timedelta(seconds=ago_s),
-        data={"pairs": [], "twin": {"is_active": is_active, "public_key": KEYS[name]}},
+        data={"pairs": [], "twin": {"is_active": is_active, "public_key": KEYS[name], **more}},
     )
     reconcile_state(event.pk)
 
@@ -125,3 +132,47 @@ def test_what_cannot_work_is_refused(standby: Standby) -> None:
         standby.device = Device.objects.get(name=name)
         with pytest.raises(InvalidInputError, match=r"^device"):
             standby_save(standby=standby, actor="ada")
+
+
+def test_the_inventory_follows_the_election_also_after_an_upgrade(standby):
+    rows = Device.objects.exclude(standby_for=None).values_list("name", "standby_for__name", "has_taken_over")
+    assert rows.get() == ("gw-a2", "gw-a", False)
+    tell("gw-a", True, ago_s=9)
+    tell("gw-a2", True)
+    assert rows.get() == ("gw-a2", "gw-a", True)
+    Device.objects.update(standby_for=None, has_taken_over=False)
+    import_module("apps.wan.migrations.0029_record_standbys").record(django_apps, None)
+    assert rows.get() == ("gw-a2", "gw-a", True)
+
+
+@pytest.mark.parametrize(
+    ("state", "phrase"),
+    [
+        ("working", "through any uplink that has no shared address"),
+        ("missing", "gw-a2 lacks conntrackd"),
+        ("waiting", "gw-a2 does not hear the other gateway"),
+        (["odd"], "gw-a2 has not reported"),
+    ],
+)
+def test_connections_count_as_synchronised_only_if_both_gateways_say_so(standby, state, phrase):
+    Device.objects.update(status="online")
+    SitePair.objects.update(internet_access="local")
+    tell("gw-a", True, sync="working", address="10.1.1.2")
+    tell("gw-a2", False, sync=state, address="1.1.1.1 }")
+    found = takeover_of(Standby.objects.get())
+    assert (phrase in found.ended[0], found.is_synchronised) == (True, state == "working")
+    assert [parse_settings(spec_of(name)).standby.peer_address for name in KEYS] == ["", "10.1.1.2"]
+
+
+def test_a_standby_whose_gateway_role_fails_is_not_ready(standby):
+    Device.objects.update(status="online")
+    tell("gw-a", True)
+    tell("gw-a2", False)
+    marked_reconcile()
+    standby.device.desired_states.update(
+        applied_revision=F("revision"), applied_ok=False, applied_error="no lan1"
+    )
+    standby_alarms_sweep()
+    machine = takeover_of(Standby.objects.get()).machines[1]
+    assert (machine.status, machine.detail) == ("not ready", Alarm.objects.get(kind=NOT_READY).words)
+    assert machine.detail.endswith(" wan.gateway: no lan1.")

@@ -16,6 +16,7 @@ from apps.chains.agent.offload.leftovers import remove_leftovers
 from apps.chains.agent.plane_process import PlaneRole
 from apps.chains.engine.plane.compile import CLASSIFIER
 from nfvportal.agent.role import RoleContext, end_task
+from nfvportal.agent.standby import election_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Link, Netlink
 from nfvportal.linux.syscalls import set_interface_up
@@ -41,6 +42,7 @@ class Classifier(PlaneRole):
         self._bound: list[tuple[str, int, int]] | None = None
         self._links: dict[str, Link | None] = {}
         self._propagation: LinkPropagation | None = None
+        self._election = election_of(context)
         self._error = ""
         self._is_closing = False
         self._reported_status: dict[str, object] | None = None
@@ -72,18 +74,39 @@ class Classifier(PlaneRole):
         """
         attachment = parse_attachment(spec)
         async with self._lock:
-            if attachment is not None:
-                await asyncio.to_thread(_check, attachment)
-            previous = self._wanted, self._attachment
+            # A deployment waits only for the active machine, so the other one must fail closed by itself.
+            is_closed = attachment is not None and attachment.has_standby and attachment.is_guarded
+            blocked = attachment if is_closed and spec.get("rules") else None
+            if not (blocked and self._bound):
+                await asyncio.to_thread(self._kernel.block, blocked)
             try:
-                if attachment is not None and attachment != self._attachment:
-                    await self._rehearse(spec, attachment)
-                await self._adopt(spec, attachment)
-            except (InvalidInputError, OSError):
-                if previous[0] and (previous[1] or attachment):
-                    with contextlib.suppress(InvalidInputError, OSError):
-                        await self._adopt(*previous)
-                raise
+                await self._apply(spec, attachment)
+            finally:
+                if blocked:
+                    await asyncio.to_thread(
+                        self._kernel.block, None if self._runs(spec, blocked) else blocked
+                    )
+
+    def _runs(self, spec: Mapping[str, Any], attachment: Attachment) -> bool:
+        """Whether all networks of a spec pass some version of all its chains."""
+        if not (self._bound and self._spec and self._attachment):
+            return False
+        has_chains = set(spec.get("active", ())) <= set(self._spec.get("active", ()))
+        return has_chains and set(attachment.lans) <= set(self._attachment.lans)
+
+    async def _apply(self, spec: Mapping[str, Any], attachment: Attachment | None) -> None:
+        if attachment is not None:
+            await asyncio.to_thread(_check, attachment)
+        previous = self._wanted, self._attachment
+        try:
+            if attachment is not None and attachment != self._attachment:
+                await self._rehearse(spec, attachment)
+            await self._adopt(spec, attachment)
+        except (InvalidInputError, OSError):
+            if previous[0] and (previous[1] or attachment):
+                with contextlib.suppress(InvalidInputError, OSError):
+                    await self._adopt(*previous)
+            raise
 
     def explain(self, trace: Trace) -> Mapping[str, object]:
         """Return the attachment point, and the rules and epochs that the forwarder follows."""
@@ -91,6 +114,7 @@ class Classifier(PlaneRole):
         return {
             "is_routed": point is not None and point.is_routed,
             "lan": point.lan if point else spec.get("ingress", ""),
+            "other_lans": list(point.others) if point else [],
             "wan": point.wan if point else spec.get("egress", ""),
             "is_bypassing": status.get("is_bypassing", False),
             "is_running": self._is_up.is_set() and self._bound != [],
@@ -106,6 +130,7 @@ class Classifier(PlaneRole):
             self._propagation_end()
             self._wanted, self._attachment = {}, None
             await asyncio.to_thread(self._kernel.prune, None)
+            await asyncio.to_thread(self._kernel.block, None)
             await super().withdraw()
 
     async def close(self) -> None:
@@ -145,6 +170,7 @@ class Classifier(PlaneRole):
                 ]
             if attachment.propagates_link_state and self._propagation is None:
                 self._propagation = LinkPropagation((attachment.lan, attachment.wan), time.monotonic())
+            self._election_follow(attachment)
             await asyncio.to_thread(self._kernel.install, attachment)
             for name in attachment.interfaces:
                 if name != self._held_down:
@@ -187,7 +213,9 @@ class Classifier(PlaneRole):
             async with self._lock:
                 assert self._attachment is not None
                 try:
-                    has_changed = self._links_follow(self._attachment)
+                    has_changed = self._links_follow(self._attachment) | self._election_follow(
+                        self._attachment
+                    )
                     if has_changed or time.monotonic() >= repair_at_s:
                         repair_at_s = time.monotonic() + REPAIR_EVERY_S
                         await self._repair(self._attachment)
@@ -205,11 +233,17 @@ class Classifier(PlaneRole):
             await asyncio.to_thread(self._kernel.install, attachment)
         finally:
             await self._hand_over(attachment)
-        self._error = ""
+        self._error = "; ".join(self._kernel.unattached) if attachment.others else ""
+
+    def _election_follow(self, attachment: Attachment) -> bool:
+        """Return whether this machine has become active or idle."""
+        was_active = self._kernel.is_active
+        self._kernel.is_active = self._election.is_active if attachment.has_standby else True
+        return self._kernel.is_active != was_active
 
     def _links_follow(self, attachment: Attachment) -> bool:
         """Bring recreated interfaces up and propagate link state; return whether an interface has changed."""
-        before, links = self._links, _links_of(attachment.wire or (attachment.lan, *veths.SPLICE))
+        before, links = self._links, _links_of(attachment.wire or (*attachment.lans, *veths.SPLICE))
         self._links = links
         for name in attachment.wire:
             link, old = links[name], before.get(name, links[name])

@@ -23,15 +23,18 @@ from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
 from nfvportal.rest.views import EditViewSet, accepted
 
 
+def _texts(name: str) -> serializers.ListField:
+    help_text = getattr(AttachmentPoint, name).field.help_text
+    return serializers.ListField(child=serializers.CharField(), required=False, help_text=help_text)
+
+
 class AttachmentPointSerializer(StrictModelSerializer):
     """The interfaces at which a device with the role `chains.classifier` takes traffic."""
 
     device = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
-    server_prefixes = serializers.ListField(
-        child=serializers.CharField(),
-        required=False,
-        help_text=AttachmentPoint._meta.get_field("server_prefixes").help_text,
-    )
+    server_prefixes = _texts("server_prefixes")
+    skipped_networks = _texts("skipped_networks")
+    other_interfaces = _texts("other_interfaces")
     variables = serializers.DictField(
         child=serializers.CharField(),
         required=False,

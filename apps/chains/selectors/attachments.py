@@ -12,6 +12,7 @@ from apps.chains.models import Deployment, Plan
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of, is_combined
 from nfvportal.inventory.models import Device, Interface
+from nfvportal.inventory.standby import active_status
 from nfvportal.lib.errors import InvalidInputError
 
 
@@ -83,6 +84,12 @@ def deployments_beside(plan: Plan) -> QuerySet[Deployment]:
         return Deployment.objects.none()
     rows = Deployment.objects.filter(is_installed=True, device_ids__classifier=classifier.pk)
     return rows.exclude(chain=plan.chain_id)
+
+
+def server_statuses(classifier: Device | None) -> dict[Device, str]:
+    """Return the servers on a classifier's fabric in the order of their names, with their active machines' status."""
+    rows = servers_reached(classifier).annotate(active_status=active_status(SERVER_ROLE))
+    return {row: row.active_status for row in rows.order_by("name")}
 
 
 def servers_reached(classifier: Device | None) -> QuerySet[Device]:

@@ -4,13 +4,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from django.db.models import QuerySet
+from django.db.models import Q, QuerySet
 
 from apps.chains.models import AttachmentPoint
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, SWITCH_ROLE, attachment_of, is_combined
 from nfvportal.events.models import Event
 from nfvportal.inventory.answers import Answer, AnswerWord, answers_of
 from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.inventory.standby import active_ids
 
 ROLE_TITLES: Final = {
     CLASSIFIER_ROLE: "Classifier",
@@ -39,7 +40,12 @@ class ChainDevice:
     @property
     def attachment(self) -> AttachmentPoint | None:
         """A classifier's attachment point."""
-        return attachment_of(self.device) if self.role == CLASSIFIER_ROLE else None
+        return attachment_of(self.device.principal(self.role)) if self.role == CLASSIFIER_ROLE else None
+
+    @property
+    def standby_for(self) -> Device | None:
+        """The device from which it inherits the role."""
+        return self.device.standby_for if self.role in self.device.inherited_roles else None
 
     @property
     def cores(self) -> float | None:
@@ -49,8 +55,12 @@ class ChainDevice:
 
 
 def devices_with_role(role: str) -> QuerySet[Device]:
-    """Return the devices that have a role, oldest first."""
-    return Device.objects.filter(roles__contains=[role]).order_by("pk")
+    """Return the devices that have a role, oldest first. A standby that inherits it is no device of its own."""
+    return (
+        Device.objects.filter(roles__contains=[role])
+        .exclude(inherited_roles__contains=[CLASSIFIER_ROLE])
+        .order_by("pk")
+    )
 
 
 def _attachment_reports(device_ids: Iterable[int]) -> dict[int, tuple[str, str]]:
@@ -68,20 +78,25 @@ def _attachment_reports(device_ids: Iterable[int]) -> dict[int, tuple[str, str]]
 
 
 def attachment_errors(device_ids: Iterable[int]) -> dict[int, str]:
-    """Return what broke at attachment points after they were applied, such as a deleted interface. One query."""
-    return {pk: error for pk, (error, _) in _attachment_reports(device_ids).items() if error}
+    """Return what broke at attachment points after they were applied, such as a deleted interface. Two queries."""
+    owners = {active: pk for pk, active in active_ids(device_ids, CLASSIFIER_ROLE).items()}
+    return {owners[pk]: error for pk, (error, _) in _attachment_reports(owners).items() if error}
 
 
 def chain_devices() -> list[ChainDevice]:
     """Return one row per device and role, by name. Five queries."""
-    devices = Device.objects.filter(roles__has_any_keys=list(ROLE_TITLES))
-    devices = devices.select_related("site", "attachment_point").prefetch_related("interfaces")
+    devices = Device.objects.filter(
+        Q(roles__has_any_keys=list(ROLE_TITLES)) | Q(inherited_roles__has_any_keys=list(ROLE_TITLES))
+    )
+    devices = devices.select_related(
+        "site", "attachment_point", "standby_for__attachment_point"
+    ).prefetch_related("interfaces")
     answers = {(row.device, row.role): row for row in answers_of([one.pk for one in devices], ROLE_TITLES)}
     reports = _attachment_reports(device.pk for device in devices)
     rows = []
     for device in devices:
         macs = {interface.name: interface.mac for interface in device.interfaces.all()}
-        for role in (role for role in ROLE_TITLES if role in device.roles):
+        for role in (role for role in ROLE_TITLES if role in device.all_roles):
             readiness = _readiness(device, role, macs, answers.get((device.name, role)))
             if readiness[0] == "up" and role == CLASSIFIER_ROLE:
                 error, offload_error = reports.get(device.pk, ("", ""))

@@ -16,7 +16,9 @@ from django.utils import timezone
 from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.mapping import planned_routes, planned_table
 from apps.chains.models import Deployment, HopLatest, LatencySample
+from apps.chains.specs import SERVER_ROLE
 from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.inventory.standby import active_status
 
 LOSS_WINDOW: Final = timedelta(seconds=30)
 # A lost packet is reported up to 3 s after it was sent, and a healthy server's report can lag by about as much.
@@ -56,7 +58,8 @@ def server_loss(row: Deployment) -> ServerLoss | None:
     if loss_at_s is None:
         return None
     activity = _activity(row)
-    online = Device.objects.filter(pk__in=row.device_ids.values(), status=DeviceStatus.ONLINE)
+    devices = Device.objects.filter(pk__in=row.device_ids.values()).alias(active=active_status(SERVER_ROLE))
+    online = devices.filter(active=DeviceStatus.ONLINE)
     online_ids = set(online.values_list("pk", flat=True))
     unreachable = [
         name

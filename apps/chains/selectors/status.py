@@ -14,8 +14,10 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
 from apps.chains.selectors.reservations import unsettled_chains
 from apps.chains.selectors.stacking import Stacking, live_rules, stackings
+from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.inventory.standby import active_status
 
 _FAULTS = ("chains.packets_lost", "chains.not_attached")
 
@@ -32,9 +34,8 @@ def chain_statuses(names: Sequence[str] | None, owner: str | None, window: timed
     name_of = {row.pk: name for name, row in chains.items()}
     shown = Deployment.objects.filter(chain__in=name_of).order_by("chain_id", "-is_active", "-id")
     deployments = {name_of[row.chain_id]: row for row in shown.distinct("chain_id")}
-    devices = Device.objects.select_related("site").in_bulk(
-        {pk for row in deployments.values() for pk in row.device_ids.values()}
-    )
+    with_status = Device.objects.select_related("site").annotate(active_status=active_status(CLASSIFIER_ROLE))
+    devices = with_status.in_bulk({pk for row in deployments.values() for pk in row.device_ids.values()})
     faults = dict(Alarm.objects.filter(kind__in=_FAULTS, lasts=True).values_list("subject", "words"))
     classifier_ids = {
         row.device_ids[CLASSIFIER] for name, row in deployments.items() if hasattr(chains[name], "managed")
@@ -53,7 +54,7 @@ def chain_statuses(names: Sequence[str] | None, owner: str | None, window: timed
         offline = [
             f"The agent of {one.name} is offline."
             for one in used.values()
-            if one.status == DeviceStatus.OFFLINE
+            if one.active_status == DeviceStatus.OFFLINE
         ]
         classifier = used.pop(CLASSIFIER, None)
         stacking = stacked.get(chain, Stacking()) if chain else Stacking()

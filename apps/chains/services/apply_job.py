@@ -11,11 +11,14 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
+from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.return_path import functions_back, return_number
 from apps.chains.mapping import planned_chain
 from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
 from apps.chains.services import deployments
+from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE
 from nfvportal.events.models import Event
+from nfvportal.inventory.standby import active_ids, standbys_with
 from nfvportal.jobs.runner import JobCancelled, JobHandle
 from nfvportal.lib.errors import InvalidInputError
 
@@ -104,7 +107,8 @@ def install_wait(row: Deployment, progress: Callable[[str], None], checkpoint: C
         InvalidInputError: a device rejects its spec.
         SilentError: there was neither a result nor progress for ``INSTALL_WITHIN_S``.
     """
-    reports = Event.objects.filter(type="chains.progress.state", device_id__in=row.device_ids.values())
+    machines = active_ids(row.device_ids.values(), SERVER_ROLE).values()
+    reports = Event.objects.filter(type="chains.progress.state", device_id__in=machines)
     seen = reports.order_by("id").values_list("id", flat=True).last() or 0
 
     def news() -> Event | bool:
@@ -142,7 +146,7 @@ def remove_run(job: JobHandle) -> dict[str, Any]:
 def _switched(row: Deployment) -> dict[str, Any] | None:
     """Return what the classifier told of the switch, ``None`` while it did not."""
     deployments.devices_note(row)
-    told = _said(row.chain.path or 0, row.epoch, row.created_at)
+    told = _said(row, row.chain.path or 0, row.epoch, row.created_at)
     if told is not None:
         return {name: told.data[name] for name in TOLD if isinstance(told.data.get(name), int | float)}
     # The event may be lost with an agent that was killed; that packets take the epoch says the same.
@@ -157,20 +161,22 @@ def _replies_switched(row: Deployment) -> bool:
     epoch = row.epoch if functions_back(planned_chain(row.plan)) else 0
     if not epoch and (row.previous is None or not functions_back(planned_chain(row.previous.plan))):
         return True
-    return _said(return_number(row.chain.path or 0), epoch, row.created_at) is not None
+    return _said(row, return_number(row.chain.path or 0), epoch, row.created_at) is not None
 
 
 def _drained(row: Deployment) -> bool:
     """Whether the classifier said that packets pass by the chain now: then none of them is under way any more."""
     path, since = row.chain.path or 0, row.live_at or row.created_at
     paths = [path, return_number(path)] if functions_back(planned_chain(row.plan)) else [path]
-    return deployments.devices_note(row) and all(_said(one, 0, since) for one in paths)
+    return deployments.devices_note(row) and all(_said(row, one, 0, since) for one in paths)
 
 
-def _said(path: int, epoch: int, since: datetime) -> Event | None:
+def _said(row: Deployment, path: int, epoch: int, since: datetime) -> Event | None:
     """Return the classifier's word that packets of a path take an epoch; 0: that they pass by."""
     told = {"path": path, "epoch": epoch}
     events = Event.objects.filter(type="chains.epoch_active", created_at__gte=since, data__contains=told)
+    if standby := standbys_with(CLASSIFIER_ROLE).filter(standby_for=row.device_ids[CLASSIFIER]).first():
+        events = events.filter(device_id=standby.pk if standby.has_taken_over else row.device_ids[CLASSIFIER])
     return events.order_by("-id").first()
 
 

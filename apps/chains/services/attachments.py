@@ -5,17 +5,20 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from django.db import transaction
+from django.db.models import Q
 
+from apps.chains.agent.attachment.spec import OTHER_INTERFACES_MAX
 from apps.chains.agent.specs import MAC_ADDRESS
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import prefix_parse
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, FailurePolicy
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
+from apps.chains.standby import peers_mark
 from nfvportal.audit.services import audit_record
 from nfvportal.events.models import Event
 from nfvportal.inputs.config_text import interface_of
 from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device, Interface
+from nfvportal.inventory.models import Device, Interface, LinkKind
 from nfvportal.inventory.services import Actor, entity_save, fields_clean, validation_reported
 from nfvportal.lib.checks import list_of, text_of
 from nfvportal.lib.errors import InvalidInputError
@@ -29,6 +32,9 @@ EDITABLE: Final = (
     "offloads_flows",
     "server_prefixes",
     "variables",
+    "covers_all_networks",
+    "skipped_networks",
+    "other_interfaces",
 )
 SERVER_PREFIXES_MAX: Final = 64
 VARIABLES_MAX: Final = 32
@@ -62,6 +68,7 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
     prefixes = list_of("server_prefixes", point.server_prefixes, 0, SERVER_PREFIXES_MAX)
     point.server_prefixes = [prefix_parse("server_prefixes", prefix) for prefix in prefixes]
     _check(point)
+    _check_networks(point)
     with validation_reported(point):
         fields_clean(point)
         point.save(update_fields=EDITABLE if before else None)
@@ -143,6 +150,22 @@ def _check(point: AttachmentPoint) -> None:
     _check_variables(point.variables)
 
 
+def _check_networks(point: AttachmentPoint) -> None:
+    for field in ("skipped_networks", "other_interfaces"):
+        names = list_of(field, getattr(point, field), 0, OTHER_INTERFACES_MAX // 2)
+        if names and point.mode != AttachmentMode.ROUTED:
+            raise InvalidInputError(field, "is for routed mode only")
+    if point.skipped_networks and not point.covers_all_networks:
+        raise InvalidInputError("skipped_networks", "applies only if all networks are inspected")
+    for name in point.skipped_networks:
+        text_of("skipped_networks", name, 32, 1)
+    for name in point.other_interfaces:
+        ends = point.device.interfaces.filter(name=interface_of("other_interfaces", name))
+        is_uplink = ends.filter(Q(links_a__kind=LinkKind.WAN) | Q(links_b__kind=LinkKind.WAN)).exists()
+        if is_uplink or name in (FABRIC, point.wan_interface, point.lan_interface):
+            raise InvalidInputError("other_interfaces", f"{name} is not a further LAN interface")
+
+
 def _check_variables(variables: object) -> None:
     if not isinstance(variables, dict) or len(variables) > VARIABLES_MAX:
         raise InvalidInputError("variables", f"must be at most {VARIABLES_MAX} names with their values")
@@ -166,5 +189,4 @@ def fabric_follow(*, event: Event) -> None:
         if interface.mac != mac:
             interface.mac = str(mac)
             entity_save(entity=interface, actor=f"agent of {device.name}")
-            held = Deployment.objects.filter(is_installed=True).values_list("device_ids", flat=True)
-            devices_mark(pk for ids in held if device.pk in ids.values() for pk in ids.values())
+            peers_mark(device.principal(CLASSIFIER_ROLE))

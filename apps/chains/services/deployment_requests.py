@@ -13,7 +13,7 @@ from django.db.models import Exists, OuterRef, QuerySet, Subquery
 from apps.chains.formats.definition import Definition
 from apps.chains.mapping import definition_of
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentRequest
-from apps.chains.selectors.attachments import classifier_for, servers_reached
+from apps.chains.selectors.attachments import classifier_for, server_statuses
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.nf_reports import params_check
 from apps.chains.selectors.rule_sets import empty_rule_sets
@@ -26,6 +26,7 @@ from apps.chains.services.plans import plan_make
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.models import DeviceStatus
+from nfvportal.inventory.standby import active_machine
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.jobs.services import job_start
@@ -158,7 +159,8 @@ def are_devices_connected(chain: Chain) -> bool:
         classifier = classifier_for(definition_of(chain))
     except InvalidInputError:
         return False
-    servers = set(servers_reached(classifier).values_list("status", flat=True))
+    servers = set(server_statuses(classifier).values())
+    classifier = active_machine(classifier, CLASSIFIER_ROLE)
     return DeviceStatus.ONLINE in {classifier.status} & servers and DeviceStatus.UNKNOWN not in servers
 
 

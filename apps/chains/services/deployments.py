@@ -30,9 +30,10 @@ from apps.chains.services.holds import hold_reasons
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, SWITCH_ROLE, is_combined, servers_of
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
-from nfvportal.inventory.answers import AnswerWord, answers_of
+from nfvportal.inventory.answers import AnswerWord
 from nfvportal.inventory.desired_states import devices_mark, roles_mark
 from nfvportal.inventory.models import DeviceStatus, Interface
+from nfvportal.inventory.standby import active_answers, active_machine
 from nfvportal.jobs.each import for_each
 from nfvportal.jobs.models import Job
 from nfvportal.lib.errors import InvalidInputError
@@ -85,7 +86,7 @@ def _devices_of(plan: Plan) -> dict[str, int]:
     ends = Interface.objects.filter(device__in=devices.values(), name=FABRIC).exclude(mac="")
     known = set(ends.values_list("device_id", flat=True))
     for device in devices.values():
-        if device.status == DeviceStatus.OFFLINE:
+        if active_machine(device, CLASSIFIER_ROLE).status == DeviceStatus.OFFLINE:
             raise InvalidInputError("plan", f"needs {device.name}, whose agent is offline")
         if device.pk not in known and not is_combined(device):
             raise InvalidInputError("plan", f"{device.name} needs an interface {FABRIC} with a MAC address")
@@ -258,7 +259,8 @@ def devices_note(row: Deployment) -> bool:
         InvalidInputError: a device refuses, or cannot be told; names it and why.
     """
     servers = [pk for name, pk in row.device_ids.items() if name != CLASSIFIER]
-    answers = answers_of([row.device_ids[CLASSIFIER]], [CLASSIFIER_ROLE]) + answers_of(servers, [SERVER_ROLE])
+    answers = active_answers([row.device_ids[CLASSIFIER]], CLASSIFIER_ROLE)
+    answers += active_answers(servers, SERVER_ROLE)
     said: dict[str, dict[str, Any]] = {}
     for answer in answers:
         is_no = answer.word in (AnswerWord.REFUSED, AnswerWord.INCOMPLETE)

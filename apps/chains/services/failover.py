@@ -26,8 +26,8 @@ from nfvportal.alarms.services import alarm_clear, alarm_report, alarms_clear_wh
 from nfvportal.celery import app
 from nfvportal.events.models import Event
 from nfvportal.events.services import event_publish
-from nfvportal.inventory.answers import answers_of
 from nfvportal.inventory.models import Device
+from nfvportal.inventory.standby import active_answers
 from nfvportal.jobs.each import for_each
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.jobs.services import job_start
@@ -161,7 +161,7 @@ def _has_recovered(server: Device, failover: Event) -> bool:
     if failover.data["is_fabric_fault"]:
         starts = Event.objects.filter(type="inventory.device_online", subject=server.name, at__gt=failover.at)
         return starts.exists()
-    return all(answer.is_applied for answer in answers_of([server.pk], [SERVER_ROLE]))
+    return all(answer.is_applied for answer in active_answers([server.pk], SERVER_ROLE))
 
 
 def _blocked() -> QuerySet[Alarm]:

@@ -9,8 +9,9 @@ from apps.chains.services.alarms import key_of
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.inventory.answers import AnswerWord, answers_of
+from nfvportal.inventory.answers import AnswerWord
 from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.inventory.standby import active_answers, active_ids, active_machine, active_status
 
 PACKETS_LOST: Final = "chains.packets_lost"
 NOT_ATTACHED: Final = "chains.not_attached"
@@ -25,13 +26,14 @@ def loss_check(chain: Chain, before: LatencySample, now: LatencySample) -> None:
     lost, passed = grown("timed_out"), grown("out", "dropped")
     # Losses from before a switchover say nothing about the servers of the new epoch.
     if lost > passed and (row := chain.deployments.filter(is_active=True, epoch=before.epoch).first()):
+        classifier_id = row.device_ids[CLASSIFIER]
         alarm_report(
             kind=PACKETS_LOST,
             key=key_of(chain),
             subject=chain.name,
             words=f"Packets enter the chain and do not leave it: {_cause(row)}.",
             data={"chain": chain.name},
-            device_id=row.device_ids[CLASSIFIER],
+            device_id=active_ids([classifier_id], CLASSIFIER_ROLE)[classifier_id],
         )
     elif passed:
         alarm_clear(kind=PACKETS_LOST, key=key_of(chain))
@@ -39,7 +41,7 @@ def loss_check(chain: Chain, before: LatencySample, now: LatencySample) -> None:
 
 def _cause(row: Deployment) -> str:
     server_ids = [row.device_ids[name] for name in row.servers]
-    answers = {answer.device: answer for answer in answers_of(server_ids, [SERVER_ROLE])}
+    answers = {answer.device: answer for answer in active_answers(server_ids, SERVER_ROLE)}
     servers = Device.objects.filter(pk__in=server_ids, roles__contains=[SERVER_ROLE])
     if servers.count() < len(server_ids):
         return "one of its servers was deleted or lost its role. Plan and apply the chain again"
@@ -66,14 +68,16 @@ def attachments_check() -> None:
     failed = {names[pk]: f"{names[pk]}: {error}" for pk, error in attachment_errors(names).items()}
     failed |= {
         answer.device: f"{answer.device} failed: {answer.reason}"
-        for answer in answers_of(names, [CLASSIFIER_ROLE])
+        for answer in active_answers(names, CLASSIFIER_ROLE)
         if answer.word in (AnswerWord.REFUSED, AnswerWord.INCOMPLETE)
     }
-    for device in classifiers.filter(status=DeviceStatus.OFFLINE).select_related("attachment_point"):
+    offline = classifiers.alias(active=active_status(CLASSIFIER_ROLE)).filter(active=DeviceStatus.OFFLINE)
+    for device in offline.select_related("attachment_point"):
         effect = (
             "passes unfiltered" if attachment_of(device).on_failure == FailurePolicy.OPEN else "is blocked"
         )
-        failed[device.name] = f"the agent of {device.name} is offline; if it is down, traffic {effect}"
+        machine = active_machine(device, CLASSIFIER_ROLE)
+        failed[device.name] = f"the agent of {machine} is offline; if it is down, traffic {effect}"
     reported = set(Alarm.objects.filter(kind=NOT_ATTACHED, lasts=True).values_list("key", flat=True))
     for row in rows:
         name, key = names.get(row.device_ids[CLASSIFIER]), key_of(row.chain)

@@ -22,14 +22,14 @@ _TEXTS: Final = ("type", "source", *ALARMS)
 @transaction.atomic
 def nf_health_record(*, event: Event) -> None:
     """Follow a server's newest report. An NF that is starting keeps its alarms."""
-    device = Device.objects.filter(pk=event.device_id or 0, roles__contains=[SERVER_ROLE]).first()
-    if device is None:
+    device = Device.objects.filter(pk=event.device_id or 0).first()
+    if device is None or SERVER_ROLE not in device.all_roles:
         return
     report, _ = ServerReport.objects.select_for_update().get_or_create(device=device)
     reported = Event.objects.filter(type=event.type, device_id=device.pk).latest("id").data.get("nfs")
     if not isinstance(reported, dict):
         return
-    own = own_instances(device.pk, reported)
+    own = own_instances(device.principal(SERVER_ROLE).pk, reported)
     report.nfs = {name: _row(nf) for name, nf in reported.items() if name in own and isinstance(nf, dict)}
     report.save(update_fields=["nfs"])
     chains = Chain.objects.filter(deployments__is_installed=True)

@@ -15,14 +15,15 @@ from apps.chains.engine.planning.room import cores_of
 from apps.chains.engine.planning.routes import plan_routes, split_by
 from apps.chains.formats.definition import Definition
 from apps.chains.mapping import planned_routes, rule_of
-from apps.chains.selectors.attachments import servers_reached
+from apps.chains.selectors.attachments import server_statuses
 from apps.chains.selectors.devices import attachment_errors
 from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_servers
 from apps.chains.selectors.reservations import plans_at, plans_on
 from apps.chains.services.calibration import constants_now, known_now
 from apps.chains.services.plans import chain_to_plan, cores_used, servers_at_hand
-from apps.chains.specs import can_stack
+from apps.chains.specs import CLASSIFIER_ROLE, can_stack
 from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.inventory.standby import active_machine
 
 # A chain gets as many instances as keep its busiest NF below this load.
 LOAD_MAX: Final = 0.7
@@ -57,9 +58,9 @@ class Place:
         self._constants = constants_now(name)
         self.rate_bps = round(self._chain.rate_pps * self._chain.packet_bytes * 8)
 
-        online = set(
-            servers_reached(classifier).filter(status=DeviceStatus.ONLINE).values_list("name", flat=True)
-        )
+        online = {
+            each.name for each, status in server_statuses(classifier).items() if status == DeviceStatus.ONLINE
+        }
         self._servers = [server for server in servers_at_hand(classifier) if server.name in online]
         others = list(plans_on(online).exclude(chain__name=name))
         self._nf_counts = Counter(
@@ -79,7 +80,7 @@ class Place:
     def _find_obstacle(self, chain_count: int) -> Infeasible | None:
         """Return what rules the place out at any rate."""
         device = self._classifier
-        if device.status != DeviceStatus.ONLINE:
+        if active_machine(device, CLASSIFIER_ROLE).status != DeviceStatus.ONLINE:
             return Infeasible("device", f"The agent of {device.name} is not connected.")
         if error := attachment_errors([device.pk]).get(device.pk):
             return Infeasible("device", f"{device.name} has a fault: {error}.")

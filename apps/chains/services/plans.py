@@ -37,7 +37,7 @@ from apps.chains.mapping import (
 )
 from apps.chains.models import Chain, Deployment, NfType, Plan
 from apps.chains.selectors import implementations_by_type
-from apps.chains.selectors.attachments import classifier_for, servers_reached
+from apps.chains.selectors.attachments import classifier_for, server_statuses
 from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_servers
 from apps.chains.selectors.reservations import plans_on
 from apps.chains.services.analysis import types_of
@@ -47,8 +47,9 @@ from apps.chains.services.chains import Actor, name_of
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.accounts.sealing import with_sealed_secrets
 from nfvportal.events.services import event_publish
-from nfvportal.inventory.answers import AnswerWord, answers_of
+from nfvportal.inventory.answers import AnswerWord
 from nfvportal.inventory.models import Device, DeviceStatus, Link
+from nfvportal.inventory.standby import active_answers
 from nfvportal.lib.errors import InvalidInputError
 
 # An answer while the browser waits; longer chains are planned by a job.
@@ -211,8 +212,8 @@ def _classifier(definition: Definition) -> Device | None:
 
 def servers_at_hand(classifier: Device | None = None) -> tuple[Server, ...]:
     """Return the servers that a plan may use: a classifier reaches them, and they are neither offline nor failed."""
-    reached = list(servers_reached(classifier).exclude(status=DeviceStatus.OFFLINE).order_by("name"))
-    answers = answers_of([device.pk for device in reached], [SERVER_ROLE])
+    reached = [each for each, status in server_statuses(classifier).items() if status != DeviceStatus.OFFLINE]
+    answers = active_answers([device.pk for device in reached], SERVER_ROLE)
     failed = {answer.device for answer in answers if answer.word == AnswerWord.REFUSED}
     devices = [device for device in reached if device.name not in failed]
     links: dict[int, list[Link]] = {device.pk: [] for device in devices}

@@ -24,6 +24,7 @@ from apps.chains.services.rule_sets import host_of, key_of, rollout_start, versi
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.inventory.desired_states import roles_mark
+from nfvportal.inventory.standby import active_ids
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.notices.downloads import download
@@ -155,9 +156,8 @@ def _check_stage(job: JobHandle, stage: Sequence[Deployment], pause_s: int, rati
         )
         if after is not None and after > 0.5 + (before or 0):
             raise InvalidInputError(row.chain.name, f"its NFs dropped {after:.0%} of its packets")
-        for nfs in ServerReport.objects.filter(device__in=row.device_ids.values()).values_list(
-            "nfs", flat=True
-        ):
+        machines = active_ids(row.device_ids.values(), SERVER_ROLE).values()
+        for nfs in ServerReport.objects.filter(device__in=machines).values_list("nfs", flat=True):
             for instance, nf in nfs.items():
                 if instance.startswith(f"{row.chain.name}/") and nf.get("is_mostly_skipped") and pause_s:
                     raise InvalidInputError(instance, nf["rules"])

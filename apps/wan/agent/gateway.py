@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from apps.wan.agent.connection_helpers.part import HelpersPart
 from apps.wan.agent.diagnostics.part import DiagnosticsPart
 from apps.wan.agent.failover_tests.part import FailoverTestsPart
 from apps.wan.agent.forwarding.part import ForwardingPart
@@ -24,7 +25,7 @@ from apps.wan.agent.qos.part import DuplicationPart, NamesPart, QueuesPart, Stee
 from apps.wan.agent.reservations.part import ReservationReportsPart, ReservationsPart
 from apps.wan.agent.routing.part import BgpPart
 from apps.wan.agent.shared.part import GatewayState, Part
-from apps.wan.agent.standby.part import StandbyPart
+from apps.wan.agent.standby.part import ConnectionSyncPart, StandbyPart
 from apps.wan.agent.subflows.part import SubflowsPart
 from apps.wan.agent.tunnels.part import TunnelsPart
 from apps.wan.agent.usage.part import UsagePart
@@ -56,11 +57,12 @@ class Gateway:
         self._headquarters = HeadquartersPart(context, state)
         self._links = links = LinksPart(context, state, self._report_state)
         self._routes = SiteRoutesPart(links)
+        standby = StandbyPart(context, state)
         queues = QueuesPart(context, state)
         reservations = ReservationsPart(context, state, queues.queues)
         # In this order: a part may use what those before it have put into the state.
         self._parts: tuple[Part, ...] = (
-            StandbyPart(context, state),
+            standby,
             self._headquarters,
             ZonesPart(context, state),
             NetworksPart(context, state),
@@ -82,6 +84,8 @@ class Gateway:
             queues,
             ReservationReportsPart(reservations),
             SubflowsPart(context, state, links.rerouter.mapping),
+            HelpersPart(context, state),
+            ConnectionSyncPart(standby),
             UsagePart(context, state),
             DiagnosticsPart(context, state),
         )

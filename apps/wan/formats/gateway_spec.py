@@ -18,6 +18,7 @@ from apps.wan.formats.pair_spec import MAX_LEARNED, MAX_LISTED, MAX_PAIR_NUMBER,
 from nfvportal.inputs.records import (
     OMIT,
     Key,
+    address,
     items,
     pattern,
     prefix,
@@ -35,6 +36,7 @@ MAX_NEIGHBOURS: Final = 8
 MAX_AS: Final = 2**32 - 2
 # The middle line of a PEM file.
 STANDBY_KEY: Final = re.compile("[A-Za-z0-9+/]{59}=|")
+SYNC_PORT: Final = 3780
 UNNUMBERED: Final = 0
 """The number of the one pair in a spec without ``pairs``."""
 # BIRD's strings have no escapes in common across its versions.
@@ -70,12 +72,14 @@ class StandbySpec:
         addresses: (interface, address with length) that the active one holds. VRRP uses the first interface.
         is_first: whether the site had this one before.
         peer_key: public key of the other one; empty until that one has reported it.
+        peer_address: likewise, its own address on the first interface.
     """
 
     number: Annotated[int, whole(1, 255)]
     addresses: Annotated[tuple[tuple[str, str], ...], parse_shared]
     is_first: Annotated[bool, flag_of]
     peer_key: Annotated[str, pattern(STANDBY_KEY, "a public key of X25519, or empty")]
+    peer_address: Annotated[str, address(4), OMIT] = ""
 
     def to_json(self) -> dict[str, Any]:
         """Return it as JSON values."""

@@ -31,6 +31,8 @@ MAX_VLAN: Final = 4094
 LEASE_MINUTES: Final = (2, 43_200)
 PROVIDERS, HEADQUARTERS = "providers", "headquarters"
 PROTOCOLS: Final = {"tcp": ("tcp",), "udp": ("udp",), "both": ("tcp", "udp")}
+# The kernel's connection helpers, with the protocols and port of their control connections.
+HELPERS: Final = {"ftp": ("tcp", 21), "tftp": ("udp", 69), "sip": ("both", 5060), "pptp": ("tcp", 1723)}
 _PORT: Final = whole(1, 65_535)
 
 
@@ -155,6 +157,7 @@ class LanSpec:
     forwards: Annotated[tuple[Forward, ...], items(record(Forward), 0, MAX_FORWARDS), OMIT] = ()
     proxy_addresses: Annotated[tuple[str, ...], items(address(4), 0, MAX_SUBNETS), OMIT] = ()
     counts_usage: Annotated[bool, flag_of, OMIT] = False
+    helpers: Annotated[tuple[str, ...], items(choice(*HELPERS), 0, len(HELPERS)), OMIT] = ()
 
     @property
     def has_resolver(self) -> bool:

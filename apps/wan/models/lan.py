@@ -196,6 +196,12 @@ class LanSettings(models.Model):
         default=True,
         help_text="Record the top hosts and destinations. Turning it off deletes the records.",
     )
+    connection_helpers = models.JSONField(
+        default=list,
+        db_default=[],
+        blank=True,
+        help_text="Any of ftp, tftp, sip and pptp. A helper lets hosts open ports: enable only those that you need.",
+    )
 
     class Meta:
         verbose_name = verbose_name_plural = "LAN settings"

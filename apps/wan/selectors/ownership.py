@@ -4,8 +4,11 @@ from collections.abc import Collection, Iterable, Iterator
 
 from django.db.models import Q, QuerySet
 
+from apps.wan.engine.site_prefixes import containing
 from apps.wan.models import LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
 from apps.wan.selectors import gateway_id_of
+from nfvportal.inventory.models import Device, LinkKind
+from nfvportal.inventory.selectors import links_of
 
 
 def own_pairs(device_id: int, names: Collection[str | int]) -> Iterable[str]:
@@ -32,6 +35,19 @@ def site_networks() -> Iterator[tuple[int, str]]:
         yield from ((site, address) for address in addresses if address)
     remote = SitePair.objects.order_by().values_list("gateway_b__site", "remote_prefixes").distinct()
     yield from ((site, prefix) for site, prefixes in remote for prefix in prefixes)
+
+
+def routed_networks(gateway: Device) -> dict[str, str]:
+    """Return name -> interface of a gateway's networks. A LAN that its system configures is named by its interface."""
+    networks = {row.name: row.device for row in LanNetwork.objects.filter(gateway=gateway)}
+    subnets = list(VirtualSubnet.objects.filter(pair__gateway_a=gateway).values_list("prefix", flat=True))
+    uplinks = {
+        pk for link in links_of(gateway.pk) if link.kind == LinkKind.WAN for pk in (link.a_id, link.b_id)
+    }
+    for row in gateway.interfaces.exclude(pk__in=uplinks).exclude(name__in=["lo", *networks.values()]):
+        if any(containing(address.partition("/")[0], subnets) for address in row.addresses):
+            networks.setdefault(row.name, row.name)
+    return networks
 
 
 def _pairs_at(device_id: int) -> QuerySet[SitePair]:

@@ -63,7 +63,15 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
     ),
     LanSettings: Table(
         "lan_settings",
-        ("zone_policy", "has_resolver", "domain", "name_servers", "forwarded_domains", "counts_usage"),
+        (
+            "zone_policy",
+            "has_resolver",
+            "domain",
+            "name_servers",
+            "forwarded_domains",
+            "counts_usage",
+            "connection_helpers",
+        ),
         lan_checks.settings_clean,
     ),
     ZonePolicy: Table("zone_policy", ("name", "rules"), lan_checks.policy_clean),

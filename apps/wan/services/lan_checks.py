@@ -14,7 +14,7 @@ from apps.wan.engine.dhcp_options import check_option
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import MAX_RULES, ZONES, parse_rule, ports_text
 from apps.wan.formats.gateway_spec import parse_unicast
-from apps.wan.formats.lan_spec import MAX_DOMAINS, MAX_HOSTS, MAX_NETWORKS, MAX_OPTIONS, MAX_SOURCES
+from apps.wan.formats.lan_spec import HELPERS, MAX_DOMAINS, MAX_HOSTS, MAX_NETWORKS, MAX_OPTIONS, MAX_SOURCES
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
 from apps.wan.lan_specs import site_prefixes
 from apps.wan.models import VirtualSubnet, prefix_overlaps
@@ -24,7 +24,7 @@ from nfvportal.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
 from nfvportal.inputs.records import address, prefix
 from nfvportal.inputs.values import parse_mac, parse_port_range, quoted
 from nfvportal.inventory.models import Link, Site
-from nfvportal.lib.checks import list_of
+from nfvportal.lib.checks import choice_of, list_of
 from nfvportal.lib.errors import InvalidInputError
 
 
@@ -108,6 +108,7 @@ def settings_clean(row: LanSettings) -> None:
     row.forwarded_domains = _each(
         "forwarded_domains", row.forwarded_domains, values.parse_forwarded_domain, MAX_DOMAINS
     )
+    row.connection_helpers = _each("connection_helpers", row.connection_helpers, _helper, 2 * len(HELPERS))
     own = {each.partition("/")[0] for each in shared_addresses(row.gateway)}
     forwarded = [each.partition("=")[2] for each in row.forwarded_domains]
     for field, servers in (("name_servers", row.name_servers), ("forwarded_domains", forwarded)):
@@ -119,6 +120,10 @@ def settings_clean(row: LanSettings) -> None:
         raise InvalidInputError("forwarded_domains", "needs the DNS resolver")
     if LanSettings.objects.filter(gateway=row.gateway).exclude(pk=row.pk).exists():
         raise InvalidInputError("gateway", f"{row.gateway} already has LAN settings")
+
+
+def _helper(field: str, value: object) -> str:
+    return choice_of(field, str(value).lower(), tuple(HELPERS))
 
 
 def policy_clean(row: ZonePolicy) -> None:

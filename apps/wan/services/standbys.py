@@ -1,6 +1,8 @@
 """Sites with two gateways. Everywhere else in the portal, what the second one tells counts as told by the first."""
 
 from collections.abc import Collection
+from contextlib import suppress
+from ipaddress import IPv4Address
 from typing import Any, Final
 
 from django.db import transaction
@@ -9,6 +11,7 @@ from django.db.models import Q
 from apps.wan.engine.addresses import parse_shared
 from apps.wan.formats.gateway_spec import STANDBY_KEY
 from apps.wan.models import SitePair, Standby
+from apps.wan.selectors.takeover import SYNC_STATES, UPLINK_STATES
 from apps.wan.services.announcements import announce_pairs
 from apps.wan.specs import pairs_of_device
 from nfvportal.alarms.models import Alarm
@@ -21,10 +24,12 @@ from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.enrolment import enrolment_open
 from nfvportal.inventory.models import DesiredState, Device, DeviceKind, DeviceStatus
 from nfvportal.inventory.services import Actor, entity_save
+from nfvportal.inventory.takeovers import standby_set
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.southbound.sample_rows import Batch, keeps_limits, text
 
 BOTH_ACTIVE: Final = "wan.both_active"
+_HEALTH: Final = {"uplinks": tuple(UPLINK_STATES), "sync": tuple(SYNC_STATES)}
 TWIN: Final = Batch(
     "twin",
     {
@@ -61,6 +66,7 @@ def standby_save(*, standby: Standby, actor: Actor) -> Standby:
         _check(standby)
         standby.addresses = ["=".join(each) for each in parse_shared("addresses", standby.addresses)]
         standby.save(update_fields=["device", "addresses", "router_id"] if stored else None)
+        _election_record(standby)
         _tell(stored, standby, actor)
     return standby
 
@@ -96,6 +102,12 @@ def standby_delete(*, standby: Standby, actor: Actor) -> None:
         alarm_clear(kind=BOTH_ACTIVE, key=f"device:{standby.gateway_id}")
         _tell(standby, None, actor)
         standby.delete()
+
+
+def _election_record(standby: Standby) -> None:
+    standby_set(
+        device=standby.gateway, standby=standby.device, has_taken_over=standby.at_work != standby.gateway
+    )
 
 
 def _check(standby: Standby) -> None:
@@ -151,10 +163,14 @@ def turn_take(*, event: Event) -> None:
             return
         # An agent that starts has not read its key yet.
         word["public_key"] = word["public_key"] or known.get("public_key", "")
+        word |= {name: told[name] for name, states in _HEALTH.items() if told.get(name) in states}
+        if address := _ipv4(told.get("address")) or known.get("address"):
+            word["address"] = address
         former = standby.at_work
         standby.told[str(event.device_id)] = word
         standby.save(update_fields=["told"])
-        if word["public_key"] != known.get("public_key"):
+        _election_record(standby)
+        if any(word.get(name) != known.get(name) for name in ("public_key", "address")):
             devices_mark([standby.gateway_id, standby.device_id])
         if (now := standby.at_work) != former:
             event_publish(
@@ -163,6 +179,12 @@ def turn_take(*, event: Event) -> None:
             )  # fmt: skip
             announce_pairs(pairs_of_device(standby.gateway))
             devices_mark([standby.gateway_id, standby.device_id])  # the other one gets the DHCP leases now
+
+
+def _ipv4(value: object) -> str:
+    with suppress(ValueError):
+        return str(IPv4Address(str(value)))
+    return ""
 
 
 def standbys_compare() -> None:

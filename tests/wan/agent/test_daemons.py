@@ -84,8 +84,8 @@ def test_shared_addresses_survive_a_modem_that_is_late_or_returns(tmp_path):
             wait_until(lambda: holds(FIRST.addresses), "the LAN has its gateway", every_s=0.2)
             plug_in_modem()
             wait_until(lambda: holds(spec.addresses), "the uplink has its address", every_s=0.2)
-        assert process_end(int((tmp_path / "keepalived.pid").read_text()), signal.SIGTERM, PATIENCE_S)
-        assert held_addresses().isdisjoint(spec.addresses), "keepalived also gives up a restored address"
+        ip("link set lan0 down")
+        wait_until(lambda: not holds(spec.addresses[-1:]), "an idle gateway gives it up", every_s=0.2)
     finally:
         Vrrp(tmp_path).reconcile(None)
 

@@ -37,3 +37,10 @@ def test_the_headquarters_takes_connections_as_long_as_ways_come_however_fast_th
             await running
 
     asyncio.run(use())
+
+
+async def test_an_older_peer_gets_only_the_addresses_and_is_not_waited_for():
+    near, far = socket.socketpair(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    with near, far:
+        assert await proxy_process._call_over(near, ("10.1.1.20", 1), ("10.2.0.10", 80))
+        assert far.recv(99).hex() == "0a01011400010a02000a0050"

@@ -9,7 +9,7 @@ from apps.chains.agent.attachment.programs import ip_rows
 from apps.chains.agent.attachment.spec import Attachment
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import require_program
-from nfvportal.linux.netlink import Netlink
+from nfvportal.linux.netlink import Link, Netlink
 
 _CAPABILITIES: Final = {"CAP_NET_ADMIN": 12, "CAP_NET_RAW": 13}
 _MASTERS: Final = {"bridge": "bridge", "bond": "bond", "team": "team", "openvswitch": "Open vSwitch datapath"}
@@ -41,17 +41,22 @@ def interfaces_check(netlink: Netlink, attachment: Attachment) -> None:
         InvalidInputError: one is missing or unfit.
     """
     for field, name in zip(("ingress", "egress"), attachment.interfaces, strict=False):
-        link = netlink.link(name)
-        if link is None:
-            raise InvalidInputError(field, f"{name} does not exist")
-        if link.name != name:
-            raise InvalidInputError(field, f"{name} is an alternative name: use {link.name}")
-        if not link.is_ethernet:
-            raise InvalidInputError(field, f"{name} is not an Ethernet interface")
-        if link.master:
-            master = socket.if_indextoname(link.master)
-            kind = _MASTERS.get(link.master_kind, link.master_kind or "interface")
-            raise InvalidInputError(field, f"{name} is a port of {kind} {master}")
+        if problem := unfitness(name, netlink.link(name)):
+            raise InvalidInputError(field, problem)
+
+
+def unfitness(name: str, link: Link | None) -> str:
+    """Return why frames cannot be taken from an interface; empty if they can."""
+    if link is None:
+        return f"{name} does not exist"
+    if link.name != name:
+        return f"{name} is an alternative name: use {link.name}"
+    if not link.is_ethernet:
+        return f"{name} is not an Ethernet interface"
+    if link.master:
+        kind = _MASTERS.get(link.master_kind, link.master_kind or "interface")
+        return f"{name} is a port of {kind} {socket.if_indextoname(link.master)}"
+    return ""
 
 
 def _privileges_check() -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from apps.chains.agent.attachment import rules, veths
-from apps.chains.agent.attachment.checks import interfaces_check
+from apps.chains.agent.attachment.checks import interfaces_check, unfitness
 from apps.chains.agent.attachment.programs import reported, run
 from apps.chains.agent.attachment.public_addresses import public_addresses_ensure
 from apps.chains.agent.attachment.spec import Attachment
@@ -35,15 +35,19 @@ class AttachmentKernel:
     Attributes:
         lease_until_s: monotonic time until which the forwarder counts as working.
         is_bypass_armed: whether the fail-open rules were in the kernel at the last check.
+        unattached: why some of the further LAN interfaces were left out then.
+        is_active: as in ``nfvportal.agent.standby.Election``.
     """
 
     def __init__(self, record_path: Path) -> None:
         self.lease_until_s = 0.0
         self.is_bypass_armed = False
+        self.unattached: list[str] = []
+        self.is_active: bool | None = True
         self._path = record_path
         # The thread of a cancelled renewal goes on, and must not overtake the write that ends the lease.
         self._leasing = threading.Lock()
-        self._table = NftTable(rules.TABLE)
+        self._table, self._block = NftTable(rules.TABLE), NftTable(rules.BLOCK_TABLE)
         self._guard = Guard(record_path.parent, "chain")
         # What the tables were last made from.
         self._source: object = None
@@ -61,8 +65,9 @@ class AttachmentKernel:
                 links = {name: _link(netlink, name) for name in attachment.interfaces}
                 self._record_extend(attachment, links)
                 if attachment.is_routed:
-                    veths.splice_ensure(netlink, links[attachment.lan])
-                    links |= {name: _link(netlink, name) for name in veths.SPLICE}
+                    others = self._others(netlink, attachment)
+                    veths.splice_ensure(netlink, links[attachment.lan], list(others.values()))
+                    links |= others | {name: _link(netlink, name) for name in veths.SPLICE}
                 self._tables_ensure(attachment, links)
             except (InvalidInputError, OSError):
                 self.is_bypass_armed = False
@@ -73,8 +78,22 @@ class AttachmentKernel:
             if not links[name].is_promiscuous:
                 run("ip", "link", "set", "dev", name, "promisc", "on")
         # No route can be added over an interface that is down.
-        if attachment.public_addresses and links[attachment.lan].is_up:
-            public_addresses_ensure(attachment)
+        if attachment.public_addresses and links[attachment.lan].is_up and self.is_active is not None:
+            public_addresses_ensure(attachment, is_active=self.is_active)
+
+    def block(self, attachment: Attachment | None) -> None:
+        """Stop the traffic of an attachment point's networks, also after a boot; ``None`` ends that."""
+        with reported():
+            self._block.ensure(rules.block_of(attachment) if attachment else "")
+        if attachment:
+            self._guard_ensure(attachment)
+
+    def _others(self, netlink: Netlink, attachment: Attachment) -> dict[str, Link]:
+        """Return the further LAN interfaces that can be attached. One that is missing must not stop the rest."""
+        links = {name: netlink.link(name) for name in attachment.others}
+        problems = {name: unfitness(name, link) for name, link in links.items()}
+        self.unattached = [each for each in problems.values() if each]
+        return {name: link for name, link in links.items() if link and not problems[name]}
 
     def prune(self, attachment: Attachment | None) -> None:
         """Remove what earlier attachment points needed and this one does not; with ``None``, everything."""

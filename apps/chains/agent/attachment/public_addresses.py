@@ -10,19 +10,20 @@ from typing import Final
 
 from apps.chains.agent.attachment.programs import ip_rows, run
 from apps.chains.agent.attachment.spec import Attachment
+from nfvportal.linux.neighbours import announce_address
 from nfvportal.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
 
 PROTOCOL: Final = str(PUBLIC_ADDRESS_PROTOCOL)
 
 
-def public_addresses_ensure(attachment: Attachment | None) -> None:
-    """Hold exactly the routes and proxy ARP entries of an attachment point.
+def public_addresses_ensure(attachment: Attachment | None, *, is_active: bool = True) -> None:
+    """Hold exactly the routes and proxy ARP entries of an attachment point; an idle machine has only the routes.
 
     Raises:
         InvalidInputError: a command failed, e.g. because another route to the address exists.
     """
     routes = {(address, attachment.lan) for address in attachment.public_addresses} if attachment else set()
-    proxies = set(_proxies(attachment)) if attachment and routes else set()
+    proxies = set(_proxies(attachment)) if attachment and routes and is_active else set()
     for kind, selector, wanted in (("route", (), routes), ("neighbour", ("proxy",), proxies)):
         rows = ip_rows("-4", kind, "show", *(selector or ("table", "main")))
         held = {(row["dst"], row["dev"]) for row in rows if str(row.get("protocol")) == PROTOCOL}
@@ -31,6 +32,8 @@ def public_addresses_ensure(attachment: Attachment | None) -> None:
             run("ip", kind, "delete", *selector, address, "dev", name, "protocol", PROTOCOL)
         for address, name in wanted - held - others:
             run("ip", kind, "add", *selector, address, "dev", name, "protocol", PROTOCOL)
+            if selector:
+                announce_address(name, address)
 
 
 def _proxies(attachment: Attachment) -> Iterator[tuple[str, str]]:
@@ -42,5 +45,5 @@ def _proxies(attachment: Attachment) -> Iterator[tuple[str, str]]:
         ]
         for address in attachment.public_addresses:
             is_on_link = any(ip_address(address) in subnet for subnet in subnets)
-            if name == attachment.wan or (is_on_link and name != attachment.lan):
+            if name == attachment.wan or (is_on_link and name not in attachment.lans):
                 yield address, name

@@ -4,25 +4,30 @@ Fail-open depends on a *lease*: set elements with a timeout, which the agent ren
 kernel lets them expire on its own, so the bypass needs no process to be alive. Needs Linux 5.17 for the egress hook.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from apps.chains.agent.attachment.spec import Attachment
-from apps.chains.agent.attachment.veths import EGRESS, INGRESS, LAN_END, STACK_END
+from apps.chains.agent.attachment.veths import EGRESS, INGRESS, LABEL_PREFIX, LAN_END, STACK_END, label_of
 from nfvportal.agent.guard import unwitnessed_drop, witness_chains
-from nfvportal.linux.nftables import chain
+from nfvportal.linux.nftables import chain, quoted
 from nfvportal.linux.numbers import (
     ANTI_SPOOFING,
     ATTACHMENT_MARK,
+    BLOCK_FROM_LAN,
+    BLOCK_TO_LAN,
     CHAIN_EGRESS,
     CHAIN_INGRESS,
     FORWARDER_INGRESS,
 )
 
 TABLE: Final = "nfvportal_attachment"
+BLOCK_TABLE: Final = "nfvportal_attachment_block"
 # On a frame between two of our hooks: do not divert it again. It is cleared before other rules see the frame.
 MARK: Final = f"{ATTACHMENT_MARK:#x}"
 _NOT_FORWARDED: Final = "{ local, broadcast, multicast, anycast }"
+_NOT_ATTACHED: Final = "the fail-closed chain is not attached"
+_DESTINATION_MAC, _SOURCE_MAC = "@ll,0,48", "@ll,48,48"
 _TAGS: Final = "{ 0x8100, 0x88a8 }"
 
 
@@ -30,13 +35,17 @@ def tables_of(attachment: Attachment, macs: Mapping[str, str]) -> dict[str, str]
     """Return the table of each family that an attachment point needs, without a lease.
 
     Args:
-        macs: of the interfaces in ``attachment.wire``, by name.
+        macs: of the interfaces in ``attachment.wire``, and of those in ``attachment.others`` that can be attached.
     """
     lease = ["set lease { type ifname; flags timeout; }"] if attachment.fails_open else []
     if attachment.is_routed:
         # A flush removes tables one by one, oldest first. The guard must lose its witness before the diversion ends.
-        bodies = {"inet": [_against_spoofing(attachment.lan)], "netdev": [*lease, *_routed(attachment)]}
-        bodies["inet"] += [witness_chains()] if attachment.is_guarded else []
+        bodies = {
+            "inet": [_against_spoofing(attachment.lans)],
+            "netdev": [*lease, *_routed(attachment, macs)],
+        }
+        unattached = [name for name in attachment.others if name not in macs]
+        bodies["inet"] += [witness_chains(), *_blocking(unattached)] if attachment.is_guarded else []
     else:
         bodies = {"netdev": [*lease, *_bypass(attachment, macs)]} if attachment.fails_open else {}
     return {
@@ -46,16 +55,32 @@ def tables_of(attachment: Attachment, macs: Mapping[str, str]) -> dict[str, str]
 
 def guard_of(attachment: Attachment, table: str) -> str:
     """Return the guard table that stops what ``_routed`` would divert, while those rules are missing."""
-    lan = attachment.lan
-    # The TCP proxy answers hosts under their servers' addresses, so not only forwarded packets count.
-    to_lan = f'oifname "{lan}" fib saddr type != {_NOT_FORWARDED}'
     drops = unwitnessed_drop(
-        "the fail-closed chain is not attached",
-        f'iifname "{lan}" oifname != "{lan}"',  # the machine's own neighbour discovery has both
-        f"{to_lan} meta nfproto ipv4",
-        f"{to_lan} ip6 saddr != {{ ::, fe80::/10 }}",
+        _NOT_ATTACHED,
+        # The machine's own neighbour discovery has both interfaces.
+        *(f'iifname "{lan}" oifname != "{lan}"' for lan in attachment.lans),
+        *_to_hosts(attachment.lans),
     )
     return f"table inet {table} {{\n{drops}\n}}\n"
+
+
+def block_of(attachment: Attachment) -> str:
+    """Return the table that stops the same traffic while a standby's chains do not run."""
+    return "\n".join((f"table inet {BLOCK_TABLE} {{", *_blocking(attachment.lans), "}\n"))
+
+
+def _to_hosts(lans: Sequence[str]) -> tuple[str, ...]:
+    """The TCP proxy answers hosts under their servers' addresses, so not only forwarded packets count."""
+    match = f"oifname {quoted(lans)} fib saddr type != {_NOT_FORWARDED}"
+    return f"{match} meta nfproto ipv4", f"{match} ip6 saddr != {{ ::, fe80::/10 }}"
+
+
+def _blocking(lans: Sequence[str]) -> Iterator[str]:
+    if lans:
+        drop = f'drop comment "{_NOT_ATTACHED}"'
+        leaving = f"iifname {quoted(lans)} fib daddr type != {_NOT_FORWARDED}"
+        yield chain("block_from_lan", BLOCK_FROM_LAN, "ip6 daddr fe80::/10 accept", f"{leaving} {drop}")
+        yield chain("block_to_lan", BLOCK_TO_LAN, *(f"{match} {drop}" for match in _to_hosts(lans)))
 
 
 def lease_of(attachment: Attachment, duration_s: float) -> str:
@@ -63,21 +88,46 @@ def lease_of(attachment: Attachment, duration_s: float) -> str:
     flush, duration_ms = f"flush set netdev {TABLE} lease\n", int(duration_s * 1000)
     if duration_ms < 10:  # less than a kernel tick would mean no timeout
         return flush
-    elements = ", ".join(f'"{name}" timeout {duration_ms}ms' for name in attachment.interfaces)
+    elements = ", ".join(f'"{name}" timeout {duration_ms}ms' for name in attachment.wire or attachment.lans)
     return f"{flush}add element netdev {TABLE} lease {{ {elements} }}\n"
 
 
-def _routed(attachment: Attachment) -> Iterator[str]:
-    """Divert exactly the IP packets that the machine forwards from or to the LAN.
+def _routed(attachment: Attachment, macs: Mapping[str, str]) -> Iterator[str]:
+    others = [name for name in attachment.others if name in macs]
+    for lan in (attachment.lan, *others):
+        yield from _diversion(attachment, lan)
+    exits = {
+        name: f'{_SOURCE_MAC} set 0x{macs[name].replace(":", "")} meta mark set {MARK} fwd to "{name}"'
+        for name in others
+    }
+    yield chain(
+        "chain_to_lan",
+        CHAIN_INGRESS.on(LAN_END),
+        *(f"{_SOURCE_MAC} {label_of(name):#x} {exits[name]}" for name in others),
+        # Replies to a NAT's public address all enter by the first interface.
+        *(f'fib daddr oifname "{name}" {exits[name]}' for name in others if attachment.public_addresses),
+        f'meta mark set {MARK} fwd to "{attachment.lan}"',
+    )
+    yield chain("chain_to_stack", CHAIN_EGRESS.on(EGRESS), f"meta mark set {MARK}")
+    # The forwarder's sockets have their copy by now; the stack must not get one.
+    yield chain("forwarder_ingress", FORWARDER_INGRESS.on(INGRESS), "drop")
+    yield chain("forwarder_egress", FORWARDER_INGRESS.on(EGRESS), "drop")
+
+
+def _diversion(attachment: Attachment, lan: str) -> Iterator[str]:
+    """Divert exactly the IP packets that the machine forwards from or to one LAN interface.
 
     The machine's addresses are looked up for each packet, so they may change while the agent is down.
     """
-    lan, public = attachment.lan, ", ".join(attachment.public_addresses)
+    label = "" if lan == attachment.lan else f"{label_of(lan):#x}"
+    suffix, public = (f"_{label}", "") if label else ("", ", ".join(attachment.public_addresses))
     # Other VLANs are other interfaces. The kernel treats VLAN 0 as untagged, however many such tags there are.
     other_vlans = f"@ll,96,16 {_TAGS} @ll,116,12 != 0 accept"
     yield chain(
-        "from_lan",
+        f"from_lan{suffix}",
         CHAIN_INGRESS.on(lan),
+        # A frame of a network that has just been detached must not get into this one's zone.
+        "" if label else f"meta mark {MARK} @ll,0,24 {LABEL_PREFIX:#x} drop",
         f"meta mark {MARK} meta mark set 0 meta pkttype set host accept",
         "iifname != @lease accept" if attachment.fails_open else "",
         f'arp operation reply arp daddr ip {{ {public} }} fwd to "{LAN_END}"' if public else "",
@@ -87,10 +137,11 @@ def _routed(attachment: Attachment) -> Iterator[str]:
         "meta protocol != { ip, ip6 } accept",
         "ip6 daddr fe80::/10 accept",
         f"fib daddr type {_NOT_FORWARDED} accept",
+        f"{_DESTINATION_MAC} set {label}" if label else "",
         f'fwd to "{LAN_END}"',
     )
     yield chain(
-        "to_lan",
+        f"to_lan{suffix}",
         CHAIN_EGRESS.on(lan),
         f"meta mark {MARK} meta mark set 0 accept",
         "oifname != @lease accept" if attachment.fails_open else "",
@@ -101,18 +152,14 @@ def _routed(attachment: Attachment) -> Iterator[str]:
         "meta protocol != { ip, ip6 } accept",
         "ip6 saddr { ::, fe80::/10 } accept",
         f"fib saddr type {_NOT_FORWARDED} accept",
+        f"{_SOURCE_MAC} set {label}" if label else "",
         f'fwd to "{STACK_END}"',
     )
-    yield chain("chain_to_lan", CHAIN_INGRESS.on(LAN_END), f'meta mark set {MARK} fwd to "{lan}"')
-    yield chain("chain_to_stack", CHAIN_EGRESS.on(EGRESS), f"meta mark set {MARK}")
-    # The forwarder's sockets have their copy by now; the stack must not get one.
-    yield chain("forwarder_ingress", FORWARDER_INGRESS.on(INGRESS), "drop")
-    yield chain("forwarder_egress", FORWARDER_INGRESS.on(EGRESS), "drop")
 
 
-def _against_spoofing(lan: str) -> str:
+def _against_spoofing(lans: Sequence[str]) -> str:
     """IPv6 forwards packets whose source is the machine's own address, and ``to_lan`` would exempt them."""
-    rule = f'oifname "{lan}" fib saddr type {_NOT_FORWARDED} drop'
+    rule = f"oifname {quoted(lans)} fib saddr type {_NOT_FORWARDED} drop"
     return chain("spoofed", ANTI_SPOOFING, rule)
 
 

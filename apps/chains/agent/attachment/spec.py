@@ -7,11 +7,12 @@ from typing import Any, Final
 
 from apps.chains.engine.plane.addresses import addresses_from_json
 from nfvportal.inputs.config_text import interface_of
-from nfvportal.lib.checks import choice_of, flag_of
+from nfvportal.lib.checks import choice_of, flag_of, list_of
 from nfvportal.lib.errors import InvalidInputError
 
 FIELDS: Final = frozenset({"mode", "on_failure", "propagates_link_state"})
 OWN_PREFIX: Final = "nfvc-"
+OTHER_INTERFACES_MAX: Final = 128
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +23,8 @@ class Attachment:
         wan: may be empty in routed mode.
         public_addresses: IPv4 addresses that NATs translate to; routed mode only.
         virtual_addresses: those of load balancers; routed mode only.
+        others: further LAN interfaces; routed mode only.
+        has_standby: whether this is one of two machines, of which only the active one gets traffic.
     """
 
     lan: str
@@ -31,6 +34,13 @@ class Attachment:
     propagates_link_state: bool = False
     public_addresses: tuple[str, ...] = ()
     virtual_addresses: tuple[str, ...] = ()
+    others: tuple[str, ...] = ()
+    has_standby: bool = False
+
+    @property
+    def lans(self) -> tuple[str, ...]:
+        """All LAN interfaces."""
+        return (self.lan, *self.others)
 
     @property
     def wire(self) -> tuple[str, ...]:
@@ -39,7 +49,7 @@ class Attachment:
 
     @property
     def interfaces(self) -> tuple[str, ...]:
-        """The machine's interfaces that frames are taken from."""
+        """The machine's interfaces that frames are taken from, apart from ``others``, which may be missing."""
         return self.wire or (self.lan,)
 
     @property
@@ -78,6 +88,9 @@ def parse_attachment(spec: Mapping[str, Any]) -> Attachment | None:
     if lan == wan:
         raise InvalidInputError("egress", f"must differ from the LAN interface, {lan}")
     addresses = addresses_from_json(spec.get("addresses")) if is_routed else ()
+    others = list_of(
+        "other_ingress", spec.get("other_ingress", []), 0, OTHER_INTERFACES_MAX if is_routed else 0
+    )
     return Attachment(
         lan,
         wan,
@@ -88,6 +101,8 @@ def parse_attachment(spec: Mapping[str, Any]) -> Attachment | None:
             one.address for one in addresses if not one.backends and len(one.address) == 4
         ),
         virtual_addresses=_texts(one.address for one in addresses if one.backends),
+        others=tuple(sorted({_name("other_ingress", name) for name in others} - {lan})),
+        has_standby=flag_of("has_standby", spec.get("has_standby", False)),
     )
 
 

@@ -62,6 +62,7 @@ class InternetAccess:
         self._names = LearnedNames()
         self._branch: tuple[InternetPolicy, Networks] | None = None
         self._hub_rules = ""
+        self._marks: set[int] = set()
         self._installing = asyncio.Lock()
         self._is_removed = self._is_fallback = False
 
@@ -91,6 +92,7 @@ class InternetAccess:
         await self._watch_providers(branch if is_active else [], configured, uplinks)
         state.internet_mode, state.provider_dns = policy.mode if policy else "", self.providers.dns
         networks = await asyncio.to_thread(_networks, pairs, branch, backhauled, uplinks) if managed else None
+        networks = networks and replace(networks, shared=state.shared_uplinks)
         self._branch = (policy, networks) if policy and networks else None
         self._hub_rules = headquarters_rules(backhauled, networks) if backhauled and networks else ""
         await self._install()
@@ -178,6 +180,10 @@ class InternetAccess:
                 if KERNEL_LACKS.search(limit):
                     limit = f"needs a kernel with nft_masq, nft_ct, nft_fib and nft_reject on this device ({error})"
                 raise InvalidInputError("internet_access", limit[:400]) from error
+            lost, self._marks = self._marks - set(exits.marks), set(exits.marks)
+            if self._state.shared_uplinks and exits.marks:  # the kernel does this only for masquerading
+                for mark in lost:
+                    await asyncio.to_thread(delete_connections, mark)
 
 
 def _return_marks(branch: Sequence[PairSpec]) -> dict[int, PairSpec]:

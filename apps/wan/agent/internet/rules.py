@@ -61,6 +61,7 @@ class Networks:
         links: interfaces of all WAN links.
         tunnel_ports: UDP ports on which tunnels listen.
         returns: mark -> the links of a site pair, for replies that no default route leads back to it.
+        shared: uplink -> the address that moves to the standby. Masquerading would not select it.
     """
 
     uplinks: Mapping[str, int]
@@ -69,6 +70,7 @@ class Networks:
     links: frozenset[str]
     tunnel_ports: frozenset[int]
     returns: Mapping[int, frozenset[str]] = field(default_factory=dict)
+    shared: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,14 +97,14 @@ def branch_rules(policy: InternetPolicy, networks: Networks, exits: Exits) -> st
         *_firewall(policy, networks, 4, _clamps(exits, 4)),
         *_steering(policy, networks, exits if policy.uses(LOCAL) else Exits()),
         *_return_path(networks),
-        *_branch_nat(),
+        *_branch_nat(networks),
     ]
     return _table(4, networks, ipv4) + _table(6, networks, _firewall(policy, networks, 6, _clamps(exits, 6)))
 
 
 def headquarters_rules(pairs: Iterable[PairSpec], networks: Networks) -> str:
     """Return the table that translates the addresses of these pairs' branches, also for the TCP proxy."""
-    nat = chain("hub_nat", SOURCE_NAT, f"{_FROM_BRANCH} ip daddr != @private masquerade")
+    nat = chain("hub_nat", SOURCE_NAT, *_translation(f"{_FROM_BRANCH} ip daddr != @private", networks))
     return _table(
         4, networks, [*_hub_firewall(pairs), nat, chain("hub_borrowed", AFTER_SNAT, _DROP_BORROWED)]
     )
@@ -225,18 +227,33 @@ def _return_path(networks: Networks) -> Iterator[str]:
     )
 
 
-def _branch_nat() -> Iterator[str]:
+def _translation(match: str, networks: Networks) -> Iterator[str]:
+    yield from (f'{match} oifname "{name}" snat to {address}' for name, address in networks.shared.items())
+    yield f"{match} masquerade"
+
+
+def _drop_misplaced(match: str, networks: Networks) -> Iterator[str]:
+    """Yield rules that end a connection with the address of another uplink or gateway, as masquerading does itself."""
+    if networks.shared:
+        yield from (
+            f'oifname "{name}" ip saddr {address} accept' for name, address in networks.shared.items()
+        )
+        yield f"{match} ct status snat fib saddr . oif type != local ct mark set {UNTRANSLATED_MARK:#x} drop"
+
+
+def _branch_nat(networks: Networks) -> Iterator[str]:
     yield chain(
         "branch_nat",
         SOURCE_NAT,
-        f"ct mark {PROVIDER_MARKS} meta mark {PROVIDER_MARKS} masquerade",
-        "oifname @uplinks fib saddr type != local masquerade",
+        *_translation(f"ct mark {PROVIDER_MARKS} meta mark {PROVIDER_MARKS}", networks),
+        *_translation("oifname @uplinks fib saddr type != local", networks),
     )
     marked = f"meta mark {PROVIDER_MARKS} ct mark {PROVIDER_MARKS}"
     yield chain(
         "leak_guard",
         AFTER_SNAT,
         f"{marked} ct direction original ct state != related {_DROP_UNTRANSLATED}",
+        *_drop_misplaced(f"{marked} ct direction original", networks),
         _DROP_BORROWED,
     )
 

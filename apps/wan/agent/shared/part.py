@@ -115,6 +115,15 @@ class GatewayState:
         """Interface and address of what moves to the site's other gateway."""
         return self.settings.standby.addresses if self.settings.standby else ()
 
+    @property
+    def shared_uplinks(self) -> dict[str, str]:
+        """Uplink -> its first shared IPv4 address."""
+        return {
+            name: address.partition("/")[0]
+            for name, address in reversed(self.shared_addresses)
+            if name in self.uplinks.networks and ":" not in address
+        }
+
     def set_findings(self, part: "Part", results: Sequence[Result]) -> None:
         """Replace a part's findings. Other threads read the mapping, so it is never changed in place."""
         self.findings = {**self.findings, part: results}

@@ -1,7 +1,8 @@
 """Two gateways of one site: the one that holds the site's addresses does the work, the other waits.
 
 keepalived moves the addresses (VRRP, RFC 5798), without the portal. Who has taken over stays at work when the other
-one returns: going back would interrupt the site a second time.
+one returns: going back would interrupt the site a second time. So both have the same priority, until one is in better
+health; see ``health.py``.
 
 Both need the same key for their tunnels, so that the far end sees nothing but a peer that has moved. Each works it out
 from its own private key and the other's public one (X25519): no secret leaves a device.
@@ -28,22 +29,27 @@ from nfvportal.linux.sysctls import ensure_sysctl
 from nfvportal.linux.uplinks import held_addresses
 
 COMMAND: Final = "keepalived --vrrp --use-file={}.conf --pid={}.pid --vrrp_pid={}-vrrp.pid"
-FIRST_PRIORITY, SECOND_PRIORITY = 150, 100
+# With all scores it stays below 100, the lowest of older agents, which therefore never lose to a newer one.
+BASE_PRIORITY: Final = 10
+# For so long a standby must be in better health.
+PREEMPT_AFTER_S: Final = 10
 # The other one takes over after 3.6 times as long.
 ADVERTISE_S: Final = 0.2
 # Else the kernel would remove an interface's own address together with the site's.
 PROMOTE: Final = "net/ipv4/conf/all/promote_secondaries"
+TRACKED: Final = "  track_script {\n    agent\n  }\n  track_file {\n    uplinks weight 1\n  }\n"
 ALONE: Final = "# The site has no other gateway.\n"
 # Without dynamic_interfaces, keepalived exits if the interface of any address is missing, such as a late modem.
 SETTINGS: Final = """\
 global_defs {{
   dynamic_interfaces
+  script_user root
 }}
-vrrp_instance site {{
+{tracking}vrrp_instance site {{
   version 3
   state BACKUP
-  nopreempt
-  interface {interface}
+  preempt_delay {preempt_s}
+{tracked}  interface {interface}
   mcast_src_ip {own}
   virtual_router_id {number}
   priority {priority}
@@ -63,13 +69,18 @@ vrrp_instance site {{
 class Vrrp:
     """This gateway's part. Its calls wait for commands.
 
+    Args:
+        tracking: keepalived's settings of a ``Watchdog``.
+
     Attributes:
+        address: its own IPv4 address on the first interface; empty if it has none.
         is_active: whether this gateway shall do the site's work; always where it is the only one.
         public_key: for the other one; empty until this one is ready for it.
         key_path: of the private key that tunnels shall have.
     """
 
-    def __init__(self, state_dir: Path) -> None:
+    def __init__(self, state_dir: Path, tracking: str = "") -> None:
+        self.address, self._tracking = "", tracking
         self.is_active, self.public_key = True, ""
         self.key_path = self._alone_path = state_dir / "wireguard.key"
         self._folder = state_dir
@@ -99,16 +110,19 @@ class Vrrp:
         ensure_sysctl(PROMOTE, "1")
         if spec.addresses[0] in held and self._daemon.is_running:
             _restore_addresses(spec, held, before)
+        elif not self.is_active and before:
+            _release_addresses(spec, held)
         try:
             _check_programs(pairs, needs_dnsmasq)
-            settings = _settings(spec, held - set(spec.addresses))
+            source = _source(spec, held - set(spec.addresses))
         except InvalidInputError:
             self._daemon.reconcile(
                 before
             )  # after a power cut, one provider that is late must not keep the site down
             raise
+        self.address = source if version_of(source) == 4 else ""
         if spec.is_first or spec.peer_key:
-            self._daemon.reconcile(settings)
+            self._daemon.reconcile(_settings(spec, source, self._tracking))
             self.public_key = (
                 self.public_key or _openssl("pkey", "-pubout", "-in", self._own_key()).split("\n")[1]
             )
@@ -162,6 +176,13 @@ def _restore_addresses(spec: StandbySpec, held: Collection[tuple[str, str]], set
         announce_address(interface, str(ip_interface(address).ip))
 
 
+def _release_addresses(spec: StandbySpec, held: Collection[tuple[str, str]]) -> None:
+    """Delete the idle gateway's shared addresses: keepalived does not know of those that were restored."""
+    for interface, address in spec.addresses[1:]:
+        if (interface, address) in held and spec.addresses[0] not in held_addresses():
+            run_program("ip", "address", "flush", "dev", interface, "to", str(ip_interface(address).ip))
+
+
 def _check_programs(pairs: Collection[PairSpec], needs_dnsmasq: bool) -> None:
     """Find out now what would be missing when it has to take over."""
     needed = {
@@ -176,8 +197,8 @@ def _check_programs(pairs: Collection[PairSpec], needs_dnsmasq: bool) -> None:
         )
 
 
-def _settings(spec: StandbySpec, own: Collection[tuple[str, str]]) -> str:
-    """Return what keepalived is told. A provider that fails does so for both, so only the first interface is watched.
+def _source(spec: StandbySpec, own: Collection[tuple[str, str]]) -> str:
+    """Return this gateway's own address on the first interface.
 
     Raises:
         InvalidInputError: an interface would be left without an address, and lose its routes.
@@ -189,12 +210,20 @@ def _settings(spec: StandbySpec, own: Collection[tuple[str, str]]) -> str:
             words = f"needs its own address on {interface}, in addition to the shared {shared}"
             raise InvalidInputError("standby", words)
         sources += found
+    return str(ip_interface(sources[0]).ip)
+
+
+def _settings(spec: StandbySpec, source: str, tracking: str) -> str:
+    """Return keepalived's settings. Only the first interface's carrier causes a takeover at once."""
     first, *others = (f"{address} dev {interface} no_track" for interface, address in spec.addresses)
     return ("" if spec.peer_key else ALONE) + SETTINGS.format(
         interface=spec.addresses[0][0],
-        own=ip_interface(sources[0]).ip,
+        own=source,
         number=spec.number,
-        priority=FIRST_PRIORITY if spec.is_first else SECOND_PRIORITY,
+        priority=BASE_PRIORITY,
+        preempt_s=PREEMPT_AFTER_S,
+        tracking=tracking,
+        tracked=TRACKED if tracking else "",
         advertise_s=ADVERTISE_S,
         first=first,
         others="\n    ".join(others),

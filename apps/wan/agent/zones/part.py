@@ -25,7 +25,8 @@ class ZonesPart(Part):
         state = self.state
         if state.is_new:
             neighbours = [each.address for each in state.settings.bgp.neighbours]
-            site = Site(state.settings.lan, state.specs_of(state.described), neighbours)
+            peer = state.settings.standby.peer_address if state.settings.standby else ""
+            site = Site(state.settings.lan, state.specs_of(state.described), neighbours, peer)
             self._texts = zone_tables(site), zone_tables(site, self._guard.table)
         with self.protecting():
             await asyncio.to_thread(self._install)

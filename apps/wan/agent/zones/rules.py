@@ -15,6 +15,7 @@ from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.engine.internet_policy import PRIVATE
 from apps.wan.engine.site_prefixes import is_default_route
 from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED, TRUSTED, ZONES, Endpoint, Service, ZoneRule
+from apps.wan.formats.gateway_spec import SYNC_PORT
 from apps.wan.formats.lan_spec import PROTOCOLS, LanSpec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.nftables import FAMILIES, chain, listed, named_set
@@ -49,11 +50,12 @@ _SENDER, _RECEIVER = _End("iif", "saddr", "sport"), _End("oif", "daddr", "dport"
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """What the rules depend on. ``neighbours`` are the addresses of BGP routers."""
+    """What the rules depend on. ``neighbours`` are the addresses of BGP routers, ``peer`` that of the standby."""
 
     lan: LanSpec
     pairs: Collection[PairSpec]
     neighbours: Collection[str] = ()
+    peer: str = ""
 
 
 def zone_tables(site: Site, table: str = TABLE) -> str:
@@ -89,6 +91,7 @@ class _Table:
             "",
             *self._against_spoofing(),
             "ct state related accept",
+            "ct status expected accept" if self._lan.helpers else "",
             "ct direction reply goto reply",
             "goto original",
         )
@@ -179,6 +182,8 @@ class _Table:
         yield f"iifname @links {_PING[self._version]} accept"
         yield "iifname != @restricted udp dport @tunnel_ports accept"
         yield f"{self._ip} saddr @neighbours tcp dport 179 accept"
+        if self._site.peer and self._version == 4:
+            yield f"ip saddr {self._site.peer} udp dport {SYNC_PORT} accept"
         for at, rule in enumerate(self._lan.rules, 1):
             if rule.destination.kind == "gateway":
                 yield from self._rule(at, rule, _SENDER, _RECEIVER)

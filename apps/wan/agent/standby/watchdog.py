@@ -1,0 +1,102 @@
+"""What keepalived reads to rank this gateway: the score of its uplinks, and a script that checks the agent.
+
+The agent creates a file every second, and the script deletes it. If the other gateway takes over while the agent is
+dead, the script also removes what would compete with it: tunnels with the same key, LAN addresses, DHCP and BGP.
+"""
+
+import hashlib
+import os
+import shlex
+import shutil
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final
+
+from apps.wan.agent.standby.health import AGENT_SCORE
+from apps.wan.formats.gateway_spec import GatewaySettings
+from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
+
+# 20 s without an agent, which no restart or update takes.
+_TRACKING: Final = """\
+vrrp_script agent {{
+  script "/bin/sh {folder}/check.sh"
+  interval 2
+  timeout 60
+  fall 10
+  rise 1
+  weight {weight}
+}}
+track_file uplinks {{
+  file "{folder}/score"
+}}
+"""
+_SCRIPT: Final = """\
+exec 2>/dev/null
+PATH=$PATH:/usr/sbin:/sbin
+cd {folder} || exit 1
+rm alive && exit 0
+[ -e was-active ] && held=$(ip -o address show to {shared}) && [ -z "$held" ] || exit 1
+rm was-active
+for name in dnsmasq-base bird2 conntrackd; do
+    pid=$(cat {state_dir}/$name.pid) && grep -qF {state_dir}/$name.conf /proc/$pid/cmdline && kill $pid
+done
+ip -Numeric neighbour show proxy | grep -w 'proto {protocol}' | while read -r address _ name _; do
+    ip neighbour delete proxy "$address" dev "$name"
+done
+ip -force -batch - <<'END'
+{commands}
+END
+exit 1
+"""
+
+
+class Watchdog:
+    """Its files are in ``folder``, which is in memory where possible."""
+
+    def __init__(self, state_dir: Path) -> None:
+        self._state_dir = state_dir.absolute()
+        name = f"nfvportal-standby-{hashlib.blake2s(bytes(self._state_dir), digest_size=4).hexdigest()}"
+        self.folder = (Path("/run") if os.access("/run", os.W_OK) else self._state_dir) / name
+        self.tracking = _TRACKING.format(folder=self.folder, weight=AGENT_SCORE)
+
+    def prepare(self, settings: GatewaySettings, pairs: Collection[PairSpec]) -> None:
+        """Write the files, before keepalived reads them."""
+        assert settings.standby is not None
+        self.folder.mkdir(mode=0o700, exist_ok=True)
+        commands = [
+            *(f"address delete {address} dev {name}" for name, address in settings.standby.addresses[1:]),
+            *(
+                f"address delete {one} dev {each.device}"
+                for each in settings.lan.networks
+                for one in each.addresses
+            ),
+            *(f"link delete dev {link.interface}" for pair in pairs for link in pair.links if link.tunnel),
+        ]
+        script = _SCRIPT.format(
+            folder=shlex.quote(str(self.folder)),
+            state_dir=shlex.quote(str(self._state_dir)),
+            shared=settings.standby.addresses[0][1].partition("/")[0],
+            protocol=PUBLIC_ADDRESS_PROTOCOL,
+            commands="\n".join(commands),
+        )
+        self._write("check.sh", script)
+        if not (self.folder / "score").exists():
+            self.feed(0, is_active=False)
+
+    def feed(self, score: int, *, is_active: bool) -> None:
+        """Show that the agent runs, and set the score."""
+        self._write("score", f"{score}\n")
+        (self.folder / "alive").touch()
+        if is_active:
+            (self.folder / "was-active").touch()
+
+    def remove(self) -> None:
+        """Delete the files."""
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    def _write(self, name: str, text: str) -> None:
+        path = self.folder / name
+        if not path.exists() or path.read_text() != text:
+            path.with_suffix(".new").write_text(text)
+            path.with_suffix(".new").replace(path)
