@@ -2,7 +2,7 @@
 
 import socket
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -90,6 +90,33 @@ def test_hosts_get_leases_and_names_guests_only_the_internet_and_the_camera_is_p
     (answer,) = built.call("interfaces/queries/inventory.explain_packet", **packet)["devices"]
     assert answer["verdict"] == "dropped"
     assert "reaches only the Internet" in answer["steps"][-1]["message"]
+
+
+def test_a_helper_lets_a_tftp_server_answer_from_another_port(built):
+    def transfers():
+        with (
+            SHOP.guest.socket(socket.SOCK_DGRAM) as client,
+            socket_of("isp1", "udp", PUBLIC["isp1"], 69) as server,
+            socket_of("isp1", "udp", PUBLIC["isp1"]) as sender,
+            suppress(TimeoutError),
+        ):
+            for each in (client, server):
+                each.settimeout(1)
+            client.sendto(b"\0\1file\0octet\0", server.getsockname())
+            peer = server.recvfrom(99)[1]
+            for _ in range(2):
+                sender.sendto(b"data", peer)
+                client.sendto(b"ack", client.recvfrom(99)[1])
+            return True
+        return False
+
+    shop.join(SHOP.guest, "02:00:00:00:20:07", "phone", wait_until)
+    wait_until(
+        lambda: seen_as(SHOP.guest, SHOP.internet, WEB) == PUBLIC["isp1"], "the first provider is in use"
+    )
+    assert not transfers()
+    built.submit("/wan/gateways/b1-gw/settings/helpers/", connection_helpers="FTP, tftp sip pptp")
+    wait_until(transfers, "the file arrives")
 
 
 @contextmanager

@@ -23,6 +23,14 @@ def operator() -> Iterator[SiteOperator]:
         pytest.skip(str(error))
 
 
+@pytest.fixture(scope="module", autouse=True)
+def probe_interval(operator, request):
+    """Only ``test_sites.py`` times failovers. Fast probes would take most of a core from the other files."""
+    if request.path.name != "test_sites.py":
+        for pair in ("b1", "b2-hq"):
+            operator.change("wan/site-pairs", {"name": pair}, probe_interval_ms=100)
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add the agents' logs to the report of a failed test."""

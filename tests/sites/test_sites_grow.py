@@ -8,6 +8,7 @@ import pytest
 from apps.wan.engine.pair_verdict import WORKING
 from tests.sites.network import cut_off, dropped, inside, run
 from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic, wait_answered
+from tests.support.examples import repetitions
 from tests.support.waiting import PATIENCE_S, wait_until
 
 SERVER, SERVER_6 = "10.20.0.10", "fd00:20::10"
@@ -97,7 +98,7 @@ def test_ipv6_rides_on_all_links_of_any_kind_and_fails_over(operator: SiteOperat
     operator.change(INTERFACES, {"device": "b2-gw", "name": "wan1"}, addresses=[])
 
 
-@pytest.mark.parametrize("site", ["b2", "hq"])
+@pytest.mark.parametrize("site", ["b2", "hq"][-repetitions(1, long=2) :])
 def test_a_second_gateway_takes_over_with_all_links(operator: SiteOperator, site: str) -> None:
     operator.add_second_gateway(site)
     first = operator.wait_standing_by(site)

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.supervise.check import Browser, RoundTrip
 from tests.support.portal_client import PortalClient
 from tests.support.whole_portal import whole_portal
@@ -122,10 +123,9 @@ class Administrator(PortalClient):
         # For our environment's Python and etcd.
         path = shlex.quote(f"{Path(sys.executable).parent}:{os.environ['PATH']}")
         trust = f"SSL_CERT_FILE={self.authority} CURL_CA_BUNDLE={self.authority}"
+        folders = f"NFV_AGENT_FOLDER={folder} NFV_CACHE_DIR={cache_directory()}"
         # In the checkout, Python would import that instead of the archive.
-        agent = space.start(
-            f"env -C / PATH={path} {trust} NFV_AGENT_FOLDER={folder} sh -c {shlex.quote(command)}", "agent"
-        )
+        agent = space.start(f"env -C / PATH={path} {trust} {folders} sh -c {shlex.quote(command)}", "agent")
         log = space.log_path("agent")
         wait_for(lambda: "is enrolled" in log.read_text() or agent.poll() is not None, f"{space.name} enrols")
         assert agent.poll() is None, log.read_text()

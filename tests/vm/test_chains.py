@@ -12,6 +12,28 @@ from tests.vm.waiting import wait_for, wait_for_value
 FIREWALL = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp", "dst_port": [OTHER_PORT]}]}
 
 
+@contextlib.contextmanager
+def site_chain(branch: Branch):
+    """Deny ``OTHER_PORT`` on all networks. The agent installs numba by itself."""
+    admin = branch.admin
+    install_kernels(branch, "apps.chains.agent.fast.warming")
+    branch.gateway.skip_byte_compiling()
+    point = {"mode": "routed", "lan_interface": "lan0", "covers_all_networks": "on"}
+    submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, **point)
+    with contextlib.ExitStack() as undo:
+        undo.callback(
+            submit, admin, f"/chains/classifiers/{admin.row('inventory/devices', GATEWAY)['id']}/remove/"
+        )
+        wait_for(
+            lambda: branch.gateway.attempt("pgrep -f 'chains.agent.forwarde[r]'").stdout, "numba is installed"
+        )
+        admin.wait_applied(GATEWAY)
+        deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
+        undo.callback(admin.browser.request, "DELETE", "/api/v1/chains/chains/site/", etag="*")
+        undo.callback(admin.run_job, "chains/chains/site/remove")
+        yield
+
+
 def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
     def offloaded_packets() -> int:
         moving.read(1_000_000)
@@ -19,16 +41,7 @@ def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
         return newest["counters"]["replies"]["offloaded"] if newest else 0
 
     admin, host = branch.admin, branch.network.host
-    install_kernels(branch, "apps.chains.agent.fast.warming")
-    branch.install_numba()
-    submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
-    with contextlib.ExitStack() as undo:
-        undo.callback(
-            submit, admin, f"/chains/classifiers/{admin.row('inventory/devices', GATEWAY)['id']}/remove/"
-        )
-        admin.wait_applied(GATEWAY)
-        deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
-        undo.callback(admin.run_job, "chains/chains/site/remove")
+    with site_chain(branch):
         wait_for_value(lambda: seen_as(host, HQ_HOST), HOST, "the open port answers")
         with download(branch.network) as moving:
             wait_for(lambda: offloaded_packets() > 200, "the kernel forwards the download")

@@ -4,8 +4,9 @@ import time
 from functools import partial
 
 from tests.support import shop
-from tests.vm.branch import GATEWAY, Branch, black_hole
+from tests.vm.branch import GATEWAY, OTHER_PORT, Branch, black_hole, seen_as
 from tests.vm.network import HEADQUARTERS, HQ_HOST, PORTAL_NAME, WEB
+from tests.vm.test_chains import site_chain
 from tests.vm.vlans import Host, host_in_vlan
 from tests.vm.waiting import wait_for
 
@@ -32,7 +33,11 @@ def test_a_shop_is_built_from_an_empty_port_and_returns_with_a_clock_in_the_past
             hub_host=HQ_HOST,
             outside_name=PORTAL_NAME,
         )
-        check(providers=[partial(black_hole, network.isp1)])
+        with site_chain(unenrolled):
+            check(providers=[partial(black_hole, network.isp1)])
+            wait_for(lambda: seen_as(guest.space, WEB), "the open port answers")
+            assert seen_as(guest.space, WEB, OTHER_PORT) == ""
+        wait_for(lambda: seen_as(guest.space, WEB, OTHER_PORT), "the denied port answers without the chain")
 
         # WireGuard takes a handshake with an older time for a replay, and the portal's certificate is not valid yet.
         gateway.shut_down()

@@ -2,17 +2,21 @@
 
 import contextlib
 import re
+import time
 from collections.abc import Iterator
 from urllib.parse import urlencode
 
-from tests.vm.branch import GATEWAY, Branch, seen_as
+from tests.support.continuity import exchange, session
+from tests.vm.branch import GATEWAY, OTHER_PORT, PUBLIC, Branch, seen_as
 from tests.vm.namespaces import Namespace
-from tests.vm.network import CABLES, HOST, HQ_HOST, Network
-from tests.vm.waiting import wait_for_value
+from tests.vm.network import CABLES, HOST, HQ_HOST, WEB, Network
+from tests.vm.test_chains import site_chain
+from tests.vm.vlans import Host
+from tests.vm.waiting import wait_for, wait_for_value
 
 PAGE = f"/wan/gateways/{GATEWAY}/"
 SECOND = f"{GATEWAY}2"
-SHARED = "lan0=10.11.1.1/24 lan0=10.11.2.1/24"
+SHARED = "lan0=10.11.1.1/24 lan0=10.11.2.1/24 wan1=192.168.1.250/24"
 SECOND_CABLES = {
     "lan0": ("10.11.1.3/24", "lan"),
     "wan1": ("192.168.1.101/24", "isp1"),
@@ -66,12 +70,21 @@ def test_each_gateway_takes_over_from_the_other(branch: Branch):
             (HOST, is_second),
             "the host reaches the headquarters",
         )
+        assert seen_as(branch.network.host, HQ_HOST, OTHER_PORT) == ""
 
-    with second_gateway(branch) as second:
+    with site_chain(branch), second_gateway(branch) as second:
         wait_for_value(shown, {GATEWAY: "active", SECOND: "standby"}, "the states of both gateways")
         wait_carried_by(is_second=False)
-        with unplugged(branch.network):
-            wait_carried_by(is_second=True)
+        wait_for(
+            lambda: b">synchronised<" in branch.admin.browser.request("GET", PAGE)[2], "conntrackd works"
+        )
+        wait_for_value(lambda: seen_as(branch.network.host, WEB), PUBLIC[0], "the first provider is in use")
+        with session(Host(branch.network.host), Host(branch.network.internet), WEB) as ends:
+            exchange(*ends)
+            time.sleep(3)  # for the emulated conntrackd
+            with unplugged(branch.network):
+                wait_carried_by(is_second=True)
+                exchange(*ends)
         second.run("ip link set lan0 down")
         wait_carried_by(is_second=False)
     branch.wait_working()

@@ -1,10 +1,17 @@
-"""A gateway that an earlier release has enrolled gets this checkout's agent."""
+"""A gateway that an earlier release has enrolled gets this checkout's agent, and later updates go unnoticed."""
+
+import socket
+from functools import partial
+
+import pytest
 
 from tests.compatibility.history import release_extract
 from tests.compatibility.stored.test_agents import archive_build
+from tests.support.continuity import exchange, longest_gap_s, probing, repeating, session
 from tests.vm.branch import GATEWAY, new_branch
 from tests.vm.images import Image
-from tests.vm.network import PORTAL_NAME
+from tests.vm.network import HOST, HQ_HOST, PORTAL_NAME
+from tests.vm.vlans import Host
 from tests.vm.waiting import wait_for
 
 RELEASE = "645a898"
@@ -32,3 +39,30 @@ def test_an_agent_of_645a898_is_updated(image: Image, tmp_path):
             "the agent reports its kernel",
         )
         assert support["confinement"], "the update must not need a restart of the service"
+        with branch.changed(has_tcp_proxy=True):
+            check_unnoticed(branch)
+
+
+def check_unnoticed(branch):
+    """``-s`` shows the gaps, which on an emulated CPU include its pauses."""
+
+    def wait_proxying():
+        wait_for(lambda: "127.78." in gateway.run("ss -Htln"), "the proxy listens")
+        branch.admin.wait_applied(GATEWAY)
+
+    gateway, hosts = branch.gateway, (Host(branch.network.host), Host(branch.network.hqhost), HQ_HOST)
+    wait_proxying()
+    with hosts[0].socket(socket.SOCK_STREAM) as client, pytest.raises(ConnectionRefusedError):
+        client.connect((HQ_HOST, 9))
+    with (
+        session(*hosts) as ends,
+        repeating(partial(exchange, *ends, 3000), 0.2) as chunks_s,
+        probing(*hosts, 8600, 0.2, is_echoed=True) as pings_s,
+    ):
+        assert HOST in gateway.run("ss -Htn state established"), "it is proxied"
+        # The added byte makes it another version.
+        gateway.run(f"echo >>{FOLDER}/agent.zip; systemctl restart nfvportal-agent")
+        wait_proxying()
+        branch.admin.update_agent(GATEWAY)
+        wait_proxying()
+        print(f"longest gaps: transfer {longest_gap_s(chunks_s):.2f} s, ping {longest_gap_s(pings_s):.2f} s")

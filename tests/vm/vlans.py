@@ -21,11 +21,11 @@ class Host:
     """A namespace as ``tests/support/shop.py`` uses it."""
 
     def __init__(self, space: Namespace) -> None:
-        self._space = space
+        self.space = space
         self.run = space.run
 
     def socket(self, kind: int) -> socket.socket:
-        with self._space.entered():
+        with self.space.entered():
             return socket.socket(type=kind)
 
 

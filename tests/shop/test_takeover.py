@@ -1,0 +1,182 @@
+"""Branch 2 gets a standby, more networks and a chain. Each test continues where the one before has ended."""
+
+import html
+import re
+import signal
+import sys
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from tests.internet.network import WEB
+from tests.shop.conftest import FROM_ARCHIVE
+from tests.shop.test_shop import SHOP, Host
+from tests.sites.network import PREFIX, dropped, inside, ip, run, unplugged, wire
+from tests.sites.site_operator import with_numba
+from tests.sites.test_sites_chains import deploy, submit, wait_ready
+from tests.support.continuity import exchange, probing, session
+from tests.support.shop import seen_as
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.lab
+FIRST, SECOND = GATEWAYS = "b2-gw", "b2-gw2"
+STAFF, GUEST, PHONE = map(Host, ("b2-host", "b2-guests", "b2-phones"))
+PAGE, DENIED = f"/wan/gateways/{FIRST}/", 8523
+
+
+def firewall(port):
+    rules = [{"action": "deny", "proto": proto, "dst_port": [port]} for proto in ("tcp", "udp")]
+    return {"firewall": {"default": "allow", "rules": rules}}
+
+
+def switch(name, first_port, interface, address):
+    """Turn the machine at the other end of an interface into a switch for both gateways."""
+    wire(SECOND, interface, name, "second")
+    ip(name, "link add br0 up address 02:00:00:00:00:10 type bridge mcast_snooping 0")
+    ip(name, f"address flush dev {first_port}")
+    for port in (first_port, "second"):
+        ip(name, f"link set {port} master br0")
+    ip(name, f"address add {address}/24 dev br0")
+
+
+def cable():
+    for name in (SECOND, "b2-guests", "b2-phones"):
+        run("ip", "netns", "add", f"{PREFIX}{name}")
+        ip(name, "link set lo up")
+    for number, name in enumerate(("b2-host", "b2-guests", "b2-phones")):
+        if number:
+            wire(FIRST, f"lan{number}", name, "eth0")
+        switch(name, "eth0", f"lan{number}", f"10.12.{number + 1}.10")
+        ip(name, f"route add default via 10.12.{number + 1}.1")
+    switch("isp3", "down0", "wan1", "192.168.1.1")
+    ip(FIRST, "neighbour flush all")
+    ip(FIRST, "address add 10.12.1.2/24 dev lan0")
+    ip(SECOND, "address add 10.12.1.3/24 dev lan0")
+    ip(SECOND, "address add 192.168.1.3/24 dev wan1")
+    ip(SECOND, "route add default via 192.168.1.1")
+
+
+def install_numba(folder):
+    """Without a package index, give the agent an environment with our packages."""
+    (folder / "bin").mkdir(parents=True)
+    for name in ("bin/python", "lib", "pyvenv.cfg"):
+        (folder / name).symlink_to(f"{sys.prefix}/{name}")
+    (folder / "bin/pip").touch()
+
+
+def text_of(operator, path):
+    return html.unescape(re.sub("<[^>]+>", "", operator.browser.request("GET", path)[2].decode()))
+
+
+def active():
+    return [name for name in GATEWAYS if "10.12.1.1/" in run(*inside(name, "ip", "address"))]
+
+
+def wait_carried_by(name, *hosts):
+    wait_until(lambda: active() == [name], f"{name} is active", every_s=0.3, within_s=120)
+    for host in hosts:
+        wait_until(
+            lambda host=host: seen_as(host, SHOP.internet, WEB), "a host reaches the Internet", every_s=0.1
+        )
+
+
+@contextmanager
+def nothing_denied_passes():
+    with ExitStack() as stack:
+        ends = ((STAFF, SHOP.headquarters_host, "10.20.0.10"), (GUEST, SHOP.internet, WEB))
+        passed = [stack.enter_context(probing(*each, DENIED)) for each in ends]
+        yield
+    assert passed == [[], []]
+
+
+@pytest.fixture(scope="module")
+def site(operator):
+    cable()
+    line = operator.add_site(f"{PAGE}change/", does="add", addresses="lan0=10.12.1.1/24 wan1=192.168.1.4/24")
+    # The system's Python has no numba.
+    operator.join(
+        SECOND, f"{line} --no-automatic-packages", *FROM_ARCHIVE, *with_numba(), "PATH=/usr/sbin:/usr/bin"
+    )
+    assert operator.wait_standing_by("b2") == FIRST
+    point = {
+        "mode": "routed",
+        "lan_interface": "lan0",
+        "covers_all_networks": "on",
+        "skipped_networks": "phones",
+    }
+    submit(operator, "/chains/classifiers/add/", site="b2", name=FIRST, **point)
+    wait_ready(operator, FIRST)
+    for number, name in enumerate(("guests", "phones"), 1):
+        network = {
+            "interface": f"lan{number}",
+            "address": f"10.12.{number + 1}.1/24",
+            "zone": "internet_only",
+        }
+        operator.call("wan/networks", gateway=FIRST, name=name, **network)
+    deploy(operator, "site", FIRST, firewall(DENIED))
+    return operator
+
+
+def test_later_networks_are_inspected_and_keep_their_zones(operator, site):
+    wait_carried_by(FIRST, STAFF, GUEST, PHONE)
+    assert not seen_as(GUEST, SHOP.internet, WEB, DENIED)
+    assert not seen_as(GUEST, STAFF, "10.12.1.10")
+    with probing(PHONE, SHOP.internet, WEB, DENIED) as passed:
+        wait_until(lambda: passed, "the network that was left out is not filtered")
+    for ends in ((STAFF, GUEST, "10.12.2.10"), (GUEST, SHOP.internet, WEB)):
+        with session(*ends) as both:
+            for _ in range(100):  # enough for flow offload
+                exchange(*both, 30_000)
+    assert "skip this chain: phones." in text_of(operator, "/chains/site/")
+
+
+def test_a_standby_without_its_chain_blocks_only_the_inspected_networks(operator, site):
+    wait_until(
+        lambda: re.search(
+            "would block the traffic of lan0, lan1,.*agent install-packages", text_of(operator, PAGE)
+        ),
+        "a warning",
+        every_s=0.5,
+    )
+    with nothing_denied_passes():
+        with unplugged("b2-host", "eth0"):
+            wait_carried_by(SECOND, PHONE)
+        assert not seen_as(STAFF, SHOP.internet, WEB)
+        assert not seen_as(GUEST, SHOP.internet, WEB)
+        start = operator.stop_agent(SECOND)
+        install_numba(operator.agent_folder(SECOND) / "venv")
+        start()
+        wait_ready(operator, SECOND)
+        wait_carried_by(SECOND, STAFF, GUEST)
+
+
+def test_a_session_survives_the_loss_of_all_uplinks_and_of_the_agent(operator, site):
+    wait_until(lambda: "synchronised" in text_of(operator, PAGE), "conntrackd works", every_s=0.5)
+    with nothing_denied_passes(), session(GUEST, SHOP.internet, WEB) as ends:
+        exchange(*ends)
+        with dropped("isp3", "bridge", "input", "iifname second ether type ip"):
+            wait_carried_by(FIRST, STAFF, GUEST)
+            exchange(*ends)
+        operator.stop_agent(FIRST, signal.SIGKILL)
+        wait_carried_by(SECOND, STAFF, GUEST)
+        exchange(*ends)
+    wait_until(
+        lambda: not re.search(r"wg\d|10\.12\.2\.1/", run(*inside(FIRST, "ip", "address"))),
+        "the gateway without an agent has given up its tunnels and networks",
+    )
+
+
+def test_a_change_is_deployed_while_the_first_gateway_is_offline(operator, site):
+    wait_until(
+        lambda: re.search(rf"{SECOND}\s+active", text_of(operator, PAGE)), "the portal knows", every_s=0.5
+    )
+    operator.run_job("chains/chains/site/remove")
+    deploy(operator, "changed", FIRST, firewall(DENIED + 1))
+    assert seen_as(GUEST, SHOP.internet, WEB, DENIED, wait_s=10)
+    assert not seen_as(GUEST, SHOP.internet, WEB, DENIED + 1)
+    wait_until(
+        lambda: operator.browser.get_json("/api/v1/chains/chains/changed/latency/")["newest"],
+        "counters",
+        every_s=0.5,
+    )
+    assert not operator.browser.rows("/api/v1/audit/?action=inventory.event_rejected")
