@@ -10,7 +10,6 @@ import re
 import shlex
 import sys
 from collections.abc import Callable, Collection, Iterable
-from importlib import invalidate_caches
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -38,7 +37,6 @@ def permission_set(folder: Path, *, is_allowed: bool) -> None:
 
 def missing_packages(roles: Iterable[str]) -> list[str]:
     """Return the programs and Python packages that some roles declare, and that this process cannot find."""
-    invalidate_caches()
     missing: set[str] = set()
     for role in (DECLARED[name] for name in roles if name in DECLARED):
         missing.update(name for name in role.programs if not has_program(name))

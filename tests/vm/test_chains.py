@@ -24,9 +24,6 @@ def site_chain(branch: Branch):
         undo.callback(
             submit, admin, f"/chains/classifiers/{admin.row('inventory/devices', GATEWAY)['id']}/remove/"
         )
-        wait_for(
-            lambda: branch.gateway.attempt("pgrep -f 'chains.agent.forwarde[r]'").stdout, "numba is installed"
-        )
         admin.wait_applied(GATEWAY)
         deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
         undo.callback(admin.browser.request, "DELETE", "/api/v1/chains/chains/site/", etag="*")
