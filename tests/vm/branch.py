@@ -44,14 +44,18 @@ PREINSTALLED: Final = (
     "dnsmasq-base",
     "python3-venv",
 )
+# The agent needs eight emulated minutes for this. ``test_standby.py`` lets it.
+INSTALL_NUMBA: Final = """
+mkdir -m 700 /opt/nfvportal-agent
+python3 -m venv --system-site-packages /opt/nfvportal-agent/venv
+/opt/nfvportal-agent/venv/bin/pip install -q numba hyperscan
+"""
 
 
 class Branch:
     """``gateway`` trusts the portal's certificate, and ``command`` is its enrolment command."""
 
-    def __init__(
-        self, network: Network, admin: Administrator, image: Image, packages: tuple[str, ...]
-    ) -> None:
+    def __init__(self, network: Network, admin: Administrator, image: Image) -> None:
         self.network = network
         self.admin = admin
         admin.enrol_natively(
@@ -62,7 +66,7 @@ class Branch:
         self.change(internet_targets=[WEB], **PATIENT_PROBING)
         for space in (network.host, network.hqhost, network.internet):
             space.start(f"{sys.executable} {TRAFFIC} mirror", "mirror")
-        self.gateway: Machine = network.boot("gateway", image.with_packages(packages))
+        self.gateway: Machine = network.boot("gateway", image)
         self.gateway.write("/usr/local/share/ca-certificates/portal.crt", admin.authority.read_bytes())
         # The effect of update-ca-certificates, which takes an emulated minute.
         self.gateway.run(
@@ -150,8 +154,13 @@ def black_hole(provider: Namespace) -> contextlib.AbstractContextManager[None]:
 
 @contextlib.contextmanager
 def new_branch(
-    image: Image, *, packages: tuple[str, ...] = PREINSTALLED, has_key_usage: bool = False
+    image: Image,
+    *,
+    packages: tuple[str, ...] = PREINSTALLED,
+    has_key_usage: bool = False,
+    has_numba: bool = False,
 ) -> Iterator[Branch]:
     """Make a network, a portal, a headquarters, and a branch whose gateway is not enrolled yet."""
+    image = image.with_packages(packages, INSTALL_NUMBA if has_numba else "")
     with new_network() as network, native_portal(network, has_key_usage=has_key_usage) as admin:
-        yield Branch(network, admin, image, packages)
+        yield Branch(network, admin, image)

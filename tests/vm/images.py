@@ -66,9 +66,9 @@ class Image:
         )
         return replace(self, disk=folder / "disk.img")
 
-    def with_packages(self, packages: tuple[str, ...]) -> "Image":
-        """Return the image with some of ``OFFERED`` installed, and their services disabled."""
-        return self.after(INSTALL_DISABLED.format(" ".join(packages))) if packages else self
+    def with_packages(self, packages: tuple[str, ...], script: str = "") -> "Image":
+        """Return the image with some of ``OFFERED`` installed, and their services disabled. A script follows."""
+        return self.after(INSTALL_DISABLED.format(" ".join(packages)) + script) if packages else self
 
 
 def mac_address(card: str) -> str:
@@ -119,12 +119,13 @@ apt-get update -q
 apt-get install -qy --no-install-recommends {}
 ls /etc/systemd/system/multi-user.target.wants | grep -vxF "$before" | xargs -r systemctl disable
 """
-# Arguments: the root, the packages, and the script.
+# Arguments: the root, the packages, the script, and the wheels.
 IN_ROOT: Final = """
 mount -t proc proc "$0/proc"
 mount --rbind /dev "$0/dev"
 mount -t tmpfs tmpfs "$0/run"
 mount --bind -o ro "$1" "$0/srv/packages"
+mount --bind -o ro "$3" "$0/srv/wheels"
 printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin "$0/usr/sbin/policy-rc.d"
 chroot "$0" env -i PATH=/usr/sbin:/usr/bin LANG=C.UTF-8 DEBIAN_FRONTEND=noninteractive sh -ec "$2"
 rm "$0/usr/sbin/policy-rc.d"
@@ -224,7 +225,20 @@ def _build_system(release: Release, folder: Path) -> None:
 def _run_on_disk(image: Image, script: str, folder: Path) -> None:
     root = folder / "root"
     run("cp", "-a", image.system / "root", root)
-    run("unshare", "--mount", "--net", "--pid", "--fork", "sh", "-ec", IN_ROOT, root, image.packages, script)
+    run(
+        "unshare",
+        "--mount",
+        "--net",
+        "--pid",
+        "--fork",
+        "sh",
+        "-ec",
+        IN_ROOT,
+        root,
+        image.packages,
+        script,
+        image.wheels,
+    )
     run("mke2fs", "-q", "-t", "ext4", "-d", root, folder / "disk.img", DISK_SIZE)
     shutil.rmtree(root)
 

@@ -14,7 +14,7 @@ FIREWALL = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp", "ds
 
 @contextlib.contextmanager
 def site_chain(branch: Branch):
-    """Deny ``OTHER_PORT`` on all networks. The agent installs numba by itself."""
+    """Deny ``OTHER_PORT`` on all networks. The agent installs numba if it is missing."""
     admin = branch.admin
     install_kernels(branch, "apps.chains.agent.fast.warming")
     branch.gateway.skip_byte_compiling()
@@ -25,6 +25,8 @@ def site_chain(branch: Branch):
             submit, admin, f"/chains/classifiers/{admin.row('inventory/devices', GATEWAY)['id']}/remove/"
         )
         admin.wait_applied(GATEWAY)
+        # Beside the server's first measurement, an emulated forwarder misses its deadline.
+        branch.gateway.run("while pgrep -f 'chains.agent.tria[l]'; do sleep 15; done")
         deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
         undo.callback(admin.browser.request, "DELETE", "/api/v1/chains/chains/site/", etag="*")
         undo.callback(admin.run_job, "chains/chains/site/remove")

@@ -3,14 +3,22 @@
 import time
 from functools import partial
 
+import pytest
+
 from tests.support import shop
-from tests.vm.branch import GATEWAY, OTHER_PORT, Branch, black_hole, seen_as
+from tests.vm.branch import GATEWAY, OTHER_PORT, Branch, black_hole, new_branch, seen_as
 from tests.vm.network import HEADQUARTERS, HQ_HOST, PORTAL_NAME, WEB
 from tests.vm.test_chains import site_chain
 from tests.vm.vlans import Host, host_in_vlan
 from tests.vm.waiting import wait_for
 
 UNMANAGED = "[Match]\nName=lan0\n[Link]\nUnmanaged=yes\n"
+
+
+@pytest.fixture
+def unenrolled(image):
+    with new_branch(image, has_numba=True) as made:
+        yield made
 
 
 def test_a_shop_is_built_from_an_empty_port_and_returns_with_a_clock_in_the_past(unenrolled: Branch):
