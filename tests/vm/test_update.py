@@ -1,6 +1,7 @@
 """A gateway that an earlier release has enrolled gets this checkout's agent, and later updates go unnoticed."""
 
 import socket
+from contextlib import ExitStack
 from functools import partial
 
 import pytest
@@ -50,16 +51,22 @@ def check_unnoticed(branch):
         wait_for(lambda: "127.78." in gateway.run("ss -Htln"), "the proxy listens")
         branch.admin.wait_applied(GATEWAY)
 
+    def proxied_session():
+        """A proxy that misses its peer's answers in a pause of the CPU forwards connections for a while."""
+        ends = sessions.enter_context(session(*hosts))
+        return f"{HOST}:{ends[0].getsockname()[1]}" in gateway.run("ss -Htn state established") and ends
+
     gateway, hosts = branch.gateway, (Host(branch.network.host), Host(branch.network.hqhost), HQ_HOST)
     wait_proxying()
     with hosts[0].socket(socket.SOCK_STREAM) as client, pytest.raises(ConnectionRefusedError):
         client.connect((HQ_HOST, 9))
     with (
-        session(*hosts) as ends,
-        repeating(partial(exchange, *ends, 3000), 0.2) as chunks_s,
+        ExitStack() as sessions,
+        repeating(
+            partial(exchange, *wait_for(proxied_session, "a connection is proxied"), 3000), 0.2
+        ) as chunks_s,
         probing(*hosts, 8600, 0.2, is_echoed=True) as pings_s,
     ):
-        assert HOST in gateway.run("ss -Htn state established"), "it is proxied"
         # The added byte makes it another version.
         gateway.run(f"echo >>{FOLDER}/agent.zip; systemctl restart nfvportal-agent")
         wait_proxying()

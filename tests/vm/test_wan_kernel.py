@@ -23,6 +23,7 @@ SCENARIOS = {
         "test_tcp_relay.py",
         "test_relay_streams.py",
     ),
+    "delayed_handshakes": ("test_handshakes.py",),
     "mptcp_host": ("test_host.py", "test_mptcp_netlink.py"),
     "qos_with_fq_codel": ("test_class_queues.py",),
 }

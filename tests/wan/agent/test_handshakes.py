@@ -1,0 +1,50 @@
+"""A client's handshake with the proxy waits for the server."""
+
+import asyncio
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from apps.wan.agent.proxy import handshakes as module
+from apps.wan.agent.proxy.handshakes import Handshakes
+from apps.wan.agent.proxy.interception import _delay_rules
+from apps.wan.agent.proxy.relay import Carried
+from nfvportal.linux.nftables import nft
+from tests.nfvportal.agent.in_namespace import in_namespace, ip
+
+PLACE = ("127.78.0.7", 4785)
+
+
+async def connect_three_times():
+    async def connect(client, server):
+        assert server == PLACE
+        if (upstream := upstreams.pop(0)) is None:
+            raise ConnectionRefusedError
+        return upstream
+
+    async def serve(host):
+        taken.put_nowait((host, handshakes.take(host.getpeername(), host.getsockname())))
+
+    upstreams, taken, handshakes = [None, accepted := socket.socket()], asyncio.Queue(), Handshakes()
+    handshakes.open()
+    listening = asyncio.create_task(
+        Carried().listen(PLACE, socket.IPPROTO_TCP, serve, handshakes.start(7, connect))
+    )
+    await asyncio.sleep(0)
+    with pytest.raises(ConnectionRefusedError):
+        await asyncio.open_connection(*PLACE)
+    assert upstreams == [accepted]
+    for expected in (accepted, None):
+        _, writer = await asyncio.open_connection(*PLACE)
+        assert (await taken.get())[1] is expected
+        writer.close()
+        module.MAX_PENDING = 0  # in a process of our own
+    listening.cancel()
+
+
+@in_namespace
+def test_a_client_is_refused_or_connected_with_its_server_and_not_held_up_beyond_the_limit():
+    ip("link set lo up")
+    nft("-f", "-", text=_delay_rules([SimpleNamespace(number=7)]))
+    asyncio.run(connect_three_times())
