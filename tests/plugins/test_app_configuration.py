@@ -163,7 +163,13 @@ def lan_fill(actor):
     add(lan.PortForward, name="kiosk", via="headquarters", target="10.7.20.7", **ports)
     rules = {"name": "shops", "rules": ["deny network:checkout to internet tcp:23 # no Telnet"]}
     policy = lan_save(row=lan.ZonePolicy(), fields=rules, actor=actor)
-    add(lan.LanSettings, zone_policy=policy, domain="shop.test", forwarded_domains=["corp.test=10.2.0.53"])
+    add(
+        lan.LanSettings,
+        zone_policy=policy,
+        domain="shop.test",
+        forwarded_domains=["corp.test=10.2.0.53"],
+        connection_helpers=["ftp"],
+    )
     gateway = first.gateway_b
     add(lan.LanSettings, has_resolver=False, name_servers=["10.2.0.53"], counts_usage=False)
     end = device_make("dc2", "dc2-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
@@ -176,7 +182,17 @@ def chains_fill(actor):
     nf_type_create(fields=nf_type_parse({**custom, "service": {"mean_us": 40}}), actor=actor)
     nf_type_update(slug="nat", fields={"title": "CGNAT"}, actor=actor)
     deployed(chain_create(definition=definition_parse(CHAIN), actor=actor))
-    box_make("box", "dc", mode="routed", wan_interface="", on_failure="open", variables={"port": "080"})
+    box_make(
+        "box",
+        "dc",
+        mode="routed",
+        wan_interface="",
+        on_failure="open",
+        variables={"port": "080"},
+        covers_all_networks=True,
+        skipped_networks=["guests"],
+        other_interfaces=["eth1.20"],
+    )
     box_make("wire", "dc", propagates_link_state=True, server_prefixes=["10.2.0.0/24"])
     draft = {
         "name": "draft",
