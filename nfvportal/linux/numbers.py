@@ -116,6 +116,7 @@ DNS_REDIRECTION: Final = _hook("Internet access: replace a failed resolver", "pr
 AFTER_DNAT: Final = _hook("Internet access: connections redirected into the site", "prerouting", -95)
 SUBFLOW_STEERING: Final = _hook("Disjoint paths", "prerouting", -90)
 
+PROXY_DISCARD: Final = _hook("TCP proxy: discard delayed SYN-ACKs", "input", -310)
 SYNC_INPUT: Final = _hook("Standby: protect the port of conntrackd", "input", -13)
 P4_INPUT: Final = _hook("P4 switch: protect its control port", "input", -12)
 ZONES_INPUT: Final = _hook("Zones", "input", -11)
@@ -135,7 +136,7 @@ DUPLICATION: Final = _hook("Packet duplication", "forward", 100)
 SUBFLOW_LOG: Final = _hook("Subflow reports", "forward", 110)
 USAGE_FORWARD: Final = _hook("Usage", "forward", 120)
 
-PROXY_HANDSHAKES: Final = _hook("TCP proxy: delay handshakes", "output", -310)
+PROXY_HANDSHAKES: Final = _hook("TCP proxy: delay handshakes", "output", -310, "route")
 REPLY_STEERING: Final = _hook("Internet access: the gateway's own replies", "output", -151, "route")
 RESERVATION_PROBES: Final = _hook("Reservations: replies to probes", "output", -150)
 P4_OUTPUT: Final = _hook("P4 switch: protect its control port", "output", -12)

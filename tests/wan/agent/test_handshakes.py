@@ -12,6 +12,7 @@ from apps.wan.agent.proxy.interception import _delay_rules
 from apps.wan.agent.proxy.relay import Carried
 from nfvportal.linux.nftables import nft
 from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.support.waiting import PATIENCE_S
 
 PLACE = ("127.78.0.7", 4785)
 
@@ -21,6 +22,10 @@ async def connect_three_times():
         assert server == PLACE
         if (upstream := upstreams.pop(0)) is None:
             raise ConnectionRefusedError
+        # The kernel must keep the request beyond its first retransmission, without the help of another SYN.
+        nft("table ip slow { chain input { type filter hook input priority 0; tcp flags == syn drop; }; }")
+        await asyncio.sleep(1.5)
+        nft("delete table ip slow")
         return upstream
 
     async def serve(host):
@@ -37,7 +42,8 @@ async def connect_three_times():
     assert upstreams == [accepted]
     for expected in (accepted, None):
         _, writer = await asyncio.open_connection(*PLACE)
-        assert (await taken.get())[1] is expected
+        async with asyncio.timeout(PATIENCE_S):
+            assert (await taken.get())[1] is expected
         writer.close()
         module.MAX_PENDING = 0  # in a process of our own
     listening.cancel()

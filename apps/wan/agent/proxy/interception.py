@@ -33,6 +33,7 @@ from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
 from nfvportal.linux.nftables import NftTable, chain, has_table, nft
 from nfvportal.linux.numbers import (
     PROXY_BEFORE_INPUT,
+    PROXY_DISCARD,
     PROXY_ENDPOINTS,
     PROXY_HANDLE,
     PROXY_HANDSHAKES,
@@ -53,6 +54,7 @@ TABLE: Final = "nfvportal_wan_proxy"
 HANDSHAKES_TABLE: Final = "nfvportal_wan_proxy_handshakes"
 # Packets of proxied connections have the mark, whose table delivers everything locally.
 RULE: Final = Rule(EVERYWHERE[4], PROXY_MARK, PROXY_RULE, STEERING_PROTOCOL, mark=PROXY_MARK)
+DISCARD_ADDRESS: Final = "127.79.0.1"
 LOOPBACK_INDEX: Final = 1
 ROUTE: Final = Route(EVERYWHERE[4], RULE.table, 0, STEERING_PROTOCOL, kind=ROUTE_LOCAL, oif=LOOPBACK_INDEX)
 # A chain for forwarded packets that may refuse some: by its policy, or with a rule.
@@ -220,13 +222,21 @@ def _filter(pairs: Collection[PairSpec]) -> str:
 
 
 def _delay_rules(pairs: Collection[PairSpec]) -> str:
-    """Return the table for ``handshakes.py``. It comes before connection tracking, which must see only what is sent."""
+    """Return the table for ``handshakes.py``. It comes before connection tracking, which must see only what is sent.
+
+    The SYN-ACK is dropped behind the loopback interface: the kernel forgets a request whose SYN-ACK it cannot resend.
+    """
     copies = (
-        f'meta priority {PROXY_HANDLE:x}:{pair.number:x} log prefix "{pair.number}" group {PROXY_LOG_GROUP} drop'
+        f'meta priority {PROXY_HANDLE:x}:{pair.number:x} log prefix "{pair.number}" group {PROXY_LOG_GROUP} goto divert'
         for pair in pairs
     )
-    output = chain("output", PROXY_HANDSHAKES, "tcp flags & (syn | ack) == syn | ack goto delay")
-    return f"table ip {HANDSHAKES_TABLE} {{\n{chain('delay', '', *copies)}\n{output}\n}}\n" if pairs else ""
+    chains = (
+        chain("divert", "", f"notrack ip saddr set {DISCARD_ADDRESS} ip daddr set {DISCARD_ADDRESS}"),
+        chain("delay", "", *copies),
+        chain("output", PROXY_HANDSHAKES, "tcp flags & (syn | ack) == syn | ack goto delay"),
+        chain("discard", PROXY_DISCARD, f"ip daddr {DISCARD_ADDRESS} drop"),
+    )
+    return "\n".join((f"table ip {HANDSHAKES_TABLE} {{", *chains, "}\n")) if pairs else ""
 
 
 def _shut_out() -> list[tuple[str, int]]:
