@@ -140,6 +140,9 @@ def test_a_client_connects_only_if_its_server_accepts(carrying, host):
     carrying.output(server, f"nft table ip silent {{ chain input {{ {rule} ; }} ; }}")
     try:
         assert ask(carrying, host, "try", 8009) == "TimeoutError"
+        slow = f"tcp dport {PORTS[0]} tcp flags == syn numgen inc mod 3 != 2 drop"
+        carrying.output(server, f"nft add rule ip silent input {slow}")
+        assert {"fiber", "dsl"} <= links_used(carrying, host), "a server may take seconds"
     finally:
         carrying.output(server, "nft delete table ip silent")
 
