@@ -8,6 +8,7 @@ from urllib.parse import urljoin
 
 from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect
 
+from tests.support.host_addresses import addresses_kept
 from tests.support.waiting import PATIENCE_S
 
 # Runs before any script of the page; the messages reach us through the console.
@@ -84,7 +85,8 @@ def watched_page(browser: Browser, base_url: str, **context_options: Any) -> Ite
     page.on("console", on_console)
     page.on("pageerror", lambda error: watched.complaints.append(f"exception: {error}"))
     try:
-        yield watched
+        with addresses_kept():
+            yield watched
         assert watched.unexpected() == []
     finally:
         context.close()

@@ -60,7 +60,13 @@ def test_one_request_deploys_each_backend(start_agent, tmp_path):
         members = [{"device": name} for name in NAMES]
         row = call("POST", "deployments/", {"name": backend, "backend": backend, "members": members})
         client = call("POST", "clients/", {"cluster": backend, "name": "script"})
-        wait_until(lambda: call("GET", f"deployments/{row['id']}/status/")["is_ready"], "ready", every_s=0.5)
+        # The timed scenarios run beside this one with priority, and can fill both cores for minutes.
+        wait_until(
+            lambda: call("GET", f"deployments/{row['id']}/status/")["is_ready"],
+            "ready",
+            every_s=0.5,
+            within_s=420,
+        )
         wait_until(
             lambda: call("GET", f"clusters/{row['cluster']}/state/")["state"] == "up", "up", every_s=0.5
         )

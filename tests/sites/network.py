@@ -17,6 +17,8 @@ import tempfile
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from tests.support.host_addresses import addresses_changing
+
 PREFIX: Final = "nfvsite-"
 SITES: Final = ("hq", "b1", "b2")
 PROVIDERS: Final = {"isp-a": "50mbit", "isp-b": "20mbit"}
@@ -73,12 +75,14 @@ def network(make: Callable[[], None] | None = None) -> Iterator[None]:
     lock = os.open(tempfile.gettempdir(), os.O_RDONLY)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        _remove()
         try:
-            (make or _make)()
+            with addresses_changing():
+                _remove()
+                (make or _make)()
             yield
         finally:
-            _remove()
+            with addresses_changing():
+                _remove()
     finally:
         os.close(lock)
 
