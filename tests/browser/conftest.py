@@ -41,7 +41,7 @@ MODULES_URL = "http://modules.invalid/"
 @pytest.fixture(scope="package")
 def module_page(browser: Browser) -> Iterator[Page]:
     """An empty page of nobody's portal, which our modules are loaded into: the files of the checkout answer."""
-    with watched_page(browser, MODULES_URL) as watched:
+    with watched_page(browser, MODULES_URL, is_offline=True) as watched:
         watched.page.route(f"{MODULES_URL}**", _answer_from_files)
         watched.open("/")
         yield watched.page

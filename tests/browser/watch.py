@@ -70,7 +70,9 @@ class WatchedPage:
 
 
 @contextlib.contextmanager
-def watched_page(browser: Browser, base_url: str, **context_options: Any) -> Iterator[WatchedPage]:
+def watched_page(
+    browser: Browser, base_url: str, *, is_offline: bool = False, **context_options: Any
+) -> Iterator[WatchedPage]:
     """Open a page in a context of its own; on leaving, fail on every complaint that was not expected."""
     context = browser.new_context(base_url=base_url, **context_options)
     context.add_init_script(LISTEN)
@@ -85,7 +87,7 @@ def watched_page(browser: Browser, base_url: str, **context_options: Any) -> Ite
     page.on("console", on_console)
     page.on("pageerror", lambda error: watched.complaints.append(f"exception: {error}"))
     try:
-        with addresses_kept():
+        with contextlib.nullcontext() if is_offline else addresses_kept():
             yield watched
         assert watched.unexpected() == []
     finally:
