@@ -28,9 +28,9 @@ def main() -> None:
     )
     commands.add_parser("install-packages", help="install the packages that this device's roles lack")
     permission = commands.add_parser(
-        "automatic-packages", help="allow or forbid the agent to do that by itself"
+        "automatic-packages", help="allow or forbid the agent to install packages by itself"
     )
-    permission.add_argument("state", choices=("on", "off"), help="on or off")
+    permission.add_argument("state", choices=("on", "off"), help="whether it may")
     given = parser.parse_args()
     if os.geteuid():
         raise SystemExit("Run this command as root.")

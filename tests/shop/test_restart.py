@@ -1,5 +1,6 @@
 """Hosts do not notice a restart or an update of an agent. ``-s`` shows the gaps."""
 
+import time
 import zipfile
 from functools import partial
 
@@ -52,6 +53,10 @@ def test_a_proxied_transfer_and_a_ping_continue(operator):
         operator.stop_agent("hq-gw")()
         wait_proxying()
         operator.wait_up()
+        restarted_s = time.monotonic()
+        wait_until(
+            lambda: min(chunks_s[-1], pings_s[-1], break_out_s[-1]) > restarted_s, "all traffic continues"
+        )
         gaps_s = [longest_gap_s(each) for each in (chunks_s, pings_s, break_out_s)]
     print(
         "longest gaps of the transfer, the ping and break-out: {:.2f} s, {:.2f} s, {:.2f} s".format(*gaps_s)
