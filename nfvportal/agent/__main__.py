@@ -3,8 +3,10 @@
 import argparse
 import asyncio
 import logging
+import os
 import signal
 import sys
+from contextlib import suppress
 from pathlib import Path
 from random import Random
 
@@ -13,6 +15,7 @@ from nfvportal.agent.portal import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.agent.service import service_prepare
+from nfvportal.agent.standby import start_marker
 from nfvportal.agent.updates import running_archive, start_again
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.confinement import cgroup
@@ -63,6 +66,8 @@ if __name__ == "__main__":
     )
     logging.getLogger("websockets").setLevel(logging.WARNING)
     given = _options(sys.argv[1:])
+    with suppress(OSError):  # a first start has no directory yet
+        start_marker(given.state_dir).write_text(str(os.getpid()))
     if archive := running_archive():
         switch_python(archive.parent)
     keep_private(filter(None, (given.token_file, given.state_dir)))

@@ -22,3 +22,8 @@ def election_of(context: RoleContext) -> Election:
 @cache
 def _election_in(state_dir: Path) -> Election:
     return Election()
+
+
+def start_marker(state_dir: Path) -> Path:
+    """Return the file with the ID of an agent process that is starting. The role that holds the election deletes it."""
+    return state_dir / "starting.pid"

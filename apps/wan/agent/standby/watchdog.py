@@ -15,9 +15,10 @@ from typing import Final
 from apps.wan.agent.standby.health import AGENT_SCORE
 from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.standby import start_marker
 from nfvportal.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
 
-# 20 s without an agent, which no restart or update takes.
+# 20 s without an agent. One that is starting gets 60 more checks in all, however often it starts.
 _TRACKING: Final = """\
 vrrp_script agent {{
   script "/bin/sh {folder}/check.sh"
@@ -35,7 +36,8 @@ _SCRIPT: Final = """\
 exec 2>/dev/null
 PATH=$PATH:/usr/sbin:/sbin
 cd {folder} || exit 1
-rm alive && exit 0
+rm alive && rm -f waited && exit 0
+kill -0 "$(cat {starting})" && echo >>waited && [ "$(wc -l <waited)" -le 60 ] && exit 0
 [ -e was-active ] && held=$(ip -o address show to {shared}) && [ -z "$held" ] || exit 1
 rm was-active
 for name in dnsmasq-base bird2 conntrackd; do
@@ -56,6 +58,7 @@ class Watchdog:
 
     def __init__(self, state_dir: Path) -> None:
         self._state_dir = state_dir.absolute()
+        self._starting = start_marker(self._state_dir.parent)
         name = f"nfvportal-standby-{hashlib.blake2s(bytes(self._state_dir), digest_size=4).hexdigest()}"
         self.folder = (Path("/run") if os.access("/run", os.W_OK) else self._state_dir) / name
         self.tracking = _TRACKING.format(folder=self.folder, weight=AGENT_SCORE)
@@ -76,6 +79,7 @@ class Watchdog:
         script = _SCRIPT.format(
             folder=shlex.quote(str(self.folder)),
             state_dir=shlex.quote(str(self._state_dir)),
+            starting=shlex.quote(str(self._starting)),
             shared=settings.standby.addresses[0][1].partition("/")[0],
             protocol=PUBLIC_ADDRESS_PROTOCOL,
             commands="\n".join(commands),
@@ -88,6 +92,7 @@ class Watchdog:
         """Show that the agent runs, and set the score."""
         self._write("score", f"{score}\n")
         (self.folder / "alive").touch()
+        self._starting.unlink(missing_ok=True)
         if is_active:
             (self.folder / "was-active").touch()
 
