@@ -12,15 +12,13 @@ from tests.crash.servers.activities import apply, failover, notification, upload
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
-# Each activity meets both kinds of loss. A failover and a notification cannot share the webhook's receiver.
+# A failover and a notification cannot share the webhook's receiver.
 CASES = [
     ((upload, apply, failover), "vanishes", "server-a"),
     ((upload, apply, notification), "killed", "server-b"),
-    ((failover,), "killed", "server-a"),
-    ((notification,), "vanishes", "server-b"),
 ]
 ALONE = product([(upload,), (apply,), (failover,)], ["killed", "vanishes"], ["server-a", "server-b"])
-CASES += repetitions([], long=[case for case in ALONE if case not in CASES])
+CASES += repetitions([], long=[*ALONE, ((notification,), "vanishes", "server-b")])
 # No other request of these tests goes to this view.
 COUNTED_PATH = "/health/kernel-builds/"
 COUNTED = ("nfvportal_http_requests_total", "GET", "200", "kernel-builds")
