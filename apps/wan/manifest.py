@@ -1,7 +1,7 @@
 """Everything that the app wan adds to the portal and to agents."""
 
-from apps.wan.declarations import ACTIONS, EVENTS, GATEWAY_SAMPLES, KERNEL_NEEDS, QUERIES, RULES
-from apps.wan.reservation_declarations import RESERVATION_ACTIONS, RESERVATION_QUERIES
+from apps.wan.declarations.links import ACTIONS, EVENTS, GATEWAY_SAMPLES, KERNEL_NEEDS, QUERIES, RULES
+from apps.wan.declarations.reservations import RESERVATION_ACTIONS, RESERVATION_QUERIES
 from nfvportal.plugins import (
     AgentRole,
     AlarmKind,
@@ -38,7 +38,7 @@ MANIFEST = AppManifest(
     csv_tables={
         "site-pairs": CsvTable(
             "apps.wan.api.serializers:SitePairSerializer",
-            "apps.wan.specs:described_pairs",
+            "apps.wan.specs.gateway:described_pairs",
             save="apps.wan.services.pairs:pair_fields_save",
         )
     },
@@ -47,7 +47,7 @@ MANIFEST = AppManifest(
     explain_roles=["wan.gateway"],
     explain_steps="apps.wan.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
-    site_tabs="apps.wan.site_tabs:site_tabs",
+    site_tabs="apps.wan.views.site_tabs:site_tabs",
     site_removal=["apps.wan.services.site_removal:removal_steps"],
     search={
         "Site pairs": "apps.wan.overview:search_pairs",
@@ -57,9 +57,9 @@ MANIFEST = AppManifest(
     roles={
         "wan.gateway": AgentRole(
             "apps.wan.agent.gateway:Gateway",
-            spec="apps.wan.specs:gateway_spec",
-            summary="apps.wan.specs:gateway_words",
-            bulk_spec="apps.wan.specs:gateway_specs",
+            spec="apps.wan.specs.gateway:gateway_spec",
+            summary="apps.wan.specs.gateway:gateway_words",
+            bulk_spec="apps.wan.specs.gateway:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
             samples_owner=GATEWAY_SAMPLES,
             rolls_back=True,
@@ -82,8 +82,8 @@ MANIFEST = AppManifest(
         ),
         "wan.host": AgentRole(
             "apps.wan.agent.host:Host",
-            spec="apps.wan.host_specs:host_spec",
-            summary="apps.wan.host_specs:host_words",
+            spec="apps.wan.specs.hosts:host_spec",
+            summary="apps.wan.specs.hosts:host_words",
             samples_task="wan.ingest_host_samples",
             samples_owner={},
             description="Configures an address and an MPTCP endpoint per virtual subnet, and reports subflows.",
@@ -91,8 +91,8 @@ MANIFEST = AppManifest(
         ),
         "lab.traffic": AgentRole(
             "nfvportal.lab.traffic.role:Traffic",
-            spec="apps.wan.host_specs:traffic_spec",
-            summary="apps.wan.host_specs:traffic_words",
+            spec="apps.wan.specs.hosts:traffic_spec",
+            summary="apps.wan.specs.hosts:traffic_words",
             samples_task="wan.ingest_traffic_samples",
             samples_owner={},
             has_mergeable_samples=True,
@@ -105,7 +105,6 @@ MANIFEST = AppManifest(
         "apps.wan.declarations",
         "apps.wan.engine",
         "apps.wan.formats",
-        "apps.wan.reservation_declarations",
     ],
     kernel_needs=KERNEL_NEEDS,
     routed_networks="apps.wan.selectors.ownership:routed_networks",
@@ -322,15 +321,15 @@ MANIFEST = AppManifest(
         ),
     },
     config_sections={
-        "wan.networks": "apps.wan.lan_config:Networks",
-        "wan.site_pairs": "apps.wan.config:SitePairs",
-        "wan.standby_gateways": "apps.wan.config:StandbyGateways",
-        "wan.gateway_routing": "apps.wan.routing_config:RoutingSettings",
-        "wan.bgp_neighbours": "apps.wan.routing_config:BgpNeighbours",
-        "wan.dhcp_reservations": "apps.wan.lan_config:DhcpReservations",
-        "wan.port_forwards": "apps.wan.lan_config:PortForwards",
-        "wan.zone_policies": "apps.wan.lan_config:ZonePolicies",
-        "wan.lan_settings": "apps.wan.lan_config:Settings",
+        "wan.networks": "apps.wan.config.lan:Networks",
+        "wan.site_pairs": "apps.wan.config.pairs:SitePairs",
+        "wan.standby_gateways": "apps.wan.config.pairs:StandbyGateways",
+        "wan.gateway_routing": "apps.wan.config.routing:RoutingSettings",
+        "wan.bgp_neighbours": "apps.wan.config.routing:BgpNeighbours",
+        "wan.dhcp_reservations": "apps.wan.config.lan:DhcpReservations",
+        "wan.port_forwards": "apps.wan.config.lan:PortForwards",
+        "wan.zone_policies": "apps.wan.config.lan:ZonePolicies",
+        "wan.lan_settings": "apps.wan.config.lan:Settings",
     },
     config_exempt={
         "wan.Drill": "a failover test runs once",

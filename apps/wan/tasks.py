@@ -37,7 +37,7 @@ from apps.wan.services.samples import (
     partitions_make,
     rolled_up_drop,
 )
-from apps.wan.specs import described_pairs
+from apps.wan.specs.gateway import described_pairs
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device
 from nfvportal.jobs.turns import next_turn

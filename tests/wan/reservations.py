@@ -4,7 +4,7 @@ import time
 
 from apps.wan.engine.delay_histogram import bucket_of
 from apps.wan.models import Reservation
-from apps.wan.specs import gateway_specs
+from apps.wan.specs.gateway import gateway_specs
 from apps.wan.tasks import ingest_gateway_samples
 from nfvportal.inventory.models import Device
 

@@ -16,7 +16,7 @@ from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import MapEpoch, SitePair, VirtualSubnet
 from apps.wan.services.maps import map_set
 from apps.wan.services.pairs import pair_delete, pair_save
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, rollup
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, Link, Site

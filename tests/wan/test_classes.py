@@ -10,7 +10,7 @@ from apps.wan.models import SitePair
 from apps.wan.selectors import class_list, pair_list
 from apps.wan.selectors.history import link_report
 from apps.wan.services.pairs import pair_fields_save
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile
 from nfvportal.inventory.models import Link
 from nfvportal.lib.errors import InvalidInputError

@@ -5,7 +5,7 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from apps.wan.models import SitePair, Standby, WanLink
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from nfvportal.config.services import config_apply
 from nfvportal.inventory.models import Device
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected

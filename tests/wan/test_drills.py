@@ -8,7 +8,7 @@ from django.utils import timezone
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import Drill, FailoverEvent, SitePair, WanLink
 from apps.wan.services.drills import drill_cancel, drill_plan
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError

@@ -24,7 +24,7 @@ from apps.wan.services.branch_table import branch_arguments, branch_rows
 from apps.wan.services.branches import branch_add, branches_add
 from apps.wan.services.pairs import Subnet, subnets_check
 from apps.wan.services.reports import link_states_of
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from nfvportal.agent.outbox import Outbox
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event

@@ -5,13 +5,13 @@ import time
 import pytest
 from django.contrib.auth.models import User
 
-from apps.wan.declarations import ACTIONS, QUERIES
+from apps.wan.declarations.links import ACTIONS, QUERIES
 from apps.wan.engine.traffic_classes import CLASSES
 from apps.wan.events import LINK_STATES
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair
 from apps.wan.selectors import map_get, subflow_list
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile
 from nfvportal.events.models import Event
 from nfvportal.interfaces.contract import StateConflictError

@@ -12,7 +12,7 @@ from apps.wan.models import SitePair
 from apps.wan.selectors import pair_list, pair_parts
 from apps.wan.services.branches import Uplink, branch_add
 from apps.wan.services.pairs import pair_fields_save
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile_state
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event

@@ -10,10 +10,10 @@ from django.utils import timezone
 
 from apps.wan.agent.diagnostics import firewall_checks, part
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
-from apps.wan.host_specs import host_spec
 from apps.wan.models import SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.lan import LanNetwork, LanReport, UsageHour
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
+from apps.wan.specs.hosts import host_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile_state
 from nfvportal.alarms.models import Alarm
 from nfvportal.config.services import config_export

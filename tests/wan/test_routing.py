@@ -8,7 +8,7 @@ from django.utils import timezone
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.models import BgpNeighbour, SitePair
 from apps.wan.services.pairs import Subnet, pair_delete, pair_save
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile_state
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event

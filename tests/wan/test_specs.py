@@ -8,9 +8,9 @@ from django.test.utils import CaptureQueriesContext
 
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.host_specs import host_spec, traffic_spec
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
-from apps.wan.specs import PROBES_PER_S, gateway_spec, probe_interval_ms
+from apps.wan.specs.gateway import PROBES_PER_S, gateway_spec, probe_interval_ms
+from apps.wan.specs.hosts import host_spec, traffic_spec
 from nfvportal.inventory.desired_states import devices_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.lib.errors import InvalidInputError

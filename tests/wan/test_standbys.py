@@ -14,7 +14,7 @@ from apps.wan.models import LinkState, SitePair, Standby
 from apps.wan.selectors import pair_data, pair_list, site_addresses
 from apps.wan.selectors.takeover import takeover_of
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
-from apps.wan.specs import gateway_spec, gateway_specs
+from apps.wan.specs.gateway import gateway_spec, gateway_specs
 from apps.wan.tasks import reconcile_state, record_failover
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event

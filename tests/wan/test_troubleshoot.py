@@ -13,7 +13,7 @@ from apps.wan.formats.gateway_spec import CheckRequest, parse_settings
 from apps.wan.models import LinkState, SitePair
 from apps.wan.models.diagnoses import Diagnosis
 from apps.wan.selectors.summaries import pair_summaries
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile_state
 from nfvportal.accounts.models import SiteLimit
 from nfvportal.alarms.models import Alarm

@@ -10,7 +10,7 @@ from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair, WanLink
 from apps.wan.selectors import link_data, wan_link_list
 from apps.wan.services.tunnels import tunnels_take
-from apps.wan.specs import gateway_spec
+from apps.wan.specs.gateway import gateway_spec
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, DeviceMark, Interface, Link
 from nfvportal.inventory.services import fields_save

@@ -30,7 +30,6 @@ from apps.wan.api.serializers import (
 )
 from apps.wan.charts import failover_figure, goodput_figure
 from apps.wan.events import LinkReport
-from apps.wan.host_specs import host_files
 from apps.wan.models import Drill, FailoverEvent, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.selectors import former_links_of, history, links_of_user, pairs_of
 from apps.wan.services.branch_import import branch_import_start
@@ -40,7 +39,8 @@ from apps.wan.services.drills import drill_cancel, drill_plan
 from apps.wan.services.maps import map_set
 from apps.wan.services.pairs import pair_delete, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
-from apps.wan.specs import described_pairs
+from apps.wan.specs.gateway import described_pairs
+from apps.wan.specs.hosts import host_files
 from nfvportal.accounts.access import within_sites
 from nfvportal.inventory.api.csv_actions import CsvActions
 from nfvportal.inventory.api.serializers import JoinLineSerializer

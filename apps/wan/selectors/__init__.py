@@ -50,7 +50,7 @@ from apps.wan.models import (
     WanLink,
 )
 from apps.wan.selectors.internet import internet_data
-from apps.wan.specs import GATEWAY_ROWS
+from apps.wan.specs.gateway import GATEWAY_ROWS
 from nfvportal.accounts.access import within_sites
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, Link

@@ -11,11 +11,11 @@ from django.utils import timezone
 
 from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.reservations import MAX_PER_PAIR, Demand, Rates, allocate, reservable
-from apps.wan.internet_specs import is_internet_link, uses_mode
 from apps.wan.mapping import is_in_service, worst_state_name
 from apps.wan.models import GatewayRouting, Reservation, SitePair, WanLink
-from apps.wan.reservation_specs import demand_of, is_encrypted, links_by_id
 from apps.wan.selectors import FRESH
+from apps.wan.specs.internet import is_internet_link, uses_mode
+from apps.wan.specs.reservations import demand_of, is_encrypted, links_by_id
 from nfvportal.lib.errors import InvalidInputError
 
 QUALITY_WINDOW: Final = timedelta(seconds=60)

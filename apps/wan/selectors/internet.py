@@ -6,9 +6,9 @@ from typing import Final
 from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.provider_health import DOWN, UNKNOWN, UNVERIFIED, UP
 from apps.wan.events import InternetData, ProviderData
-from apps.wan.internet_specs import effective_mode, falls_back, is_internet_link, uses_mode
 from apps.wan.mapping import worst_state
 from apps.wan.models import SitePair, WanLink
+from apps.wan.specs.internet import effective_mode, falls_back, is_internet_link, uses_mode
 
 MESSAGES: Final = {
     UP: "Replies to health checks.",

@@ -6,8 +6,8 @@ from typing import Final
 from django.db.models import Q
 
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, UNMANAGED
-from apps.wan.internet_specs import needs_proxy, uses_mode
 from apps.wan.models import SitePair
+from apps.wan.specs.internet import needs_proxy, uses_mode
 from nfvportal.inventory.kernel_needs import kernel_warnings
 from nfvportal.inventory.models import Device
 

@@ -12,10 +12,10 @@ from django.utils.text import capfirst
 
 from apps.wan.engine.internet_policy import LOCAL, MODES
 from apps.wan.formats.lan_spec import HEADQUARTERS
-from apps.wan.internet_specs import effective_mode
-from apps.wan.lan_specs import counts_usage
 from apps.wan.mapping import at_work
 from apps.wan.models.lan import LanNetwork, LanReport, LanSettings, PortForward, UsageHour
+from apps.wan.specs.internet import effective_mode
+from apps.wan.specs.lan import counts_usage
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
 from nfvportal.lib.wire import ROLLED_BACK
 from nfvportal.plugins import State

@@ -9,9 +9,9 @@ from django.db.models import QuerySet
 from apps.wan.engine.delay_histogram import Histogram, merged, percentile_ms, upper_ms
 from apps.wan.models import Reservation, ReservationReport, SitePair, WanLink
 from apps.wan.models.reservations import REMOVED
-from apps.wan.reservation_specs import demand_of, links_by_id
 from apps.wan.selectors import FRESH
 from apps.wan.selectors.capacity import sites_of
+from apps.wan.specs.reservations import demand_of, links_by_id
 
 _SETTINGS: Final = (
     *("name", "matches", "up_bps", "down_bps", "max_up_bps", "max_down_bps"),

@@ -5,9 +5,9 @@ from typing import Final
 
 from apps.wan.engine.internet_policy import MODES
 from apps.wan.formats.gateway_spec import SYNC_PORT
-from apps.wan.internet_specs import needs_proxy
 from apps.wan.models import Standby
-from apps.wan.specs import pairs_of_device
+from apps.wan.specs.gateway import pairs_of_device
+from apps.wan.specs.internet import needs_proxy
 from nfvportal.agent.packages import COMMAND
 from nfvportal.inventory.models import Device, DeviceStatus
 from nfvportal.inventory.takeovers import readiness_of

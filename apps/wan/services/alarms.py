@@ -9,7 +9,6 @@ from itertools import chain
 from django.utils import timezone
 
 from apps.wan.engine.pair_verdict import WORKING
-from apps.wan.internet_specs import needs_proxy
 from apps.wan.mapping import worst_state
 from apps.wan.models import LinkLatest, SitePair, WanLink
 from apps.wan.models.lan import LanReport
@@ -24,7 +23,8 @@ from apps.wan.selectors.faults import (
     proxy_failures,
 )
 from apps.wan.selectors.internet import provider_data, provider_faults
-from apps.wan.specs import interfaces_of, pair_problem, proxy_problem
+from apps.wan.specs.gateway import interfaces_of, pair_problem, proxy_problem
+from apps.wan.specs.internet import needs_proxy
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import MAX_MESSAGE_LENGTH, alarm_clear, alarm_report, alarm_reword
 from nfvportal.events.models import Event

@@ -30,7 +30,7 @@ from apps.wan.selectors import (
     proxy_data,
     subflow_list,
 )
-from apps.wan.specs import pairs_of_device
+from apps.wan.specs.gateway import pairs_of_device
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import Device
 from nfvportal.live.publish import followed, publish, publish_latest

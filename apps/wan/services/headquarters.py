@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from typing import Final
 
-from apps.wan.internet_specs import is_internet_link
 from apps.wan.models import GatewayRouting, SitePair
 from apps.wan.services.pairs import alternatives_of, pair_delete, pair_save
 from apps.wan.services.routing import routing_save
+from apps.wan.specs.internet import is_internet_link
 from nfvportal.inventory.bulk import bulk_changes
 from nfvportal.inventory.models import Interface, Link
 from nfvportal.inventory.selectors import free_tunnel_ports

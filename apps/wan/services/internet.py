@@ -10,10 +10,10 @@ from django.db.models import Q
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import LOCAL, MODES, OFF, UNMANAGED
 from apps.wan.engine.provider_health import STATES
-from apps.wan.internet_specs import falls_back, is_internet_link, uses_mode
 from apps.wan.models import SitePair, WanLink
 from apps.wan.services.announcements import announce_pairs
 from apps.wan.services.rows import NAME
+from apps.wan.specs.internet import falls_back, is_internet_link, uses_mode
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Link
 from nfvportal.lib.errors import InvalidInputError

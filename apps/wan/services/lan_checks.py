@@ -16,10 +16,10 @@ from apps.wan.engine.zones import MAX_RULES, ZONES, parse_rule, ports_text
 from apps.wan.formats.gateway_spec import parse_unicast
 from apps.wan.formats.lan_spec import HELPERS, MAX_DOMAINS, MAX_HOSTS, MAX_NETWORKS, MAX_OPTIONS, MAX_SOURCES
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
-from apps.wan.lan_specs import site_prefixes
 from apps.wan.models import VirtualSubnet, prefix_overlaps
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
 from apps.wan.selectors.shared_addresses import shared_addresses
+from apps.wan.specs.lan import site_prefixes
 from nfvportal.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
 from nfvportal.inputs.records import address, prefix
 from nfvportal.inputs.values import parse_mac, parse_port_range, quoted

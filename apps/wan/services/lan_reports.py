@@ -10,7 +10,6 @@ from django.db import transaction
 from django.utils import timezone
 
 from apps.wan.formats.lan_spec import MAX_FORWARDS, MAX_HOSTS, MAX_NETWORKS, MAX_TALKERS, Host
-from apps.wan.lan_specs import counts_usage
 from apps.wan.models import Standby
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, UsageHour
 from apps.wan.selectors.lan import talkers_sum
@@ -18,6 +17,7 @@ from apps.wan.services.failovers import moment_of
 from apps.wan.services.rows import NAME, rows_of
 from apps.wan.services.samples import is_storable
 from apps.wan.services.standbys import with_standbys_mark
+from apps.wan.specs.lan import counts_usage
 from nfvportal.events.models import Event
 from nfvportal.inputs.records import address, read_record, write_record
 from nfvportal.inventory.models import Device

@@ -10,7 +10,7 @@ from apps.wan.mapping import home_of, mapping_to_json, planned_map
 from apps.wan.models import MapEpoch, SitePair
 from apps.wan.services.announcements import announce_map
 from apps.wan.services.standbys import with_standbys_mark
-from apps.wan.specs import described_pairs
+from apps.wan.specs.gateway import described_pairs
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
 from nfvportal.jobs.each import for_each

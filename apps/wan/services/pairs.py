@@ -24,7 +24,7 @@ from apps.wan.services.site_routes import policy_users_mark, site_routes_refresh
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.services.subnets import Subnet as Subnet
 from apps.wan.services.subnets import subnets_check, subnets_of, with_automatic
-from apps.wan.specs import (
+from apps.wan.specs.gateway import (
     described_pairs,
     link_counts,
     probe_interval_ms,

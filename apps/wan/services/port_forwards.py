@@ -9,9 +9,9 @@ from apps.wan.engine.internet_policy import MODES, parse_inbound
 from apps.wan.engine.traffic_classes import ranges_of
 from apps.wan.engine.zones import ports_text
 from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_FORWARDS, PROTOCOLS, PROVIDERS
-from apps.wan.internet_specs import is_internet_link
 from apps.wan.models import SitePair
 from apps.wan.models.lan import PortForward
+from apps.wan.specs.internet import is_internet_link
 from nfvportal.inventory.models import TUNNEL_PORTS, Device
 from nfvportal.lib.errors import InvalidInputError
 

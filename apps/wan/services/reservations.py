@@ -14,9 +14,9 @@ from apps.wan.engine.reservation_spec import parse_matches
 from apps.wan.engine.reservations import MAX_PER_PAIR, Rates, reservable
 from apps.wan.models import Reservation, ReservationReport, SitePair, WanLink
 from apps.wan.models.reservations import REMOVED
-from apps.wan.reservation_specs import is_encrypted, links_by_id
 from apps.wan.selectors.capacity import booked_rates, bookings, chosen_links
 from apps.wan.services.standbys import with_standbys_mark
+from apps.wan.specs.reservations import is_encrypted, links_by_id
 from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.inventory.models import Link
 from nfvportal.lib.errors import InvalidInputError

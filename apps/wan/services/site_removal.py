@@ -11,7 +11,7 @@ from apps.wan.models import BgpNeighbour, GatewayRouting, Reservation, SitePair,
 from apps.wan.models.lan import DhcpReservation, LanNetwork, PortForward
 from apps.wan.services.pairs import pairs_delete
 from apps.wan.services.routing import routing_delete
-from apps.wan.specs import described_pairs
+from apps.wan.specs.gateway import described_pairs
 from nfvportal.inventory.models import Device, Site
 from nfvportal.plugins import Consequence, Deletion, RemovalStep
 

@@ -13,7 +13,7 @@ from apps.wan.formats.gateway_spec import STANDBY_KEY
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors.takeover import SYNC_STATES, UPLINK_STATES
 from apps.wan.services.announcements import announce_pairs
-from apps.wan.specs import pairs_of_device
+from apps.wan.specs.gateway import pairs_of_device
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.audit.services import audit_record

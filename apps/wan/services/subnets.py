@@ -13,10 +13,10 @@ from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.engine.lan_values import PROXY_POOL
 from apps.wan.engine.zones import TRUSTED
 from apps.wan.formats.pair_spec import MAX_SUBNETS
-from apps.wan.host_specs import SUBFLOW_LIMIT, Network
 from apps.wan.models import LanNetwork, SitePair, VirtualSubnet, prefix_overlaps
 from apps.wan.services.site_routes import routing_lock
-from apps.wan.specs import interfaces_of, proxy_addresses
+from apps.wan.specs.gateway import interfaces_of, proxy_addresses
+from apps.wan.specs.hosts import SUBFLOW_LIMIT, Network
 from nfvportal.inventory.models import Interface, Link
 from nfvportal.lib.errors import InvalidInputError
 

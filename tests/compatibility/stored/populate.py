@@ -24,7 +24,7 @@ from nfvportal.inventory.models import Device  # noqa: E402
 
 HAS_SHARED_ALARMS = find_spec("nfvportal.alarms") is not None
 HAS_SLICES = find_spec("apps.slices") is not None
-HAS_LAN = find_spec("apps.wan.lan_specs") is not None
+HAS_LAN = find_spec("apps.wan.services.lan") is not None
 PASSWORD = "password of olga"
 LISTS = (
     "tokens", "audit", "events", "jobs", "inventory/sites", "inventory/devices", "inventory/interfaces",

@@ -13,10 +13,10 @@ from apps.wan.engine.lan_values import parse_range
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import TRUSTED, ZoneRule, parse_rule
 from apps.wan.formats.lan_spec import HELPERS
-from apps.wan.internet_specs import effective_mode, uses_mode
 from apps.wan.models import GatewayRouting, SitePair
 from apps.wan.selectors.lan import LanStatus, Status
 from apps.wan.selectors.pair_lines import rate_text
+from apps.wan.specs.internet import effective_mode, uses_mode
 from nfvportal.accounts.access import AnyUser, Role, has_role
 from nfvportal.inventory.models import Site
 from nfvportal.plugins import Cell, SitePanel, SiteTab

@@ -10,8 +10,7 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.utils import timezone
 from django.views.decorators.http import require_POST
 
-from apps.wan.forms import BranchForm, BranchTableForm, FirstSiteForm
-from apps.wan.host_specs import host_files
+from apps.wan.forms.sites import BranchForm, BranchTableForm, FirstSiteForm
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors import pairs_of, site_addresses
 from apps.wan.selectors.diagnoses import findings_of, gateway_runs
@@ -21,7 +20,8 @@ from apps.wan.selectors.pair_lines import STATES, lines_verdict, pair_lines
 from apps.wan.selectors.takeover import takeover_of
 from apps.wan.services.branch_import import branch_import_start
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
-from apps.wan.specs import link_counts, probe_interval_ms
+from apps.wan.specs.gateway import link_counts, probe_interval_ms
+from apps.wan.specs.hosts import host_files
 from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.inventory.enrolment import join_line, portal_url
 from nfvportal.inventory.models import Device

@@ -10,8 +10,8 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.views.decorators.http import require_POST
 
 from apps.wan.models import BgpNeighbour, GatewayRouting
-from apps.wan.routing_specs import RoutingSpecs
 from apps.wan.services.routing import NEIGHBOUR_FIELDS, SETTINGS, neighbour_save, routing_delete, routing_save
+from apps.wan.specs.routing import RoutingSpecs
 from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.inventory.models import Device
 from nfvportal.pages.row_forms import form_save, row_form

@@ -39,13 +39,13 @@ from apps.wan.formats.pair_spec import (
     Subnet,
     Tunnel,
 )
-from apps.wan.internet_specs import class_matches, internet_policy, needs_proxy, proxy_bypass
-from apps.wan.lan_specs import LanSpecs
 from apps.wan.mapping import drained_of, idle_s_of, mapping_from_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, LanNetwork, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.diagnoses import pending_diagnoses
-from apps.wan.reservation_specs import reservation_specs
-from apps.wan.routing_specs import RoutingSpecs
+from apps.wan.specs.internet import class_matches, internet_policy, needs_proxy, proxy_bypass
+from apps.wan.specs.lan import LanSpecs
+from apps.wan.specs.reservations import reservation_specs
+from apps.wan.specs.routing import RoutingSpecs
 from nfvportal.accounts.sealing import unseal
 from nfvportal.desired import Spec, Words
 from nfvportal.inputs.records import read_record

@@ -14,7 +14,7 @@ _objects = partial(Field, "object", is_list=True)
 _names = partial(Field, "string", is_list=True)
 
 _NAME: Final = Field("string", "Name of the reservation.", max_length=100)
-_PAIR: Final = Field("string", "Name of the site pair.", suggestions="apps.wan.interfaces:pair_names")
+_PAIR: Final = Field("string", "Name of the site pair.", suggestions="apps.wan.interfaces.links:pair_names")
 _REVISION: Final = Field("integer", "Grows with each change.")
 _IN_USE: Final = _optional("string", "The link in use; null if none works.")
 _CHANGED: Final = {"name": _NAME, "is_changed": Field("boolean", "False if it was already in that state.")}
@@ -142,7 +142,7 @@ _RESERVATION: Final = {
 
 RESERVATION_QUERIES: Final = {
     "wan.link_capacity": Query(
-        "apps.wan.reservation_interfaces:link_capacity",
+        "apps.wan.interfaces.reservations:link_capacity",
         "Reservable bandwidth",
         "Returns what can be reserved on each link, and the link's measured quality.",
         input={
@@ -156,7 +156,7 @@ RESERVATION_QUERIES: Final = {
         by_site=True,
     ),
     "wan.reservation_preview": Query(
-        "apps.wan.reservation_interfaces:preview",
+        "apps.wan.interfaces.reservations:preview",
         "Reservation under link failures",
         "Returns what the gateways would grant a new or changed reservation if one more link failed.",
         input=_DEMAND,
@@ -167,7 +167,7 @@ RESERVATION_QUERIES: Final = {
         by_site=True,
     ),
     "wan.reservations": Query(
-        "apps.wan.reservation_interfaces:reservations",
+        "apps.wan.interfaces.reservations:reservations",
         "Bandwidth reservations",
         "Returns status and measurements. A released reservation is listed until both gateways have removed it.",
         input={
@@ -181,19 +181,19 @@ RESERVATION_QUERIES: Final = {
 
 RESERVATION_ACTIONS: Final = {
     "wan.reserve": Action(
-        "apps.wan.reservation_interfaces:reserve",
+        "apps.wan.interfaces.reservations:reserve",
         "Reserve bandwidth",
         "Creates or changes the reservation of this name, if its first link has enough free bandwidth.",
         input=_SETTINGS,
         output={**_CHANGED, "revision": _REVISION},
-        undo="apps.wan.reservation_interfaces:restore",
+        undo="apps.wan.interfaces.reservations:restore",
     ),
     "wan.release": Action(
-        "apps.wan.reservation_interfaces:release",
+        "apps.wan.interfaces.reservations:release",
         "Release bandwidth",
         "Removes the reservation of this name, if it exists. Its traffic becomes best effort.",
         input={"name": _NAME},
         output=_CHANGED,
-        undo="apps.wan.reservation_interfaces:restore",
+        undo="apps.wan.interfaces.reservations:restore",
     ),
 }

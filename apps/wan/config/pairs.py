@@ -14,7 +14,7 @@ from apps.wan.models import SitePair, Standby
 from apps.wan.selectors.kernel_warnings import enabling_warnings, pair_needs
 from apps.wan.services.pairs import pair_delete, pair_fields, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
-from apps.wan.specs import described_pairs
+from apps.wan.specs.gateway import described_pairs
 from nfvportal.config.schema import object_schema
 from nfvportal.config.section import Data, Section
 from nfvportal.inputs.values import parse_flag, parse_whole

@@ -4,11 +4,11 @@ from typing import Any
 
 from apps.wan.engine.reservations import Rates
 from apps.wan.models import Reservation, SitePair
-from apps.wan.reservation_specs import links_by_id
 from apps.wan.selectors import pairs_of
 from apps.wan.selectors.capacity import capacity_of, failure_preview
 from apps.wan.selectors.reservations import reservation_list, settings_of
 from apps.wan.services.reservations import locked_reservation, reservation_release, reservation_save
+from apps.wan.specs.reservations import links_by_id
 from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictError
 from nfvportal.lib.errors import InvalidInputError
 

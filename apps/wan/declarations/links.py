@@ -5,8 +5,8 @@ from typing import Final
 
 from nfvportal.plugins import FLOW, PORTAL, Action, EventType, Field, KernelNeed, Owner, Query, UserRole
 
-_LINK: Final = Field("string", "Name of the WAN link.", suggestions="apps.wan.interfaces:link_names")
-_PAIR: Final = Field("string", "Name of the site pair.", suggestions="apps.wan.interfaces:pair_names")
+_LINK: Final = Field("string", "Name of the WAN link.", suggestions="apps.wan.interfaces.links:link_names")
+_PAIR: Final = Field("string", "Name of the site pair.", suggestions="apps.wan.interfaces.links:pair_names")
 _SITE: Final = Field("string", "Name of the branch site.")
 _OPTIONAL_LINK, _OPTIONAL_PAIR, _OPTIONAL_SITE = (
     replace(field, is_optional=True) for field in (_LINK, _PAIR, _SITE)
@@ -151,7 +151,7 @@ _FLOW_LINK: Final = {
 
 QUERIES: Final = {
     "wan.link_state": Query(
-        "apps.wan.interfaces:link_state",
+        "apps.wan.interfaces.links:link_state",
         "Link state",
         "Returns the state, quality and free bandwidth of the links that match all given filters.",
         input={"link": _OPTIONAL_LINK, "pair": _OPTIONAL_PAIR, "site": _OPTIONAL_SITE},
@@ -159,7 +159,7 @@ QUERIES: Final = {
         by_site=True,
     ),
     "wan.flow_links": Query(
-        "apps.wan.interfaces:flow_links",
+        "apps.wan.interfaces.links:flow_links",
         "WAN links of flows",
         "Returns the link by which each flow leaves its branch, or null if that is uncertain.",
         input={
@@ -172,7 +172,7 @@ QUERIES: Final = {
 
 ACTIONS: Final = {
     "wan.drain_link": Action(
-        "apps.wan.interfaces:drain_link",
+        "apps.wan.interfaces.links:drain_link",
         "Drain a link",
         "Moves all traffic off a link, which remains a last resort. Needs another working link.",
         input={
@@ -180,22 +180,22 @@ ACTIONS: Final = {
             "reason": Field("string", "Shown with the link.", default="Maintenance", max_length=200),
         },
         output=_DRAIN_OUTPUT,
-        undo="apps.wan.interfaces:drain_undo",
+        undo="apps.wan.interfaces.links:drain_undo",
         causes=["wan.link_drained", "wan.link_undrained"],
         by_site=True,
     ),
     "wan.undrain_link": Action(
-        "apps.wan.interfaces:undrain_link",
+        "apps.wan.interfaces.links:undrain_link",
         "Return a link to service",
         "Ends the drain of a link.",
         input={"link": _LINK},
         output=_DRAIN_OUTPUT,
-        undo="apps.wan.interfaces:undrain_undo",
+        undo="apps.wan.interfaces.links:undrain_undo",
         causes=["wan.link_drained", "wan.link_undrained"],
         by_site=True,
     ),
     "wan.move_class": Action(
-        "apps.wan.interfaces:move_class",
+        "apps.wan.interfaces.links:move_class",
         "Move a traffic class",
         "Routes a QoS class over one link, by making the site pair's other links last resorts for it.",
         input={
@@ -208,7 +208,7 @@ ACTIONS: Final = {
             "pair": _PAIR,
             "last_resort_links": Field("string", "The links that the class now avoids.", is_list=True),
         },
-        undo="apps.wan.interfaces:move_class_undo",
+        undo="apps.wan.interfaces.links:move_class_undo",
         minimum=UserRole.ADMIN,  # it edits the site pair
     ),
 }

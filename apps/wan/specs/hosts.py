@@ -10,7 +10,7 @@ from django.template.defaultfilters import pluralize
 
 from apps.wan.formats.host_settings import SettingsFile, host_settings
 from apps.wan.models import LanNetwork, SitePair, VirtualSubnet
-from apps.wan.specs import Address, addresses_of, ipv4_of, pair_pages, pairs_of_device
+from apps.wan.specs.gateway import Address, addresses_of, ipv4_of, pair_pages, pairs_of_device
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.lib.errors import InvalidInputError

@@ -1,0 +1,1 @@
+"""Configuration sections, from which the edit pages follow too."""

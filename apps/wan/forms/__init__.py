@@ -1,0 +1,1 @@
+"""Guided tasks, and the widgets of WAN settings."""

@@ -1,0 +1,1 @@
+"""Queries and actions for other apps."""
