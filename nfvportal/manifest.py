@@ -207,7 +207,7 @@ MANIFEST = AppManifest(
             "warning",
             60,
             0,
-            "/admin/notices/recipient/{recipient}/change/",
+            "/config/objects/recipients/{recipient}/",
             description="The last attempt to deliver a notification to a recipient failed. "
             "Check the error in the delivery log, correct the address and send a test.",
         ),
@@ -290,6 +290,7 @@ MANIFEST = AppManifest(
             "control",
             "recompute all device configurations, 200 devices per run",
         ),
+        Periodic("changes.settle", 30, "engine", "note the changes that all devices have applied"),
         Periodic("netbox.sweep", 10, "control", "start the NetBox imports that are due"),
         Periodic("lab.demo", 2, "control", "finish the demo's set-up and adapt its traffic"),
         Periodic("health.heartbeat_control", 5, "control", "heartbeat of the scheduler and control queue"),
@@ -309,6 +310,10 @@ MANIFEST = AppManifest(
         "config.apply": JobKind(
             "nfvportal.config.runs:run_job", "Configuration apply", minimum=UserRole.ADMIN
         ),
+        "config.rollout": JobKind(
+            "nfvportal.changes.rollout:rollout_run", "Staged change", minimum=UserRole.ADMIN
+        ),
+        "config.revert": JobKind("nfvportal.changes.revert:revert_run", "Revert", minimum=UserRole.ADMIN),
         "netbox.import": JobKind(
             "nfvportal.netbox.imports:import_job", "NetBox import", minimum=UserRole.ADMIN
         ),
@@ -334,7 +339,8 @@ MANIFEST = AppManifest(
             at="received_at", days=90, rows=200_000, only={"undo_at": None, "undo_event": ""}
         ),
         "config.ConfigRun": Retention(at="created_at", days=2, rows=500),
-        "notices.Silence": Retention(at="ends_at", days=365),
+        "notices.Silence": Retention(at="ends_at", days=365, only={"repeats": ""}),
+        "config.ChangeSet": Retention(at="at", days=730, rows=200_000),
         "jobs.Job": Retention(
             at="finished_at", days=90, rows=50_000, only={"finished_at__isnull": False}, order="created_at"
         ),
@@ -370,6 +376,7 @@ MANIFEST = AppManifest(
         "admin.LogEntry": "grows only with users' actions in the admin",
         "alarms.Alarm": "the task alarms.retention",
         "audit.AuditEntry": "grows only with users' actions; the database rejects deletes",
+        "config.ChangeRecord": "deleted with its change set",
         "inventory.AgentSignature": "one row per signed version of the agent",
         "inventory.DeviceMark": "deleted when the device has been computed",
         "inventory.SeedRecord": "one row per object of the lab's topologies",

@@ -107,6 +107,7 @@ INSTALLED_APPS = [
     "nfvportal.inventory",
     "nfvportal.notices",
     "nfvportal.config",
+    "nfvportal.changes",
     "nfvportal.netbox",
     "nfvportal.automation",
     "nfvportal.lab",
@@ -127,6 +128,8 @@ MIDDLEWARE = [
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",
     "django.contrib.messages.middleware.MessageMiddleware",
+    "nfvportal.accounts.drafts.DraftMiddleware",
+    "nfvportal.audit.journal.OriginMiddleware",
     "allauth.account.middleware.AccountMiddleware",
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
 ]
@@ -283,6 +286,7 @@ SPECTACULAR_SETTINGS = {
 }
 
 MAX_UPLOAD_BYTES = 10 * 1024 * 1024
+DATA_UPLOAD_MAX_NUMBER_FIELDS = 3000  # rows of a form have an input for each cell
 DATA_UPLOAD_MAX_MEMORY_SIZE = MAX_UPLOAD_BYTES
 
 SECURE_CONTENT_TYPE_NOSNIFF = True

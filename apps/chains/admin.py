@@ -12,6 +12,7 @@ from apps.chains.formats.definition import service_parse
 from apps.chains.formats.plan_json import profile_parse, profile_to_json
 from apps.chains.models import Chain, ChainPlacement, ChainRevision, Deployment, NfType, Plan
 from apps.chains.services.nf_types import nf_type_delete, nf_type_edited
+from nfvportal.accounts.guarded_admin import GuardedAdmin
 from nfvportal.accounts.read_only import ReadOnlyAdmin
 from nfvportal.audit.services import audit_record
 from nfvportal.lib.errors import InvalidInputError
@@ -44,7 +45,7 @@ class NfTypeForm(ModelForm[NfType]):
 
 
 @admin.register(NfType)
-class NfTypeAdmin(admin.ModelAdmin[NfType]):
+class NfTypeAdmin(GuardedAdmin):
     """The catalogue; a change makes a new version, as over REST."""
 
     form = NfTypeForm

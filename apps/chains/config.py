@@ -1,5 +1,6 @@
 """Configuration sections of ``chains``: NF types, attachment points, and chains with whether they are deployed."""
 
+from collections.abc import Iterator
 from typing import Any
 
 from django.db.models import QuerySet
@@ -31,12 +32,14 @@ from apps.chains.services.nf_types import (
 )
 from apps.chains.services.rule_sets import override_delete, override_save, rule_set_delete, rule_set_save
 from apps.chains.specs import CLASSIFIER_ROLE
+from nfvportal.accounts.access import Role
 from nfvportal.accounts.sealing import SECRET
 from nfvportal.config.schema import object_schema
-from nfvportal.config.section import Data, FieldPath, Section
+from nfvportal.config.section import Data, Edit, FieldPath, Section
 from nfvportal.inputs.values import parse_flag
 from nfvportal.inventory.kernel_needs import kernel_warnings
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.pages.form_layout import Step
 
 NOTE = "configuration"
 
@@ -46,6 +49,9 @@ class NfTypes(Section):
 
     serializer = NfTypeBodySerializer
     key = ("slug",)
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    title = "NF type"
+    editor = "/chains/catalogue/"
 
     def rows(self) -> QuerySet[NfType]:
         """Return all types."""
@@ -95,6 +101,10 @@ class NfTypes(Section):
         """Delete a type that no chain uses."""
         nf_type_delete(slug=row.slug, actor=self.actor)
 
+    def page_of(self, row: NfType) -> str:
+        """Return the catalogue."""
+        return self.editor
+
 
 class AttachmentPoints(Section):
     """The interfaces and options of classifiers."""
@@ -102,6 +112,21 @@ class AttachmentPoints(Section):
     serializer = AttachmentPointSerializer
     key = ("device",)
     key_lookup = "device__name"
+    reads = Role.VIEWER
+    site_paths = ("device__site",)
+    bulk_path = "device__site"
+    individual = ("variables",)
+    manual = "chains/guide.md#add-the-attachment-point"
+    fixed = ("device",)
+    port_fields = ("lan_interface", "wan_interface", "other_interfaces")
+    steps = (
+        Step("Interfaces", ["device", "mode", "lan_interface", "wan_interface"]),
+        Step("Networks", ["covers_all_networks", "skipped_networks", "other_interfaces"]),
+        Step(
+            "Options",
+            ["on_failure", "server_prefixes", "propagates_link_state", "offloads_flows", "variables"],
+        ),
+    )
 
     def rows(self) -> QuerySet[AttachmentPoint]:
         """Return all attachment points."""
@@ -123,11 +148,30 @@ class AttachmentPoints(Section):
         """Delete one that carries no chain."""
         attachment_delete(point=row, actor=self.actor)
 
+    def follow_rename(self, section: str, old: Data, name: str) -> Iterator[Edit]:
+        """A renamed network skips the chains only if it did before."""
+        for row in self.rows().filter(device__name=old["gateway"]) if section == "wan.networks" else ():
+            skipped = [
+                name.lower() if each == old["name"] else each
+                for each in row.skipped_networks
+                if each != name.lower()
+            ]
+            if skipped != row.skipped_networks and name.lower() != old["name"]:
+                yield Edit(
+                    self.name,
+                    row.pk,
+                    {"skipped_networks": skipped},
+                    {"skipped_networks": row.skipped_networks},
+                )
+
 
 class RuleSets(Section):
     """Suricata rule sets: their sources and rollout settings. Uploaded rules are not configuration."""
 
     serializer = RuleSetSerializer
+    unrecorded = ("url",)
+    manual = "chains/suricata.md"
+    loses = "versions and uploaded rules"
 
     def rows(self) -> QuerySet[RuleSet]:
         """Return all rule sets."""
@@ -141,12 +185,18 @@ class RuleSets(Section):
         """Delete one that no chain uses."""
         rule_set_delete(row=row, actor=self.actor)
 
+    def page_of(self, row: Any) -> str:
+        """Return the page of rule sets."""
+        return "/chains/suricata/rule-sets/"
+
 
 class SignatureOverrides(Section):
     """Suricata signatures that are disabled, or that alert or drop contrary to their rules."""
 
     serializer = SignatureOverrideSerializer
     key = ("chain", "sid")
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    manual = "chains/suricata.md"
 
     def rows(self) -> QuerySet[SignatureOverride]:
         """Return all overrides."""
@@ -159,6 +209,10 @@ class SignatureOverrides(Section):
     def delete(self, row: SignatureOverride) -> None:
         """Delete an override."""
         override_delete(row=row, actor=self.actor)
+
+    def page_of(self, row: Any) -> str:
+        """Return the page of rule sets."""
+        return "/chains/suricata/rule-sets/"
 
 
 class ChainConfigSerializer(ChainBodySerializer):
@@ -175,6 +229,9 @@ class Chains(Section):
     """Service function chains."""
 
     serializer = ChainConfigSerializer
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    editor = "/chains/new/"
+    loses = "versions, plans and measurements"
 
     def rows(self) -> QuerySet[Chain]:
         """Return all chains but the managed ones, which follow from their owners' configuration."""
@@ -246,3 +303,7 @@ class Chains(Section):
             self.warnings.append(
                 f"{chain.name} is deployed once the classifier and the servers have connected"
             )
+
+    def page_of(self, row: Chain) -> str:
+        """Return its editor."""
+        return f"/chains/{row.name}/"

@@ -1,24 +1,22 @@
 """Forms that add attachment points and chain servers, and that roll a chain out."""
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
 from django import forms
 from django.urls import reverse
-from django.utils.html import format_html, format_html_join
-from django.utils.safestring import SafeString
 
 from apps.chains.models import AttachmentMode, AttachmentPoint, FailurePolicy
 from apps.chains.services import rollouts
 from apps.chains.services.attachments import EDITABLE, attachment_needs, attachment_save, roles_remove
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
-from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
-from nfvportal.inventory.models import Device, DeviceKind, Interface
+from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, port_input, site_field
+from nfvportal.inventory.models import Device, DeviceKind
 from nfvportal.inventory.services import Actor
 from nfvportal.inventory.site_networks import routed_networks
+from nfvportal.jobs.stages import pause_field, stage_size_field
+from nfvportal.pages.widgets import Input, ListField, MappingField
 
-SUGGESTIONS_MAX = 100
 _FABRIC = "Name the interface towards the {} “fabric” and bring it up."
 
 
@@ -47,52 +45,6 @@ class ServerForm(GuidedForm):
         return Added(
             f"Chain server {device.name} added", [device], reverse("chain-devices"), "Show status", notes
         )
-
-
-class InterfaceInput(forms.TextInput):
-    """Suggests the names of interfaces in the inventory: those of one device, once it is known."""
-
-    device = ""
-
-    def render(self, name: str, value: Any, attrs: Any = None, renderer: Any = None) -> SafeString:
-        """Add the list of suggestions."""
-        rows = Interface.objects.filter(device__name=self.device) if self.device else Interface.objects.all()
-        names = rows.order_by("name").values_list("name", flat=True).distinct()[:SUGGESTIONS_MAX]
-        options = format_html_join("", '<option value="{}"></option>', ((each,) for each in names))
-        field = super().render(name, value, {**(attrs or {}), "list": f"{name}-names"}, renderer)
-        return format_html('{}<datalist id="{}-names">{}</datalist>', field, name, options)
-
-
-class WordsField(forms.CharField):
-    """A list, separated by spaces or commas."""
-
-    def prepare_value(self, value: Any) -> Any:
-        """Show a stored list as text."""
-        return " ".join(value) if isinstance(value, list) else value
-
-    def clean(self, value: Any) -> list[str]:
-        """Return the words."""
-        return str(super().clean(value)).replace(",", " ").split()
-
-
-class VariablesField(forms.CharField):
-    """Pairs of ``name=value``, separated by spaces."""
-
-    def prepare_value(self, value: Any) -> Any:
-        """Show stored variables as text."""
-        return (
-            " ".join(f"{name}={each}" for name, each in value.items()) if isinstance(value, dict) else value
-        )
-
-    def clean(self, value: Any) -> dict[str, str]:
-        """Return the values by name."""
-        variables: dict[str, str] = {}
-        for pair in re.sub(r"\s*=\s*", "=", super().clean(value)).replace(",", " ").split():
-            name, _, text = pair.partition("=")
-            if not text or name in variables:
-                raise forms.ValidationError(f"{pair}: write each variable once, as name=value.")
-            variables[name] = text
-        return variables
 
 
 class AttachmentForm(GuidedForm):
@@ -126,14 +78,12 @@ class AttachmentForm(GuidedForm):
         label="LAN interface",
         max_length=15,
         required=False,
-        widget=InterfaceInput,
         help_text="Default: ingress.",
     )
     wan_interface = forms.CharField(
         label="WAN interface",
         max_length=15,
         required=False,
-        widget=InterfaceInput,
         help_text="Transparent: to the router (default: egress). Routed: needed only for NAT.",
     )
     on_failure = forms.ChoiceField(
@@ -156,19 +106,19 @@ class AttachmentForm(GuidedForm):
         initial=True,
         help_text=AttachmentPoint._meta.get_field("covers_all_networks").help_text,
     )
-    skipped_networks = WordsField(
+    skipped_networks = ListField(
         label="Except",
         required=False,
         help_text=AttachmentPoint._meta.get_field("skipped_networks").help_text,
     )
-    other_interfaces = WordsField(
+    other_interfaces = ListField(
         required=False, help_text=AttachmentPoint._meta.get_field("other_interfaces").help_text
     )
-    server_prefixes = WordsField(
+    server_prefixes = ListField(
         required=False, help_text=AttachmentPoint._meta.get_field("server_prefixes").help_text
     )
-    variables = VariablesField(
-        required=False, help_text="For rollouts, such as lan=10.1.0.0/24 public=203.0.113.1"
+    variables = MappingField(
+        Input("Variable", example="lan"), Input("Value", example="10.1.0.0/24"), help_text="For rollouts."
     )
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -178,7 +128,7 @@ class AttachmentForm(GuidedForm):
             for name in ("site", "name"):
                 self.fields[name].disabled, self.fields[name].help_text = True, ""
             for name in ("lan_interface", "wan_interface"):
-                self.fields[name].widget.device = self.initial["name"]
+                self.fields[name].widget = port_input(self.initial["name"])
 
     @staticmethod
     def initial_of(device: Device) -> dict[str, Any]:
@@ -232,20 +182,8 @@ class RolloutForm(forms.Form):
         max_length=100_000,
         help_text="Names in order, separated by spaces. branch-* selects all that start with branch-.",
     )
-    stage_size = forms.IntegerField(
-        label="Sites per stage",
-        min_value=1,
-        max_value=rollouts.STAGE_SIZE_MAX,
-        initial=rollouts.STAGE_SIZE,
-        help_text="The first stage is always one site.",
-    )
-    pause_s = forms.IntegerField(
-        label="Watch each stage for, s",
-        min_value=0,
-        max_value=rollouts.PAUSE_MAX_S,
-        initial=rollouts.PAUSE_S,
-        help_text="Lost traffic in this time stops the rollout.",
-    )
+    stage_size = stage_size_field()
+    pause_s = pause_field(rollouts.PAUSE_S, "Lost traffic in this time stops the rollout.")
 
     def clean_devices(self) -> list[str]:
         """Return the names and patterns."""

@@ -1,22 +1,17 @@
 """Pages of Suricata rule sets and signature overrides, and the files that servers download."""
 
-from collections.abc import Callable
-from typing import Any
-
-from django import forms
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404, redirect, render
+from django.shortcuts import redirect, render
 from django.views.decorators.http import require_safe
 
-from apps.chains.models import Chain, RuleSet, RuleSetVersion, SignatureOverride
+from apps.chains.models import Chain, RuleSetVersion, SignatureOverride
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.rule_sets import chains_using, rule_set_list, running_jobs
 from apps.chains.services import rule_sets
 from apps.chains.specs import SERVER_ROLE, takes_rule_sets
 from nfvportal.accounts.access import Role, role_required
+from nfvportal.changes.pages import object_page
 from nfvportal.inventory.services import device_authenticate
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.row_forms import form_save, row_form
 
 
 @role_required(Role.VIEWER)
@@ -41,14 +36,7 @@ def index(request: HttpRequest) -> HttpResponse:
 @role_required(Role.ADMIN)
 def rule_set(request: HttpRequest, pk: int | None = None) -> HttpResponse:
     """Add, change or delete a rule set."""
-    row = get_object_or_404(RuleSet, pk=pk) if pk else RuleSet()
-    return _form_page(
-        request,
-        row_form(row, rule_sets.RULE_SET_FIELDS, _submitted(request)),
-        f"Rule set {row.name}" if pk else "Add a rule set",
-        lambda fields: rule_sets.rule_set_save(row=row, fields=fields, actor=request.user),
-        (lambda: rule_sets.rule_set_delete(row=row, actor=request.user)) if pk else None,
-    )
+    return object_page(request, "chains.rule_sets", pk)
 
 
 @role_required(Role.OPERATOR)
@@ -62,16 +50,7 @@ def override(request: HttpRequest, pk: int | None = None) -> HttpResponse:
         rows = SignatureOverride.objects.filter(chain__in=("*", chain.name, initial["chain"]))
         if known := [row for row in rows.order_by("chain") if str(row.sid) == initial.get("sid")]:
             return redirect("chain-override", known[-1].pk)
-    row = get_object_or_404(SignatureOverride, pk=pk) if pk else SignatureOverride()
-    form = row_form(row, rule_sets.OVERRIDE_FIELDS, _submitted(request))
-    form.initial = {**form.initial, **initial}
-    return _form_page(
-        request,
-        form,
-        "Override a signature",
-        lambda fields: rule_sets.override_save(row=row, fields=fields, actor=request.user),
-        (lambda: rule_sets.override_delete(row=row, actor=request.user)) if pk else None,
-    )
+    return object_page(request, "chains.signature_overrides", pk, preset=initial)
 
 
 @require_safe
@@ -89,28 +68,3 @@ def _file(request: HttpRequest, sha256: str) -> HttpResponse:
         return HttpResponse(status=404)
     headers = {"Content-Disposition": f'attachment; filename="{sha256[:12]}.rules.gz"'}
     return HttpResponse(bytes(content), content_type="application/gzip", headers=headers)
-
-
-def _submitted(request: HttpRequest) -> Any:
-    return request.POST if request.method == "POST" and "delete" not in request.POST else None
-
-
-def _form_page(
-    request: HttpRequest,
-    form: forms.Form,
-    title: str,
-    save: Callable[[dict[str, Any]], object],
-    delete: Callable[[], None] | None,
-) -> HttpResponse:
-    error = ""
-    if form.is_bound and form_save(form, save):
-        return redirect("chain-rule-sets")
-    if delete and "delete" in request.POST:
-        try:
-            delete()
-        except InvalidInputError as problem:
-            error = str(problem)
-        else:
-            return redirect("chain-rule-sets")
-    shown = {"title": title, "form": form, "error": error, "can_delete": delete is not None}
-    return render(request, "chains/rule_form.html", shown)

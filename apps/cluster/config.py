@@ -1,12 +1,15 @@
 """Configuration sections of ``cluster``: clusters and their route protection."""
 
 from collections import defaultdict
+from collections.abc import Mapping
 
+from django import forms
 from django.db.models import Q, QuerySet
 from rest_framework import serializers
 
 from apps.cluster.api.serializers import ClusterSerializer, ProtectSerializer
 from apps.cluster.engine.repairs import CARRIED_OUT
+from apps.cluster.forms import CLUSTER_STEPS
 from apps.cluster.mapping import access_of
 from apps.cluster.models import Cluster
 from apps.cluster.services.clusters import (
@@ -21,8 +24,11 @@ from apps.cluster.services.clusters import (
 from apps.cluster.services.protections import protection_request, protection_undo
 from apps.cluster.services.repairs import repair_allow
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, probe_port
+from nfvportal.accounts.access import Role
 from nfvportal.config.section import Data, Section
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.pages import widgets
+from nfvportal.pages.form_layout import Step
 
 # TABLE: secret -> the field without which it is not stored.
 NEEDED_FOR = {"client_key": "client_certificate", "password": "user"}
@@ -60,6 +66,18 @@ class Clusters(Section):
     secrets = SECRETS
     bound_secrets = ("password",)
     unordered = ("automatic_repairs",)
+    reads = Role.VIEWER
+    bound_to = ("endpoints", "ca_certificate")
+    manual = "cluster/guide.md#add-the-cluster"
+    steps = (
+        *CLUSTER_STEPS,
+        Step(
+            "Repairs",
+            ["automatic_repairs", "probe_port"],
+            "Changing the kind or the endpoints resets the member list, the relays and the automatic repairs.",
+        ),
+    )
+    loses = "history and relays"
 
     def rows(self) -> QuerySet[Cluster]:
         """Return the clusters that the portal did not deploy."""
@@ -112,6 +130,14 @@ class Clusters(Section):
             if len(sharing) > 1
         ]
 
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """A key has several lines."""
+        return {"client_key": widgets.SecretField(widget=forms.Textarea({"rows": 3, "spellcheck": "false"}))}
+
+    def page_of(self, row: Cluster) -> str:
+        """Return its page."""
+        return f"/cluster/{row.pk}/"
+
 
 class RouteProtections(Section):
     """Fast-failover routes between the members of a cluster."""
@@ -120,6 +146,9 @@ class RouteProtections(Section):
     key = ("cluster",)
     key_lookup = "name"
     covers = ("cluster.Protection",)
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    title = "route protection"
+    fixed = ("cluster",)
 
     def rows(self) -> QuerySet[Cluster]:
         """Return the clusters with a protection that is requested or in force, except by an automatic repair."""

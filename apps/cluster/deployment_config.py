@@ -13,6 +13,7 @@ from apps.cluster.services.deployment_clients import client_issue, client_revoke
 from apps.cluster.services.deployments import ROLES, deployment_create, deployment_delete, deployment_update
 from apps.cluster.services.repairs import repair_allow
 from apps.cluster.specs import probe_port
+from nfvportal.accounts.access import Role
 from nfvportal.config.section import Data, Section
 from nfvportal.lib.errors import InvalidInputError
 
@@ -38,6 +39,10 @@ class Deployments(Section):
     key_lookup = "cluster__name"
     unordered = ("offloads", "automatic_repairs")
     covers = ("cluster.DeploymentMember",)
+    reads = Role.VIEWER
+    title = "deployed cluster"
+    fixed = ("name", "backend")
+    loses = "data, credentials and history"
 
     def rows(self) -> QuerySet[Deployment]:
         """Return all deployments."""
@@ -77,6 +82,10 @@ class Deployments(Section):
         """Stop the cluster, unless it is protected."""
         deployment_delete(deployment=row, actor=self.actor)
 
+    def page_of(self, row: Deployment) -> str:
+        """Return its page."""
+        return f"/cluster/deployments/{row.pk}/"
+
 
 class Clients(Section):
     """Clients of deployed clusters."""
@@ -84,6 +93,10 @@ class Clients(Section):
     serializer = ClusterClientSerializer
     key = ("cluster", "name")
     key_lookup = "deployment__cluster__name"
+    reads = Role.VIEWER
+    title = "cluster client"
+    fixed = ("cluster", "name")
+    loses = "credentials, which stay revoked"
 
     def rows(self) -> QuerySet[DeploymentClient]:
         """Return all clients."""

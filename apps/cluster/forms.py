@@ -37,7 +37,7 @@ def _pem_box() -> forms.Textarea:
 
 
 class ClusterForm(forms.ModelForm[Cluster]):
-    """A cluster with its secrets; an empty secret keeps the stored one."""
+    """A cluster with its secrets."""
 
     client_key = forms.CharField(
         required=False, max_length=100_000, widget=_pem_box(), help_text="PEM, without a passphrase."
@@ -66,9 +66,6 @@ class ClusterForm(forms.ModelForm[Cluster]):
         if isinstance(kind := self.fields.get("kind"), forms.ChoiceField):
             # Only deployed members of this kind have a status port.
             kind.choices = [choice for choice in ClusterKind.choices if choice[0] != ClusterKind.RAFT]
-        if self.instance.pk:
-            for name in SECRETS:
-                self.fields[name].help_text = "Leave empty to keep the stored value."
 
     def secrets(self) -> dict[str, str]:
         """Return the secrets that were typed."""

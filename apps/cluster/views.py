@@ -12,7 +12,7 @@ from django.utils import timezone
 
 from apps.cluster.agent.adapters import ADAPTERS
 from apps.cluster.formats.gameday import gamedays
-from apps.cluster.forms import CLUSTER_STEPS, ClusterAddForm, ClusterForm, DevicesForm, LinksForm
+from apps.cluster.forms import ClusterAddForm, DevicesForm, LinksForm
 from apps.cluster.models import Cluster
 from apps.cluster.p4_specs import switch_status
 from apps.cluster.seeds import NAME as LAB_CLUSTER
@@ -29,9 +29,9 @@ from apps.cluster.selectors import (
     protection_line,
 )
 from apps.cluster.services import protections
-from apps.cluster.services.clusters import cluster_delete, cluster_save
 from apps.cluster.specs import probe_port
 from nfvportal.accounts.access import Role, has_role, role_required
+from nfvportal.changes.pages import object_page
 from nfvportal.inventory.guided_form import guided_page
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.time_axis import on_axis
@@ -116,16 +116,7 @@ def cluster_edit(request: HttpRequest, pk: int) -> HttpResponse:
     row = get_object_or_404(Cluster, pk=pk)
     if hasattr(row, "deployment"):
         return redirect("cluster_deployment", row.deployment.pk)
-    if "delete" in request.POST:
-        cluster_delete(cluster=row, actor=request.user)
-        return redirect("cluster")
-    name = row.name  # validation writes into the row
-    form = ClusterForm(request.POST if request.method == "POST" else None, instance=row)
-    if form.is_valid():
-        cluster_save(cluster=row, secrets=form.secrets(), actor=request.user)
-        return redirect("cluster_one", pk)
-    steps = [(step, [form[field] for field in step.fields]) for step in CLUSTER_STEPS]
-    return render(request, "cluster/edit.html", {"form": form, "steps": steps, "name": name, "pk": pk})
+    return object_page(request, "cluster.clusters", pk)
 
 
 @role_required(Role.VIEWER)

@@ -1,5 +1,7 @@
 """Configuration sections of ``mptcp``: sensors, collectors and webhook subscriptions."""
 
+from typing import Any
+
 from django.db.models import QuerySet
 from rest_framework import serializers
 
@@ -10,6 +12,7 @@ from apps.mptcp.services.collectors import AUDITED, collector_set, collector_sto
 from apps.mptcp.services.sensors import sensor_change
 from apps.mptcp.services.webhooks import subscription_create, subscription_delete, subscription_update
 from apps.mptcp.specs import COLLECTOR_ROLE, SENSOR_ROLE
+from nfvportal.accounts.access import Role
 from nfvportal.accounts.sealing import unseal
 from nfvportal.config.section import Data, Section
 from nfvportal.inventory.models import Device
@@ -45,6 +48,13 @@ class Sensors(Section):
     serializer = SensorConfigSerializer
     key = ("device",)
     key_lookup = "device__name"
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    site_paths = ("device__site",)
+    bulk_path = "device__site"
+    fixed = ("device",)
+    manual = "mptcp/guide.md#add-a-sensor"
+    port_fields = ("interface",)
+    labels = {"sampling_ratio": "Sampling rate"}
 
     def rows(self) -> QuerySet[Sensor]:
         """Return the sensors that are in force."""
@@ -65,6 +75,10 @@ class Sensors(Section):
         """Stop the sampling."""
         sensor_change(device=row.device, interface=None, sampling_ratio=row.sampling_ratio, actor=self.actor)
 
+    def page_of(self, row: Any) -> str:
+        """Return the list of sensors."""
+        return "/mptcp/sensors/"
+
 
 class Collectors(Section):
     """sFlow and IPFIX collectors."""
@@ -72,6 +86,16 @@ class Collectors(Section):
     serializer = CollectorConfigSerializer
     key = ("device",)
     key_lookup = "device__name"
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    site_paths = ("device__site",)
+    bulk_path = "device__site"
+    fixed = ("device",)
+    manual = "mptcp/guide.md#collect-sflow-or-ipfix"
+    labels = {
+        "sflow_port": "Port for sFlow",
+        "ipfix_port": "Port for IPFIX",
+        "datagram_rate_max": "Datagrams/s per exporter",
+    }
 
     def rows(self) -> QuerySet[Collector]:
         """Return the collectors that are in force."""
@@ -91,6 +115,10 @@ class Collectors(Section):
         """Stop the collector."""
         collector_stop(device=row.device, user=self.actor)
 
+    def page_of(self, row: Any) -> str:
+        """Return the list of collectors."""
+        return "/mptcp/collectors/"
+
 
 class Subscriptions(Section):
     """Webhooks that receive the changes of MPTCP connections."""
@@ -99,6 +127,10 @@ class Subscriptions(Section):
     secrets = ("secret",)
     unordered = ("kinds",)
     excluded = ("after",)
+    reads = writes = Role.OPERATOR
+    fixed = ("name",)
+    unrecorded = ("url",)
+    loses = "undelivered changes"
 
     def rows(self) -> QuerySet[Subscription]:
         """Return all subscriptions."""

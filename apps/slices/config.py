@@ -9,6 +9,7 @@ from apps.slices.api.serializers import SliceSerializer
 from apps.slices.formats.request import request_warnings
 from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_delete, slice_save, slices_lock
+from nfvportal.accounts.access import Role
 from nfvportal.config.section import Data, Section
 from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.lib.errors import InvalidInputError
@@ -18,6 +19,10 @@ class Slices(Section):
     """Network slices. One whose links or devices are not ready is stored, and admitted later."""
 
     serializer = SliceSerializer
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    site_paths = ("source", "destination")
+    editor = "/slices/add/"
+    loses = "monthly report"
 
     def rows(self) -> QuerySet[Slice]:
         """Return all slices."""

@@ -6,10 +6,10 @@ from typing import Any, Final
 
 from django import forms
 
-from apps.slices.formats.request import FIELDS, FIXED, Json
+from apps.slices.formats.request import FIELDS, FIXED, TEMPLATES, Json
 from nfvportal.inventory.models import Site
-from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.fields import RateField
+from nfvportal.pages.form_layout import PageForm, Step
 from nfvportal.pages.json_field import StrictJSONField
 
 MATCH: Final = (
@@ -37,11 +37,14 @@ def _text(help_text: str = "", **options: Any) -> forms.CharField:
     return forms.CharField(required=False, help_text=help_text, **options)
 
 
-class SliceForm(forms.Form):
+class SliceForm(PageForm):
     """Edits a request, or the defaults of a template. Matches after the first stay as they are."""
 
+    manual = "slices/guide.md"
+    steps = [Step(title, names) for title, names in SECTIONS.items()]
+
     name = forms.CharField(help_text=FIELDS["name"].description)
-    title = _text()
+    title = _text(label="Display name")
     source = forms.ChoiceField(help_text=FIELDS["source"].description)
     destination = forms.ChoiceField(help_text=FIELDS["destination"].description)
     protocol = forms.ChoiceField(
@@ -50,13 +53,15 @@ class SliceForm(forms.Form):
     source_prefix = _text("Such as 10.1.0.0/24. Empty: any.")
     source_ports = _text()
     destination_prefix = _text("Required with network functions.")
-    destination_ports = _text("Such as 5060 or 5000-5010.")
+    destination_ports = _text("Such as 5060, 5000-5010.")
     dscp = forms.IntegerField(label="DSCP", required=False)
-    guaranteed_bps = RateField(label="Guaranteed rate", unit_bps=10**6)
+    guaranteed_bps = RateField(label="Guaranteed rate (Mbit/s)", unit_bps=10**6)
     reverse_guaranteed_bps = RateField(
-        label="Return rate", unit_bps=10**6, required=False, help_text="Empty: the same."
+        label="Return rate (Mbit/s)", unit_bps=10**6, required=False, help_text="Empty: the same."
     )
-    max_bps = RateField(label="Maximum rate", unit_bps=10**6, required=False, help_text="Optional cap.")
+    max_bps = RateField(
+        label="Maximum rate (Mbit/s)", unit_bps=10**6, required=False, help_text="Optional cap."
+    )
     priority = forms.IntegerField(initial=100, help_text="0 to 1000. Lower numbers degrade first.")
     latency_ms = forms.FloatField(label="Latency (ms)", required=False, help_text="Round trip.")
     latency_percentile = forms.TypedChoiceField(
@@ -91,16 +96,22 @@ class SliceForm(forms.Form):
         initial["functions"] = json.dumps(request["functions"]) if request.get("functions") else ""
         initial["loss_ratio"] = request.get("loss_ratio") and round(request["loss_ratio"] * 100, 10)
         super().__init__(data, initial=initial)
+        if is_new:
+            self.heading, self.page_links = (
+                "Request a slice",
+                [(name, f"?template={name}") for name in TEMPLATES],
+            )
+            self.intro = "The links above start from a template."
+        if self.more_matches:
+            self.notices = [
+                f"This form has the first match. The other {len(self.more_matches)} stay as they are."
+            ]
         sites = [("", "–"), *Site.objects.values_list("name", "name")]
         for name, field in self.fields.items():
             field.disabled = name in FIXED and not is_new
             field.widget.attrs.pop("placeholder", None)
             if name in FIXED and isinstance(field, forms.ChoiceField):
                 field.choices = sites
-
-    def sections(self) -> dict[str, list[forms.BoundField]]:
-        """Return the fields by heading."""
-        return {title: [self[name] for name in names] for title, names in SECTIONS.items()}
 
     def clean_functions(self) -> Any:
         """Accept type names or JSON."""
@@ -116,10 +127,6 @@ class SliceForm(forms.Form):
         values["loss_ratio"] = values["loss_ratio"] and round(values["loss_ratio"] / 100, 12)
         return values | {"template": self._template, "matches": [match, *self.more_matches], "window": window}
 
-    def show_error(self, error: InvalidInputError) -> None:
-        """Show an error at its field, if the form has that field."""
-        name = re.sub(r"^(matches\[0\]|window)\.", "", error.field)
-        if name in self.fields:
-            self.add_error(name, error.limit)
-        else:
-            self.add_error("functions" if name.startswith("functions") else None, str(error))
+    def show_error(self, path: str, message: str) -> None:
+        """The fields of the first match and of the window are the form's own."""
+        super().show_error(re.sub(r"^(matches\[0\]|window)\.", "", path), message)

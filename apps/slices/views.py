@@ -15,7 +15,9 @@ from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_delete, slice_save
 from apps.slices.services.network import RejectedError, chain_statuses, legs_of
 from nfvportal.accounts.access import Role, role_required
+from nfvportal.accounts.drafts import page_form
 from nfvportal.alarms.selectors import open_alarms
+from nfvportal.config.section import object_url
 from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.inventory.models import Site
 from nfvportal.lib.errors import InvalidInputError
@@ -124,7 +126,9 @@ def edit(request: HttpRequest, name: str = "") -> HttpResponse:
     row = get_object_or_404(slice_list(), name=name) if name else None
     template, action = request.GET.get("template", ""), request.POST.get("action")
     defaults = TEMPLATES[template] | {"template": template} if template in TEMPLATES else {}
-    form = SliceForm(request.POST or None, row.request if row else defaults, is_new=row is None)
+    form = page_form(
+        request, lambda data: SliceForm(data, row.request if row else defaults, is_new=row is None)
+    )
     decision: dict[str, Any] = {}
     try:
         if row and action == "delete":
@@ -135,17 +139,22 @@ def edit(request: HttpRequest, name: str = "") -> HttpResponse:
                 return redirect(slice_save(row, form.slice_request(), request.user))
             decision = slice_preview(form.slice_request())
             if action == "nearest" and (nearest := (decision["rejection"] or {}).get("nearest")):
+                token = form.seen_token
                 form, decision = SliceForm(None, nearest, is_new=row is None), slice_preview(nearest)
+                form.seen_token = token
     except RejectedError as error:
         decision = {"rejection": error.rejection}
     except StateConflictError as error:
         form.add_error(None, str(error))
     except InvalidInputError as error:
-        form.show_error(error)
+        form.show_error(error.field, error.limit)
+    if row:
+        form.heading, form.back = f"Change slice {row.name}", row.get_absolute_url()
+        form.page_links = [("Delete", object_url("slices.slices", row.pk, delete=""))]
     changes = [
         _change_text(form, *each) for each in (decision.get("rejection") or {}).get("changes", {}).items()
     ]
-    context = {"slice": row, "form": form, "decision": decision, "changes": changes, "templates": TEMPLATES}
+    context = {"slice": row, "form": form, "decision": decision, "changes": changes}
     return render(request, "slices/edit.html", context)
 
 

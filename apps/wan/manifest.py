@@ -59,6 +59,7 @@ MANIFEST = AppManifest(
             "apps.wan.agent.gateway:Gateway",
             spec="apps.wan.specs.gateway:gateway_spec",
             summary="apps.wan.specs.gateway:gateway_words",
+            revoke="apps.wan.services.tunnels:gateway_revoke",
             bulk_spec="apps.wan.specs.gateway:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
             samples_owner=GATEWAY_SAMPLES,

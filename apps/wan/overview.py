@@ -15,6 +15,7 @@ from apps.wan.mapping import worst_state_name
 from apps.wan.models import FailoverEvent, VirtualSubnet, WanLink
 from apps.wan.selectors import FRESH, busier_bps, links_of_user, pairs_of
 from apps.wan.selectors.history import total_throughput
+from apps.wan.selectors.link_badges import BADGES
 from apps.wan.selectors.pair_lines import rate_text
 from nfvportal.accounts.access import AnyUser
 from nfvportal.inventory.models import Site
@@ -23,16 +24,6 @@ from nfvportal.plugins import Cell, Chart, MapLink, Metric, SearchHit, SiteSecti
 SECTION_ROWS: Final = 20
 # With more links the chart reads minute averages instead of samples, and reads them once a minute.
 MAX_SAMPLED_LINKS: Final = 20
-# TABLE: link state -> state on the overview, and label. Worst first.
-BADGES: Final[dict[str, tuple[State, str]]] = {
-    "down": ("down", "down"),
-    "lossy": ("degraded", "lossy"),
-    "hold_down": ("degraded", "hold-down"),
-    "unknown": ("unknown", "unknown"),
-    "pausing": ("degraded", "stalling"),
-    "drained": ("degraded", "drained"),
-    "up": ("up", "up"),
-}
 
 
 class LinkSummary(NamedTuple):

@@ -14,8 +14,10 @@ from django.forms import model_to_dict
 from django.http import HttpRequest, HttpResponse
 
 from nfvportal.accounts.access import RANK, Role, role_of
+from nfvportal.accounts.guarded_admin import GuardedAdmin
 from nfvportal.accounts.models import SiteLimit
 from nfvportal.accounts.services import access_end, access_tell
+from nfvportal.audit.journal import journal
 from nfvportal.audit.services import audit_record
 
 # Providers are set in settings, and addresses identify nobody here.
@@ -34,7 +36,7 @@ def _fields(entity: Model) -> dict[str, Any]:
     return fields
 
 
-class AuditedAdmin(admin.ModelAdmin[Any]):
+class AuditedAdmin(GuardedAdmin):
     """Leaves an audit entry of each change, in its transaction."""
 
     def get_object(self, request: HttpRequest, object_id: str, from_field: str | None = None) -> Any:
@@ -58,7 +60,8 @@ class AuditedAdmin(admin.ModelAdmin[Any]):
 
     def delete_model(self, request: HttpRequest, obj: Any) -> None:
         """Delete with an audit entry."""
-        with transaction.atomic():
+        with journal(request.user) as recorder:
+            recorder.watch([obj])
             self._record(request, obj, "delete", _fields(obj), None)
             obj.delete()
 

@@ -1,10 +1,13 @@
 """What nobody changes by hand: history, and what the portal makes."""
 
 from typing import Any
+from urllib.parse import quote
 
 from django.contrib import admin
 from django.db.models import Model
-from django.http import HttpRequest
+from django.http import HttpRequest, HttpResponseRedirect
+
+from nfvportal.accounts.guarded_admin import GuardedAdmin
 
 
 class ReadOnlyAdmin(admin.ModelAdmin[Any]):
@@ -23,7 +26,21 @@ class ReadOnlyAdmin(admin.ModelAdmin[Any]):
         return False
 
 
-class WholeAdmin(admin.ModelAdmin[Any]):
+class MovedAdmin(ReadOnlyAdmin):
+    """A list whose forms are the portal's own pages of a configuration section."""
+
+    section: str
+
+    def changeform_view(
+        self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
+    ) -> Any:
+        """Lead to the object's form."""
+        return HttpResponseRedirect(f"/config/objects/{self.section}/{quote(object_id or 'add', safe='')}/")
+
+    delete_view = changeform_view
+
+
+class WholeAdmin(GuardedAdmin):
     """An admin page of what people make and delete: the history of a thing goes with it."""
 
     def get_deleted_objects(

@@ -10,6 +10,7 @@ from django.db.models import QuerySet
 from nfvportal.accounts.access import RANK, AnyUser, Role, role_of
 from nfvportal.accounts.models import SiteLimit
 from nfvportal.accounts.services import access_end, access_tell
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 
 EDITABLE: Final = ("first_name", "last_name", "email", "is_active", "is_staff", "is_superuser")
@@ -31,6 +32,7 @@ def user_fields(user: User) -> dict[str, Any]:
     }
 
 
+@recorded("user")
 @transaction.atomic
 def user_save(*, user: User | None, fields: Mapping[str, Any], actor: AnyUser) -> User:
     """Create a user without a password, or change the given fields of one. A lower role revokes the user's tokens.
@@ -61,6 +63,7 @@ def user_save(*, user: User | None, fields: Mapping[str, Any], actor: AnyUser) -
     return user
 
 
+@recorded("user")
 @transaction.atomic
 def user_delete(*, user: User, actor: AnyUser) -> None:
     """Delete a row of ``user_list`` and end its access."""

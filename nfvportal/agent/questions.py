@@ -3,7 +3,7 @@
 import asyncio
 import json
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict
 from typing import Any, Final
 
@@ -23,10 +23,15 @@ class Questions:
 
     Args:
         facts_of: returns what each running role says about a trace.
+        preview: returns what a role expects of a change.
     """
 
-    def __init__(self, facts_of: Callable[[Trace], Mapping[str, object]]) -> None:
-        self._facts_of = facts_of
+    def __init__(
+        self,
+        facts_of: Callable[[Trace], Mapping[str, object]],
+        preview: Callable[[str, Any], Awaitable[Mapping[str, object]]],
+    ) -> None:
+        self._facts_of, self._preview = facts_of, preview
         self._turn = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -41,16 +46,21 @@ class Questions:
 
     async def _reply(self, frame: Frame, reply: Callable[[Frame], None]) -> None:
         try:
-            if frame["question"] != wire.EXPLAIN_PACKET:
-                raise InvalidInputError("question", f"must be {wire.EXPLAIN_PACKET}")
             async with self._turn:
-                trace = await asyncio.to_thread(trace_packet, record(Packet)("packet", frame["data"]))
-            data = {"trace": asdict(trace), "facts": self._facts_of(trace)}
+                data = await self._data(frame["question"], frame["data"])
             answer = json.loads(wire.encode(_answer(frame, data)))
         except Exception as error:
             logger.warning("could not answer %s", frame["question"], exc_info=True)
             answer = _answer(frame, error=str(error)[:500] or type(error).__name__)
         reply(answer)
+
+    async def _data(self, question: str, data: Any) -> Mapping[str, object]:
+        if question == wire.PREVIEW_CHANGE:
+            return await self._preview(data["role"], data["spec"])
+        if question != wire.EXPLAIN_PACKET:
+            raise InvalidInputError("question", f"must be {wire.EXPLAIN_PACKET} or {wire.PREVIEW_CHANGE}")
+        trace = await asyncio.to_thread(trace_packet, record(Packet)("packet", data))
+        return {"trace": asdict(trace), "facts": self._facts_of(trace)}
 
 
 def _answer(frame: Frame, data: Mapping[str, Any] | None = None, error: str | None = None) -> Frame:

@@ -68,6 +68,14 @@ class VerifyingRole(Role, Protocol):
 
 
 @runtime_checkable
+class PreviewingRole(Role, Protocol):
+    """A role that can tell the effect of a change before it is saved."""
+
+    async def preview(self, spec: Mapping[str, Any]) -> Mapping[str, object]:
+        """Return JSON facts about what some new parts of its spec would do. It changes nothing."""
+
+
+@runtime_checkable
 class ExplainingRole(Role, Protocol):
     """A role that takes part in "Explain a packet"."""
 

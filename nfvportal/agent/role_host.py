@@ -10,12 +10,12 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
-from typing import TextIO
+from typing import Any, TextIO
 
 from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.desired import Desired
 from nfvportal.agent.outbox import Outbox
-from nfvportal.agent.role import ExplainingRole, LastingRole, Role, RoleContext, VerifyingRole
+from nfvportal.agent.role import ExplainingRole, LastingRole, PreviewingRole, Role, RoleContext, VerifyingRole
 from nfvportal.agent.roles import load_role
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Trace
@@ -125,6 +125,12 @@ class RoleHost:
             for name, role in self._roles.items()
             if isinstance(role, ExplainingRole)
         }
+
+    async def preview(self, name: str, spec: Mapping[str, Any]) -> Mapping[str, object]:
+        """Return what a running role expects of a change."""
+        if not isinstance(role := self._roles.get(name), PreviewingRole):
+            raise InvalidInputError("", f"it does not run {name} yet")
+        return await role.preview(spec)
 
     async def close(self) -> None:
         """Stop all roles; what they made on the device stays."""

@@ -68,7 +68,7 @@ class Agent:
         self._journal: TextIO | None = None
         self._path: NetworkPath | None = None
         self._host = RoleHost(self._context_for, self._on_applied, rng)
-        self._questions = Questions(self._host.facts_of)
+        self._questions = Questions(self._host.facts_of, self._host.preview)
         guarded = ROLLING_BACK if options.portal and not options.portal.is_local else ()
         self._guard = ChangeGuard(options.state_dir / "rollback.json", guarded, self._host.want, self._report)
         self._stop = asyncio.Event()
@@ -395,6 +395,7 @@ def _capabilities(outbox: Outbox) -> dict[str, Any]:
         "archive": updates.running_sha256(),
         "needs_signature": updates.pinned_keys_file() is not None,
         wire.EXPLAIN_PACKET: True,
+        wire.PREVIEW_CHANGE: True,
         "cores": len(os.sched_getaffinity(0)),
         "dropped_event_count": drops.event_count,
         "dropped_sample_count": drops.sample_count,

@@ -4,11 +4,11 @@ from typing import Any
 
 from django.apps import apps
 from django.db.models import Case, F, QuerySet, Value, When
-from django.db.models.functions import Now
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
+from django.utils import timezone
 
-from nfvportal.accounts.access import Role, role_required, within_sites
+from nfvportal.accounts.access import Role, role_required, sites_of, within_sites
 from nfvportal.alarms.kinds import KINDS, SEVERITIES
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import OPEN_SHOWN, alarm_data, alarm_list, alarms_snapshot, open_alarms
@@ -48,9 +48,8 @@ def index(request: HttpRequest) -> HttpResponse:
     find_in = ("title", "kind", "subject", "words", "taken_by")
     listing = listing_of(request, _listed(request), COLUMNS, find_in=find_in, choices=choices)
     # By name: alarms stand below who is told of them.
-    silences = apps.get_model("notices", "Silence")._default_manager.filter(
-        starts_at__lte=Now(), ends_at__gt=Now()
-    )
+    silences = apps.get_model("notices", "Silence").objects.during(now := timezone.now(), now)
+    sites = sites_of(request.user)
     shown = {
         "alarms": alarms_snapshot(request.user, "alarms"),
         "open_shown": OPEN_SHOWN,
@@ -58,7 +57,7 @@ def index(request: HttpRequest) -> HttpResponse:
         "rows": [(alarm_data(row), duration_text(row.duration)) for row in listing.page],
         "keep_days": KEEP.days,
         "has_recipient": apps.get_model("notices", "Recipient").objects.filter(is_active=True).exists(),
-        "silences": within_sites(silences, request.user, "site") | silences.filter(site=None),
+        "silences": [each for each in silences if sites is None or each.applies_at(sites)],
     }
     return render(request, "alarms/index.html", shown)
 

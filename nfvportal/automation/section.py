@@ -2,6 +2,7 @@
 
 from django.db.models import QuerySet
 
+from nfvportal.accounts.access import Role
 from nfvportal.automation.api.serializers import AutomationRuleSerializer
 from nfvportal.automation.models import Rule
 from nfvportal.automation.secrets import is_same_destination, is_secret_argument
@@ -15,6 +16,9 @@ class Rules(Section):
     serializer = AutomationRuleSerializer
     takes_plain_secrets = True
     unordered = ("group_by",)
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    title = "automation rule"
+    editor = "/automation/rules/add/"
 
     def rows(self) -> QuerySet[Rule]:
         """Return all rules."""

@@ -8,6 +8,7 @@ from django.db import IntegrityError, transaction
 
 from nfvportal.accounts.access import AnyUser
 from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.automation.models import Rule
 from nfvportal.automation.secrets import arguments_with_secrets, shown_arguments
@@ -27,6 +28,7 @@ EDITABLE: Final = (
 )  # fmt: skip
 
 
+@recorded("rule")
 @transaction.atomic
 def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
     """Create or change a rule, which from now on runs with the actor's permissions. Even a broken one can be disabled.
@@ -59,6 +61,7 @@ def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
     return rule
 
 
+@recorded("rule")
 @transaction.atomic
 def rule_delete(*, rule: Rule, actor: AnyUser) -> None:
     """Delete a rule. Its history stays, and undos that it scheduled still happen."""

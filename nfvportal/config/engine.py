@@ -3,11 +3,11 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from pkgutil import resolve_name
 from typing import Final
 
 from django.db import IntegrityError, connection
 
+from nfvportal.accounts.access import AnyUser
 from nfvportal.conf.django_apps import disabled_app_conflict
 from nfvportal.config.bundle import Bundle
 from nfvportal.config.entries import entries_check
@@ -16,7 +16,7 @@ from nfvportal.config.pruning import Pruner
 from nfvportal.config.references import Resolver
 from nfvportal.config.related import MISSING
 from nfvportal.config.saving import REJECTIONS, Saver, causes_of
-from nfvportal.config.section import Actor, Key, Section
+from nfvportal.config.section import Actor, Key, Section, section_named
 from nfvportal.plugins.registry import registry
 
 MAX_PASSES: Final = 8
@@ -34,9 +34,9 @@ class Options:
     progress: Callable[[int, int], None] | None = None
 
 
-def sections_for(actor: Actor) -> list[Section]:
+def sections_for(actor: AnyUser) -> list[Section]:
     """Return new instances of all sections, in the order in which they are applied."""
-    return [resolve_name(target)(name, actor) for name, target in registry().config_sections.items()]
+    return [section_named(name, actor) for name in registry().config_sections]
 
 
 class Run:

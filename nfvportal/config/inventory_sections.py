@@ -5,11 +5,14 @@ from contextlib import contextmanager
 from functools import cached_property
 from typing import Any, Final
 
+from django import forms
 from django.db.models import Model, QuerySet
 from rest_framework.validators import UniqueValidator
 
+from nfvportal.accounts.access import Role
 from nfvportal.config.schema import object_schema
 from nfvportal.config.section import Actor, Data, Key, Section
+from nfvportal.desired import SPECS
 from nfvportal.inventory import selectors
 from nfvportal.inventory.api.serializers import (
     DeviceSerializer,
@@ -20,12 +23,18 @@ from nfvportal.inventory.api.serializers import (
 from nfvportal.inventory.kernel_needs import kernel_warnings
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.inventory.services import entity_delete, fields_save
+from nfvportal.pages import widgets
+from nfvportal.pages.form_layout import Step
 
 AUTO: Final = "auto"
 
 
 class InventorySection(Section):
     """Saves and deletes through the inventory's services."""
+
+    reads = Role.VIEWER
+    by_site = "read"
+    manual = "devices.md"
 
     def __init__(self, name: str, actor: Actor) -> None:
         super().__init__(name, actor)
@@ -52,6 +61,12 @@ class Sites(InventorySection):
     """Sites: the locations of devices."""
 
     serializer = SiteSerializer
+    site_paths = ("pk",)
+    bulk_path = "pk"
+    individual = ("title", "latitude", "longitude")
+    steps = (Step("Site", ["name", "title", "latitude", "longitude"]), Step("Tags", ["tags"]))
+    loses = "history and alarms"
+    form = "nfvportal.changes.core_forms:SiteForm"
 
     def rows(self) -> QuerySet[Site]:
         """Return all sites."""
@@ -62,6 +77,12 @@ class Devices(InventorySection):
     """Devices and their agent roles."""
 
     serializer = DeviceSerializer
+    site_paths = ("site",)
+    steps = (
+        Step("Device", ["name", "site", "kind", "note"]),
+        Step("Roles", ["roles"], "An enrolled device takes a new role without enrolling again."),
+    )
+    loses = "enrolment and history"
 
     def rows(self) -> QuerySet[Device]:
         """Return all devices."""
@@ -75,12 +96,22 @@ class Devices(InventorySection):
             )
         return super().save(row, fields)
 
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Offer the roles of the enabled apps."""
+        return {"roles": widgets.ChoicesField(sorted(SPECS))}
+
 
 class Interfaces(InventorySection):
     """Network interfaces, identified by device and name."""
 
     serializer = InterfaceSerializer
     key = ("device", "name")
+    key_lookup = "device__name"
+    site_paths = ("device__site",)
+    fixed = ("device",)
+    labels = {"mac": "MAC address"}
+    learned = ("mac", "addresses")
+    swappable = "name"
 
     def rows(self) -> QuerySet[Interface]:
         """Return all interfaces."""
@@ -90,11 +121,27 @@ class Interfaces(InventorySection):
         """Return the interfaces with these keys, and perhaps others of the same devices."""
         return _interfaces_named(keys)
 
+    def page_of(self, row: Interface) -> str:
+        """Return its device's page."""
+        return f"{row.device.get_absolute_url()}#interfaces"
+
 
 class Links(InventorySection):
     """Links between two interfaces, each written as device:interface."""
 
     serializer = LinkSerializer
+    site_paths = ("a__device__site", "b__device__site")
+    fixed = ("name",)
+    labels = {"a": "First interface", "b": "Second interface", "cost_per_gb": "Cost per GB"}
+    steps = (
+        Step(
+            "Link",
+            ["name", "kind", "a", "b"],
+            "To connect a branch to the WAN, choose Add uplink on its page instead.",
+        ),
+        Step("Provider", ["capacity_bps", "upload_bps", "provider", "monthly_gb", "cost_per_gb", "delay_ms"]),
+        Step("Tunnel", ["tunnel_port", "is_trusted"], f"The port {AUTO} selects a free one."),
+    )
 
     def __init__(self, name: str, actor: Actor) -> None:
         super().__init__(name, actor)

@@ -1,9 +1,12 @@
-"""Diffs and applies that were requested over REST or on the page."""
+"""Diffs and applies that were requested over REST or on the page, and the list of changes."""
 
+from django.contrib.postgres.fields import ArrayField
+from django.contrib.postgres.indexes import GinIndex
 from django.db import models
 from django.db.models.functions import Now
 
 from nfvportal.accounts.fields import SealedJSONField
+from nfvportal.config.outcome import key_name
 from nfvportal.jobs.models import Job
 
 
@@ -43,3 +46,56 @@ class ConfigRun(models.Model):
     def get_absolute_url(self) -> str:
         """Return the address of its page."""
         return f"/config/runs/{self.pk}/"
+
+
+class ChangeSet(models.Model):
+    """What one request, file or staged rollout has changed.
+
+    ``device_ids`` are the devices that it may affect. ``plan`` belongs to ``changes/rollout.py``.
+    """
+
+    at = models.DateTimeField(db_index=True)
+    actor = models.CharField(max_length=150, blank=True, db_index=True)
+    via = models.CharField(max_length=100)
+    title = models.CharField(max_length=200, blank=True)
+    device_ids = ArrayField(models.BigIntegerField(), default=list)
+    is_applied = models.BooleanField(default=False)
+    reverts = models.ForeignKey("self", null=True, on_delete=models.SET_NULL, related_name="reversals")
+    job = models.ForeignKey(Job, null=True, on_delete=models.SET_NULL, related_name="+")
+    plan = models.JSONField(null=True)
+
+    class Meta:
+        ordering = ("-id",)
+
+    def __str__(self) -> str:
+        return f"change {self.pk}"
+
+    def get_absolute_url(self) -> str:
+        """Return the address of its page."""
+        return f"/config/changes/{self.pk}/"
+
+
+class ChangeRecord(models.Model):
+    """The change of one object, with its secrets masked. An update has only the fields that differ.
+
+    ``action`` is create, update, delete or revoke. ``key`` is the object's last one.
+    """
+
+    change_set = models.ForeignKey(ChangeSet, on_delete=models.CASCADE, related_name="records")
+    section = models.CharField(max_length=200)
+    object_id = models.CharField(max_length=200)
+    key = models.JSONField()
+    action = models.CharField(max_length=8)
+    before = models.JSONField(default=dict)
+    after = models.JSONField(default=dict)
+    site_ids = ArrayField(models.BigIntegerField(), default=list)
+
+    class Meta:
+        ordering = ("id",)
+        indexes = [
+            GinIndex(fields=["site_ids"], name="change_by_site"),
+            models.Index(fields=["section", "object_id"], name="change_by_object"),
+        ]
+
+    def __str__(self) -> str:
+        return key_name(self.key)

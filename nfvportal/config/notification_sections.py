@@ -1,11 +1,20 @@
 """Configuration sections of notifications."""
 
+from collections.abc import Iterator, Mapping, Sequence
+
+from django import forms
 from django.db.models import QuerySet
 
+from nfvportal.accounts.access import Role, within_sites
+from nfvportal.alarms.kinds import KINDS
+from nfvportal.config.models import ChangeRecord
 from nfvportal.config.section import Data, Section
+from nfvportal.inventory.selectors import site_list, site_tags
 from nfvportal.notices.api.serializers import RecipientSerializer, SilenceSerializer
 from nfvportal.notices.models import Recipient, Silence
 from nfvportal.notices.services import address_set, entity_delete, recipient_save, silence_save
+from nfvportal.pages import widgets
+from nfvportal.pages.form_layout import Step
 
 
 class Recipients(Section):
@@ -14,6 +23,14 @@ class Recipients(Section):
     serializer = RecipientSerializer
     secrets = ("address", "secret")
     unordered = ("sites",)
+    manual = "notifications.md"
+    steps = (
+        Step("Recipient", ["name", "address", "secret", "is_active"]),
+        Step("Timing", ["delay_s", "only_unacknowledged"]),
+        Step("Alarms", ["severity", "kinds", "sites"], "Select no kind, or no site, for all."),
+    )
+    loses = "delivery log"
+    form = "nfvportal.changes.core_forms:RecipientForm"
 
     def rows(self) -> QuerySet[Recipient]:
         """Return all recipients."""
@@ -41,12 +58,28 @@ class Recipients(Section):
         """Delete a recipient."""
         entity_delete(entity=row, actor=self.actor)
 
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Offer the kinds of alarms. An address is too long to type unseen."""
+        return {
+            "kinds": _kinds_field(),
+            "address": widgets.SecretField(widget=forms.TextInput({"autocomplete": "off"})),
+        }
+
 
 class MaintenanceWindows(Section):
-    """Maintenance windows, identified by reason, site and start."""
+    """Maintenance windows, identified by reason, start, and site or tag."""
 
     serializer = SilenceSerializer
-    key = ("reason", "site", "starts_at")
+    key = ("reason", "site", "starts_at", "tag")
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    site_paths = ("site",)
+    by_site = "write"
+    manual = "notifications.md#schedule-maintenance"
+    steps = (
+        Step("Maintenance", ["reason", "site", "tag"]),
+        Step("Time", ["starts_at", "ends_at", "repeats", "time_zone"]),
+        Step("Alarms", ["kinds"], "Select none for all."),
+    )
 
     def rows(self) -> QuerySet[Silence]:
         """Return all maintenance windows."""
@@ -62,3 +95,40 @@ class MaintenanceWindows(Section):
     def delete(self, row: Silence) -> None:
         """Delete a maintenance window."""
         entity_delete(entity=row, actor=self.actor)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Offer the kinds of alarms, and the tags."""
+        return {
+            "kinds": _kinds_field(),
+            "tag": widgets.TextField(
+                widget=widgets.SuggestingInput(site_tags(within_sites(site_list(), self.actor, "pk")))
+            ),
+            "time_zone": widgets.TextField(
+                widget=forms.TextInput({} if "time_zone" in data else {"data-local-zone": ""})
+            ),
+            **{
+                name: widgets.MomentField(help_text="In your time zone.") for name in ("starts_at", "ends_at")
+            },
+        }
+
+    def page_of(self, row: Silence) -> str:
+        """Return the list of windows."""
+        return "/alarms/silences/"
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of a tag that matches nothing."""
+        for tag in (each.after.get("tag") for each in records if each.section == "maintenance_windows"):
+            if tag and tag not in site_tags():
+                yield f"No site has the tag {tag}, so the maintenance window covers nothing."
+
+
+def _kinds_field() -> forms.Field:
+    """Return the kinds of alarms by app, each app's after the choice of all of them."""
+    apps = {kind.partition(".")[0] for kind in KINDS}
+    return widgets.ChoicesField(
+        {
+            name: f"{name}: all" if name in apps else f"{name.partition('.')[0]}: {KINDS[name].title}"
+            for name in sorted({*apps, *KINDS})
+        }
+    )

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from django.db import transaction
 
+from nfvportal.audit.journal import current_recorder
 from nfvportal.config.entries import key_of, stored_data
 from nfvportal.config.outcome import Change, Outcome, Problem, key_name
 from nfvportal.config.references import without_secrets
@@ -66,6 +67,8 @@ class Pruner:
                     used = ", ".join(sorted(names)[:_NAMED_USERS]) + more
                     self._reject(pk, f"it is used by {used}; change or prune these too")
                 rows = {row.pk: row for row in self.section.rows().filter(pk__in=set(chunk) - users.keys())}
+                current_recorder().remember(self.section.name, rows.values())
+                current_recorder().without_dependents.update(rows.values())
                 for pk in chunk:
                     if pk not in users:
                         self._delete(pk, rows.get(pk))

@@ -9,6 +9,7 @@ from django.db import DataError, IntegrityError, transaction
 from rest_framework.exceptions import ValidationError
 from rest_framework.fields import get_error_detail
 
+from nfvportal.audit.journal import current_recorder
 from nfvportal.config.bundle import Entry
 from nfvportal.config.entries import is_unchanged, key_of, stored_data
 from nfvportal.config.outcome import Change, Outcome, Problem
@@ -112,6 +113,7 @@ class Saver:
                 if (row := rows.first()) is None:
                     raise InvalidInputError("", "was deleted during this run")
                 before = stored_data(section, row)
+                current_recorder().remember(section.name, [row])
                 section.save(row, section.validate(row, write.data))
                 after = stored_data(section, rows.first() or row)
                 transaction.set_rollback(before == after)
@@ -132,6 +134,7 @@ class Saver:
                     created[write.entry] = section.save(None, fields)
             except REJECTIONS as error:
                 self._reject(write.entry, error)
+        current_recorder().add(created.values())
         rows = {row.pk: row for row in section.rows().filter(pk__in=[row.pk for row in created.values()])}
         for entry, saved in created.items():
             if saved.pk in rows:

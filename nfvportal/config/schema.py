@@ -9,6 +9,8 @@ from rest_framework import serializers
 from nfvportal.config.bundle import VERSION
 from nfvportal.config.engine import sections_for
 from nfvportal.config.section import Data, Section, SystemActor
+from nfvportal.inputs.quantities import has_unit
+from nfvportal.rest.typed import model_default
 
 SECRET_SCHEMA: Final = {"$ref": "#/$defs/secret"}
 _TYPES: Final[tuple[tuple[Any, Data], ...]] = (
@@ -74,7 +76,7 @@ def field_schema(field: Any) -> Data:
     """Return the schema of a serializer field's values."""
     schema = _value_schema(field)
     types = [schema["type"]] if isinstance(schema.get("type"), str) else list(schema.get("type", ()))
-    if types and str(field.field_name).endswith("_bps"):
+    if types and (str(field.field_name).endswith("_bps") or has_unit(str(field.field_name))):
         types.append("string")  # with a unit, such as 50 Mbit/s
     if field.allow_null:
         types += ["null"] if types else []
@@ -119,9 +121,7 @@ def _value_schema(field: Any) -> Data:
 
 def _json_schema(field: Any) -> Data:
     """Return the type of a model's JSON column, judged by its default."""
-    model = getattr(getattr(field.parent, "Meta", None), "model", None)
-    column = next((each for each in model._meta.fields if each.name == field.source), None) if model else None
-    default = column.get_default() if column else None
+    default = model_default(field)
     return (
         {"type": "array"}
         if isinstance(default, list)

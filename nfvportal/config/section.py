@@ -4,17 +4,25 @@ A section connects one list of a configuration document to the REST serializer a
 have. The engine creates one instance per run, so an instance may cache what it reads.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+import dataclasses
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import cached_property
+from pkgutil import resolve_name
 from typing import Any, ClassVar
+from urllib.parse import urlencode
 
+from django import forms
 from django.contrib.auth.models import AnonymousUser, User
 from django.core.exceptions import ValidationError as ModelValidationError
 from django.db.models import Model, QuerySet
 from rest_framework import serializers
 
+from nfvportal.accounts.access import AnyUser, Role, has_role, within_sites
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.pages.form_layout import Step
+from nfvportal.plugins.registry import registry
 
 Data = dict[str, Any]
 Key = tuple[str, ...]
@@ -35,6 +43,22 @@ class SystemActor(AnonymousUser):
 Actor = User | SystemActor
 
 
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """A requested change of one object.
+
+    Args:
+        pk: ``None`` creates the object.
+        values: the fields to set; ``None`` deletes it.
+        seen: the values on which the request is based. If one that it would overwrite differs, that is a conflict.
+    """
+
+    section: str
+    pk: Any
+    values: Data | None
+    seen: Data = dataclasses.field(default_factory=dict)
+
+
 class Section:
     """One list of objects in a configuration document.
 
@@ -47,10 +71,31 @@ class Section:
         key_lookup: the ORM lookup of the first key field, if it is not the field's name.
         secrets: the fields that hold secrets; override ``is_secret`` for nested ones.
         bound_secrets: those of them that ``save`` gets only if the document gives their value again.
+        bound_to: the fields whose change needs those secrets again.
         takes_plain_secrets: whether a document may hold a secret itself, as earlier releases allowed.
         unordered: the list fields whose order has no meaning.
         excluded: writable fields of the serializer that are not configuration.
         covers: labels of other models that this section configures, such as the rows of a nested list.
+        reads, writes: the least roles for its pages and its change records.
+        site_paths: ORM lookups from an object to its sites.
+        by_site: what site-restricted users may do at their sites: nothing, ``read`` or ``write``.
+        bulk_path: the lookup of the one site that owns an object, if many may be changed at once.
+        individual: the fields that such a change does not offer, because no two sites share their value.
+        title: what one object is called, if not as its model.
+        manual: its page in the manual.
+        steps: the groups of fields in its form; by default, one with all.
+        labels: of the fields whose model or name gives none that is good.
+        fixed: the fields that a form offers only for a new object.
+        unrecorded: fields that may hold a secret, and are masked in change records.
+        learned: fields that devices fill in, which therefore do not keep a creation from being reverted.
+        device_field, port_fields: an object's device, and the fields that name ports of that device.
+        swappable: a text column whose values two objects may exchange in one change, but never share.
+        loses: what a deleted object does not get back when the deletion is reverted.
+        editor: where an editor of its own adds an object. ``page_of`` then replaces the form too.
+        form: the dotted name of a subclass of ``SectionForm``.
+        effects: the dotted name of ``(records) -> functions that return a SitePanel``, for the preview of a change.
+            It sees the changed database. The functions run after the rollback, so they may wait for devices.
+        effect_fields: the fields that have such effects; by default, all.
     """
 
     serializer: ClassVar[type[serializers.Serializer[Any]]]
@@ -58,10 +103,32 @@ class Section:
     key_lookup: ClassVar[str] = ""
     secrets: ClassVar[tuple[str, ...]] = ()
     bound_secrets: ClassVar[tuple[str, ...]] = ()
+    bound_to: ClassVar[tuple[str, ...]] = ()
     takes_plain_secrets: ClassVar[bool] = False
     unordered: ClassVar[tuple[str, ...]] = ()
     excluded: ClassVar[tuple[str, ...]] = ()
     covers: ClassVar[tuple[str, ...]] = ()
+    reads: ClassVar[Role] = Role.ADMIN
+    writes: ClassVar[Role] = Role.ADMIN
+    site_paths: ClassVar[tuple[str, ...]] = ()
+    by_site: ClassVar[str] = ""
+    bulk_path: ClassVar[str] = ""
+    individual: ClassVar[tuple[str, ...]] = ()
+    title: ClassVar[str] = ""
+    manual: ClassVar[str] = "changes.md"
+    steps: ClassVar[Sequence[Step]] = ()
+    labels: ClassVar[Mapping[str, str]] = {}
+    fixed: ClassVar[tuple[str, ...]] = ()
+    unrecorded: ClassVar[tuple[str, ...]] = ()
+    learned: ClassVar[tuple[str, ...]] = ()
+    device_field: ClassVar[str] = "device"
+    port_fields: ClassVar[tuple[str, ...]] = ()
+    swappable: ClassVar[str] = ""
+    loses: ClassVar[str] = ""
+    editor: ClassVar[str] = ""
+    form: ClassVar[str] = ""
+    effects: ClassVar[str] = ""
+    effect_fields: ClassVar[tuple[str, ...]] = ()
 
     def __init__(self, name: str, actor: Actor) -> None:
         self.name, self.actor = name, actor
@@ -178,7 +245,81 @@ class Section:
         found = rows.filter(**{f"{field.slug_field}__in": names})
         return {str(field.to_representation(row)): row for row in found}
 
+    @classmethod
+    def may_read(cls, user: AnyUser) -> bool:
+        """Whether a user may see its objects, at least at some sites."""
+        return has_role(user, cls.reads, by_site=bool(cls.by_site))
+
+    @classmethod
+    def may_write(cls, user: AnyUser) -> bool:
+        """Whether a user may change its objects, at least at some sites."""
+        return has_role(user, cls.writes, by_site=cls.by_site == "write")
+
+    def visible_rows(self) -> QuerySet[Any]:
+        """Return the objects at the actor's sites."""
+        return within_sites(self.rows(), self.actor, *self.site_paths)
+
+    def sites_of(self, pks: Collection[Any]) -> list[tuple[Any, int]]:
+        """Return pairs of an object's primary key and the ID of one of its sites."""
+        if not (pks and self.site_paths):
+            return []
+        rows = (
+            self.rows().model._base_manager.filter(pk__in=pks).order_by().values_list("pk", *self.site_paths)
+        )
+        return [(pk, site) for pk, *sites in rows for site in sites if site is not None]
+
+    @cached_property
+    def noun(self) -> str:
+        """What one object is called."""
+        return self.title or str(self.rows().model._meta.verbose_name)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return the form fields that replace derived ones, for an object with these values."""
+        return {}
+
+    def page_of(self, row: Any) -> str:
+        """Return the page that shows an object; empty for the section's list."""
+        return str(row.get_absolute_url()) if hasattr(row, "get_absolute_url") else ""
+
+    def dependents(self, row: Any) -> Iterable[str]:
+        """Return a sentence for each thing that stays when an object is deleted, but stops working."""
+        return ()
+
+    def implicit(self, site_ids: Collection[int]) -> Iterable[tuple[int, Data]]:
+        """Return site and values of the objects that are in force without a row, such as default settings."""
+        return ()
+
+    def follow_rename(self, section: str, old: Data, name: str) -> Iterable[Edit]:
+        """Return what must change here when a page gives an object of any section a new name.
+
+        Raises:
+            InvalidInputError: the rename would change what this section's objects mean.
+        """
+        return ()
+
+    @classmethod
+    def review(cls, records: Sequence[Any]) -> Iterable[str]:
+        """Return warnings about a change set, of any sections, that is about to be committed."""
+        return ()
+
     @cached_property
     def _serializer(self) -> serializers.Serializer[Any]:
         # Building a serializer's fields takes longer than validating an object, so one instance serves all objects.
         return self.serializer()
+
+
+def section_named(name: str, actor: Any) -> Section:
+    """Return a new instance of a section.
+
+    Raises:
+        InvalidInputError: no enabled app has it.
+    """
+    if name not in registry().config_sections:
+        raise InvalidInputError(name, "is not a section of an enabled app")
+    section: Section = resolve_name(registry().config_sections[name])(name, actor)
+    return section
+
+
+def object_url(section: str, pk: object = "add", **query: object) -> str:
+    """Return the address of an object's form. The query fills in a new object, or selects one by its key."""
+    return f"/config/objects/{section}/{pk}/" + (f"?{urlencode(query)}" if query else "")

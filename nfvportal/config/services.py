@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from django.db import connection, transaction
 
+from nfvportal.audit.journal import journal
 from nfvportal.audit.services import audit_record
 from nfvportal.config.bundle import VERSION, Bundle, bundle_of, printable, unknown_section
 from nfvportal.config.engine import Options, Run, sections_for
@@ -99,10 +100,11 @@ def config_apply(
     )
     with transaction.atomic():
         config_lock(lambda: progress(0, 1) if progress else None)
-        with bulk_changes():
+        with journal(acting, via="file", title=printable(source)) as recorder, bulk_changes():
             outcome = Run(bundle, acting, options).execute()
             # An object that only seemed to differ was saved and rolled back, but its deferred work would remain.
             transaction.set_rollback(not outcome.changes)
+        outcome.warnings += recorder.warnings
         if digest and digest != outcome.digest():
             raise ConfigError([Problem(message="the changes differ from the preview; preview them again")])
         if is_dry_run:

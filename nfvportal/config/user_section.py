@@ -10,12 +10,15 @@ from django.contrib.auth.models import User
 from django.db.models import Exists, OuterRef, Q, QuerySet
 from rest_framework import serializers
 
-from nfvportal.accounts.access import Role
+from nfvportal.accounts.access import AnyUser, Role
 from nfvportal.accounts.users import EDITABLE, user_delete, user_fields, user_list, user_save
 from nfvportal.config.section import Data, Section
 from nfvportal.inventory.models import Site
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.pages.form_layout import Step
 from nfvportal.rest.strict import StrictModelSerializer
+
+NO_PASSWORD = "new users have no password; set one in Settings > Users or with changepassword"  # noqa: S105
 
 
 class UserSerializer(StrictModelSerializer):
@@ -44,6 +47,15 @@ class Users(Section):
     unordered = ("sites",)
     covers = ("accounts.SiteLimit",)
     _had_superuser = False
+    manual = "users.md"
+    fixed = ("name",)
+    steps = (
+        Step("User", ["name", "first_name", "last_name", "email"]),
+        Step("Rights", ["role", "is_active", "is_staff", "is_superuser"]),
+        Step("Site restrictions", ["sites"], "Select none for all sites."),
+    )
+    loses = "password, API tokens and second factor"
+    form = "nfvportal.changes.core_forms:UserForm"
 
     def rows(self) -> QuerySet[User]:
         """Return all users."""
@@ -78,9 +90,7 @@ class Users(Section):
                 raise InvalidInputError(
                     "name", "is taken by a user whose name differs only in spelling or case"
                 )
-            self.warnings.append(
-                "new users have no password; set one in Admin > Users or with changepassword"
-            )
+            self.warnings.append(NO_PASSWORD)
         return user_save(user=row, fields=fields, actor=self.actor)
 
     def delete(self, row: User) -> None:
@@ -103,3 +113,8 @@ class Users(Section):
     def _has_superuser(self) -> bool:
         can_log_in = Q(has_sso=True) | ~Q(password__startswith=UNUSABLE_PASSWORD_PREFIX)
         return self.rows().filter(can_log_in, is_active=True, is_staff=True, is_superuser=True).exists()
+
+    @classmethod
+    def may_write(cls, user: AnyUser) -> bool:
+        """Only a superuser manages users."""
+        return isinstance(user, User) and user.is_active and user.is_superuser

@@ -33,11 +33,20 @@ _SUFFIXES: Final[Mapping[str, tuple[Mapping[str, Decimal], Decimal, str]]] = {
     "s": (_SECONDS, _SECONDS["s"], "a duration such as 30 s, 5 min or 2 h"),
     "ms": (_SECONDS, _SECONDS["ms"], "a duration such as 30 ms or 1.5 s"),
     "us": (_SECONDS, _SECONDS["us"], "a duration such as 20 us or 1 ms"),
+    "minutes": (_SECONDS, _SECONDS["min"], "a duration such as 30 min, 12 h or 7 d"),
+    "h": (_SECONDS, _SECONDS["h"], "a duration such as 6 h or 1 d"),
+    "percent": (_units({"% percent": 1}), Decimal(1), "a percentage such as 90 %"),
+    "gb": (_units({"mb": "0.001", "g gb": 1, "t tb": 1000}), Decimal(1), "a volume such as 20 GB"),
     "ratio": (_units({"% percent": "0.01"}), Decimal(1), "a ratio such as 0.01, or a percentage such as 1%"),
     "percentile": (_units({"% th": 1}), Decimal(1), "a percentile such as 99 or p99"),
     "bytes": (_units({"b byte bytes": 1}), Decimal(1), "a size such as 200 bytes"),
     "mb": (_units({"m mb mib": 1, "g gb gib": 1024}), Decimal(1), "a size such as 256 MB or 2 GB"),
 }
+
+
+def has_unit(field: str) -> bool:
+    """Whether a field's name ends in a unit of ``parse_quantity``, other than a rate's."""
+    return field.rpartition("_")[2] in _SUFFIXES and "_per_" not in field
 
 
 def parse_quantity(field: str, text: str) -> int | float:

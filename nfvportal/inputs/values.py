@@ -6,7 +6,7 @@ normalised value or raises ``InvalidInputError``. ``decimal_mark`` is ``.`` or `
 
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from decimal import Decimal
 from typing import Final
 
@@ -159,6 +159,22 @@ def parse_port_range(field: str, value: object, low: int = 1) -> tuple[int, int]
     if first > last:
         raise InvalidInputError(field, f"the range {quoted(value)} must start with its lower port")
     return first, last
+
+
+def parse_port_ranges(field: str, value: object, most: int) -> list[str]:
+    """Return the ports and ranges of a list.
+
+    >>> parse_port_ranges("ports", "80, 443 5000 - 5010", 8)
+    ['80', '443', '5000-5010']
+    """
+    text = ",".join(map(str, value)) if isinstance(value, list) else value
+    items: Sequence[object] = (
+        split_list(re.sub(_RANGE_MARK, "-", _tidy(text))) if isinstance(text, str) else []
+    )
+    ranges = dict.fromkeys(parse_port_range(field, item) for item in items or [value])
+    if len(ranges) > most:
+        raise InvalidInputError(field, f"must be at most {most} ports or ranges")
+    return [str(first) if first == last else f"{first}-{last}" for first, last in ranges]
 
 
 def parse_ports(field: str, value: object, most: int, low: int = 1) -> list[int]:

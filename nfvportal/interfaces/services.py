@@ -11,6 +11,7 @@ from typing import Any
 from django.db import transaction
 from django.utils import timezone
 
+from nfvportal.audit.journal import journal
 from nfvportal.audit.services import audit_record
 from nfvportal.interfaces.catalogue import action_named, check_permission, query_named
 from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictError
@@ -52,7 +53,8 @@ def action_run(
             return run
     else:
         run = ActionRun(actor=caller.name, **fields)
-    result: ActionResult = resolve_name(action.function)(caller, **values)
+    with journal(caller.user, via=caller.via or "action", title=action.title):
+        result: ActionResult = resolve_name(action.function)(caller, **values)
     run.subject, run.output = result.subject[:200], dict(result.output)
     run.undo_input = dict(result.undo) if action.undo and result.undo is not None else None
     run.save(force_update=run.pk is not None)  # if it exists, this transaction inserted it
@@ -75,7 +77,8 @@ def action_undo(run_id: int, caller: Caller) -> ActionRun:
         raise StateConflictError(f"{run.action} cannot be undone")
     if run.undo_input is None:
         raise StateConflictError("this run changed nothing, so there is nothing to undo")
-    resolve_name(action.undo)(caller, **run.undo_input)
+    with journal(caller.user, via=caller.via or "action", title=f"Undo: {action.title}"):
+        resolve_name(action.undo)(caller, **run.undo_input)
     run.undone_at, run.undone_by = timezone.now(), caller.name
     run.save(update_fields=["undone_at", "undone_by"])
     _audit("interfaces.action_undo", run, caller)

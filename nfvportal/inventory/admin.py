@@ -77,6 +77,10 @@ class SiteAdmin(AuditedAdmin):
     list_display = ("name", "title", "latitude", "longitude")
     search_fields = ("name", "title")
 
+    def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> tuple[str, ...]:
+        """Only the site's own form renames it, because that also updates the rules that name it."""
+        return ("name",) if obj else ()
+
 
 class DeviceAdminForm(KernelWarningForm, forms.ModelForm[Device]):
     """Warns of roles that the device's kernel cannot run."""
@@ -205,7 +209,7 @@ class LinkAdmin(AuditedAdmin):
     search_fields = ("name", "provider", "a__device__name", "b__device__name")
     autocomplete_fields = ("a", "b")
 
-    @admin.display(description="capacity", ordering="capacity_bps")
+    @admin.display(description="bandwidth", ordering="capacity_bps")
     def capacity(self, link: Link) -> str:
         """Return the capacity with its unit."""
         return f"{link.capacity_bps / 1e6:g} Mbit/s"

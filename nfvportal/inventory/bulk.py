@@ -8,6 +8,8 @@ from typing import Any, Final, TypeVar
 
 from django.db import connection, transaction
 
+from nfvportal.audit.journal import journal
+
 Item = TypeVar("Item")
 # Smaller tables are fast with any query plan.
 ANALYZE_FROM_ROWS: Final = 100
@@ -36,7 +38,7 @@ def bulk_changes() -> Iterator[None]:
             yield
         return
     bulk = _Bulk()
-    with transaction.atomic():
+    with journal():
         token = _bulk.set(bulk)
         try:
             yield

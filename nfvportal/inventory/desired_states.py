@@ -18,6 +18,7 @@ from django.db import connection, transaction
 from django.db.models import Prefetch
 from django.utils import timezone
 
+from nfvportal.audit.journal import current_recorder
 from nfvportal.celery import app
 from nfvportal.desired import SPECS, Spec, specs_of
 from nfvportal.inventory.agent_messages import agent_tell
@@ -47,6 +48,8 @@ def _marks_write(device_ids: list[int]) -> None:
         standbys = Device.objects.order_by().filter(standby_for__in=set(device_ids))
         marked = sorted({*device_ids, *standbys.values_list("pk", flat=True)})
         DeviceMark.objects.bulk_create([DeviceMark(device_id=pk) for pk in marked])
+        if recorder := current_recorder():
+            recorder.device_ids.update(marked)
         transaction.on_commit(lambda: _ask(marked), robust=True)
 
 

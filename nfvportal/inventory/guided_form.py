@@ -2,27 +2,22 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar
+from typing import Any
 
 from django import forms
-from django.db import transaction
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
+from nfvportal.accounts.drafts import page_form
+from nfvportal.audit.journal import journal
 from nfvportal.inventory.enrolment import enrolment_open, join_line, portal_url
 from nfvportal.inventory.kernel_needs import KernelWarningForm, kernel_warnings
-from nfvportal.inventory.models import Device, DeviceKind, Site
+from nfvportal.inventory.models import Device, DeviceKind, Interface, Site
 from nfvportal.inventory.services import Actor, Entity, entity_save
 from nfvportal.lib.errors import InvalidInputError
-
-
-@dataclass(frozen=True, slots=True)
-class Step:
-    """A group of a form's fields."""
-
-    title: str
-    fields: Sequence[str]
-    hint: str = ""
+from nfvportal.pages.form_layout import PageForm
+from nfvportal.pages.form_layout import Step as Step
+from nfvportal.pages.widgets import SuggestingInput
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,13 +37,9 @@ class Added:
     notes: Sequence[str] = ()
 
 
-class GuidedForm(KernelWarningForm, forms.Form):
+class GuidedForm(KernelWarningForm, PageForm):
     """A subclass declares its fields and the class attributes, and implements ``add``."""
 
-    heading: str
-    intro: ClassVar[str]
-    manual: ClassVar[str]
-    steps: ClassVar[Sequence[Step]]
     submit = "Add"
 
     def add(self, actor: Actor) -> Added:
@@ -68,16 +59,20 @@ class GuidedForm(KernelWarningForm, forms.Form):
         needs = self.kernel_needs()
         return kernel_warnings(Device.objects.filter(name=self.cleaned_data["name"]), needs) if needs else []
 
-    def bound_steps(self) -> list[tuple[Step, list[forms.BoundField]]]:
-        """Return each step with its fields, for the template."""
-        return [(step, [self[name] for name in step.fields if name in self.fields]) for step in self.steps]
-
 
 def site_field(**options: Any) -> forms.CharField:
     """Return a field for a site's name that suggests the existing sites."""
     options.setdefault("help_text", "An existing site, or the name of a new one.")
     widget = forms.TextInput({"list": "site-names", "autocomplete": "off"})
     return forms.CharField(max_length=64, widget=widget, **options)
+
+
+def port_input(device: object) -> SuggestingInput:
+    """Return a choice among the ports of the device with a name. A port that it has not reported can be typed."""
+    rows = (
+        Interface.objects.filter(device__name=str(device)).exclude(name="lo").values_list("name", "addresses")
+    )
+    return SuggestingInput({name: ", ".join(addresses) for name, addresses in rows})
 
 
 def device_with_roles(
@@ -109,22 +104,21 @@ def guided_page(
     request: HttpRequest, form_class: type[GuidedForm], initial: dict[str, Any] | None = None
 ) -> HttpResponse:
     """Show a guided form, or what it added. The calling view checks the user's role."""
-    form = form_class(request.POST if request.method == "POST" else None, initial=initial)
-    if form.is_valid():
+    form = page_form(request, lambda data: form_class(data, initial=initial))
+    if request.method == "POST" and form.is_valid():
         try:
-            with transaction.atomic():
+            with journal(request.user, title=form.heading) as recorder:
                 added = form.add(request.user)
                 commands = [
                     (device, _enrolment_command(request, device)) for device in dict.fromkeys(added.devices)
                 ]
         except InvalidInputError as error:
-            name = error.field.partition("[")[0].partition(".")[0]
-            form.add_error(*((name, error.limit) if name in form.fields else (None, str(error))))
+            form.show_error(error.field, error.limit)
         else:
-            shown = {"form": form, "added": added, "commands": commands}
+            shown = {"form": form, "added": added, "commands": commands, "warnings": recorder.warnings}
             return render(request, "parts/guided_done.html", shown)
     sites = Site.objects.values_list("name", flat=True)
-    return render(request, "parts/guided_form.html", {"form": form, "site_names": sites})
+    return render(request, "parts/form_page.html", {"form": form, "site_names": sites, "is_numbered": True})
 
 
 def _enrolment_command(request: HttpRequest, device: Device) -> str:

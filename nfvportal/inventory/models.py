@@ -17,6 +17,7 @@ from nfvportal.inventory.validators import (
     validate_new_roles,
     validate_roles,
     validate_router,
+    validate_tags,
 )
 
 MAX_RATE_BPS = 10**13
@@ -27,12 +28,19 @@ class Site(models.Model):
     """A place where devices stand."""
 
     name = models.CharField(max_length=64, unique=True, validators=[validate_name])
-    title = models.CharField(max_length=200, blank=True, default="")
+    title = models.CharField("display name", max_length=200, blank=True, default="")
     latitude = models.FloatField(
         null=True, blank=True, validators=[MinValueValidator(-90), MaxValueValidator(90)]
     )
     longitude = models.FloatField(
         null=True, blank=True, validators=[MinValueValidator(-180), MaxValueValidator(180)]
+    )
+    tags = models.JSONField(
+        default=list,
+        db_default=[],
+        blank=True,
+        validators=[validate_tags],
+        help_text="For changes and maintenance at many sites, e.g. shop, north.",
     )
 
     class Meta:
@@ -44,6 +52,10 @@ class Site(models.Model):
     def get_absolute_url(self) -> str:
         """Return the address of its page."""
         return f"/sites/{self.pk}/"
+
+    def clean(self) -> None:
+        """Take a form's empty field for no tags."""
+        self.tags = self.tags or []
 
 
 class DeviceKind(models.TextChoices):
@@ -222,9 +234,12 @@ class Link(models.Model):
     a = models.ForeignKey(Interface, on_delete=models.PROTECT, related_name="links_a")
     b = models.ForeignKey(Interface, on_delete=models.PROTECT, related_name="links_b")
     capacity_bps = models.BigIntegerField(
-        validators=[MinValueValidator(1), MaxValueValidator(MAX_RATE_BPS)], help_text="Bandwidth in bit/s."
+        "bandwidth",
+        validators=[MinValueValidator(1), MaxValueValidator(MAX_RATE_BPS)],
+        help_text="Bandwidth in bit/s.",
     )
     upload_bps = models.BigIntegerField(
+        "upload bandwidth",
         null=True,
         blank=True,
         validators=[MinValueValidator(1), MaxValueValidator(MAX_RATE_BPS)],

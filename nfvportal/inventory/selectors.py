@@ -15,6 +15,12 @@ def site_list() -> QuerySet[Site]:
     return Site.objects.all()
 
 
+def site_tags(sites: QuerySet[Site] | None = None) -> list[str]:
+    """Return the tags that some sites, or all, have."""
+    rows = (site_list() if sites is None else sites).order_by().values_list("tags", flat=True).distinct()
+    return sorted({tag for tags in rows for tag in tags})
+
+
 def device_list(*, site: str = "", kind: str = "", status: str = "", role: str = "") -> QuerySet[Device]:
     """Return devices with their site; filters that are empty do not count."""
     devices = Device.objects.select_related("site")

@@ -5,6 +5,7 @@ import re
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from pkgutil import resolve_name
 from typing import Any, TypeVar
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
@@ -14,7 +15,9 @@ from django.db.models import ProtectedError, Q
 from django.utils import timezone
 
 from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.journal import journal, recorded
 from nfvportal.audit.services import audit_record
+from nfvportal.desired import SPECS
 from nfvportal.inventory.agent_messages import agent_tell
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.desired_states import device_announce, devices_mark
@@ -30,7 +33,7 @@ Entity = TypeVar("Entity", Site, Device, Interface, Link)
 
 # What people edit, per table; everything else is the portal's own.
 EDITABLE: dict[type[models.Model], tuple[str, ...]] = {
-    Site: ("name", "title", "latitude", "longitude"),
+    Site: ("name", "title", "latitude", "longitude", "tags"),
     Device: ("name", "site", "kind", "roles", "note"),
     Interface: ("device", "name", "mac", "addresses", "router"),
     Link: (
@@ -59,6 +62,7 @@ def editable_fields(entity: models.Model) -> dict[str, Any]:
     return fields
 
 
+@recorded("entity")
 def entity_save(*, entity: Entity, actor: Actor) -> Entity:
     """Create or change a site, device, interface or link.
 
@@ -178,6 +182,7 @@ def _device_remember(device: Device) -> None:
         )
 
 
+@recorded("entity", deletes=True)
 def entity_delete(
     *, entity: Site | Device | Interface | Link, actor: Actor, even_if_active: bool = False
 ) -> None:
@@ -234,7 +239,9 @@ def token_hash(raw: str) -> str:
 def device_token_rotate(*, device: Device, actor: Actor) -> str:
     """Give a device a new token and return its raw text, shown once; the old one ends at once."""
     raw = TOKEN_PREFIX + secrets.token_urlsafe(32)
-    with transaction.atomic():
+    with journal(actor) as recorder:
+        if device.token_hash and actor:
+            recorder.revoked(device)
         Device.objects.filter(pk=device.pk).update(
             token_hash=token_hash(raw),
             token_prefix=raw[: len(TOKEN_PREFIX) + 4],
@@ -247,6 +254,19 @@ def device_token_rotate(*, device: Device, actor: Actor) -> str:
         transaction.on_commit(lambda: agent_tell(device.pk, "agent.token_rotated"), robust=True)
     device.refresh_from_db()
     return raw
+
+
+def device_revoke(*, device: Device, actor: Actor) -> None:
+    """Lock a machine out of the portal, and make other devices stop trusting it. Its settings stay."""
+    with journal(actor, title=f"Revoke {device.name}"):
+        device_token_rotate(device=device, actor=actor)
+        Device.objects.filter(pk=device.pk).update(enrol_hash=None, enrol_until=None)
+        for role in device.all_roles:
+            if role in SPECS and SPECS[role].revoke:
+                resolve_name(SPECS[role].revoke)(device)
+        audit_record(
+            actor=actor, action="inventory.device_revoke", subject=device.name, before=None, after=None
+        )
 
 
 def device_change_retry(*, device: Device, actor: Actor) -> None:

@@ -76,8 +76,8 @@ class TypedFieldsAdmin(BaseModelAdmin[Any]):
         if kind:
             kwargs["form_class"] = _FORM_FIELDS[kind]
         if kind == "rate":
-            kwargs["label"] = db_field.verbose_name.removesuffix(" bps").capitalize()
-            kwargs["help_text"] = f"{db_field.help_text} A unit is accepted, as in 50 Mbit/s or 1G."
+            kwargs["label"] = f"{db_field.verbose_name.removesuffix(' bps').capitalize()} (Mbit/s)"
+            kwargs |= {"unit_bps": 10**6, "help_text": "Another unit is accepted, as in 512k or 1G."}
         return super().formfield_for_dbfield(db_field, request, **kwargs)
 
 

@@ -9,6 +9,7 @@ from django.core.exceptions import ValidationError
 from nfvportal.desired import SPECS
 
 MAX_ADDRESSES = 64
+MAX_TAGS = 32
 _NAME = re.compile(r"[a-z0-9]([a-z0-9._-]{0,62}[a-z0-9])?")
 _MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 
@@ -19,6 +20,14 @@ def validate_name(value: str) -> None:
         raise ValidationError(
             "must be 1 to 64 characters from a-z 0-9 . _ -, starting and ending with a letter or digit"
         )
+
+
+def validate_tags(value: object) -> None:
+    """Accept a list of names."""
+    if not isinstance(value, list) or len(value) > MAX_TAGS or not all(isinstance(tag, str) for tag in value):
+        raise ValidationError(f"must be a list of at most {MAX_TAGS} tags")
+    for tag in value:
+        validate_name(tag)
 
 
 def validate_mac(value: str) -> None:

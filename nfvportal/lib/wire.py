@@ -31,6 +31,7 @@ ROLLED_BACK: Final = (
 )
 # The question of an ``ask`` frame. An agent that answers it has a capability of the same name.
 EXPLAIN_PACKET: Final = "explain_packet"
+PREVIEW_CHANGE: Final = "preview_change"
 
 Frame = dict[str, Any]
 Check = Callable[[str, object], object]

@@ -1,4 +1,4 @@
-"""Lists and deletes IPv4 conntrack entries by netlink. Source: linux/netfilter/nfnetlink_conntrack.h."""
+"""Lists conntrack entries, and deletes those of IPv4, by netlink. Source: linux/netfilter/nfnetlink_conntrack.h."""
 
 import socket
 from collections.abc import Iterable, Iterator
@@ -43,9 +43,9 @@ class Connection(NamedTuple):
     key: bytes
 
 
-def connections(mark: int | None = None) -> Iterator[Connection]:
+def connections(mark: int | None = None, family: int = socket.AF_INET) -> Iterator[Connection]:
     """Yield all entries, or those with a mark; none if the kernel lacks ``nf_conntrack_netlink``."""
-    request = _HEADER
+    request = bytes([family, 0, 0, 0])
     if mark is not None:
         request += pack_attribute(CONNECTION_MARK, mark.to_bytes(4))
         request += pack_attribute(CONNECTION_MARK_MASK, b"\xff" * 4)
@@ -80,10 +80,11 @@ def table_fill() -> tuple[int, int]:
 def _flow(attributes: bytes) -> Flow:
     parts = dict(iter_attributes(attributes))
     addresses, protocol = dict(iter_attributes(parts[1])), dict(iter_attributes(parts[2]))
+    family, first = (socket.AF_INET, 1) if 1 in addresses else (socket.AF_INET6, 3)
     return Flow(
         protocol[1][0],
-        socket.inet_ntoa(addresses[1]),
-        socket.inet_ntoa(addresses[2]),
+        socket.inet_ntop(family, addresses[first]),
+        socket.inet_ntop(family, addresses[first + 1]),
         int.from_bytes(protocol.get(2, b"")),
         int.from_bytes(protocol.get(3, b"")),
     )

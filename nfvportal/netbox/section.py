@@ -1,11 +1,17 @@
 """The configuration section of NetBox sources."""
 
+from collections.abc import Mapping
+
+from django import forms
 from django.db.models import QuerySet
 
 from nfvportal.config.section import Data, Section
+from nfvportal.inventory.models import DeviceKind
 from nfvportal.netbox.api.serializers import NetBoxSourceSerializer
 from nfvportal.netbox.models import Source
 from nfvportal.netbox.services import source_delete, source_save
+from nfvportal.pages import widgets
+from nfvportal.pages.form_layout import Step
 
 
 class Sources(Section):
@@ -14,6 +20,14 @@ class Sources(Section):
     serializer = NetBoxSourceSerializer
     secrets = bound_secrets = ("token",)
     unordered = ("tags", "sites", "tenants", "statuses")
+    bound_to = ("url",)
+    manual = "netbox.md"
+    labels = {"token": "API token", "roles": "Device roles"}
+    steps = (
+        Step("Server", ["name", "url", "token", "interval_s", "ca_certificate"]),
+        Step("Filters", ["tags", "sites", "tenants", "statuses"]),
+        Step("Mapping", ["roles", "hub_interface", "prefix_site"]),
+    )
 
     def rows(self) -> QuerySet[Source]:
         """Return all sources."""
@@ -31,3 +45,12 @@ class Sources(Section):
     def delete(self, row: Source) -> None:
         """Delete a source."""
         source_delete(source=row, actor=self.actor)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Map roles in rows."""
+        inputs = widgets.Input("Role's slug", example="router"), widgets.Input("Kind", DeviceKind.values)
+        return {"roles": widgets.MappingField(*inputs, help_text="Devices with other roles are skipped.")}
+
+    def page_of(self, row: Source) -> str:
+        """Return the list of sources."""
+        return "/config/netbox/"

@@ -8,6 +8,7 @@ from django.core.exceptions import ValidationError
 from django.db import transaction
 
 from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.services import validation_reported
 from nfvportal.lib.errors import InvalidInputError
@@ -39,6 +40,7 @@ def source_check(source: Source) -> None:
         raise InvalidInputError(field, " ".join(messages)) from error
 
 
+@recorded("source")
 def source_save(*, source: Source, fields: Mapping[str, Any], actor: Actor) -> Source:
     """Create or update a source. An empty token keeps the stored one. A schedule restarts with an import.
 
@@ -68,6 +70,7 @@ def source_save(*, source: Source, fields: Mapping[str, Any], actor: Actor) -> S
     return source
 
 
+@recorded("source")
 def source_delete(*, source: Source, actor: Actor) -> None:
     """Delete a source. The objects that it imported stay."""
     with transaction.atomic():

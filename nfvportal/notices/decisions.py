@@ -65,7 +65,7 @@ def notices_write() -> int:
         alarms = defaultdict[int | None, list[Alarm]](list)
         for alarm in Alarm.objects.filter(incident__in=incidents, kind__in=KINDS).order_by("id"):
             alarms[alarm.incident_id].append(alarm)
-        silences = list(Silence.objects.filter(starts_at__lte=now, ends_at__gt=now))
+        silences = Silence.objects.during(now, now)
         places = {site.pk: str(site) for site in Site.objects.all()}
         # In their order, so that the newest stays.
         told = Notice.objects.filter(incident__in=incidents).order_by("id")

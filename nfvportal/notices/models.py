@@ -1,6 +1,11 @@
 """The tables of notices."""
 
+from collections.abc import Collection
+from copy import copy
+from datetime import datetime
+from functools import cached_property
 from typing import Any
+from zoneinfo import available_timezones
 
 from django.core.exceptions import ValidationError
 from django.core.validators import MaxValueValidator
@@ -12,6 +17,8 @@ from nfvportal.accounts.fields import SealedJSONField
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm, Incident
 from nfvportal.inventory.models import Site
+from nfvportal.inventory.validators import validate_name
+from nfvportal.notices.recurrence import PERIODS, REPEATS, occurrences
 from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
 
@@ -90,6 +97,23 @@ class Recipient(models.Model):
         self.kinds = self.kinds or []
 
 
+class SilenceManager(models.Manager["Silence"]):
+    """Finds windows by time."""
+
+    def planned(self, now: datetime) -> "models.QuerySet[Silence]":
+        """Return those that are not over for good."""
+        return self.select_related("site").filter(models.Q(ends_at__gt=now) | ~models.Q(repeats=""))
+
+    def during(self, start: datetime, end: datetime) -> list["Silence"]:
+        """Return a copy of a window, with its times, for each occurrence in a period."""
+        found = []
+        for row in self.planned(start).filter(starts_at__lte=end):
+            for times in occurrences(row.starts_at, row.ends_at, row.repeats, row.time_zone, start, end):
+                found.append(each := copy(row))
+                each.starts_at, each.ends_at = times
+        return found
+
+
 class Silence(models.Model):
     """No messages of some alarms from ``starts_at`` to ``ends_at``; what still is an alarm then is told then."""
 
@@ -101,6 +125,31 @@ class Silence(models.Model):
     starts_at = models.DateTimeField("start", default=timezone.now, help_text="UTC")
     ends_at = models.DateTimeField("end", help_text="UTC")
     created_by = models.CharField(max_length=150, blank=True, default="", editable=False)
+    # Null, like the site, because both are optional parts of the key in configuration files.
+    tag = models.CharField(  # noqa: DJ001
+        max_length=64,
+        null=True,
+        blank=True,
+        validators=[validate_name],
+        help_text="Instead of a site: all that have this tag.",
+    )
+    repeats = models.CharField(
+        max_length=8,
+        blank=True,
+        default="",
+        db_default="",
+        choices=REPEATS,
+        help_text="Until the window is deleted.",
+    )
+    time_zone = models.CharField(
+        max_length=64,
+        blank=True,
+        default="",
+        db_default="",
+        help_text="Repetitions keep their time of day there, e.g. Europe/Paris. Empty: UTC.",
+    )
+
+    objects = SilenceManager()
 
     class Meta:
         ordering = ("-starts_at", "-id")
@@ -111,13 +160,36 @@ class Silence(models.Model):
         ]
 
     def __str__(self) -> str:
-        return f"{self.reason} ({self.site or 'all sites'})"
+        return f"{self.reason} ({self.scope})"
 
     def clean(self) -> None:
         """Refuse an end before the start."""
         self.kinds = self.kinds or []
         if self.starts_at and self.ends_at and self.ends_at <= self.starts_at:
             raise ValidationError({"ends_at": "must be after the start"})
+        self.tag = self.tag or None
+        if self.tag and self.site_id:
+            raise ValidationError({"tag": "cannot be combined with a site"})
+        if self.time_zone and self.time_zone not in available_timezones():
+            raise ValidationError({"time_zone": "must be a time zone such as Europe/Paris"})
+        period = PERIODS.get(self.repeats)
+        if period and self.starts_at and self.ends_at and self.ends_at - self.starts_at >= period:
+            raise ValidationError(
+                {"ends_at": "must be the end of the first occurrence, before the second starts"}
+            )
+
+    @property
+    def scope(self) -> str:
+        """Where it applies."""
+        return f"tag {self.tag}" if self.tag else str(self.site or "all sites")
+
+    @cached_property
+    def _tagged(self) -> set[int]:
+        return set(Site.objects.filter(tags__contains=[self.tag]).values_list("pk", flat=True))
+
+    def applies_at(self, site_ids: Collection[int]) -> bool:
+        """Whether it covers one of some sites, or the whole network."""
+        return not self._tagged.isdisjoint(site_ids) if self.tag else self.site_id in {None, *site_ids}
 
     @property
     def kind_names(self) -> list[str]:
@@ -126,7 +198,7 @@ class Silence(models.Model):
 
     def covers(self, alarm: Alarm) -> bool:
         """Whether an alarm is silent, if the silence is now."""
-        return self.site_id in {None, *alarm.felt_at} and is_among(alarm.kind, self.kinds)
+        return self.applies_at(alarm.felt_at) and is_among(alarm.kind, self.kinds)
 
 
 class What(models.TextChoices):

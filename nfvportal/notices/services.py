@@ -15,6 +15,7 @@ from django.utils import timezone
 
 from nfvportal.accounts.access import sites_of
 from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.celery import app
 from nfvportal.inventory.models import Site
@@ -33,7 +34,7 @@ Actor = AbstractBaseUser | AnonymousUser
 RECIPIENT_FIELDS: Final = (
     "name", "service", "address_shown", "severity", "kinds", "delay_s", "only_untaken", "is_active",
 )  # fmt: skip
-SILENCE_FIELDS: Final = ("reason", "site", "kinds", "starts_at", "ends_at")
+SILENCE_FIELDS: Final = ("reason", "site", "kinds", "starts_at", "ends_at", "tag", "repeats", "time_zone")
 
 
 def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
@@ -75,6 +76,7 @@ def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
     recipient.address, recipient.secret = address, secret or recipient.secret
 
 
+@recorded("recipient")
 def recipient_save(*, recipient: Recipient, sites: Iterable[Site] | None, actor: Actor) -> Recipient:
     """Create or change a recipient that has its address; ``sites=None`` leaves them as they are.
 
@@ -94,6 +96,7 @@ def recipient_save(*, recipient: Recipient, sites: Iterable[Site] | None, actor:
     return recipient
 
 
+@recorded("silence")
 def silence_save(*, silence: Silence, actor: Actor) -> Silence:
     """Create or change a silence.
 
@@ -111,6 +114,7 @@ def silence_save(*, silence: Silence, actor: Actor) -> Silence:
     return silence
 
 
+@recorded("entity")
 def entity_delete(*, entity: Recipient | Silence, actor: Actor) -> None:
     """Delete a recipient with the messages it got, or a silence."""
     fields = RECIPIENT_FIELDS if isinstance(entity, Recipient) else SILENCE_FIELDS

@@ -12,7 +12,7 @@ from nfvportal.events.models import Event, Severity
 from nfvportal.events.selectors import event_list
 from nfvportal.events.words import EVENT_TYPES, event_sentence
 from nfvportal.inventory.models import Device, Site
-from nfvportal.notices.forms import MomentField
+from nfvportal.pages.widgets import MomentField
 
 TITLES = sorted((known.title, name) for name, known in EVENT_TYPES.items())
 
@@ -38,8 +38,8 @@ class EventForm(forms.Form):
         choices=[("", "All"), *((name, title) for title, name in TITLES)], required=False, label="Type"
     )
     severity = forms.ChoiceField(choices=[("", "All"), *Severity.choices], required=False)
-    since = MomentField(required=False, label="From")
-    until = MomentField(required=False)
+    since = forms.DateTimeField(widget=MomentField.widget, required=False, label="From")
+    until = forms.DateTimeField(widget=MomentField.widget, required=False)
 
 
 class EventRow(NamedTuple):

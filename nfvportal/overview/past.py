@@ -6,7 +6,8 @@ from typing import Final
 
 from django.contrib.postgres.aggregates import ArrayAgg
 from django.db.models import Max, Min
-from django.db.models.functions import Extract, Floor, Now
+from django.db.models.functions import Extract, Floor
+from django.utils import timezone
 
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event
@@ -33,7 +34,7 @@ def moments(since: datetime) -> Iterator[Span]:
     for type_, first, last, names in slots.values_list("type", "first", "last", "names"):
         for name in names:
             yield Span(event_title(type_), MOMENTS[type_], first.timestamp(), last.timestamp(), name)
-    for window in Silence.objects.select_related("site").filter(starts_at__lte=Now(), ends_at__gte=since):
+    for window in Silence.objects.during(since, timezone.now()):
         yield Span(
             "Maintenance window",
             "info",

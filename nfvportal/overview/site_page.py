@@ -10,8 +10,10 @@ from django.db.models import Q
 from django.http import HttpRequest
 from django.utils import timezone
 
-from nfvportal.accounts.access import AnyUser, sites_of, within_sites
+from nfvportal.accounts.access import AnyUser, Role, has_role, sites_of, within_sites
 from nfvportal.alarms.selectors import open_alarms
+from nfvportal.changes.selectors import change_lines, change_list, record_list
+from nfvportal.config.section import object_url
 from nfvportal.inventory.device_status import device_lines
 from nfvportal.inventory.models import Interface, Link, Site
 from nfvportal.overview.contributions import contribution, expect
@@ -23,6 +25,7 @@ from nfvportal.plugins import Cell, SitePanel, SiteSection, SiteTab
 from nfvportal.plugins.registry import registry
 
 ROWS_SHOWN: Final = 20
+CHANGES_SHOWN: Final = 10
 ALARMS_SHOWN: Final = 5
 EVENTS_PAST: Final = timedelta(days=7)
 LINK_COLUMNS: Final = (
@@ -59,7 +62,9 @@ def site_page(request: HttpRequest, site: Site) -> dict[str, Any]:
     )
     listing = listing_of(request, links, LINK_COLUMNS, find_in=["name", "provider"])
     events = within_sites(event_log(site=site, since=timezone.now() - EVENTS_PAST), user, device="device_id")
+    records = record_list(user, site_id=site.pk)
     return {
+        "changes": change_lines(list(change_list(records)[:CHANGES_SHOWN]), records, user),
         "site": site,
         "status": status,
         "problems": [problem_of([alarm], labels, user.get_username()) for alarm in shown_alarms],
@@ -114,7 +119,7 @@ def _link_row(link: Link, site: Site, user: AnyUser) -> list[tuple[str, Cell]]:
     is_visible = allowed is None or far.device.site_id in allowed
     far_site = far.device.site
     cells = (
-        Cell(link.name),
+        Cell(link.name, object_url("links", link.pk) if has_role(user, Role.ADMIN) else ""),
         Cell(link.kind),
         Cell(str(near), near.device.get_absolute_url()),
         Cell(str(far), far.device.get_absolute_url() if is_visible else ""),

@@ -40,6 +40,7 @@ class SiteStatus:
     agent_count: int
     online_count: int
     alarm_count: int
+    tags: Sequence[str] = ()
 
     @property
     def badge(self) -> State:
@@ -94,8 +95,11 @@ def site_statuses(sites: QuerySet[Site], alarms: Iterable[Alarm]) -> list[SiteSt
             agent_count=len(agents[pk]),
             online_count=sum(agent.status == DeviceStatus.ONLINE for agent in agents[pk]),
             alarm_count=len(alarms_at[pk]),
+            tags=tags,
         )
-        for pk, name, title, north, east in sites.values_list("pk", "name", "title", "latitude", "longitude")
+        for pk, name, title, north, east, tags in sites.values_list(
+            "pk", "name", "title", "latitude", "longitude", "tags"
+        )
     ]
     return sorted(statuses, key=lambda site: (RANKS[site.state], site.label.casefold()))
 

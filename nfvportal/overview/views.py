@@ -9,8 +9,8 @@ from rest_framework.request import Request
 
 from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.alarms.selectors import open_alarms
+from nfvportal.changes.pages import object_page
 from nfvportal.inventory.models import Device, Site
-from nfvportal.inventory.services import EDITABLE, fields_save
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.overview.dashboard import dashboard
 from nfvportal.overview.event_log import EventForm, event_log, event_rows
@@ -18,7 +18,6 @@ from nfvportal.overview.search import search_all
 from nfvportal.overview.site_page import site_page
 from nfvportal.overview.site_status import BADGES, RANKS, site_statuses, state_counts
 from nfvportal.pages.listing import MAX_FIND_CHARS, Choice, Column, listing_of
-from nfvportal.pages.row_forms import form_save, row_form
 from nfvportal.rest.pagination import KeysetPagination
 
 SITE_COLUMNS: Final = (
@@ -27,6 +26,7 @@ SITE_COLUMNS: Final = (
     Column("Devices", "devices", "device_count", is_number=True),
     Column("Agents online", "online", "online_count", is_number=True),
     Column("Alarms", "alarms", "alarm_count", is_number=True),
+    Column("Tags"),
     Column("Details"),
 )
 SITE_CHOICES: Final = (Choice("State", "state", "state", {state: state for state in BADGES}),)
@@ -52,8 +52,11 @@ def sites(request: HttpRequest) -> HttpResponse:
     """List the sites, worst first."""
     alarms = open_alarms(request.user).only("kind", "words", "site_id", "device_id")
     rows = site_statuses(within_sites(Site.objects.all(), request.user, "pk"), alarms)
+    tags = Choice(
+        "Tag", "tag", "tags", {tag: tag for tag in sorted({tag for row in rows for tag in row.tags})}
+    )
     listing = listing_of(
-        request, rows, SITE_COLUMNS, find_in=["name", "label", "detail"], choices=SITE_CHOICES
+        request, rows, SITE_COLUMNS, find_in=["name", "label", "detail"], choices=(*SITE_CHOICES, tags)
     )
     return render(request, "overview/sites.html", {"listing": listing, "counts": state_counts(rows)})
 
@@ -67,16 +70,8 @@ def site(request: HttpRequest, pk: int) -> HttpResponse:
 
 @role_required(Role.ADMIN)
 def site_edit(request: HttpRequest, pk: int) -> HttpResponse:
-    """Change a site's names and position."""
-    row = get_object_or_404(Site, pk=pk)
-    shown = {"title": str(row), "back": row.get_absolute_url()}
-    form = row_form(row, EDITABLE[Site], request.POST if request.method == "POST" else None)
-    if (
-        form_save(form, lambda fields: fields_save(entity=row, fields=fields, actor=request.user))
-        and form.is_bound
-    ):
-        return redirect(shown["back"])
-    return render(request, "overview/site_edit.html", {"form": form, **shown})
+    """Change a site's names, position and tags."""
+    return object_page(request, "sites", pk)
 
 
 @role_required(Role.VIEWER, by_site=True)

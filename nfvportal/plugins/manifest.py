@@ -88,6 +88,7 @@ class AgentRole:
         samples_owner: like ``Owner.fields``, for the columns of its samples; rows about others' objects are dropped.
             Empty: the samples concern only the sender. ``None``: unchecked.
         standby: set it if the role acts on the traffic that its device routes.
+        revoke: ``(device) -> None`` makes other devices stop trusting a machine that was stolen.
     """
 
     implementation: str
@@ -108,6 +109,7 @@ class AgentRole:
     keeps_data: bool = False
     samples_owner: Mapping[str, str] | None = None
     standby: OnStandby | None = None
+    revoke: str = ""
 
 
 @dataclass(frozen=True, slots=True)

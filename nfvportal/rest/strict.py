@@ -10,7 +10,8 @@ from rest_framework.request import Request
 
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.fields import value_kind
-from nfvportal.rest.fields import MacField, PortField, RateField
+from nfvportal.rest.fields import MacField, PortField, RateField, as_validation_error
+from nfvportal.rest.typed import typed_data
 
 PAGE_PARAMETERS = frozenset({"page_size", "cursor"})
 BIGGEST_KEY = 2**63 - 1
@@ -48,6 +49,9 @@ class StrictSerializerMixin:
             if unknown:
                 message = f"is not a writable field; writable fields: {', '.join(sorted(known))}"
                 raise serializers.ValidationError({str(name)[:64]: [message] for name in unknown})
+        if type(data) is dict:  # not a form upload, whose fields may repeat
+            with as_validation_error():
+                data = typed_data(fields, data)
         return super().to_internal_value(data)  # type: ignore[misc]
 
 

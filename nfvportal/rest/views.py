@@ -11,6 +11,7 @@ from rest_framework.response import Response
 from rest_framework.serializers import ModelSerializer
 
 from nfvportal.accounts.access import within_sites
+from nfvportal.audit.journal import journal
 from nfvportal.rest.entity_tags import check_match, entity_tag
 from nfvportal.rest.strict import check_filters
 
@@ -85,7 +86,9 @@ class EditViewSet(ReadViewSet):
         assert isinstance(serializer, ModelSerializer)
         serializer.is_valid(raise_exception=True)
         model: type[Model] = serializer.Meta.model
-        entity = self.save_fields(model(), serializer.validated_data)
+        with journal(request.user) as recorder:
+            entity = self.save_fields(model(), serializer.validated_data)
+            recorder.add([entity])
         return tagged(self.get_serializer(entity).data, status.HTTP_201_CREATED)
 
     def update(self, request: Request, *args: Any, **kwargs: Any) -> Response:
@@ -101,7 +104,9 @@ class EditViewSet(ReadViewSet):
         """Delete the object. Requires `If-Match`."""
         entity = self.get_object()
         check_match(request, entity_tag(self.get_serializer(entity).data))
-        self.delete_entity(entity)
+        with journal(request.user) as recorder:
+            recorder.watch([entity], deletes=True)
+            self.delete_entity(entity)
         return Response(status=status.HTTP_204_NO_CONTENT)
 
     @transaction.atomic
@@ -110,4 +115,7 @@ class EditViewSet(ReadViewSet):
         check_match(request, entity_tag(self.get_serializer(entity).data))
         serializer = self.get_serializer(entity, data=request.data, partial=is_partial)
         serializer.is_valid(raise_exception=True)
-        return tagged(self.get_serializer(self.save_fields(entity, serializer.validated_data)).data)
+        with journal(request.user) as recorder:
+            recorder.watch([entity])
+            saved = self.save_fields(entity, serializer.validated_data)
+        return tagged(self.get_serializer(saved).data)

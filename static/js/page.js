@@ -1,5 +1,6 @@
 // What every page has: theme, navigation on narrow screens, shortcuts, menus, times in the reader's zone.
 
+import "./copy.js";
 import { find, findAll, setText } from "./dom.js";
 import { moment, span } from "./format.js";
 import { reveal } from "./tabs.js";

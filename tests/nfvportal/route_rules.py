@@ -30,6 +30,8 @@ LAN_TABLES = ("networks", "dhcp-reservations", "port-forwards", "lan-settings")
 LAN_FORMS = (
     "headquarters/add",
     "headquarters/{pk}",
+    "uplinks/add",
+    "uplinks/{pk}",
     "policies/add",
     "policies/{pk}",
     "settings/{part}",
@@ -86,6 +88,8 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/tokens/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(VIEWER, 204)},
     "/api/v1/audit/": {"GET": Rule(ADMIN)},
     "/api/v1/audit/{pk}/": {"GET": Rule(ADMIN)},
+    **{f"/api/v1/config/changes/{one}": READ for one in ("", "{pk}/")},
+    "/api/v1/config/changes/{pk}/revert/": {"POST": Rule(OPERATOR)},
     "/api/v1/config/export/": {"GET": Rule(ADMIN)},
     "/api/v1/config/schema/": {"GET": Rule(None)},
     "/api/v1/config/diff/": {"POST": Rule(ADMIN, 400)},
@@ -285,6 +289,13 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/mptcp/changes/": READ,
     "/api/v1/mptcp/changes/{pk}/": READ,
 }
+# Of a maintenance window; ``tests/changes`` has the other sections.
+CHANGES = {
+    **{f"/config/{path}/": READ for path in ("changes", "changes/{pk}", "objects", "objects/{section}")},
+    "/config/changes/{pk}/revert/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+    "/config/objects/{section}/add/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+    "/config/objects/{section}/{pk}/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+}
 PAGES: dict[str, dict[str, Rule]] = {
     "/join/{code}": {"GET": Rule(None)},
     "/join/agent.zip": {"GET": Rule(None)},
@@ -297,6 +308,12 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/password/": {"GET": Rule(VIEWER), "POST": Rule(VIEWER)},
     "/audit/": {"GET": Rule(ADMIN)},
     "/config/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    **CHANGES,
+    "/sites/change/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    **{
+        f"/devices/{{device_id}}/{task}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)}
+        for task in ("replace", "revoke")
+    },
     "/config/export/": {"GET": Rule(ADMIN)},
     "/config/runs/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 302)},
     "/config/netbox/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
@@ -405,6 +422,8 @@ DOORS = {
 
 # What people may who are limited to some sites, as far as their role allows; all else is closed to them.
 BY_SITE = {
+    *(f"{method} {path}" for path, rules in CHANGES.items() for method in rules),
+    *(f"{method} {path}" for path, rules in REST.items() if "/config/changes/" in path for method in rules),
     *(f"GET /api/v1/interfaces/{path}" for path in ("", "events/", "runs/", "runs/{pk}/")),
     *(f"GET /api/v1/{table}/" for table in ("alarms", "events", "tokens")),
     *(f"GET /api/v1/wan/{path}/" for path in ("map", "samples", "report", "report/export", "host-settings")),

@@ -44,12 +44,14 @@ from nfvportal.accounts.services import api_token_create
 from nfvportal.alarms.models import Alarm
 from nfvportal.audit.models import AuditEntry
 from nfvportal.automation import models as automation
-from nfvportal.config.models import ConfigRun
+from nfvportal.config.models import ChangeSet, ConfigRun
+from nfvportal.config.section import SystemActor
 from nfvportal.interfaces.models import ActionRun
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.jobs.models import Job
 from nfvportal.netbox.models import Source
 from nfvportal.notices.models import Notice, Recipient, Silence
+from nfvportal.notices.services import silence_save
 from tests.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule, deprecated_notices_path
 from tests.support.alarms import alarm_make
 from tests.support.consensus import client_make
@@ -150,6 +152,7 @@ def address(pair: SitePair) -> Address:
         return (
             re.sub(r"\{(pk|\w+_id)\}", str(number), path)
             .replace("{name}", name)
+            .replace("{section}", "maintenance_windows")
             .replace("{kind}", "networks")
             .replace("{sha256}", "0")
             .replace("{part}", "dns")
@@ -240,13 +243,16 @@ def _notices_things() -> dict[str, Any]:
     """Return what stands behind the addresses of notices."""
     now = timezone.now()
     recipient = Recipient.objects.create(name="noc", address="mailto://127.0.0.1:9")
-    silence = Silence.objects.create(
+    silence = Silence(
         reason="new gw-a",
         site=Site.objects.get(name="branch"),
         starts_at=now,
         ends_at=now + timedelta(hours=1),
     )
+    silence_save(silence=silence, actor=SystemActor("ci"))
     return {
+        **dict.fromkeys(("/config/changes/", "/api/v1/config/changes/"), ChangeSet.objects.first()),
+        "/config/objects/": silence,
         "/api/v1/notifications/recipients/": recipient,
         "/api/v1/notifications/maintenance-windows/": silence,
         "/alarms/silences/": silence,

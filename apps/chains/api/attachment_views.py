@@ -17,6 +17,7 @@ from apps.chains.models import AttachmentPoint
 from apps.chains.services import rollouts
 from apps.chains.services.attachments import EDITABLE, attachment_delete, attachment_save
 from nfvportal.inventory.models import Device
+from nfvportal.jobs import stages
 from nfvportal.jobs.api.serializers import JobSerializer
 from nfvportal.rest.permissions import ViewerReadsAdminWrites
 from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
@@ -76,13 +77,13 @@ class RolloutSerializer(StrictSerializer):
     )
     stage_size = serializers.IntegerField(
         min_value=1,
-        max_value=rollouts.STAGE_SIZE_MAX,
-        default=rollouts.STAGE_SIZE,
+        max_value=stages.STAGE_SIZE_MAX,
+        default=stages.STAGE_SIZE,
         help_text="sites per stage; the first stage is always one site",
     )
     pause_s = serializers.IntegerField(
         min_value=0,
-        max_value=rollouts.PAUSE_MAX_S,
+        max_value=stages.PAUSE_MAX_S,
         default=rollouts.PAUSE_S,
         help_text="how long to watch each stage for lost traffic",
     )

@@ -14,6 +14,7 @@ from apps.chains.formats.definition import prefix_parse
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, FailurePolicy
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
 from apps.chains.standby import peers_mark
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.events.models import Event
 from nfvportal.inputs.config_text import interface_of
@@ -52,6 +53,7 @@ def attachment_needs(values: Mapping[str, Any]) -> list[str]:
     return [need for need in is_used if is_used[need]]
 
 
+@recorded("point")
 def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor: Actor) -> AttachmentPoint:
     """Create or change an attachment point. The device follows at once.
 
@@ -79,6 +81,7 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
     return point
 
 
+@recorded("point")
 def attachment_delete(*, point: AttachmentPoint, actor: Actor) -> None:
     """Delete an attachment point's settings. The device keeps its roles.
 
@@ -99,6 +102,7 @@ def attachment_delete(*, point: AttachmentPoint, actor: Actor) -> None:
             devices_mark([point.device_id])
 
 
+@recorded("device")
 def roles_remove(*, device: Device, roles: Sequence[str], actor: Actor) -> None:
     """Take the roles of classifier or chain server from a device; the first also deletes its attachment point.
 

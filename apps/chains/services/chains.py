@@ -15,6 +15,7 @@ from apps.chains.selectors.nf_reports import params_check
 from apps.chains.services.analysis import types_of
 from apps.chains.services.announcements import announce_chain, announce_removed
 from nfvportal.accounts.sealing import with_kept_secrets, with_sealed_secrets
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.lib.errors import InvalidInputError
 
@@ -23,6 +24,7 @@ Actor = AbstractBaseUser | AnonymousUser | None
 Check = Callable[[Chain], None]
 
 
+@recorded()
 def chain_create(*, definition: Definition, actor: Actor, note: str = "") -> Chain:
     """Store a new chain as version 1.
 
@@ -52,6 +54,7 @@ def chain_create(*, definition: Definition, actor: Actor, note: str = "") -> Cha
     return chain_get(row.name)
 
 
+@recorded(lambda name, **_: Chain.objects.filter(name=name))
 def chain_update(
     *,
     name: str,
@@ -90,6 +93,7 @@ def chain_update(
     return chain_get(name)
 
 
+@recorded(lambda name, **_: Chain.objects.filter(name=name))
 def chain_restore(*, name: str, version: int, actor: Actor, check: Check | None = None) -> Chain:
     """Make an earlier version the newest again.
 
@@ -106,6 +110,7 @@ def chain_restore(*, name: str, version: int, actor: Actor, check: Check | None 
     )
 
 
+@recorded(lambda name, **_: Chain.objects.filter(name=name))
 def chain_delete(*, name: str, actor: Actor, check: Check | None = None, owner: str = "") -> None:
     """Delete a chain with its history.
 

@@ -14,6 +14,7 @@ from apps.chains.mapping import declared_profile
 from apps.chains.models import Chain, NfType
 from apps.chains.selectors.nf_reports import installed_types
 from apps.chains.services.chains import Actor, name_of
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.lib.checks import fields_of, object_of, text_of
 from nfvportal.lib.errors import InvalidInputError
@@ -47,6 +48,7 @@ def nf_type_parse(data: object, *, is_partial: bool = False) -> dict[str, Any]:
     return parsed
 
 
+@recorded()
 def nf_type_create(*, fields: Mapping[str, Any], actor: Actor) -> NfType:
     """Store a new type.
 
@@ -74,6 +76,7 @@ def nf_type_create(*, fields: Mapping[str, Any], actor: Actor) -> NfType:
     return row
 
 
+@recorded(lambda slug, **_: NfType.objects.filter(slug=slug))
 def nf_type_update(
     *, slug: str, fields: Mapping[str, Any], actor: Actor, check: Check | None = None
 ) -> NfType:
@@ -111,6 +114,7 @@ def nf_type_update(
     return row
 
 
+@recorded(lambda slug, **_: NfType.objects.filter(slug=slug))
 def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> None:
     """Delete a type that no chain uses; those that come with the portal stay.
 

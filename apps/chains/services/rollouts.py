@@ -5,7 +5,6 @@ one site. The job stops at the first failure, and skips sites that are up to dat
 """
 
 import re
-import time
 import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -34,14 +33,11 @@ from nfvportal.inventory.models import Device
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.jobs.services import job_start
+from nfvportal.jobs.stages import stage_of, stages_of, watch
 from nfvportal.lib.errors import InvalidInputError
 
 ROLLOUT: Final = "chains.rollout"
-STAGE_SIZE: Final = 5
-STAGE_SIZE_MAX: Final = 100
 PAUSE_S: Final = 10
-PAUSE_MAX_S: Final = 3600
-POLL_S: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,18 +153,10 @@ def rollout_run(job: JobHandle) -> dict[str, Any]:
     targets = rollout_targets(chain, params["devices"])
     current = _live_definitions(targets)
     due = [target for target in targets if current.get(target.definition["name"]) != target.definition]
-    size = params["stage_size"]
-    stages = [due[:1], *(due[at : at + size] for at in range(1, len(due), size))] if due else []
-    done = len(targets) - len(due)
+    stages = stages_of(due, params["stage_size"])
     for number, stage in enumerate(stages, 1):
-        names = ", ".join(target.device for target in stage)
-        job.progress(done / len(targets), f"stage {number} of {len(stages)}: {names}"[:200])
-        try:
+        with stage_of(job, number, len(stages), [target.device for target in stage]):
             stage_watch(job, _deploy(job, chain, stage), params["pause_s"])
-        except InvalidInputError as error:
-            limit = f"stopped in stage {number} of {len(stages)}; later stages were not started. {error}"
-            raise InvalidInputError("", limit) from error
-        done += len(stage)
     job.progress(1.0, f"live at {len(targets)} attachment points")
     return {"deployed": len(due), "unchanged": len(targets) - len(due), "stages": len(stages)}
 
@@ -218,10 +206,7 @@ def _begin(job: JobHandle, origin: Chain, target: Target) -> Deployment:
 
 def stage_watch(job: JobHandle, rows: Mapping[str, Deployment], pause_s: float) -> None:
     """Wait, and then fail if traffic does not pass at one of a stage's sites."""
-    until_s = time.monotonic() + pause_s
-    while time.monotonic() < until_s:
-        job.checkpoint()
-        time.sleep(POLL_S)
+    watch(job, pause_s)
     for device, row in rows.items():
         if alarm := traffic_alarm(row):
             raise InvalidInputError(device, alarm.words)

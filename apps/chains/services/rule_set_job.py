@@ -26,6 +26,7 @@ from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.inventory.desired_states import roles_mark
 from nfvportal.inventory.standby import active_ids
 from nfvportal.jobs.runner import JobHandle
+from nfvportal.jobs.stages import stages_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.notices.downloads import download
 
@@ -106,11 +107,7 @@ def _fetch(job: JobHandle, row: RuleSet) -> RuleSetVersion | None:
 def _roll_out(job: JobHandle, row: RuleSet, version: RuleSetVersion) -> dict[str, Any]:
     using = list(deployments_using(row.name).filter(is_active=True))
     due = [one for one in using if _is_healthy(one)]
-    stages = (
-        [due[:1], *(due[at : at + row.stage_size] for at in range(1, len(due), row.stage_size))]
-        if due
-        else []
-    )
+    stages = stages_of(due, row.stage_size)
     chains: list[int] = []
     try:
         for number, stage in enumerate(stages, 1):

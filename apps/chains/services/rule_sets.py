@@ -16,6 +16,7 @@ from apps.chains.services.chains import Actor, name_of
 from apps.chains.services.holds import hold_reasons
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.inventory.desired_states import roles_mark
@@ -40,6 +41,7 @@ def key_of(rule_set: RuleSet) -> str:
     return f"rule_set:{rule_set.pk}"
 
 
+@recorded("row")
 @transaction.atomic
 def rule_set_save(*, row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> RuleSet:
     """Create or change a rule set. A new URL is fetched within a minute.
@@ -59,6 +61,7 @@ def rule_set_save(*, row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> R
     return row
 
 
+@recorded("row")
 @transaction.atomic
 def rule_set_delete(*, row: RuleSet, actor: Actor) -> None:
     """Delete a rule set with its versions. Raises ``InvalidInputError`` if a chain uses it."""
@@ -110,6 +113,7 @@ def rollout_start(*, row: RuleSet, version: RuleSetVersion | None, user: User | 
     return job_start(kind=JOB, params=params, user=user)
 
 
+@recorded("row")
 @transaction.atomic
 def override_save(*, row: SignatureOverride, fields: Mapping[str, Any], actor: Actor) -> SignatureOverride:
     """Create or change an override; the servers reload their rules.
@@ -127,6 +131,7 @@ def override_save(*, row: SignatureOverride, fields: Mapping[str, Any], actor: A
     return row
 
 
+@recorded("row")
 @transaction.atomic
 def override_delete(*, row: SignatureOverride, actor: Actor) -> None:
     """Give a signature its rule's action again."""

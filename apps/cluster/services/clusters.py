@@ -17,6 +17,7 @@ from apps.cluster.models import Cluster, Deployment
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, devices_of, probe_port
 from nfvportal.accounts.sealing import seal
 from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.lib.checks import whole_of
@@ -37,6 +38,7 @@ ENDPOINTS_MAX: Final = 20
 Actor = AbstractBaseUser | AnonymousUser
 
 
+@recorded("cluster")
 def cluster_save(*, cluster: Cluster, secrets: Mapping[str, str], actor: Actor | str | None) -> Cluster:
     """Create or change a cluster.
 
@@ -137,6 +139,7 @@ def _probe_port_allocate(cluster: Cluster) -> None:
         cluster.save(update_fields=["fixed_probe_port"])
 
 
+@recorded("cluster")
 def cluster_delete(*, cluster: Cluster, actor: Actor) -> None:
     """Delete a cluster here; nothing happens to the cluster itself."""
     with transaction.atomic():

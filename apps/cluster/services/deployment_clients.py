@@ -11,12 +11,14 @@ from apps.cluster.deployment_specs import connection_of
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
 from apps.cluster.services.clusters import Actor
 from apps.cluster.services.deployments import authority_of, deployment_lock, deployment_publish
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.lib.errors import InvalidInputError
 
 CLIENTS_MAX: Final = 200
 
 
+@recorded()
 @transaction.atomic
 def client_issue(
     *,
@@ -57,6 +59,7 @@ def client_issue(
     return client
 
 
+@recorded("client")
 @transaction.atomic
 def client_update(*, client: DeploymentClient, fields: Mapping[str, Any], actor: Actor) -> DeploymentClient:
     """Change ``allows_nfs``. Other fields are part of the connection file, and may only repeat their value.
@@ -79,6 +82,7 @@ def client_update(*, client: DeploymentClient, fields: Mapping[str, Any], actor:
     return client
 
 
+@recorded("client")
 @transaction.atomic
 def client_revoke(*, client: DeploymentClient, actor: Actor) -> None:
     """Delete a client. With etcd, this revokes its certificate and deletes its user."""

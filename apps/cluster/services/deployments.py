@@ -17,6 +17,7 @@ from apps.cluster.services.certificates import Authority
 from apps.cluster.services.clusters import Actor, cluster_delete, cluster_save, clusters_announce
 from apps.cluster.services.p4_switches import switch_assign
 from apps.cluster.specs import ROLE
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device
@@ -35,6 +36,7 @@ FIXED: Final = ("name", "backend", "port", "offloads")
 Members = Sequence[Mapping[str, Any]]
 
 
+@recorded()
 @transaction.atomic
 def deployment_create(
     *,
@@ -89,6 +91,7 @@ def deployment_create(
     return deployment
 
 
+@recorded("deployment")
 @transaction.atomic
 def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], actor: Actor) -> Deployment:
     """Change ``members``, ``switch``, ``is_protected`` or ``tries_writes``. Other fields may only repeat their value.
@@ -116,6 +119,7 @@ def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], acto
     return deployment_list().get(pk=deployment.pk)
 
 
+@recorded("deployment")
 @transaction.atomic
 def member_replace(
     *, deployment: Deployment, member: Device, device: Device, address: str = "", actor: Actor
@@ -134,6 +138,8 @@ def member_replace(
     return deployment_list().get(pk=deployment.pk)
 
 
+@recorded("deployment", deletes=True)
+@recorded(lambda deployment, **_: [deployment.cluster])  # while it does not count as a monitored one
 @transaction.atomic
 def deployment_delete(*, deployment: Deployment, actor: Actor) -> None:
     """Stop the members and delete the cluster from the portal. The data stays on the devices.

@@ -17,6 +17,7 @@ from apps.cluster.mapping import ControlWiring, control_wiring, protected_routes
 from apps.cluster.models import Cluster, ClusterMember, Protection
 from apps.cluster.services.clusters import Actor, clusters_announce
 from apps.cluster.services.verification import verification_cancel, verification_start
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
 from nfvportal.inventory.desired_states import devices_mark
@@ -98,6 +99,7 @@ def _allowance(failures: int, extra_ms: float | None) -> Allowance | None:
     return Allowance(extra_ms=number_of("extra_ms", extra_ms, 0, EXTRA_MS_MAX))
 
 
+@recorded("cluster")
 def protection_apply(
     *, cluster: Cluster, failures: int = FAILURES, extra_ms: float | None = None, actor: Actor | str
 ) -> Protection:
@@ -122,6 +124,7 @@ def protection_apply(
     return after
 
 
+@recorded("cluster")
 def protection_request(
     *, cluster: Cluster, failures: int, extra_ms: float | None, actor: Actor | str
 ) -> None:
@@ -158,6 +161,7 @@ def requested_protections_apply() -> None:
                 )
 
 
+@recorded("cluster")
 def protection_undo(*, cluster: Cluster, actor: Actor | str) -> None:
     """Take the routes back; switches forward as before the first *Protect*. Without a protection nothing happens."""
     with transaction.atomic():

@@ -18,6 +18,7 @@ from apps.cluster.services.leaders import leader_ask
 from apps.cluster.services.protections import protection_apply
 from apps.cluster.services.relays import relays_apply
 from apps.cluster.services.verification import verification_advance
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.lib.checks import choice_of
 from nfvportal.lib.errors import InvalidInputError
@@ -27,6 +28,7 @@ RETRY_AFTER_S: Final = 60.0
 logger = logging.getLogger(__name__)
 
 
+@recorded("cluster")
 def repair_allow(*, cluster: Cluster, repair: str, is_allowed: bool, actor: Actor) -> None:
     """Let the portal carry out a kind of repair by itself from now on, or no longer.
 

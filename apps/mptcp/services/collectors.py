@@ -9,6 +9,7 @@ from django.db import transaction
 
 from apps.mptcp.models import AssociationDomain, Collector, Sensor
 from apps.mptcp.selectors import DATAGRAM_RATE_MAX, IPFIX_PORT, SFLOW_PORT
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device
@@ -22,6 +23,7 @@ AUDITED: Final = ("sflow_port", "ipfix_port", "datagram_rate_max")
 Network = IPv4Network | IPv6Network
 
 
+@recorded(lambda device, **_: Collector.objects.filter(device=device))
 def collector_set(
     *,
     device: Device,
@@ -66,6 +68,7 @@ def collector_set(
     return row
 
 
+@recorded(lambda device, **_: Collector.objects.filter(device=device))
 def collector_stop(*, device: Device, user: Actor) -> None:
     """Take samples of nobody any more; what was found stays."""
     with transaction.atomic():

@@ -3,6 +3,7 @@
 from django.db import transaction
 
 from apps.mptcp.models import AssociationDomain, Sensor
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device, Interface
@@ -31,6 +32,7 @@ def sensor_set(*, device: Device, interface: str, sampling_ratio: float) -> Sens
     return row
 
 
+@recorded(lambda device, **_: Sensor.objects.filter(device=device))
 def sensor_add(*, device: Device, interface: str, sampling_ratio: float, actor: Actor) -> Sensor:
     """Like ``sensor_set``, with an audit entry. A device that is not enrolled yet gets the interface, too.
 
@@ -46,6 +48,7 @@ def sensor_add(*, device: Device, interface: str, sampling_ratio: float, actor: 
     return row
 
 
+@recorded(lambda device, **_: Sensor.objects.filter(device=device))
 def sensor_change(*, device: Device, interface: str | None, sampling_ratio: float, actor: Actor) -> None:
     """Like ``sensor_set``, or ``sensor_stop`` if ``interface`` is ``None``, with an audit entry."""
     with transaction.atomic():

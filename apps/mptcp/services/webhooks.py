@@ -14,6 +14,7 @@ from django.utils import timezone
 from apps.mptcp.models import CHANGE_KINDS, ChangeLog, Subscription
 from apps.mptcp.selectors import change_data, change_list
 from nfvportal.accounts.sealing import seal, unseal
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.services import Actor
 from nfvportal.jobs.each import for_each
@@ -27,6 +28,7 @@ BATCHES_AT_ONCE: Final = 10
 GIVE_UP_FAILURES: Final = 500
 
 
+@recorded()
 def subscription_create(
     *, url: str, kinds: list[str], after: int | None, user: Actor, name: str = "", secret: str = ""
 ) -> tuple[Subscription, str]:
@@ -65,6 +67,7 @@ def subscription_create(
     return row, secret
 
 
+@recorded("row")
 def subscription_update(*, row: Subscription, url: str, kinds: list[str], secret: str, user: Actor) -> None:
     """Change a subscription. Delivery continues where it stopped, also if it had been given up.
 
@@ -95,6 +98,7 @@ def _check(url: str, kinds: list[str]) -> None:
         raise InvalidInputError("kinds", f"must be among {', '.join(CHANGE_KINDS)}, not {unknown[0][:32]}")
 
 
+@recorded("row")
 def subscription_delete(*, row: Subscription, user: Actor) -> None:
     """Remove a subscription."""
     with transaction.atomic():

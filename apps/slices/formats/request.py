@@ -7,13 +7,15 @@ from typing import Any, Final
 
 from apps.slices.engine.admission import JITTER_FACTORS, MIN_RATE_BPS
 from apps.slices.formats.window import window_parse
-from nfvportal.inputs.values import parse_choice, parse_port_range, parse_rate, parse_whole
+from nfvportal.inputs.notations import per_port_range
+from nfvportal.inputs.values import parse_choice, parse_port_ranges, parse_rate, parse_whole
 from nfvportal.lib.checks import fields_of, object_of, text_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plugins.schema import Field, checked_fields
 from nfvportal.plugins.typed_input import typed_fields
 
 Json = dict[str, Any]
+_MAX_MATCHES: Final = 16
 MAX_RATE_BPS: Final = 400 * 10**9
 _IMPLAUSIBLE_LOSS_RATIO: Final = 0.5
 _TEMPLATE_FIELDS: Final = (
@@ -44,7 +46,7 @@ FIELDS: Final = {
         "The traffic, by protocol, source_prefix, destination_prefix, source_ports, destination_ports and dscp.",
         default=[{}],
         is_list=True,
-        max_items=16,
+        max_items=_MAX_MATCHES,
     ),
     "functions": Field(
         "object",
@@ -107,6 +109,10 @@ def request_parse(value: object, stored: Mapping[str, Any]) -> Json:
     request["matches"] = [
         _match(f"matches[{at}]", each) for at, each in enumerate(request["matches"] or [{}])
     ]
+    if len(single_matches(request)) > _MAX_MATCHES:
+        raise InvalidInputError(
+            "matches", f"must be at most {_MAX_MATCHES}, counting each port or range of a list"
+        )
     request["functions"] = [
         {name: each[name] for name in each if each[name]} for each in request["functions"]
     ]
@@ -127,6 +133,15 @@ def request_parse(value: object, stored: Mapping[str, Any]) -> Json:
     elif request["skips_site_chain"]:
         raise InvalidInputError("skips_site_chain", "applies only to a slice with functions")
     return request
+
+
+def single_matches(request: Json) -> list[Json]:
+    """Return a request's matches, each with at most one port range at either end."""
+    return [
+        each
+        for match in request["matches"]
+        for each in per_port_range("matches", match, _PORTS, _MAX_MATCHES)
+    ]
 
 
 def request_warnings(request: Json) -> list[str]:
@@ -155,8 +170,7 @@ def _match(path: str, value: object) -> Json:
         elif name in _PORTS:
             if match.get("protocol") == "icmp":
                 raise InvalidInputError(field, "cannot be combined with icmp")
-            first, last = parse_port_range(field, each)
-            match[name] = str(first) if first == last else f"{first}-{last}"
+            match[name] = ",".join(parse_port_ranges(field, each, _MAX_MATCHES))
         elif name == "dscp":
             match[name] = parse_whole(field, each, 0, 63)
     if len({":" in match[name] for name in PREFIXES if name in match}) > 1:

@@ -21,6 +21,7 @@ from apps.slices.services.enforcement import plan_enforce, plan_progress
 from apps.slices.services.network import RejectedError, legs_of
 from nfvportal.accounts.access import AnyUser
 from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
 from nfvportal.interfaces.contract import NotProvidedError, StateConflictError
@@ -48,6 +49,7 @@ def slices_lock(*, wait: bool = True) -> bool:
         return wait or bool(cursor.fetchone()[0])
 
 
+@recorded("row")
 @transaction.atomic
 def slice_save(
     row: Slice | None, fields: Mapping[str, Any], actor: AnyUser | None, *, may_wait: bool = False
@@ -90,6 +92,7 @@ def slice_save(
     return row
 
 
+@recorded("row")
 @transaction.atomic
 def slice_delete(row: Slice, actor: AnyUser | None) -> None:
     """Delete a slice and release its parts. Raises ``StateConflictError`` if an app that holds one is disabled."""

@@ -10,7 +10,7 @@ from django.db.models import Q
 
 from apps.slices.engine.admission import Link, link_latency_ms
 from apps.slices.engine.windows import Window, peak_loads
-from apps.slices.formats.request import PREFIXES, Json
+from apps.slices.formats.request import PREFIXES, Json, single_matches
 from apps.slices.formats.window import window_of
 from apps.slices.models import Slice
 from nfvportal.interfaces.contract import Caller, NotProvidedError, StateConflictError
@@ -58,7 +58,7 @@ class Leg:
                 name.replace("source", source).replace("destination", destination): each
                 for name, each in match.items()
             }
-            for match in request["matches"]
+            for match in single_matches(request)
         ]
 
     def unknown_prefixes(self, request: Json, ends: Sequence[str] = ("branch", "remote")) -> list[str]:
@@ -170,7 +170,7 @@ def chain_demand(request: Json) -> Json:
     """Return the input that ``chains.places`` and ``chains.ensure`` share."""
     match = request["matches"][0]
     names = {"source_prefix": "src", "destination_prefix": "dst", "protocol": "proto"}
-    ports = {"dst_port": [match["destination_ports"]]} if "destination_ports" in match else {}
+    ports = {"dst_port": match["destination_ports"].split(",")} if "destination_ports" in match else {}
     return {
         "chain": _chain_name(request["name"]),
         "functions": request["functions"],

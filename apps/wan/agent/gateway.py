@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
 from typing import Any
 
 from apps.wan.agent.connection_helpers.part import HelpersPart
@@ -31,8 +32,10 @@ from apps.wan.agent.tunnels.part import TunnelsPart
 from apps.wan.agent.usage.part import UsagePart
 from apps.wan.agent.zones.part import ZonesPart
 from apps.wan.formats.gateway_spec import UNNUMBERED, GatewaySettings, parse_gateway_spec, parse_settings
+from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
 from nfvportal.agent.role import RoleContext, end_task
+from nfvportal.inputs.records import record
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.kernel_watch import KernelWatch
 from nfvportal.linux.realtime import PRECEDENCE, SUPPORT_PRIORITY, use_realtime
@@ -57,6 +60,7 @@ class Gateway:
         self._headquarters = HeadquartersPart(context, state)
         self._links = links = LinksPart(context, state, self._report_state)
         self._routes = SiteRoutesPart(links)
+        self._zones = ZonesPart(context, state)
         standby = StandbyPart(context, state)
         queues = QueuesPart(context, state)
         reservations = ReservationsPart(context, state, queues.queues)
@@ -64,7 +68,7 @@ class Gateway:
         self._parts: tuple[Part, ...] = (
             standby,
             self._headquarters,
-            ZonesPart(context, state),
+            self._zones,
             NetworksPart(context, state),
             TunnelsPart(context, state),
             LanRoutesPart(context, state),
@@ -138,6 +142,10 @@ class Gateway:
     def explain(self, trace: Trace) -> Mapping[str, object]:
         """Return what the parts say about a packet's path."""
         return {key: value for part in self._parts for key, value in part.explain(trace).items()}
+
+    async def preview(self, spec: Mapping[str, Any]) -> Mapping[str, object]:
+        """Return the open connections that another ``lan`` would end."""
+        return asdict(await self._zones.preview(record(LanSpec)("lan", spec["lan"])))
 
     async def withdraw(self) -> None:
         """Stop, and remove everything that the parts ever installed.

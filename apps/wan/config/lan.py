@@ -1,17 +1,34 @@
 """Configuration sections for the LAN of a site."""
 
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
-from django.db.models import Model, QuerySet
+from django import forms
+from django.db.models import Count, Model, QuerySet
 
 from apps.wan.api import lan
+from apps.wan.config import policy_names
+from apps.wan.config.gateway_section import GatewaySection
+from apps.wan.engine.site_prefixes import containing
+from apps.wan.engine.zones import rules_of
+from apps.wan.formats.lan_spec import HELPERS
+from apps.wan.forms import rows
+from apps.wan.models.lan import LanNetwork, ZonePolicy
 from apps.wan.services.lan import lan_delete, lan_save
-from nfvportal.config.section import Data, Section
+from apps.wan.specs.lan import unsupported_options
+from nfvportal.config.models import ChangeRecord
+from nfvportal.config.section import Data, Edit
+from nfvportal.inventory.models import Device
+from nfvportal.notices.words import names_line
+from nfvportal.pages import widgets
+from nfvportal.pages.form_layout import Step
+
+ENDED = "apps.wan.config.effects:ended_connections"
 
 
-class _LanSection(Section):
+class _LanSection(GatewaySection):
     key: ClassVar[tuple[str, ...]] = ("gateway", "name")
-    key_lookup = "gateway__name"
+    manual = "wan/lan.md"
 
     @property
     def _model(self) -> Any:
@@ -37,6 +54,66 @@ class Networks(_LanSection):
     """LAN networks, with their zone and DHCP settings."""
 
     serializer = lan.LanNetworkSerializer
+    tab = "networks"
+    bulk_path = "gateway__site"
+    individual = ("address", "address6", "dhcp_range")
+    port_fields = ("interface",)
+    swappable = "interface"
+    steps = (
+        Step("Network", ["gateway", "name", "interface", "vlan", "zone", "address", "address6"]),
+        Step("DHCP", ["has_dhcp", "dhcp_range", "lease_minutes", "dhcp_options"]),
+    )
+    effects = ENDED
+    form = "apps.wan.forms.objects:NetworkForm"
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the options."""
+        return {"dhcp_options": rows.dhcp_options()}
+
+    def dependents(self, row: LanNetwork) -> Iterator[str]:
+        """Name its hosts, reservations, forwards and rules."""
+        yield f"The hosts in {' and '.join(row.prefixes)} lose their gateway, DHCP and DNS."
+        for kind, names in (
+            (
+                "DHCP reservations",
+                [
+                    str(each)
+                    for each in row.gateway.dhcp_reservations.all()
+                    if containing(each.address, row.prefixes)
+                ],
+            ),
+            (
+                "port forwards",
+                [
+                    str(each)
+                    for each in row.gateway.port_forwards.all()
+                    if containing(each.target, row.prefixes)
+                ],
+            ),
+            (
+                "zone rules",
+                [
+                    str(rule)
+                    for policy in ZonePolicy.objects.filter(users__gateway=row.gateway)
+                    for rule in rules_of(policy.rules)
+                    if row.name in rule.names("network")
+                ],
+            ),
+        ):
+            if names:
+                yield f"These {kind} become inactive: {names_line(names)}."
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of DHCP options that an agent is too old for."""
+        changed = [
+            each.object_id
+            for each in records
+            if each.section == "wan.networks" and each.after.get("dhcp_options")
+        ]
+        for row in LanNetwork.objects.filter(pk__in=changed):
+            for option in unsupported_options(row):
+                yield f"{row.gateway} does not send the DHCP option {option} until its agent is updated."
 
 
 class DhcpReservations(_LanSection):
@@ -44,12 +121,17 @@ class DhcpReservations(_LanSection):
 
     serializer = lan.DhcpReservationSerializer
     key = ("gateway", "mac")
+    tab = "dhcp"
 
 
 class PortForwards(_LanSection):
     """Ports of hosts that are published on a public address."""
 
     serializer = lan.PortForwardSerializer
+    tab = "firewall"
+    bulk_path = "gateway__site"
+    individual = ("target",)
+    effects = ENDED
 
 
 class ZonePolicies(_LanSection):
@@ -58,6 +140,33 @@ class ZonePolicies(_LanSection):
     serializer = lan.ZonePolicySerializer
     key = ("name",)
     key_lookup = ""
+    site_paths = ("users__gateway__site",)
+    by_site = ""
+    effects = ENDED
+    form = "apps.wan.forms.objects:PolicyForm"
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the rules."""
+        return {"rules": rows.zone_rules()}
+
+    def page_of(self, row: Any) -> str:
+        """Return no site, because a policy is shared."""
+        return ""
+
+    def follow_rename(self, section: str, old: Data, name: str) -> Iterable[Edit]:
+        """Keep every verdict when a site or a network is renamed."""
+        if section == "sites":
+            return policy_names.site_edits(old["name"], name)
+        return (
+            policy_names.network_edits(old["gateway"], old["name"], name.lower())
+            if section == "wan.networks"
+            else ()
+        )
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterable[str]:
+        """Warn of names that match nothing, or something else than before."""
+        return policy_names.name_warnings(records)
 
 
 class Settings(_LanSection):
@@ -65,3 +174,35 @@ class Settings(_LanSection):
 
     serializer = lan.LanSettingsSerializer
     key = ("gateway",)
+    tab = "dhcp"
+    bulk_path = "gateway__site"
+    steps = (
+        Step("Zone policy", ["gateway", "zone_policy"]),
+        Step("DNS", ["has_resolver", "domain", "name_servers", "forwarded_domains"]),
+        Step(
+            "Connection helpers",
+            ["connection_helpers"],
+            "A helper lets hosts open ports: enable only those that you need.",
+        ),
+        Step("Usage", ["counts_usage"]),
+    )
+    effects = ENDED
+    effect_fields = ("zone_policy",)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the domains, and the helpers as choices."""
+        domains = widgets.RowsField(
+            widgets.Input("Domain", example="corp.example.com"), widgets.Input("Name server")
+        )
+        return {
+            "forwarded_domains": domains,
+            "connection_helpers": widgets.ChoicesField({name: name.upper() for name in HELPERS}),
+        }
+
+    def implicit(self, site_ids: Collection[int]) -> Iterator[tuple[int, Data]]:
+        """A gateway without settings records usage only if it has networks."""
+        gateways = Device.objects.filter(
+            site__in=site_ids, roles__contains=["wan.gateway"], stands_by=None, lan_settings=None
+        )
+        for site, name, count in gateways.values_list("site", "name", Count("lan_networks")):
+            yield site, {"gateway": name, "counts_usage": count > 0}

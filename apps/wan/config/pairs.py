@@ -1,25 +1,32 @@
 """Configuration sections of ``wan``: site pairs and standby gateways."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import count
 from operator import itemgetter
 from typing import Any
 
+from django import forms
 from django.db.models import QuerySet
 from rest_framework import serializers
 
 from apps.wan.api.serializers import SitePairSerializer, StandbySerializer
+from apps.wan.config.gateway_section import GatewaySection
 from apps.wan.formats.pair_spec import MAX_SUBNETS
+from apps.wan.forms import rows
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors.kernel_warnings import enabling_warnings, pair_needs
 from apps.wan.services.pairs import pair_delete, pair_fields, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
 from apps.wan.specs.gateway import described_pairs
+from nfvportal.accounts.access import Role
 from nfvportal.config.schema import object_schema
 from nfvportal.config.section import Data, Section
 from nfvportal.inputs.values import parse_flag, parse_whole
+from nfvportal.inventory.guided_form import port_input
 from nfvportal.lib.checks import fields_of, list_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.pages import widgets
+from nfvportal.pages.form_layout import Step
 
 MAX_INDEX = 255
 ROUTER_IDS = range(128, 256)
@@ -31,6 +38,37 @@ class SitePairs(Section):
     serializer = SitePairSerializer
     unordered = ("links",)
     covers = ("wan.WanLink", "wan.VirtualSubnet")
+    reads = Role.VIEWER
+    site_paths = ("gateway_a__site", "gateway_b__site")
+    by_site = "read"
+    bulk_path = "gateway_a__site"
+    individual = ("virtual_subnets", "class_avoids", "headquarters_rank", "name_servers")
+    manual = "wan/options.md"
+    fixed = ("gateway_a", "gateway_b", "links")
+    labels = {"gateway_a": "Branch gateway", "gateway_b": "Headquarters gateway"}
+    steps = (
+        Step(
+            "Routes",
+            ["name", *fixed, "remote_prefixes", "headquarters_rank", "name_servers", "virtual_subnets"],
+        ),
+        Step(
+            "Internet",
+            [
+                "internet_access",
+                "internet_fallback",
+                "internet_targets",
+                "internet_inbound",
+                "internet_allows_ssh",
+                "internet_classes",
+            ],
+        ),
+        Step("QoS", ["traffic_classes", "call_copies", "class_limits", "class_matches", "class_avoids"]),
+        Step("Bonding", ["has_tcp_proxy", "tcp_bypass", "has_disjoint_paths"]),
+        Step(
+            "Failover", ["probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"]
+        ),
+    )
+    loses = "failover history and bandwidth reservations"
 
     def rows(self) -> QuerySet[SitePair]:
         """Return all site pairs."""
@@ -71,6 +109,22 @@ class SitePairs(Section):
         subnets["items"] |= {"type": ["object", "string"], "required": ["prefix"]}
         return schema
 
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the lists."""
+        return rows.pair_rows(data.get("links", ()))
+
+    def page_of(self, row: SitePair) -> str:
+        """Return the branch's page."""
+        return f"/sites/{row.gateway_a.site_id}/#wan"
+
+    def dependents(self, row: SitePair) -> Iterator[str]:
+        """Name the connection, and its reservations."""
+        yield f"{row.gateway_a} loses its tunnels and routes to {row.gateway_b}."
+        yield from (
+            f"The bandwidth reservation {each.name} ends."
+            for each in row.reservations.filter(released_at=None)
+        )
+
 
 class StandbyConfigSerializer(StandbySerializer):
     """An HA pair with its VRRP router ID."""
@@ -86,12 +140,15 @@ class StandbyConfigSerializer(StandbySerializer):
         fields = (*StandbySerializer.Meta.fields, "router_id")  # type: ignore[assignment]
 
 
-class StandbyGateways(Section):
+class StandbyGateways(GatewaySection):
     """Standby gateways and the addresses that they share with their primary."""
 
     serializer = StandbyConfigSerializer
     key = ("gateway",)
-    key_lookup = "gateway__name"
+    title = "standby gateway"
+    manual = "wan/options.md#standby-gateway"
+    port_fields = ("addresses",)
+    labels = {"device": "Standby", "addresses": "Shared addresses", "router_id": "Router ID"}
 
     def rows(self) -> QuerySet[Standby]:
         """Return all HA pairs."""
@@ -121,6 +178,16 @@ class StandbyGateways(Section):
                 )
             self.save(row, {"device": None})
         standby_delete(standby=row, actor=self.actor)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the addresses."""
+        port = widgets.Input("Interface", suggestions=list(port_input(data.get("gateway")).suggestions))
+        help_text = "LAN first. A change interrupts the site for a few seconds."
+        return {
+            "addresses": widgets.RowsField(
+                port, widgets.Input("Address", example="10.1.1.1/24"), is_ordered=True, help_text=help_text
+            )
+        }
 
 
 def subnets_complete(given: object, stored: Sequence[Data], links: Collection[Any]) -> list[Data]:

@@ -1,21 +1,35 @@
 """Configuration sections for routing between sites."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from django.db.models import QuerySet
 
 from apps.wan.api.routing import BgpNeighbourSerializer, GatewayRoutingSerializer
+from apps.wan.config.gateway_section import GatewaySection
 from apps.wan.models import BgpNeighbour, GatewayRouting
 from apps.wan.services.routing import neighbour_save, routing_delete, routing_save
-from nfvportal.config.section import Data, Section
+from apps.wan.services.site_routes import routing_lock
+from nfvportal.config.section import Data
 
 
-class _RoutingSection(Section):
-    key_lookup = "gateway__name"
+class _RoutingSection(GatewaySection):
+    manual = "wan/routing.md"
 
     def delete(self, row: Any) -> None:
         """Delete with an audit entry."""
         routing_delete(row=row, actor=self.actor)
+
+    @contextmanager
+    def batch(self, count: int) -> Iterator[None]:
+        """Take the routing lock before a row is locked, in the same order as a gateway's report."""
+        routing_lock()
+        yield
+
+    def page_of(self, row: Any) -> str:
+        """Return the gateway's routing page."""
+        return f"/wan/gateways/{row.gateway.name}/routing/"
 
 
 class RoutingSettings(_RoutingSection):
@@ -23,6 +37,8 @@ class RoutingSettings(_RoutingSection):
 
     serializer = GatewayRoutingSerializer
     key = ("gateway",)
+    title = "headquarters setting"
+    port_fields = ("public_addresses",)
 
     def rows(self) -> QuerySet[GatewayRouting]:
         """Return the settings of all gateways that have any."""
@@ -39,6 +55,9 @@ class BgpNeighbours(_RoutingSection):
     serializer = BgpNeighbourSerializer
     key = ("gateway", "address")
     secrets = bound_secrets = ("password",)
+    bound_to = ("address",)
+    bulk_path = "gateway__site"
+    form = "apps.wan.forms.objects:NeighbourForm"
 
     def rows(self) -> QuerySet[BgpNeighbour]:
         """Return all neighbours."""

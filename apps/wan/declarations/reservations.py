@@ -27,8 +27,8 @@ _MATCH: Final = {
     "protocol": _optional("string", "Without it, ports match TCP and UDP.", choices=PROTOCOLS),
     "branch_prefix": _optional("string", "Addresses at the branch."),
     "remote_prefix": _optional("string", "Addresses at or beyond the headquarters."),
-    "branch_ports": _optional("string", "Port or range at the branch, like 5000-5010."),
-    "remote_ports": _optional("string", "Port or range at the other end."),
+    "branch_ports": _optional("string", "Ports at the branch, like 443,5000-5010."),
+    "remote_ports": _optional("string", "Ports at the other end."),
     "dscp": _optional("integer", "DSCP value.", minimum=0, maximum=63),
 }
 _DEMAND: Final = {

@@ -35,8 +35,7 @@ _NUMBER_OPTIONS: Final = {
 }
 # The server itself sets these.
 _PROTOCOL_OPTIONS: Final = frozenset({1, 12, *range(50, 60), 61, 81, 82})
-# dnsmasq's quotes have escapes for the two missing characters.
-_VALUE: Final = re.compile(r"[ !#-\[\]-~]{1,255}")
+_VALUE: Final = re.compile("[ !#-~]{1,255}")
 _UNQUOTED: Final = re.compile("[A-Za-z0-9._:/,-]+")
 _BYTES: Final = re.compile("[0-9a-fA-F]{1,2}(:[0-9a-fA-F]{1,2})+")
 _GUESSED_ADDRESSES: Final = re.compile("(?=.*[0-9])(?=.*[.,/])[0-9.,][0-9.,/]*")
@@ -59,9 +58,7 @@ def parse_option(field: str, value: object) -> str:
             or text
         )
     if not 0 < code < 255 or not _VALUE.fullmatch(text):
-        limit = (
-            f'must be OPTION=VALUE, without " and \\; the option is 1 to 254, or {", ".join(OPTION_NAMES)}'
-        )
+        limit = f'must be OPTION=VALUE, without "; the option is 1 to 254, or {", ".join(OPTION_NAMES)}'
         raise InvalidInputError(field, f"{quoted(value)} {limit}")
     if code in _PROTOCOL_OPTIONS:
         raise InvalidInputError(field, f"option {code} is set by the DHCP server")
@@ -86,7 +83,12 @@ def option_values(options: Iterable[str]) -> dict[int, str]:
 def dnsmasq_value(value: str) -> str:
     """Return a value for a configuration file. Only quotes keep dnsmasq from guessing its type."""
     is_plain = not value or (_UNQUOTED.fullmatch(value) and not value.startswith(TEXT))
-    return value if is_plain else f'"{value.removeprefix(TEXT)}"'
+    return value if is_plain else dnsmasq_text(value.removeprefix(TEXT))
+
+
+def dnsmasq_text(text: str) -> str:
+    """Return a text in dnsmasq's quotes."""
+    return '"' + text.replace("\\", "\\\\") + '"'
 
 
 def with_default_route(routes: str, router: str) -> str:

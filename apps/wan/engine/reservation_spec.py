@@ -7,7 +7,8 @@ from ipaddress import ip_network
 from typing import Final
 
 from apps.wan.engine.addresses import version_of
-from nfvportal.lib.checks import choice_of, fields_of, list_of, whole_of
+from nfvportal.inputs.notations import per_port_range
+from nfvportal.lib.checks import choice_of, fields_of, list_of, object_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 
 MAX_MATCHES: Final = 16
@@ -43,9 +44,12 @@ class TrafficMatch:
 
 def parse_matches(field: str, value: object) -> tuple[TrafficMatch, ...]:
     """Return checked matches in canonical form, or raise ``InvalidInputError``."""
-    return tuple(
-        _match(f"{field}[{at}]", item) for at, item in enumerate(list_of(field, value, 1, MAX_MATCHES))
-    )
+    matches: list[TrafficMatch] = []
+    for at, item in enumerate(list_of(field, value, 1, MAX_MATCHES)):
+        path = f"{field}[{at}]"
+        singles = per_port_range(path, object_of(path, item), ("branch_ports", "remote_ports"), MAX_MATCHES)
+        matches += (_match(path, each) for each in singles)
+    return tuple(list_of(field, matches, 1, MAX_MATCHES))
 
 
 def _match(path: str, value: object) -> TrafficMatch:

@@ -2,12 +2,13 @@
 
 import contextlib
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Final, NamedTuple
 
-from nfvportal.inputs.values import parse_port_range, quoted, split_list
+from nfvportal.inputs.notations import list_items
+from nfvportal.inputs.values import parse_port_range, quoted
 from nfvportal.lib.errors import InvalidInputError
 
 TRUSTED, INTERNET_ONLY, ISOLATED = "trusted", "internet_only", "isolated"
@@ -85,6 +86,16 @@ def parse_rule(field: str, value: object) -> ZoneRule:
     return ZoneRule(found[1], source, destination, services, comment)
 
 
+def is_comment(line: object) -> bool:
+    """Whether a line of a policy holds no rule."""
+    return isinstance(line, str) and line.lstrip().startswith("#")
+
+
+def rules_of(lines: Iterable[str]) -> tuple[ZoneRule, ...]:
+    """Return the rules of a stored policy."""
+    return tuple(parse_rule("rules", line) for line in lines if not is_comment(line))
+
+
 def _endpoint(field: str, text: str) -> Endpoint:
     if text in _WORDS:
         return Endpoint(text)
@@ -102,7 +113,7 @@ def _endpoint(field: str, text: str) -> Endpoint:
 
 
 def _services(field: str, text: str) -> Iterator[Service]:
-    for item in split_list(text):
+    for item in list_items(text):
         protocol, colon, ports = item.partition(":")
         if protocol not in ("tcp", "udp") and item != "icmp":
             limit = "must be a service like tcp:443, udp:5000-5010, tcp, udp or icmp"

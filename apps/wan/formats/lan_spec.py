@@ -170,3 +170,22 @@ class LanSpec:
 
 
 NO_LAN: Final = LanSpec()
+MAX_ENDED: Final = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """The connections of one client to one service."""
+
+    client: Annotated[str, address(4, 6)]
+    server: Annotated[str, address(4, 6)]
+    service: Annotated[str, word(20)]
+    count: Annotated[int, whole(1, 2**31)]
+
+
+@dataclass(frozen=True, slots=True)
+class EndedConnections:
+    """A gateway's preview of another ``LanSpec``."""
+
+    ended: Annotated[tuple[Ended, ...], items(record(Ended), 0, MAX_ENDED)]
+    is_partial: Annotated[bool, flag_of]

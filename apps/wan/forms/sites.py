@@ -12,11 +12,13 @@ from apps.wan.models import SitePair
 from apps.wan.services.branch_table import BranchSerializer as BranchSerializer
 from apps.wan.services.branch_table import branch_arguments, branch_rows
 from apps.wan.services.branches import Uplink, branch_add, branches_add, site_add
-from nfvportal.inputs.values import parse_rate, split_list
+from nfvportal.inputs.notations import list_items, with_prefix_length
+from nfvportal.inputs.values import parse_rate
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.services import Actor
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.fields import RateField, TableForm
+from nfvportal.pages.form_layout import PageForm, Step
 
 MBPS = 10**6
 _PRIVATE = [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")]
@@ -26,8 +28,14 @@ _BETWEEN_UPLINKS = re.compile(r"[;\n]|,(?![0-9])|,(?=[^\s,]+\s+[0-9])")
 Added = tuple[Device, str, str]  # the gateway, the address of the page to watch, the code to join with
 
 
-class FirstSiteForm(forms.Form):
+class FirstSiteForm(PageForm):
     """A site without links yet."""
+
+    heading, manual, submit = "Add a headquarters", "wan/guide.md", "Add site"
+    intro = "This form creates the site and its gateway, and shows the gateway's enrolment command."
+    steps: Sequence[Step] = (
+        Step("Site", ["name", "title"], "You can add branches once its gateway has enrolled."),
+    )
 
     name = forms.CharField(
         max_length=60, help_text="Short and lowercase, e.g. lyon. Its gateway is named lyon-gw."
@@ -37,6 +45,7 @@ class FirstSiteForm(forms.Form):
     def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
         super().__init__(data)
         self.gateways = gateways
+        self.heading = self.heading if gateways else "Add the headquarters"
 
     def save(self, actor: Actor) -> Added | None:
         """Add the site; ``None`` when a field breaks a limit, which the form then says."""
@@ -72,6 +81,8 @@ def _is_private(end: Interface) -> bool:
 class BranchForm(FirstSiteForm):
     """A branch: for each interface of the headquarters' gateway, whether a link leads there."""
 
+    heading, page_links = "Add a branch", [("Add a headquarters", "?headquarters")]
+
     headquarters = forms.ChoiceField(label="Headquarters gateway")
     interface = forms.CharField(
         label="LAN interface", max_length=15, required=False, help_text="The gateway's LAN port, e.g. lan0."
@@ -89,7 +100,7 @@ class BranchForm(FirstSiteForm):
         help_text="Instead, if the gateway's system configures the LAN. Ideally one per link, comma-separated.",
     )
     remote_networks = forms.CharField(
-        label="Headquarters subnets",
+        label="Remote prefixes",
         max_length=500,
         required=False,
         help_text="Comma-separated prefixes that the branch can reach, in addition to the trusted networks there.",
@@ -120,6 +131,22 @@ class BranchForm(FirstSiteForm):
         public_first = sorted(self.ends, key=_is_private)
         ends = [(end.name, f"{end.name}, {', '.join(end.addresses)}") for end in public_first]
         self.fields["internet_end"].choices = ends  # type: ignore[attr-defined]
+        self.steps = (
+            Step(
+                "Site",
+                ["name", "title", "headquarters", "remote_networks", "interface", "address", "networks"],
+            ),
+            Step(
+                "Internet links",
+                ["internet_links", "internet_end", "internet_access", "internet_fallback"],
+                "Each gets a WireGuard tunnel.",
+            ),
+            Step(
+                "Direct links",
+                [f"{name}_{end.pk}" for end in self.ends for name in ("rate", "provider")],
+                "Private lines to a headquarters interface; leave the others empty.",
+            ),
+        )
         for end in self.ends:
             self.fields[f"rate_{end.pk}"] = RateField(
                 label=f"Bandwidth to {end.name} (Mbit/s)",
@@ -161,20 +188,16 @@ class BranchForm(FirstSiteForm):
             self.add_error("address", "Give the LAN interface and address, or the existing subnets.")
         return self.cleaned_data
 
-    def uplinks(self) -> list[tuple[forms.BoundField, forms.BoundField]]:
-        """Return rate and provider of each possible link, for the page."""
-        return [(self[f"rate_{end.pk}"], self[f"provider_{end.pk}"]) for end in self.ends]
-
     def add(self, actor: Actor) -> Added:
         """Add the branch, or raise what is wrong."""
         fields = self.cleaned_data
-        lan = {name: fields[name] for name in ("interface", "address")}
+        lan = {"interface": fields["interface"], "address": with_prefix_length(fields["address"])}
         pair, code = branch_add(
             name=fields["name"],
             title=fields["title"],
             headquarters=next(one for one in self.gateways if one.name == fields["headquarters"]),
-            networks=split_list(fields["networks"]),
-            remote_networks=split_list(fields["remote_networks"]),
+            networks=list_items(fields["networks"]),
+            remote_networks=list_items(fields["remote_networks"]),
             uplinks=[self._uplink(end) for end in self.ends if fields[f"rate_{end.pk}"]] + self._tunnels(),
             actor=actor,
             lan={"name": "lan", **lan} if any(lan.values()) else None,

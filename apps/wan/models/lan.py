@@ -115,7 +115,7 @@ class PortForward(models.Model):
         max_length=4, default="tcp", choices=[("tcp", "TCP"), ("udp", "UDP"), ("both", "TCP and UDP")]
     )
     ports = models.CharField(
-        "public ports", max_length=16, help_text="One port or a range, e.g. 8443 or 5000-5010."
+        "public ports", max_length=120, help_text="Ports and ranges, e.g. 80, 443, 5000-5010."
     )
     target = models.CharField(
         "target address", max_length=15, help_text="The host's IPv4 address at this site."
@@ -124,7 +124,7 @@ class PortForward(models.Model):
         null=True,
         blank=True,
         validators=[MinValueValidator(1), MaxValueValidator(65_535)],
-        help_text="Empty: the public port. A range keeps its ports.",
+        help_text="Empty: the public port. A list or range keeps its ports.",
     )
     sources = models.JSONField(
         "allowed sources",
@@ -141,10 +141,10 @@ class PortForward(models.Model):
         return self.name
 
     @property
-    def port_range(self) -> range:
+    def port_ranges(self) -> list[range]:
         """Its public ports."""
-        ends = self.ports.split("-")
-        return range(int(ends[0]), int(ends[-1]) + 1)
+        ranges = (each.split("-") for each in self.ports.split(","))
+        return [range(int(ends[0]), int(ends[-1]) + 1) for ends in ranges]
 
 
 class ZonePolicy(models.Model):

@@ -5,12 +5,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from django.db import transaction
-
 from apps.wan.engine.addresses import of_version
 from apps.wan.models import LanNetwork, SitePair
 from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, capacity_check, pair_save
+from nfvportal.audit.journal import journal
 from nfvportal.inventory.bulk import bulk_changes
 from nfvportal.inventory.enrolment import UNNAMED, enrolment_open, enrolments_open
 from nfvportal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind, Site
@@ -43,7 +42,7 @@ def site_add(*, name: str, title: str = "", actor: Actor) -> tuple[Device, str]:
     Raises:
         InvalidInputError: the name breaks a limit, or is taken.
     """
-    with transaction.atomic():
+    with journal():
         gateway = _gateway_add(name, title, actor)
         return gateway, enrolment_open(device=gateway, actor=actor)
 

@@ -1,16 +1,16 @@
-"""Adds and removes a backup headquarters of a branch."""
+"""Adds a backup headquarters to a branch."""
 
 from collections.abc import Sequence
 from typing import Final
 
 from apps.wan.models import GatewayRouting, SitePair
-from apps.wan.services.pairs import alternatives_of, pair_delete, pair_save
+from apps.wan.services.pairs import alternatives_of, pair_save
 from apps.wan.services.routing import routing_save
 from apps.wan.specs.internet import is_internet_link
 from nfvportal.inventory.bulk import bulk_changes
 from nfvportal.inventory.models import Interface, Link
 from nfvportal.inventory.selectors import free_tunnel_ports
-from nfvportal.inventory.services import Actor, entity_delete, entity_save
+from nfvportal.inventory.services import Actor, entity_save
 from nfvportal.lib.errors import InvalidInputError
 
 _COPIED: Final = (
@@ -40,7 +40,7 @@ def headquarters_add(
     uplinks = [row.link for row in first.links.all() if is_internet_link(row.link)]
     if not uplinks:
         raise InvalidInputError(
-            "", f"site pair {first} has no Internet link; add the backup's site pair in the admin"
+            "", f"site pair {first} has no Internet link; add the backup's site pair under Settings"
         )
     with bulk_changes():
         first.headquarters_rank = first.headquarters_rank or 1
@@ -85,21 +85,3 @@ def _routing_copy(first: SitePair, endpoint: Interface, actor: Actor) -> None:
     ):
         routing = routings.filter(gateway=hub).first() or GatewayRouting(gateway=hub)
         routing_save(routing=routing, fields={"connects_branches": True}, actor=actor)
-
-
-def headquarters_remove(*, pair: SitePair, actor: Actor) -> None:
-    """Delete the site pair to one of a branch's headquarters, with its links.
-
-    Raises:
-        InvalidInputError: the branch has no other.
-    """
-    with bulk_changes():
-        if not (others := alternatives_of(pair, is_locked=True)):
-            raise InvalidInputError("", f"{pair.gateway_b} is the only headquarters of this branch")
-        links = [row.link for row in pair.links.all()]
-        pair_delete(pair=pair, actor=actor)
-        for link in links:
-            entity_delete(entity=link, actor=actor)
-        if len(others) == 1:
-            others[0].headquarters_rank = 0
-            pair_save(pair=others[0], actor=actor)

@@ -21,6 +21,7 @@ from apps.wan.services.port_forwards import forwards_check
 from apps.wan.services.routing import gateway_check
 from apps.wan.services.site_routes import policy_users_mark, routing_lock, with_peers_mark
 from apps.wan.services.standbys import with_standbys_mark
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import Device
@@ -78,6 +79,7 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
 }
 
 
+@recorded("row")
 def lan_save(*, row: LanRow, fields: Mapping[str, Any], actor: Actor) -> LanRow:
     """Create or change a row; fields that are left out stay.
 
@@ -86,7 +88,7 @@ def lan_save(*, row: LanRow, fields: Mapping[str, Any], actor: Actor) -> LanRow:
     """
     table = TABLES[type(row)]
     with validation_reported(row):
-        routing_lock()
+        _lock(row, fields)
         before = _audited(row) if row.pk else None
         if before and "gateway" in fields and fields["gateway"] != getattr(row, "gateway", None):
             raise InvalidInputError("gateway", "cannot be changed")
@@ -104,6 +106,7 @@ def lan_save(*, row: LanRow, fields: Mapping[str, Any], actor: Actor) -> LanRow:
     return row
 
 
+@recorded("row")
 def lan_delete(*, row: LanRow, actor: Actor) -> None:
     """Delete a row. Reservations and forwards of a deleted network stay, and are inactive.
 
@@ -111,7 +114,8 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
         InvalidInputError: it is a policy in use, or the only network of a branch.
     """
     with transaction.atomic():
-        routing_lock()
+        if isinstance(row, LanNetwork):
+            routing_lock()
         if isinstance(row, ZonePolicy) and (
             users := list(row.users.values_list("gateway__name", flat=True)[:5])
         ):
@@ -119,6 +123,26 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
         before = _audited(row)
         type(row).objects.filter(pk=row.pk).delete()
         _publish(row, before, None, actor)
+
+
+def _lock(row: LanRow, fields: Mapping[str, Any]) -> None:
+    """Only prefixes and public ports need the lock of all sites, which an import may hold for minutes."""
+    if isinstance(row, ZonePolicy | LanSettings):
+        return
+    if isinstance(row, LanNetwork):
+        is_shared = not row.pk or any(
+            fields.get(name, old) != old
+            for name, old in (("address", row.address), ("address6", row.address6))
+        )
+    else:
+        is_shared = isinstance(row, PortForward)
+    if is_shared:
+        routing_lock()
+    list(
+        LanNetwork.objects.select_for_update(no_key=True)
+        .filter(gateway=fields.get("gateway", row.gateway_id))
+        .values("pk")
+    )
 
 
 def _audited(row: LanRow) -> dict[str, Any]:

@@ -3,6 +3,7 @@
 Each function raises ``InvalidInputError``, which names the field.
 """
 
+import re
 from collections.abc import Callable, Iterable
 from ipaddress import IPv4Address, IPv4Interface, ip_network
 from typing import Any
@@ -12,7 +13,7 @@ from django.db.models import Q
 from apps.wan.engine import lan_values as values
 from apps.wan.engine.dhcp_options import check_option
 from apps.wan.engine.site_prefixes import containing
-from apps.wan.engine.zones import MAX_RULES, ZONES, parse_rule, ports_text
+from apps.wan.engine.zones import MAX_RULES, ZONES, ZoneRule, is_comment, parse_rule, rules_of
 from apps.wan.formats.gateway_spec import parse_unicast
 from apps.wan.formats.lan_spec import HELPERS, MAX_DOMAINS, MAX_HOSTS, MAX_NETWORKS, MAX_OPTIONS, MAX_SOURCES
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
@@ -21,10 +22,11 @@ from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortFo
 from apps.wan.selectors.shared_addresses import shared_addresses
 from apps.wan.specs.lan import site_prefixes
 from nfvportal.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
+from nfvportal.inputs.notations import list_items
 from nfvportal.inputs.records import address, prefix
-from nfvportal.inputs.values import parse_mac, parse_port_range, quoted
+from nfvportal.inputs.values import parse_mac, parse_port_ranges, quoted
 from nfvportal.inventory.models import Link, Site
-from nfvportal.lib.checks import choice_of, list_of
+from nfvportal.lib.checks import choice_of, list_of, text_of
 from nfvportal.lib.errors import InvalidInputError
 
 
@@ -87,10 +89,10 @@ def reservation_clean(row: DhcpReservation) -> None:
 def forward_clean(row: PortForward) -> None:
     """Check a port forward, apart from its conflicts with others."""
     row.name, row.target = values.parse_label("name", row.name), address(4)("target", row.target.strip())
-    first, last = parse_port_range("ports", row.ports)
-    row.ports, row.sources = ports_text(first, last), _each("sources", row.sources, prefix(4), MAX_SOURCES)
-    if row.target_port and first != last:
-        raise InvalidInputError("target_port", "must be empty for a range, which keeps its ports")
+    row.ports = ",".join(parse_port_ranges("ports", row.ports, 8))
+    row.sources = _each("sources", row.sources, prefix(4), MAX_SOURCES)
+    if row.target_port and not row.ports.isdecimal():
+        raise InvalidInputError("target_port", "must be empty for a range or list, which keeps its ports")
     site = row.gateway.site.name
     if not containing(row.target, known := site_prefixes([site])[site]):
         raise InvalidInputError(
@@ -128,24 +130,32 @@ def _helper(field: str, value: object) -> str:
 
 def policy_clean(row: ZonePolicy) -> None:
     """Check a zone policy. A rule may name a network that only some of its sites have."""
-    rules = []
-    for number, text in enumerate(list_of("rules", row.rules, 0, MAX_RULES, "rules"), 1):
+    lines, rules = [], list[ZoneRule]()
+    for text in list_of("rules", row.rules, 0, MAX_RULES, "rules"):
+        if is_comment(text):
+            lines.append(text_of("rules", " ".join(text.split()), 200))
+            continue
         try:
             rules.append(parse_rule("rules", text))
         except InvalidInputError as error:
-            raise InvalidInputError("rules", f"rule {number}: {error.limit}") from error
+            raise InvalidInputError("rules", f"rule {len(rules) + 1}: {error.limit}") from error
+        lines.append(str(rules[-1]))
     named = {name for rule in rules for name in rule.names("site")}
     stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
-    named -= {name for text in stored for name in parse_rule("rules", text).names("site")}
+    named -= {name for rule in rules_of(stored) for name in rule.names("site")}
     if unknown := named.difference(Site.objects.filter(name__in=named).values_list("name", flat=True)):
         number = next(at for at, rule in enumerate(rules, 1) if min(unknown) in rule.names("site"))
         raise InvalidInputError("rules", f"rule {number}: there is no site {quoted(min(unknown))}")
-    row.rules = list(map(str, rules))
+    row.rules = lines
 
 
 def _each(field: str, value: object, parse: Callable[[str, object], str], most: int) -> list[str]:
     """Return the different items of a list; a single text is a list of one."""
     listed = list_of(field, [value] if isinstance(value, str) else value or [], 0, most)
+    listed = [item for item in listed if not is_comment(item)]
+    if parse is not check_option:  # its values contain commas
+        words = [word for item in listed for word in list_items(re.sub(r" ?= ?", "=", str(item))) or [item]]
+        listed = list_of(field, words, 0, most)
     return list(dict.fromkeys(parse(field, item) for item in listed))
 
 

@@ -11,6 +11,7 @@ from apps.wan.models import MapEpoch, SitePair
 from apps.wan.services.announcements import announce_map
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs.gateway import described_pairs
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.events.services import event_publish
 from nfvportal.jobs.each import for_each
@@ -54,6 +55,7 @@ def maps_compare(pairs: Iterable[SitePair], *, reason: str, task: str) -> None:
     for_each(pairs, compare, task=task)
 
 
+@recorded("pair")
 def map_set(
     *, pair: SitePair, homes: Mapping[int, str], actor: AbstractBaseUser | AnonymousUser, reason: str = ""
 ) -> MapEpoch:

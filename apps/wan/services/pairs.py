@@ -31,6 +31,7 @@ from apps.wan.specs.gateway import (
 )
 from nfvportal.accounts.sealing import seal
 from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import Device, Link
@@ -47,6 +48,7 @@ EDITABLE = (
 )
 
 
+@recorded("pair")
 def pair_save(
     *,
     pair: SitePair,
@@ -112,8 +114,20 @@ def _pair_save(
     if stored and stored.name != saved.name:
         announce_removed(stored.name)
     announce_pair(saved)
-    defer(_affected_mark, [*_ends(saved, 1), *(_ends(stored, -1) if stored else ())])
+    ends = [*_ends(saved, 1), *(_ends(stored, -1) if stored else ())]
+    defer(_affected_mark, ends)
+    if not stored or _routed(stored) != _routed(saved):  # it takes the lock of all sites
+        defer(site_routes_refresh, [end.gateway_id for end in ends])
     return saved
+
+
+def _routed(pair: SitePair) -> tuple[object, ...]:
+    return (
+        pair.gateway_a_id,
+        pair.gateway_b_id,
+        pair.remote_prefixes,
+        {each.prefix for each in pair.subnets.all()},
+    )
 
 
 def _join(pair: SitePair, subnets: Sequence[Subnet], other: SitePair) -> Sequence[Subnet]:
@@ -129,6 +143,7 @@ def _join(pair: SitePair, subnets: Sequence[Subnet], other: SitePair) -> Sequenc
     return subnets or shared
 
 
+@recorded("other")
 def _follow(other: SitePair, saved: SitePair, actor: Actor) -> None:
     """Give another headquarters of the branch the Internet settings and subnets of a pair."""
     for name in INTERNET_FIELDS:
@@ -218,6 +233,7 @@ def pair_delete(*, pair: SitePair, actor: Actor) -> None:
         pairs_delete(pairs=[pair], actor=actor)
 
 
+@recorded(lambda pairs, **_: pairs)
 @transaction.atomic
 def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
     """Delete site pairs together, without keeping their links for reports."""
@@ -230,6 +246,7 @@ def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
         announce_removed(pair.name)
     SitePair.objects.filter(pk__in=[pair.pk for pair in pairs]).delete()
     defer(_affected_mark, ends)
+    defer(site_routes_refresh, [end.gateway_id for end in ends])
 
 
 def pair_fields(pair: SitePair) -> dict[str, Any]:
@@ -336,7 +353,6 @@ def _affected_mark(ends: list[_End]) -> None:
     is_host = Q(roles__contains=["wan.host"]) | Q(roles__contains=["lab.traffic"])
     hosts = Device.objects.order_by().filter(is_host, site__in={end.site_id for end in ends})
     with_standbys_mark({*added, *hosts.values_list("pk", flat=True), *_repaced(added)})
-    site_routes_refresh(added.keys())
     policy_users_mark(added.keys())
 
 

@@ -1,6 +1,7 @@
 """Checks that each port forward of a gateway has its public ports to itself."""
 
 from collections.abc import Iterator
+from itertools import product
 from typing import Final, Literal, NamedTuple
 
 from django.db.models import Q
@@ -62,12 +63,14 @@ def _owners(forward: PortForward) -> list[Device]:
 
 def _ports_check(forward: PortForward, owner: Device) -> None:
     uses = [use for use in _uses(owner) if use.forward != forward]
-    if len({use.forward for use in uses if use.forward}) >= MAX_FORWARDS // 2:
+    if (
+        len({(use.forward, use.ports) for use in uses if use.forward}) + len(forward.port_ranges)
+        > MAX_FORWARDS // 2
+    ):
         raise InvalidInputError(
             "", f"{owner} can have at most {MAX_FORWARDS // 2:,} port forwards on its uplinks"
         )
-    ports = forward.port_range
-    for use in uses:
+    for use, ports in product(uses, forward.port_ranges):
         if (
             use.protocol in PROTOCOLS[forward.protocol]
             and use.ports[0] <= ports[-1]
@@ -100,4 +103,4 @@ def _uses(owner: Device) -> Iterator[_Use]:
     )
     for row in rows.select_related("gateway__site"):
         purpose = f"port forward {row} of {row.gateway.site.name}"
-        yield from (_Use(protocol, row.port_range, purpose, row) for protocol in PROTOCOLS[row.protocol])
+        yield from (_Use(*each, purpose, row) for each in product(PROTOCOLS[row.protocol], row.port_ranges))

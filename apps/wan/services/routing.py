@@ -12,6 +12,7 @@ from apps.wan.services.bgp_sessions import alarm_key
 from apps.wan.services.site_routes import routing_lock, site_routes_refresh, with_peers_mark
 from nfvportal.accounts.sealing import seal
 from nfvportal.alarms.services import alarms_clear_where
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import Device
@@ -28,6 +29,7 @@ MAX_PUBLIC_ADDRESSES: Final = 32
 _DNS_NAME: Final = re.compile(r"(?=.{1,253}\Z)([a-z0-9][a-z0-9-]{0,62}\.)+[a-z][a-z0-9-]{0,62}\.?")
 
 
+@recorded("routing")
 def routing_save(*, routing: GatewayRouting, fields: Mapping[str, Any], actor: Actor) -> GatewayRouting:
     """Create or change the routing settings of a gateway.
 
@@ -42,6 +44,7 @@ def routing_save(*, routing: GatewayRouting, fields: Mapping[str, Any], actor: A
     return routing
 
 
+@recorded("neighbour")
 def neighbour_save(*, neighbour: BgpNeighbour, fields: Mapping[str, Any], actor: Actor) -> BgpNeighbour:
     """Create or change a BGP neighbour. Without ``password`` in the fields, the stored one stays.
 
@@ -72,6 +75,7 @@ def neighbour_save(*, neighbour: BgpNeighbour, fields: Mapping[str, Any], actor:
     return neighbour
 
 
+@recorded("row")
 def routing_delete(*, row: GatewayRouting | BgpNeighbour, actor: Actor) -> None:
     """Restore a gateway's default settings, or delete a neighbour and withdraw its prefixes."""
     with transaction.atomic():

@@ -10,7 +10,7 @@ from django.db.models import Q
 
 from apps.wan.engine.route_policy import Announcement, review
 from apps.wan.engine.site_prefixes import containing, summarise
-from apps.wan.engine.zones import parse_rule
+from apps.wan.engine.zones import rules_of
 from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, VirtualSubnet
 from apps.wan.models.lan import LanSettings, ZonePolicy
@@ -70,9 +70,7 @@ def policy_users_mark(gateway_ids: Collection[int]) -> None:
     policies = list(ZonePolicy.objects.filter(rules__icontains="site:"))
     sites = Device.objects.filter(pk__in=gateway_ids if policies else ()).values_list("site__name", flat=True)
     named = [
-        each
-        for each in policies
-        if any(parse_rule("", rule).names("site") & set(sites) for rule in each.rules)
+        each for each in policies if any(rule.names("site") & set(sites) for rule in rules_of(each.rules))
     ]
     if named:
         with_standbys_mark(

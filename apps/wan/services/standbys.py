@@ -16,6 +16,7 @@ from apps.wan.services.announcements import announce_pairs
 from apps.wan.specs.gateway import pairs_of_device
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.audit.journal import journal, recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.events.models import Event
 from nfvportal.events.services import event_publish
@@ -50,6 +51,7 @@ def _with_standbys_mark(device_ids: list[int]) -> None:
     devices_mark([*device_ids, *standbys.values_list("device", flat=True)])
 
 
+@recorded("standby")
 def standby_save(*, standby: Standby, actor: Actor) -> Standby:
     """Give a gateway a second one, change their addresses, or take the second one away.
 
@@ -74,7 +76,7 @@ def standby_save(*, standby: Standby, actor: Actor) -> Standby:
 def standby_add(*, standby: Standby, actor: Actor) -> tuple[Device, str]:
     """Save with a device that is called after the gateway; return it with the code by which a machine becomes it."""
     gateway = standby.gateway
-    with transaction.atomic():
+    with journal():
         named = {"name": f"{gateway.name}2", "site": gateway.site, "kind": DeviceKind.GATEWAY}
         device = Device.objects.filter(**named).first()  # one that was taken away before
         standby.device = device = device or entity_save(
@@ -84,6 +86,7 @@ def standby_add(*, standby: Standby, actor: Actor) -> tuple[Device, str]:
         return device, enrolment_open(device=device, actor=actor)
 
 
+@recorded("standby")
 def standby_delete(*, standby: Standby, actor: Actor) -> None:
     """Leave the addresses to the gateway's own system again.
 

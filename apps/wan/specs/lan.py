@@ -3,19 +3,19 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import filterfalse
+from itertools import chain, filterfalse
 
 from django.db.models import Q
 
 from apps.wan.engine.internet_policy import MODES
 from apps.wan.engine.lan_values import is_proxy_subnet, parse_range
 from apps.wan.engine.site_prefixes import containing, is_default_route
-from apps.wan.engine.zones import parse_rule
+from apps.wan.engine.zones import rules_of
 from apps.wan.formats.lan_spec import HEADQUARTERS, PROVIDERS, Dhcp, Dns, Forward, Host, LanSpec, Network
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.models import BgpNeighbour, SitePair, VirtualSubnet
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, PortForward
-from nfvportal.inventory.models import Site
+from nfvportal.inventory.models import Device, Site
 
 
 def counts_usage(settings: LanSettings | None, *, has_networks: bool) -> bool:
@@ -65,7 +65,7 @@ class LanSpecs:
         rows = LanSettings.objects.filter(gateway__in=gateway_ids).select_related("zone_policy")
         self._settings = {row.gateway_id: row for row in rows}
         policies = {row.zone_policy for row in self._settings.values() if row.zone_policy}
-        self._rules = {each.pk: tuple(parse_rule("rules", text) for text in each.rules) for each in policies}
+        self._rules = {each.pk: rules_of(each.rules) for each in policies}
         self._sites = site_prefixes(
             {name for rules in self._rules.values() for each in rules for name in each.names("site")}
         )
@@ -90,7 +90,7 @@ class LanSpecs:
         own = [each for network in networks for each in network.prefixes]
         served = [network.prefixes[0] for network in networks if network.has_dhcp]
         reserved = tuple(each for each in self._reservations[gateway_id] if containing(each.address, served))
-        relayed: dict[int, Forward] = {}
+        relayed: dict[int, list[Forward]] = {}
         for pair, spec in pairs:
             own += (
                 spec.branch_prefixes
@@ -103,7 +103,10 @@ class LanSpecs:
                     and pair.internet_access in MODES
                     and containing(each.target, spec.branch_prefixes)
                 ):
-                    relayed[each.pk] = replace(_forward(each), name=f"{each.name}@{pair.name}", via=PROVIDERS)
+                    relayed[each.pk] = [
+                        replace(one, name=f"{each.name}@{pair.name}", via=PROVIDERS)
+                        for one in _forwards(each)
+                    ]
         forwards = [each for each in self._forwards.get(gateway_id, ()) if containing(each.target, own)]
         rules = self._rules[row.zone_policy_id] if row and row.zone_policy_id else ()
         named = {name for each in rules for name in each.names("site")}
@@ -117,28 +120,28 @@ class LanSpecs:
             else Dns(),
             rules=rules,
             sites={name: prefixes for name, prefixes in self._sites.items() if name in named} or None,
-            forwards=(*map(_forward, forwards), *relayed.values()),
+            forwards=tuple(chain(*map(_forwards, forwards), *relayed.values())),
             proxy_addresses=tuple(sorted({each[:-3] for each in own if is_proxy_subnet(each)})),
             counts_usage=counts_usage(row, has_networks=bool(networks)),
             helpers=tuple(sorted(set(row.connection_helpers))) if row else (),
         )
 
 
+def unsupported_options(row: LanNetwork) -> list[str]:
+    """Return the DHCP options for which an older agent of the site would reject its whole spec."""
+    found = [each for each in row.dhcp_options if "\\" in each]
+    machines = Device.objects.filter(Q(pk=row.gateway_id) | Q(standby_for=row.gateway_id)) if found else ()
+    return found if any(each.is_agent_older((0, 11)) for each in machines) else []
+
+
 def _network(row: LanNetwork) -> Network:
     first, last = parse_range("dhcp_range", row.dhcp_range, row.address)
-    dhcp = Dhcp(first, last, row.lease_minutes, tuple(row.dhcp_options)) if row.has_dhcp else None
+    withheld = unsupported_options(row)
+    options = tuple(each for each in row.dhcp_options if each not in withheld)
+    dhcp = Dhcp(first, last, row.lease_minutes, options) if row.has_dhcp else None
     return Network(row.name, row.interface, row.address, row.zone, row.vlan or 0, row.address6, dhcp)
 
 
-def _forward(row: PortForward) -> Forward:
-    ports = row.port_range
-    return Forward(
-        row.name,
-        row.protocol,
-        ports[0],
-        ports[-1],
-        row.target,
-        row.target_port or 0,
-        tuple(row.sources),
-        row.via,
-    )
+def _forwards(row: PortForward) -> list[Forward]:
+    target = row.target, row.target_port or 0, tuple(row.sources), row.via
+    return [Forward(row.name, row.protocol, ports[0], ports[-1], *target) for ports in row.port_ranges]

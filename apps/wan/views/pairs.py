@@ -23,6 +23,7 @@ from apps.wan.services.standbys import standby_add, standby_delete, standby_save
 from apps.wan.specs.gateway import link_counts, probe_interval_ms
 from apps.wan.specs.hosts import host_files
 from nfvportal.accounts.access import Role, role_required, within_sites
+from nfvportal.accounts.drafts import page_form
 from nfvportal.inventory.enrolment import join_line, portal_url
 from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
@@ -80,21 +81,21 @@ def site_add(request: HttpRequest) -> HttpResponse:
     is_first = not gateways or "headquarters" in request.GET
     kind = FirstSiteForm if is_first else BranchForm
     many = BranchTableForm(request.POST, request.FILES) if "table" in request.POST else BranchTableForm()
-    form = kind(gateways, request.POST if request.POST and not many.is_bound else None)
+    form = page_form(request, lambda data: kind(gateways, None if many.is_bound else data))
     if many.is_valid() and len(many.bodies) > MAX_BRANCHES_AT_ONCE:
         assert isinstance(request.user, User)
         return redirect(f"/jobs/{branch_import_start(bodies=many.bodies, user=request.user).id}/")
     if many.is_valid() and (pairs := many.save(request.user)):
         lines = [(pair.gateway_a, join_line(portal_url(request), code)) for pair, code in pairs]
         return render(request, "wan/sites_added.html", {"lines": lines})
-    if form.is_valid() and (added := form.save(request.user)):
+    if request.method == "POST" and form.is_valid() and (added := form.save(request.user)):
         gateway, page, code = added
         shown = {"gateway": gateway, "page": page, "join_line": join_line(portal_url(request), code)}
         return render(request, "wan/site_added.html", shown)
     return render(
         request,
         "wan/site_add.html",
-        {"form": form, "many": many, "is_first": is_first, "has_gateways": bool(gateways)},
+        {"form": form, "many": many, "is_first": is_first},
     )
 
 

@@ -11,12 +11,13 @@ from django.utils.text import capfirst
 from apps.wan.engine.internet_policy import HEADQUARTERS
 from apps.wan.engine.lan_values import parse_range
 from apps.wan.engine.site_prefixes import containing
-from apps.wan.engine.zones import TRUSTED, ZoneRule, parse_rule
+from apps.wan.engine.zones import TRUSTED, ZoneRule, rules_of
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.models import GatewayRouting, SitePair
 from apps.wan.selectors.lan import LanStatus, Status
 from apps.wan.selectors.pair_lines import rate_text
 from apps.wan.specs.internet import effective_mode, uses_mode
+from apps.wan.views.wan_tab import gateway_panel, settings_panel, uplinks_panel
 from nfvportal.accounts.access import AnyUser, Role, has_role
 from nfvportal.inventory.models import Site
 from nfvportal.plugins import Cell, SitePanel, SiteTab
@@ -27,12 +28,12 @@ PRESETS: Final = (
     "Without a matching rule, trusted networks reach everything, Internet-only networks the Internet, and isolated "
     "networks nothing. Other sites reach only trusted networks and forwarded ports."
 )
-CHAIN_NOTE: Final = "A service chain at this site covers only the interface or VLAN that it is attached to."
+CHAIN_NOTE: Final = "A service chain at this site inspects the networks that its attachment point selects."
 TITLES: Final = {
+    "wan": "WAN",
     "networks": "Networks",
     "dhcp": "DHCP and DNS",
     "firewall": "Firewall",
-    "wan": "Headquarters",
     "usage": "Usage",
 }
 
@@ -67,7 +68,10 @@ class _Panels:
         if pairs := list(
             self._gateway.pairs_a.select_related("gateway_b__site").order_by("headquarters_rank", "pk")
         ):
+            yield "wan", uplinks_panel(self._gateway, can_edit=self._can_edit)
             yield "wan", self._headquarters(pairs)
+            yield "wan", settings_panel(pairs, can_edit=self._can_edit)
+        yield "wan", gateway_panel(self._gateway, can_edit=self._can_edit)
         yield from (("usage", each) for each in self._usage())
 
     def _link(self, text: str, path: str) -> Cell:
@@ -169,7 +173,7 @@ class _Panels:
 
     def _rules(self) -> SitePanel:
         status, policy = self._status, self._status.settings.zone_policy
-        rules = [parse_rule("", text) for text in (policy.rules if policy else ())]
+        rules = rules_of(policy.rules if policy else ())
         named = {name for rule in rules for name in rule.names("site")}
         sites = set(Site.objects.filter(name__in=named).values_list("name", flat=True))
         rows = [
@@ -271,7 +275,6 @@ class _Panels:
             note="Local fallback skips the headquarters' service chain." if has_fallback else "",
             warning=_headquarters_warning(pairs, report),
             actions=self._actions(
-                ("Edit Internet access", f"headquarters/{pairs[0].pk}/"),
                 ("Add backup headquarters", "headquarters/add/"),
             ),
         )

@@ -1,7 +1,8 @@
-"""The section ``diskwatch.disks`` of configuration files."""
+"""The section ``diskwatch.disks`` of configuration files, from which its edit pages follow too."""
 
 from django.db.models import QuerySet
 
+from nfvportal.accounts.access import Role
 from nfvportal.config.section import Data, Section
 from nfvportal_diskwatch.api import DiskSerializer
 from nfvportal_diskwatch.models import Disk
@@ -14,6 +15,8 @@ class Disks(Section):
     serializer = DiskSerializer
     key = ("device", "path")
     key_lookup = "device__name"
+    reads, writes = Role.VIEWER, Role.OPERATOR
+    site_paths = ("device__site",)
 
     def rows(self) -> QuerySet[Disk]:
         """Return all disks."""

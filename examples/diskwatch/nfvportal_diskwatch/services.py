@@ -8,11 +8,13 @@ from django.forms.models import model_to_dict
 
 from nfvportal.accounts.access import AnyUser
 from nfvportal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
+from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal_diskwatch.models import Disk
 
 
+@recorded("disk")
 @transaction.atomic
 def disk_save(disk: Disk, fields: Mapping[str, Any], actor: AnyUser | None) -> Disk:
     """Create or change a disk; the affected devices get a new spec after the commit."""

@@ -47,7 +47,18 @@ class SilenceSerializer(StrictModelSerializer):
 
     class Meta:
         model = Silence
-        fields = ("id", "reason", "site", "kinds", "starts_at", "ends_at", "created_by")
+        fields = (
+            "id",
+            "reason",
+            "site",
+            "kinds",
+            "starts_at",
+            "ends_at",
+            "created_by",
+            "tag",
+            "repeats",
+            "time_zone",
+        )
         read_only_fields = ("created_by",)
 
 

@@ -18,15 +18,14 @@ export function problemOf(row, isEnabled, nowS) {
   return nowS - row.reported_at_s > SILENT_S ? ["stale", "no data", `since ${clock(row.reported_at_s)}`] : null;
 }
 
-/** What a kind of table adds: sorters(), fillIn(element, row), update(element, row), stateOf(row, nowS) -> [state, word, why]. */
+/** What a kind of table adds: sorters(), update(element, row), stateOf(row, nowS) -> [state, word, why]. */
 export class DeviceTable {
   /**
    * Args: kind, "sensor" or "collector", names elements of the page; columns, [label, class] after the device and its
-   * state; ask(), a promise of rows; canOperate, whether this person may change them; nowS(), the portal's time;
-   * say(words, level) tells how a change ended.
+   * state; ask(), a promise of rows; canOperate, whether this person may change them; nowS(), the portal's time.
    */
-  constructor(kind, columns, ask, canOperate, nowS, say) {
-    Object.assign(this, { kind, columns, ask, canOperate, nowS, say, rows: [] });
+  constructor(kind, columns, ask, canOperate, nowS) {
+    Object.assign(this, { kind, columns, ask, canOperate, nowS, rows: [] });
     this.filter = new Filter(() => this.show(this.rows));
     this.refresh();
     setInterval(() => document.visibilityState === "visible" && this.refresh(), ASK_EVERY_MS);
@@ -56,26 +55,8 @@ export class DeviceTable {
     const cell = ([label, kind], ...children) => makeCell(label, kind, ...children);
     const element = make("tr", { role: "row", "data-device": row.device, [`data-${this.kind}`]: row.device }, make("th", { role: "rowheader", scope: "row" }, make("a", { href: `/devices/${row.device_id}/` }, row.device), make("div", { class: "small soft" }, row.site)),
       cell(["State"], stateChip("unknown"), make("div", { class: "small soft why" })), ...this.columns.map((column) => cell(column)));
-    if (this.canOperate) this.fillIn(element, row);
+    const href = `/config/objects/mptcp.${this.kind}s/add/?device=${encodeURIComponent(row.device)}`;
+    if (this.canOperate) element.cells[0].append(make("a", { class: "button button-small", href, "aria-label": `Edit the ${this.kind} of ${row.device}` }, "Edit"));
     return element;
-  }
-
-  /** Ask for a change; words(rows) tells what is done now. */
-  async tell(button, change, words) {
-    button.disabled = true;
-    try {
-      const rows = await change();
-      this.show(rows);
-      this.say(words(rows), "ok");
-    } catch (error) {
-      this.say(error, "error");
-    } finally {
-      button.disabled = false;
-    }
-  }
-
-  /** A button that sets what the row's fields say. */
-  button(row, attributes) {
-    return make("button", attributes, "Save", make("span", { class: "visually-hidden" }, ` the ${this.kind} of ${row.device}`));
   }
 }

@@ -87,10 +87,12 @@ export function showClasses(classes, links) {
 
 /** Make the switches work; options are those of the page. Failures go to fail(error). */
 export function openClassSwitches({ pairId }, classesOf, fail) {
-  async function save(element, fields) {
+  async function save(element, fieldsOf) {
     element.disabled = true;
     try {
-      await call("PATCH", `/api/v1/wan/site-pairs/${pairId}/`, fields, { headers: { "If-Match": "*" } });
+      // The page may be stale, and must not undo another user's change to the list.
+      const path = `/api/v1/wan/site-pairs/${pairId}/`;
+      await call("PATCH", path, fieldsOf(await call("GET", path)), { headers: { "If-Match": "*" } });
     } catch (error) {
       fail(error);
     } finally {
@@ -101,8 +103,8 @@ export function openClassSwitches({ pairId }, classesOf, fail) {
   find("#classes").addEventListener("click", ({ target }) => {
     const name = target.dataset.class;
     if (!name) return;
-    const wanted = classesOf().filter((each) => each.is_on !== (each.name === name)).map((each) => each.name);
-    save(target, { traffic_classes: wanted });
+    const isWanted = (each, stored) => (each.name === name ? !each.is_on : stored.traffic_classes.includes(each.name));
+    save(target, (stored) => ({ traffic_classes: classesOf().filter((each) => isWanted(each, stored)).map((each) => each.name) }));
   });
-  find("#classes").addEventListener("change", ({ target }) => save(target, { call_copies: target.value }));
+  find("#classes").addEventListener("change", ({ target }) => save(target, () => ({ call_copies: target.value })));
 }

@@ -10,7 +10,7 @@ import { showDisjointPaths } from "./disjoint_paths.js";
 import { openDrillForm, showDrills } from "./drills.js";
 import { announceWords, latestWords, showFailoverChart, showFailoverTable } from "./failovers.js";
 import { GoodputChart, GoodputHistory } from "./goodput.js";
-import { openInternetForm, showInternet } from "./internet.js";
+import { showInternet } from "./internet.js";
 import { showMap } from "./map_picture.js";
 import { STALE_AFTER_S, WanModel } from "./model.js";
 import { openProxySwitch, showProxy } from "./proxy.js";
@@ -156,7 +156,6 @@ openProxySwitch(options.pairId, () => model.proxy.is_on, (error) => fail("Could 
 openClassSwitches(options, () => model.classes, (error) => fail("Could not change QoS", failureWords(error)));
 openDrillForm();
 openReservations(options.pair);
-openInternetForm(options.pairId);
 find("#disjoint-switch")?.addEventListener("click", toggleDisjointPaths);
 setInterval(tick, 1000);
 addEventListener("livechange", tick);

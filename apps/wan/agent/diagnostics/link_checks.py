@@ -53,7 +53,7 @@ def check_uplink(name: str, target: str, router: str, *, pings_router: bool = Fa
     with Netlink() as netlink:
         interface = netlink.link(name)
     if interface is None:
-        fix = "Connect the adapter, or correct the interface's name in the inventory."
+        fix = "Connect the adapter, or choose Replace on the device's page to map its ports."
         return Result("uplink", "failed", f"Interface {name} does not exist.", fix)
     if not interface.is_up:
         return Result("uplink", "failed", f"{name} is disabled.", "Enable it in the network configuration.")

@@ -14,6 +14,7 @@ from apps.wan.engine.dhcp_options import (
     ROUTES,
     TEXT,
     TFTP_SERVER,
+    dnsmasq_text,
     dnsmasq_value,
     option_values,
     with_default_route,
@@ -153,7 +154,9 @@ def _option_lines(tag: str, options: Mapping[int, str]) -> Iterator[str]:
     # Boot firmware reads the header's fields file and siaddr, and not these two options.
     file, server = (options.get(code, "").removeprefix(TEXT) for code in (BOOT_FILE, TFTP_SERVER))
     if file:
-        yield f'dhcp-boot=tag:{tag},"{file}"' + (f",,{server}" if re.fullmatch(r"[\w.-]+", server) else "")
+        yield f"dhcp-boot=tag:{tag},{dnsmasq_text(file)}" + (
+            f",,{server}" if re.fullmatch(r"[\w.-]+", server) else ""
+        )
 
 
 def _ip(address: str) -> str:

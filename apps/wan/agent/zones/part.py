@@ -3,7 +3,9 @@
 import asyncio
 
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.agent.zones.preview import ended_connections
 from apps.wan.agent.zones.rules import TABLE, Site, zone_tables
+from apps.wan.formats.lan_spec import EndedConnections, LanSpec
 from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import RoleContext
 from nfvportal.linux.nftables import NftTable
@@ -24,9 +26,7 @@ class ZonesPart(Part):
         """Install the rules before the networks get their addresses."""
         state = self.state
         if state.is_new:
-            neighbours = [each.address for each in state.settings.bgp.neighbours]
-            peer = state.settings.standby.peer_address if state.settings.standby else ""
-            site = Site(state.settings.lan, state.specs_of(state.described), neighbours, peer)
+            site = self._site()
             self._texts = zone_tables(site), zone_tables(site, self._guard.table)
         with self.protecting():
             await asyncio.to_thread(self._install)
@@ -35,6 +35,16 @@ class ZonesPart(Part):
         """Remove the rules."""
         self._texts = "", ""
         await asyncio.to_thread(self._install)
+
+    async def preview(self, lan: LanSpec) -> EndedConnections:
+        """Return the open connections that other LAN settings would end."""
+        return await asyncio.to_thread(ended_connections, self._site(), lan)
+
+    def _site(self) -> Site:
+        state = self.state
+        neighbours = [each.address for each in state.settings.bgp.neighbours]
+        peer = state.settings.standby.peer_address if state.settings.standby else ""
+        return Site(state.settings.lan, state.specs_of(state.described), neighbours, peer)
 
     def _install(self) -> None:
         self._table.ensure(self._texts[0])

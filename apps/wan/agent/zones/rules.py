@@ -2,7 +2,7 @@
 
 Every packet is checked, and a reply against the mirrored rules, so that a change also ends open connections. A local
 network is recognised by its interface, which a host cannot forge. A proxied connection passes the input and output
-hooks instead of the forward hook, and has no interface on the side of the other site.
+hooks instead of the forward hook, and has no interface on the side of the other site. ``verdicts.py`` mirrors them.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -57,6 +57,14 @@ class Site:
     neighbours: Collection[str] = ()
     peer: str = ""
 
+    @property
+    def inside(self) -> list[str]:
+        """The prefixes that are not the Internet."""
+        known = {each for pair in self.pairs for each in (*pair.branch_prefixes, *pair.remote_prefixes)}
+        known.update(each for pair in self.pairs if pair.internet for each in pair.internet.remote_prefixes)
+        known.update(each for network in self.lan.networks for each in network.prefixes)
+        return [*PRIVATE, *(each for each in known if not is_default_route(each))]
+
 
 def zone_tables(site: Site, table: str = TABLE) -> str:
     """Return the tables; empty if nothing is restricted."""
@@ -110,12 +118,7 @@ class _Table:
         links = [link for pair in pairs for link in pair.links]
         interfaces = {link.interface for link in links}
         underlays = {link.tunnel.underlay for link in links if link.tunnel}
-        known = {each for pair in pairs for each in (*pair.branch_prefixes, *pair.remote_prefixes)}
-        known.update(each for pair in pairs if pair.internet for each in pair.internet.remote_prefixes)
-        known.update(each for network in lan.networks for each in network.prefixes)
-        yield prefix_set(
-            "inside", version, [*PRIVATE, *(each for each in known if not is_default_route(each))]
-        )
+        yield prefix_set("inside", version, self._site.inside)
         yield from (interface_set(zone, lan.devices(zone)) for zone in ZONES)
         yield interface_set("restricted", lan.devices(INTERNET_ONLY, ISOLATED))
         yield interface_set("networks", lan.devices(*ZONES))

@@ -23,7 +23,6 @@ from nfvportal.inputs.documents import write_document
 from nfvportal.inputs.text import read_text
 from nfvportal.inputs.values import split_list
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.netbox.forms import parse_roles
 from nfvportal.netbox.imports import source_read
 from nfvportal.netbox.mapping import Mapped
 from nfvportal.netbox.models import Source
@@ -160,3 +159,21 @@ def _described(options: dict[str, Any]) -> Source:
 
 def _skipped_text(mapped: Mapped) -> str:
     return "".join(f"Skipped {each['kind']} {each['name']}: {each['reason']}\n" for each in mapped.skipped)
+
+
+def parse_roles(text: str) -> dict[str, str]:
+    """Return the mapping in a text such as ``router=gateway, nfv-host=server``.
+
+    Raises:
+        InvalidInputError: of the field ``roles``.
+    """
+    roles: dict[str, str] = {}
+    for item in split_list("=".join(part.strip() for part in text.split("="))):
+        role, _, kind = item.partition("=")
+        if not role or not kind:
+            raise InvalidInputError(
+                "roles", "must be pairs of a role's slug and a kind, such as router=gateway"
+            )
+        if roles.setdefault(role, kind.lower()) != kind.lower():
+            raise InvalidInputError("roles", f"maps {role[:100]} to two kinds")
+    return roles

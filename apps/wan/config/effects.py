@@ -1,0 +1,68 @@
+"""Asks gateways which of their open connections a change of the LAN would end."""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from django.db.models import Q
+
+from apps.wan.formats.lan_spec import EndedConnections
+from apps.wan.selectors.lan import LanStatus
+from apps.wan.specs.gateway import gateway_specs
+from nfvportal.config.models import ChangeRecord
+from nfvportal.inputs.records import record
+from nfvportal.inventory.agent_messages import NoAnswerError, Question
+from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.lib import wire
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins import Cell, SitePanel
+
+MAX_ASKED: Final = 25
+_OF_GATEWAYS: Final = ("wan.networks", "wan.port_forwards", "wan.lan_settings")
+
+
+def ended_connections(records: Sequence[ChangeRecord]) -> list[Callable[[], SitePanel]]:
+    """Compute the changed specs; see ``Section.effects``."""
+    names = [each.key[0] for each in records if each.section in _OF_GATEWAYS]
+    policies = [each.object_id for each in records if each.section == "wan.zone_policies"]
+    rows = Device.objects.filter(Q(name__in=names) | Q(lan_settings__zone_policy__in=policies))
+    gateways = sorted(rows, key=lambda each: each.status != DeviceStatus.ONLINE)
+    asked = gateways[:MAX_ASKED]
+    lans = {
+        each.pk: (spec or {}).get("lan", {}) for each, spec in zip(asked, gateway_specs(asked), strict=True)
+    }
+    return [partial(_panel, lans, len(gateways) - len(asked))] if asked else []
+
+
+def _panel(lans: Mapping[int, Mapping[str, Any]], skipped_count: int) -> SitePanel:
+    questions, rows, unknown = {}, [], []
+    for gateway in Device.objects.filter(pk__in=lans):
+        lan = {
+            name: value for name, value in lans[gateway.pk].items() if name not in ("reservations", "leases")
+        }
+        active = gateway.standby.at_work if hasattr(gateway, "standby") else gateway
+        questions[gateway] = Question(
+            active, wire.PREVIEW_CHANGE, {"role": "wan.gateway", "spec": {"lan": lan}}
+        )
+    for gateway, question in questions.items():
+        try:
+            answer = record(EndedConnections)(f"the answer of {gateway}", question.answer())
+        except (NoAnswerError, InvalidInputError) as error:
+            unknown.append(str(error))
+            continue
+        if answer.is_partial:
+            unknown.append(f"{gateway} has more connections than it can list.")
+        names = {each["address"]: each["name"] for each in LanStatus(gateway).leases()}
+        for each in answer.ended:
+            ends = (f"{names[one]} ({one})" if names.get(one) else one for one in (each.client, each.server))
+            rows.append(list(map(Cell, (gateway.name, *ends, each.service, str(each.count)))))
+    if skipped_count:
+        unknown.insert(0, f"{skipped_count:,} more gateways were not asked.")
+    more = f" And {len(unknown) - 3} more." if len(unknown) > 3 else ""
+    return SitePanel(
+        "Open connections that would end",
+        ("Gateway", "Client", "Server", "Service", "Connections"),
+        rows,
+        empty="" if unknown else "None.",
+        warning=f"Unknown: {' '.join(unknown[:3])}{more}" if unknown else "",
+    )

@@ -1,0 +1,122 @@
+"""How services take part in the list of changes.
+
+A service names the rows that it is about to write. When the outermost ``journal`` block ends, their configuration
+sections tell what has changed, and that is stored as one change set in the same transaction.
+"""
+
+import inspect
+import json
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import wraps
+from pkgutil import resolve_name
+from typing import Any, ParamSpec, TypeVar
+
+from django.db import transaction
+from django.db.models import Model
+from django.http import HttpRequest, HttpResponse
+
+P = ParamSpec("P")
+T = TypeVar("T")
+MAX_WARNING_HEADERS = 5
+
+
+@dataclass(slots=True)
+class Origin:
+    """The way in of the current request, and the warnings about its changes."""
+
+    via: str
+    warnings: list[str] = field(default_factory=list)
+
+
+_origin: ContextVar[Origin | None] = ContextVar("origin", default=None)
+_recorder: ContextVar[Any] = ContextVar("recorder", default=None)
+
+
+@contextmanager
+def journal(actor: object = None, *, via: str = "", title: str = "") -> Iterator[Any]:
+    """Open a transaction whose changes form one change set; yield its ``config.recording.Recorder``."""
+    with transaction.atomic():
+        if recorder := _recorder.get():
+            yield recorder
+            return
+        origin = _origin.get() or Origin("")
+        # By name: sections build on the services that import this module.
+        recorder = resolve_name("nfvportal.config.recording:Recorder")(_name_of(actor), via, title)
+        token = _recorder.set(recorder)
+        try:
+            yield recorder
+        finally:
+            _recorder.reset(token)
+        if not transaction.get_rollback():
+            recorder.finish(origin.via)
+            origin.warnings += recorder.warnings
+
+
+def current_recorder() -> Any:
+    """Return the recorder of the open ``journal`` block, if there is one."""
+    return _recorder.get()
+
+
+def recorded(
+    rows: str | Callable[..., Iterable[Model]] = "", *, deletes: bool = False
+) -> Callable[[Callable[P, T]], Callable[P, T]]:
+    """Decorate a service with an argument ``actor`` or ``user``. A row that it returns may be a new one.
+
+    What the portal or an agent does by itself is not recorded.
+
+    Args:
+        rows: the argument that holds the row, or a function of all arguments that finds the rows.
+        deletes: also record the objects that the database deletes or changes with them.
+    """
+
+    def decorate(service: Callable[P, T]) -> Callable[P, T]:
+        signature = inspect.signature(service)
+
+        @wraps(service)
+        def run(*args: P.args, **kwargs: P.kwargs) -> T:
+            given, outer = signature.bind(*args, **kwargs).arguments, _recorder.get()
+            actor = _name_of(given.get("actor", given.get("user")))
+            if not (actor or (outer and outer.via)) or actor.startswith("agent of "):
+                return service(*args, **kwargs)
+            with nullcontext(outer) if outer else journal() as recorder:
+                recorder.actor = recorder.actor or actor
+                recorder.watch(rows(**given) if callable(rows) else [given.get(rows)], deletes=deletes)
+                result = service(*args, **kwargs)
+                recorder.add(
+                    [
+                        *(rows(**given) if callable(rows) else ()),
+                        result[0] if isinstance(result, tuple) else result,
+                    ]
+                )
+            return result
+
+        return run
+
+    return decorate
+
+
+def _name_of(actor: Any) -> str:
+    return actor if isinstance(actor, str) else "" if actor is None else str(actor.get_username())
+
+
+class OriginMiddleware:
+    """Notes how a request came in, and gives REST clients the warnings about their change."""
+
+    def __init__(self, get_response: Callable[[HttpRequest], HttpResponse]) -> None:
+        self._get_response = get_response
+
+    def __call__(self, request: HttpRequest) -> HttpResponse:
+        """Answer the request."""
+        origin = Origin({"api": "REST", "admin": "admin"}.get(request.path[1:].partition("/")[0], "page"))
+        token = _origin.set(origin)
+        try:
+            response = self._get_response(request)
+        finally:
+            _origin.reset(token)
+        if origin.warnings and origin.via == "REST" and response.status_code < 300:
+            texts = origin.warnings[:MAX_WARNING_HEADERS]
+            response.headers["Warning"] = ", ".join(f"299 - {json.dumps(text[:400])}" for text in texts)
+        return response

@@ -1,0 +1,253 @@
+"""Applies a user's edits: all or none, with that user's rights, and without overwriting anybody else's.
+
+Only the edited rows are locked, so that a page does not queue behind an import.
+"""
+
+import hashlib
+import json
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pkgutil import resolve_name
+from typing import Any, Final
+
+from django.core.exceptions import PermissionDenied
+from django.db import IntegrityError, OperationalError, connection, transaction
+from psycopg2.errorcodes import DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE
+
+from nfvportal.accounts.access import AnyUser
+from nfvportal.audit.journal import journal
+from nfvportal.conf.django_apps import disabled_app_conflict
+from nfvportal.config.entries import key_of
+from nfvportal.config.masks import masks_replaced, snapshot
+from nfvportal.config.models import ChangeRecord, ChangeSet
+from nfvportal.config.outcome import ConfigError, Problem, key_name
+from nfvportal.config.related import related_loaded
+from nfvportal.config.saving import REJECTIONS, causes_of
+from nfvportal.config.section import Data, Edit, FieldPath, Section, section_named
+from nfvportal.interfaces.contract import StateConflictError
+from nfvportal.inventory.bulk import bulk_changes
+from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins import SitePanel
+from nfvportal.plugins.registry import registry
+
+BUSY: Final = "An import or another user is changing the same objects or routes right now. Try again shortly."
+LOCK_WAIT_MS: Final = 3000
+
+
+@dataclass(slots=True)
+class Applied:
+    """What edits have changed, or would change. ``rows`` are the saved objects, by the position of their edit."""
+
+    records: list[ChangeRecord]
+    warnings: list[str] = field(default_factory=list)
+    rows: dict[int, Any] = field(default_factory=dict)
+    change_set: ChangeSet | None = None
+    effects: list[Callable[[], SitePanel]] = field(default_factory=list)
+    is_saved: bool = False
+
+    @property
+    def digest(self) -> str:
+        """A hash with which a user confirms exactly these changes."""
+        changes = ([each.section, each.key, each.before, masks_replaced(each.after)] for each in self.records)
+        text = "".join(sorted(json.dumps(each, sort_keys=True) for each in changes))
+        return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def edits_apply(
+    edits: Sequence[Edit],
+    user: AnyUser,
+    *,
+    title: str = "",
+    accept: Callable[[Applied], bool] = lambda _: True,
+    change_set: ChangeSet | None = None,
+    waits: bool = False,
+) -> Applied:
+    """Apply edits as one change set.
+
+    Args:
+        accept: called before the commit. If it returns false, all is rolled back and the result is a preview.
+        change_set: an earlier one to add to.
+        waits: wait for locks without a limit, as a job may.
+
+    Raises:
+        ConfigError: invalid input, or a conflict.
+        PermissionDenied: the user may not change one of the objects.
+    """
+    try:
+        with transaction.atomic():
+            with connection.cursor() as cursor:
+                cursor.execute("SET LOCAL lock_timeout = %s", [0 if waits else LOCK_WAIT_MS])
+            with journal(user, title=title) as recorder, bulk_changes():
+                recorder.change_set = change_set
+                run = _Run(edits, user, recorder)
+                run.execute()
+            warnings = list(dict.fromkeys([*run.warnings(), *recorder.warnings]))
+            applied = Applied(recorder.records, warnings, run.saved, recorder.change_set)
+            applied.is_saved = accept(applied)
+            if not applied.is_saved:
+                applied.effects = [
+                    each for name in effect_names(applied) for each in resolve_name(name)(applied.records)
+                ]
+                transaction.set_rollback(True)
+    except OperationalError as error:
+        if getattr(error.__cause__, "pgcode", "") not in (DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE):
+            raise
+        raise ConfigError([Problem(message=BUSY)]) from error
+    except IntegrityError as error:
+        raise ConfigError([Problem(message=disabled_app_conflict(error) or BUSY)]) from error
+    except ConfigError:
+        raise
+    except InvalidInputError as error:
+        raise ConfigError([Problem(field=error.field, message=error.limit)]) from error
+    return applied
+
+
+def effect_names(applied: Applied) -> list[str]:
+    """Return the ``Section.effects`` of the changed sections."""
+    names = set()
+    for record in applied.records:
+        kind = resolve_name(registry().config_sections[record.section])
+        if not kind.effect_fields or any(
+            record.before.get(name) != record.after.get(name) for name in kind.effect_fields
+        ):
+            names.add(kind.effects)
+    return sorted(names - {""})
+
+
+class _Run:
+    """Like a file's run, it tries what has failed again for as long as something else succeeds."""
+
+    def __init__(self, edits: Sequence[Edit], user: AnyUser, recorder: Any) -> None:
+        self._recorder = recorder
+        self._sections = {name: section_named(name, user) for name in {edit.section for edit in edits}}
+        for section in self._sections.values():
+            if not section.may_write(user):
+                raise PermissionDenied(f"you may not change a {section.noun}")
+        order = {name: at for at, name in enumerate(registry().config_sections, 1)}
+        self._pending = dict(
+            sorted(
+                enumerate(edits),
+                key=lambda each: order[each[1].section] * (-1 if each[1].values is None else 1),
+            )
+        )
+        self._names: dict[int, str] = {}
+        self.saved: dict[int, Any] = {}
+
+    def warnings(self) -> list[str]:
+        """Return those of the sections."""
+        return [text for section in self._sections.values() for text in section.warnings]
+
+    def execute(self) -> None:
+        """Write all edits, or raise ``ConfigError``."""
+        with ExitStack() as stack:
+            for name in sorted(self._sections):
+                stack.enter_context(self._sections[name].batch(len(self._pending)))
+            if problems := [
+                problem for at, edit in self._pending.items() for problem in self._lock(at, edit)
+            ]:
+                raise ConfigError(problems)
+            if (problems := self._write_all()) and (not self._set_aside() or self._write_all()):
+                raise ConfigError(problems)
+        for section in self._sections.values():
+            section.check()
+
+    def _lock(self, at: int, edit: Edit) -> list[Problem]:
+        """Lock an object, and return its conflicts."""
+        section = self._sections[edit.section]
+        self._names[at] = key_name(key_of(section, edit.values or edit.seen))
+        if edit.pk is None:
+            return []
+        rows = section.visible_rows().filter(pk=edit.pk)
+        list(
+            rows.model._base_manager.select_for_update(no_key=True).filter(pk=edit.pk).order_by().values("pk")
+        )
+        if (row := rows.first()) is None:
+            return [self._problem(at, "", "has been deleted")]
+        self._recorder.watch([row], deletes=edit.values is None)
+        now, wanted = snapshot(section, row), edit.values or {}
+        self._names[at] = key_name(key_of(section, now))
+        return [
+            self._problem(at, name, "has been changed since")
+            for name, seen in edit.seen.items()
+            if (name in wanted or edit.values is None) and now.get(name) not in (seen, wanted.get(name, seen))
+        ]
+
+    def _write_all(self) -> list[Problem]:
+        while True:
+            problems, count = [], len(self._pending)
+            for at, edit in list(self._pending.items()):
+                try:
+                    with transaction.atomic():
+                        self._write(at, self._sections[edit.section], edit)
+                except REJECTIONS as error:
+                    problems += [self._problem(at, *cause) for cause in causes_of(error)]
+                except StateConflictError as error:
+                    problems.append(self._problem(at, "", str(error)))
+                else:
+                    del self._pending[at]
+            if len(self._pending) in (0, count):
+                return problems
+
+    def _write(self, at: int, section: Section, edit: Edit) -> None:
+        row = None if edit.pk is None else section.rows().filter(pk=edit.pk).first()
+        if edit.values is None:
+            if row is not None:
+                if not section.is_prunable(row):
+                    raise InvalidInputError(
+                        "", section.warnings[-1] if section.warnings else "cannot be deleted"
+                    )
+                section.delete(row)
+            return
+        data = section.expand(row, _in_clear(section, row, edit.values) if row else edit.values)
+        with related_loaded(section, [data]):
+            fields = section.validate(row, data)
+        key = tuple(
+            "" if data.get(name) is None else str(section.normalise(name, data[name])) for name in section.key
+        )
+        if (other := row_by_key(section, key)) is not None and other != row:
+            raise InvalidInputError(section.key[-1], f"is already used by another {section.noun}")
+        self.saved[at] = saved = section.save(row, fields)
+        self._recorder.add([saved])
+        if section.by_site == "write" and not section.visible_rows().filter(pk=saved.pk).exists():
+            raise InvalidInputError("", "must be at one of the sites that your account is restricted to")
+
+    def _set_aside(self) -> bool:
+        """Free the values that pending objects may be about to exchange; return whether there are any."""
+        found = [
+            (section, edit.pk)
+            for edit in self._pending.values()
+            if edit.pk and (section := self._sections[edit.section]).swappable in (edit.values or ())
+        ]
+        for section, pk in found:
+            section.rows().filter(pk=pk).update(**{section.swappable: f"swap{pk}"})
+        return len(found) > 1
+
+    def _problem(self, at: int, field: str, message: str) -> Problem:
+        return Problem(section=self._pending[at].section, name=self._names[at], field=field, message=message)
+
+
+def row_by_key(section: Section, key: Sequence[str]) -> Any:
+    """Return the object with a key, if there is one."""
+    rows = section.rows_named([tuple(key)]) if all(part.isprintable() for part in key) else ()
+    return next((row for row in rows if key_of(section, section.represent(row)) == tuple(key)), None)
+
+
+def _in_clear(section: Section, row: Any, values: Data) -> Data:
+    """Return an update with the object's key, and with the stored secret for each mask."""
+    secrets: Data = {}
+    stored = snapshot(section, row, secrets)
+
+    def secret(path: FieldPath, mask: str) -> Any:
+        if not keeps_secret(section, stored, values, path, mask):
+            raise InvalidInputError(str(path[0]), "has a secret that must be entered again")
+        return secrets[mask]
+
+    return masks_replaced({name: stored[name] for name in section.key} | values, secret)
+
+
+def keeps_secret(section: Section, stored: Data, values: Data, path: FieldPath, mask: str) -> bool:
+    """Whether a mask in an update stands for a secret that the object still has in the same place and use."""
+    places: dict[FieldPath, str] = {}
+    masks_replaced(stored, places.setdefault)
+    return places.get(path) == mask and section.may_keep_secret(path, stored | values, stored)

@@ -1,0 +1,20 @@
+"""Celery tasks of the list of changes."""
+
+from celery import shared_task
+
+from nfvportal.changes.selectors import pending_devices
+from nfvportal.config.models import ChangeSet
+
+AT_ONCE = 200
+
+
+@shared_task(name="changes.settle")
+def settle() -> int:
+    """Note which changes all devices have applied, so that a later failure is not blamed on them."""
+    rows = (
+        ChangeSet.objects.filter(is_applied=False)
+        .exclude(job__isnull=False, job__finished_at=None)
+        .defer("plan")
+    )
+    pending = pending_devices(list(rows[:AT_ONCE]))
+    return rows.filter(pk__in=[pk for pk, devices in pending.items() if not devices]).update(is_applied=True)

@@ -1,0 +1,80 @@
+"""Values as people type them, for the fields of every serializer. Pages, REST and files all pass through here.
+
+A value that could be meant as it stands is never changed, so free text stays text.
+"""
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from django.core.exceptions import ValidationError
+from rest_framework import serializers
+
+from nfvportal.inputs.notations import is_address, list_items, with_prefix_length
+from nfvportal.inputs.quantities import has_unit, parse_quantity
+from nfvportal.inputs.values import parse_decimal
+from nfvportal.lib.errors import InvalidInputError
+
+_ADDRESS_FIELD: Final = re.compile("address|prefix|subnet|network")
+_NUMBERS: Final = (serializers.IntegerField, serializers.FloatField, serializers.DecimalField)
+
+
+def typed_data(fields: Mapping[str, Any], data: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a request body in the notation that its fields read.
+
+    Raises:
+        InvalidInputError: a number has a unit that does not fit its field.
+    """
+    return {name: _typed(name, fields[name], value) for name, value in data.items()}
+
+
+def model_default(field: Any) -> Any:
+    """Return the default of the column behind a field; ``None`` if there is none."""
+    model = getattr(getattr(field.parent, "Meta", None), "model", None)
+    columns = model._meta.fields if model else ()
+    return next((each.get_default() for each in columns if each.name == field.source), None)
+
+
+def _typed(name: str, field: Any, value: Any) -> Any:
+    if isinstance(field, serializers.ListField | serializers.ManyRelatedField) or (
+        isinstance(field, serializers.JSONField) and isinstance(model_default(field), list)
+    ):
+        return _list(name, field, value)
+    if not isinstance(value, str):
+        return value
+    if isinstance(field, serializers.ChoiceField) and value not in field.choices:
+        found = [key for key, label in field.choices.items() if _word(value) in (_word(key), _word(label))]
+        return found[0] if len(found) == 1 else value
+    if isinstance(field, _NUMBERS) and has_unit(name) and re.search(r"[0-9] ?[^\d\s.]+$", value):
+        return parse_quantity(name, value)
+    if isinstance(field, _NUMBERS[1:]) and "," in value:
+        return str(parse_decimal(name, value))
+    return with_prefix_length(value) if _ADDRESS_FIELD.search(name) else value
+
+
+def _word(value: object) -> str:
+    return re.sub(r"[\s_-]+", " ", str(value)).strip().casefold()
+
+
+def _list(name: str, field: Any, value: Any) -> Any:
+    """Split the items and drop comments, if they are addresses, or if the field accepts them only so."""
+    texts = [value] if isinstance(value, str) else value
+    if not texts or not isinstance(texts, list) or not all(isinstance(each, str) and each for each in texts):
+        return value
+    items = [item for text in texts for item in list_items(re.sub(r"(?:^|\s)#.*", "", text))]
+    if items and all(map(is_address, items)):
+        return items
+    if isinstance(field, serializers.ListField):
+        items = [_typed(name, field.child, item) for item in items]
+    lower = [item.lower() if isinstance(item, str) else item for item in items]
+    if not items or value == items == lower:
+        return value
+    return next((each for each in (value, items, lower) if _is_accepted(field, each)), value)
+
+
+def _is_accepted(field: Any, value: Any) -> bool:
+    with suppress(serializers.ValidationError, ValidationError, InvalidInputError):
+        field.run_validation(value)
+        return True
+    return False

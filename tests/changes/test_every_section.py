@@ -1,0 +1,218 @@
+"""Edits, reverts and rights, for an object of each section."""
+
+import json
+from functools import reduce
+
+import pytest
+from django.contrib.auth.models import User
+from django.urls import resolve
+
+from apps.wan.models.lan import LanNetwork
+from nfvportal.changes.edits import edits_apply, row_by_key
+from nfvportal.config.engine import sections_for
+from nfvportal.config.entries import key_of, stored_data
+from nfvportal.config.masks import snapshot
+from nfvportal.config.models import ChangeRecord, ChangeSet
+from nfvportal.config.outcome import ConfigError
+from nfvportal.config.section import Edit, object_url, section_named
+from nfvportal.config.services import config_export
+from nfvportal.inventory.seeds import seed_demo
+from nfvportal.plugins.registry import registry
+from tests.changes.conftest import restricted, revert_page
+from tests.nfvportal.route_rules import BY_SITE, REST
+from tests.plugins import test_app_configuration as filled
+from tests.support.configuration import apply, exported
+from tests.support.form_pages import FormPage
+from tests.support.people import session_client
+
+# Section -> the key of an object, a field, and two new values.
+CASES = {
+    "sites": ("spare", "title", "A", "B"),
+    "devices": ("spare", "note", "A", "B"),
+    "interfaces": ("spare e0", "router", "192.0.2.1", "192.0.2.2"),
+    "links": ("p4-m1", "provider", "A", "B"),
+    "recipients": ("noc", "delay_s", 5, 6),
+    "maintenance_windows": ("", "repeats", "daily", "weekly"),
+    "netbox_sources": ("netbox", "interval_s", 3600, 7200),
+    "automation_rules": ("", "description", "A", "B"),
+    "users": ("vera", "first_name", "A", "B"),
+    "wan.networks": ("lyon-gw guests", "lease_minutes", 5, 6),
+    "wan.site_pairs": ("branch-hq", "hold_max_s", 5, 6),
+    "wan.standby_gateways": ("lyon-gw", "router_id", 5, 6),
+    "wan.gateway_routing": ("gw-b", "public_addresses", "192.0.2.1", "192.0.2.2"),
+    "wan.bgp_neighbours": ("", "max_prefixes", 5, 6),
+    "wan.dhcp_reservations": ("", "name", "a", "b"),
+    "wan.port_forwards": ("", "name", "a", "b"),
+    "wan.zone_policies": ("spare", "name", "a", "b"),
+    "wan.lan_settings": ("lyon-gw", "domain", "a", "b"),
+    "chains.nf_types": ("spare", "title", "A", "B"),
+    "chains.attachment_points": ("wire", "lan_interface", "a", "b"),
+    "chains.rule_sets": ("open", "pause_s", 7, 8),
+    "chains.chains": ("spare", "title", "A", "B"),
+    "chains.signature_overrides": ("", "note", "A", "B"),
+    "mptcp.sensors": ("gw-a", "sampling_ratio", 5, 6),
+    "mptcp.collectors": ("flows", "ipfix_port", 5000, 6000),
+    "mptcp.subscriptions": ("", "kinds", "alarm", "connection_found"),
+    "cluster.clusters": ("odl", "name", "a", "b"),
+    "cluster.deployments": ("shared", "automatic_repairs", "relay", "protect"),
+    "cluster.clients": ("", "allows_nfs", [], None),
+    "cluster.route_protections": ("control", "extra_ms", 30, 40),
+    "slices.slices": ("meters", "title", "A", "B"),
+}
+# Where the address is not the section's name.
+ROUTES = {
+    **{name: f"inventory/{name}" for name in ("sites", "devices", "interfaces", "links")},
+    "recipients": "notifications/recipients",
+    "maintenance_windows": "notifications/maintenance-windows",
+    "netbox_sources": "netbox/sources",
+    "automation_rules": "automation/rules",
+    "wan.standby_gateways": "wan/standbys",
+    "cluster.route_protections": "cluster/clusters/{pk}/protection",
+}
+
+
+def fill(tmp_path, user):
+    seed_demo(tmp_path, "branch+datacenter+control")
+    for each in (
+        filled.wan_fill,
+        filled.lan_fill,
+        filled.chains_fill,
+        filled.mptcp_fill,
+        filled.cluster_fill,
+    ):
+        each(user)
+    vpn = {"name": "vpn", "type": "vpn", "params": {"key": {"env": "S"}}}
+    apply(
+        {
+            "sites": [{"name": "spare", "tags": ["a"]}],
+            "devices": [{"name": "spare", "site": "hq", "kind": "host"}],
+            "interfaces": [{"device": "spare", "name": "e0"}],
+            "recipients": [{"name": "noc", "address": {"env": "A"}, "sites": ["hq"], "kinds": ["wan"]}],
+            "maintenance_windows": [
+                {
+                    "reason": "r",
+                    "tag": "a",
+                    "starts_at": "2030-01-01T01:00:30Z",
+                    "ends_at": "2030-01-01T02:00Z",
+                }
+            ],
+            "netbox_sources": [
+                {"name": "netbox", "url": "http://127.0.0.1:9", "token": {"env": "S"}, "roles": {"r": "host"}}
+            ],
+            "automation_rules": [
+                {"name": "r", "event": "alarms.opened", "action": "chains.apply", "arguments": {"chain": "c"}}
+            ],
+            "users": [{"name": "vera", "role": "viewer", "sites": ["hq"]}],
+            "wan.zone_policies": [
+                {"name": "spare", "rules": ["# Mail", "deny any to internet tcp:25 # <b>"]}
+            ],
+            "chains.nf_types": [filled.type_body(slug="spare")],
+            "chains.chains": [{"name": "spare", "rate_pps": 1, "nfs": [vpn]}],
+            "cluster.deployments": [{"name": "shared", "is_protected": False}],
+            "slices.slices": [filled.SLICE],
+            "secrets": {
+                "A": "mailto://noc:hunter22@127.0.0.1:9?to=noc@example.net&from=a@example.net",
+                "S": "5" * 40,
+            },
+        }
+    )
+
+
+def stale_save_loses_nothing(client, section, row, name, ours, theirs):
+    if section.editor:  # their own editors have their own tests
+        seen = snapshot(section, row)
+        edits_apply([Edit(section.name, row.pk, {name: ours}, seen)], section.actor)
+        with pytest.raises(ConfigError, match="changed since"):
+            edits_apply([Edit(section.name, row.pk, {name: theirs}, seen)], section.actor)
+        return
+    first, untouched, conflicting = (FormPage(client, object_url(section.name, row.pk)) for _ in range(3))
+    first.save(**{name: ours})
+    untouched.save()
+    if theirs is not None:
+        assert "Someone else has changed" in conflicting.send(**{name: theirs}).errors
+
+
+def walk(client, section, key, name, ours, theirs):
+    before, newest = config_export(), ChangeSet.objects.first()
+    row = row_by_key(section, key.split()) if key else section.rows().order_by("pk").first()
+    clear, secrets = stored_data(section, row), {}
+    snapshot(section, row, secrets)
+    assert client.get(f"/config/objects/{section.name}/?find=a").status_code == 200
+    assert client.get(object_url(section.name), follow=True).status_code == 200
+    stale_save_loses_nothing(client, section, row, name, ours, theirs)
+    (record,) = ChangeRecord.objects.filter(change_set__gt=newest)
+    assert list(record.after) == [name]
+    revert_page(client).confirm()
+    assert exported(section.name) == before[section.name]
+
+    FormPage(client, object_url(section.name, row.pk, delete="")).save()
+    without, page = exported(section.name), revert_page(client)
+    assert len(without) == len(before[section.name]) - 1
+    assert section.loses in page.text
+    asked = {
+        field: reduce(
+            lambda data, step: data[int(step) if step.isdecimal() else step], field.split("-")[2:], clear
+        )
+        for field in page.values
+        if field.startswith("secret-")
+    }
+    assert set(asked.values()) == set(secrets.values())
+    page.save(**asked)
+    assert config_export() == before
+    assert stored_data(section, row_by_key(section, key_of(section, clear))) == clear
+    revert_page(client).save()  # of that creation
+    assert exported(section.name) == without
+    records = json.dumps(list(ChangeRecord.objects.values("before", "after")))
+    assert not [each for each in secrets.values() if json.dumps(each)[1:-1] in records]
+
+
+@pytest.mark.slow
+def test_each_change_deletion_and_creation_is_reverted(db, tmp_path, subtests):
+    client = session_client("admin", is_superuser=True)
+    fill(tmp_path, user := User.objects.get())
+    for section in sections_for(user):
+        with subtests.test(section.name), filled.discarded():
+            walk(client, section, *CASES[section.name])
+
+
+@pytest.mark.parametrize("name", [name for name in registry().config_sections if name != "users"])
+def test_a_section_has_the_rights_of_its_rest_routes(name):
+    section = section_named(name, None)
+    path = f"/api/v1/{ROUTES.get(name, name.replace('.', '/').replace('_', '-'))}/"
+    written = f"{path}{{device}}/" if list(REST[path]) == ["GET"] else path
+    method = "POST" if "POST" in REST[written] else "PUT"
+    assert (section.reads, section.writes) == (REST[path]["GET"].role, REST[written][method].role)
+    assert (bool(section.by_site), section.by_site == "write") == (
+        f"GET {path}" in BY_SITE,
+        f"{method} {written}" in BY_SITE,
+    )
+    if section.by_site:
+        assert section.site_paths == resolve(path).func.cls.site_paths
+
+
+@pytest.mark.slow
+def test_pages_and_the_list_of_changes_enforce_them(admin, policy):
+    local, operator = restricted("admin", "shop"), session_client("operator")
+    FormPage(admin, object_url("wan.zone_policies", policy.pk)).add_row(
+        "rules", "deny", "any", "sites"
+    ).save()
+    shared = ChangeSet.objects.first().get_absolute_url()
+    for url, statuses in {
+        object_url("wan.zone_policies", policy.pk): (403, 403),
+        object_url("wan.networks", LanNetwork.objects.first().pk, delete=""): (403, 403),
+        "/config/objects/wan.zone_policies/": (403, 200),
+        "/config/objects/recipients/": (403, 403),
+        shared: (404, 200),
+        f"{shared}revert/": (404, 403),
+    }.items():
+        assert (local.get(url).status_code, operator.get(url).status_code) == statuses, url
+    assert admin.get(object_url("users")).status_code == 403
+    for url in ("/config/changes/", "/api/v1/config/changes/", "/config/objects/wan.networks/"):
+        text = local.get(url).text
+        assert ("shop-gw" in text, "depot" in text, "deny" in text) == (True, False, False)
+    window = FormPage(local, object_url("maintenance_windows"))
+    assert "depot" not in window.page
+    assert "restricted" in window.send(reason="r", site="depot", ends_at="2099-01-01T00:00").errors
+    window.save(site="shop")
+    revert_page(local).save()
+    assert exported("maintenance_windows") == []

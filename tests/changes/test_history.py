@@ -1,0 +1,91 @@
+"""The list of changes, and reverts."""
+
+import pytest
+from django.contrib.auth.models import User
+from django.db.models import F
+
+from apps.wan.models import SitePair
+from nfvportal.changes import revert
+from nfvportal.changes.tasks import settle
+from nfvportal.config.models import ChangeSet
+from nfvportal.config.services import config_diff, config_export
+from nfvportal.interfaces.contract import Caller
+from nfvportal.interfaces.services import action_run
+from nfvportal.inventory.desired_states import devices_reconcile
+from nfvportal.inventory.models import DesiredState
+from nfvportal.inventory.site_removal import site_remove
+from nfvportal.jobs.models import Job
+from nfvportal.jobs.runner import run_job
+from tests.changes.conftest import revert_page
+from tests.support.configuration import apply
+from tests.wan.test_lan import CAMERA, add, change, device, state_report
+
+pytestmark = pytest.mark.slow
+API = "/api/v1/config/changes/"
+
+
+def test_every_way_in_is_listed_with_only_its_changed_fields(admin):
+    change(admin, f"site-pairs/{SitePair.objects.get().pk}", traffic_classes=["voice"])
+    Device.objects.update(status="online")
+    state_report(links=[{"name": "shop-wan2", "state": "up", "direction": "", "since_s": 1}])
+    action_run(
+        "wan.move_class", {"link": "shop-wan2", "traffic_class": "voice"}, Caller(None, via="rule calls")
+    )
+    config_diff({"sites": [{"name": "never"}]}, actor="ci")
+    apply({"sites": [{"name": "shop", "title": "<b>"}, {"name": "other"}]})
+    rows = admin.get(f"{API}?site=shop").json()["results"]
+    assert [row["via"] for row in rows] == ["file", "rule calls", "REST", "page"]
+    assert [[each["after"] for each in row["records"]] for row in rows[:3]] == [
+        [{"title": "<b>"}],
+        [{"class_avoids": ["voice=shop-wan1"]}],
+        [{"traffic_classes": ["voice"]}],
+    ]
+    for query, count in {
+        "site=other": 1,
+        "user=ci": 1,
+        "since=2099-01-01T00:00": 0,
+        "site=nowhere": 0,
+    }.items():
+        assert len(admin.get(f"/config/changes/?{query}").context["changes"]) == count
+    assert "<ins>&lt;b&gt;</ins>" in admin.get("/config/changes/").text
+
+
+def test_a_change_is_applied_only_once_its_devices_report_that(admin):
+    def state():
+        return admin.get(API).json()["results"][0]["state"]
+
+    assert state() == "applying"
+    devices_reconcile()
+    assert (settle(), state()) == (0, "offline")
+    DesiredState.objects.update(applied_revision=F("revision"), applied_ok=False)
+    assert state() == "failed"
+    DesiredState.objects.update(applied_ok=True)
+    assert (state(), settle()) == ("applied", 1)
+    DesiredState.objects.update(applied_ok=False)
+    assert state() == "applied"
+
+
+def test_a_revert_stops_at_a_later_edit_of_the_same_field_or_a_later_dependent(admin):
+    added, path = ChangeSet.objects.first(), f"site-pairs/{SitePair.objects.get().pk}"
+    change(admin, path, hold_max_s=5)
+    first = ChangeSet.objects.first()
+    change(admin, path, hold_max_s=6)
+    assert "Site pair shop: Maximum hold-down: has been changed since" in revert_page(admin, first).errors
+    revert_page(admin).save()
+    change(admin, path, probe_multiplier=9)
+    assert admin.post(f"{API}{first.pk}/revert/", {}, "application/json").status_code == 200
+    assert SitePair.objects.values_list("hold_max_s", "probe_multiplier").get() == (60, 9)
+    change(admin, path, probe_multiplier=3)
+    add(admin, "port-forwards", **CAMERA)
+    assert "shop-gw:camera: was added later" in revert_page(admin, added).errors
+
+
+def test_a_removed_site_returns_in_a_job(admin, policy, monkeypatch):
+    monkeypatch.setattr(revert, "MAX_INLINE", 3)
+    add(admin, "port-forwards", via="headquarters", **CAMERA)
+    before = config_export()
+    site_remove(site=device().site, actor=User.objects.get(), check=lambda _: None)
+    page = revert_page(admin)
+    assert "shop-gw returns without its enrolment" in page.text
+    run_job(page.confirm().location.split("/")[2])
+    assert config_export() == before, Job.objects.get().error

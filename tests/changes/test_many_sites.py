@@ -1,0 +1,114 @@
+"""Staged changes without agents, and maintenance by tag. ``tests/shop/test_changes.py`` has real agents."""
+
+import re
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from django.db.models import F
+
+from nfvportal.alarms.models import Alarm
+from nfvportal.changes import bulk, rollout
+from nfvportal.config.models import ChangeSet
+from nfvportal.inventory.desired_states import devices_reconcile
+from nfvportal.inventory.models import DesiredState, Device, Site
+from nfvportal.jobs.models import Job
+from nfvportal.jobs.runner import run_job
+from nfvportal.lib import wire
+from nfvportal.notices.models import Silence
+from nfvportal.notices.recurrence import occurrences
+from tests.changes.conftest import SHOP, revert_page
+from tests.support.configuration import apply, exported
+from tests.support.form_pages import FormPage
+from tests.wan.test_lan import branch_add, device, lan_of
+
+
+def roll_out(page, monkeypatch, after_stage=lambda: None):
+    def answer(*arguments):
+        save(*arguments)
+        devices_reconcile()
+        DesiredState.objects.update(applied_revision=F("revision"), applied_ok=True)
+        after_stage()
+
+    save = rollout._save
+    monkeypatch.setattr(rollout, "_save", answer)
+    monkeypatch.setattr(rollout, "SETTLE_S", 0)
+    devices_reconcile()
+    Device.objects.update(status="online")
+    page.save(pause_s=0)
+    run_job(str(Job.objects.get().pk))
+    return Job.objects.get()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("harm", "error"),
+    [
+        (lambda: DesiredState.objects.update(applied_revision=None), "depot-gw has not applied"),
+        (
+            lambda: DesiredState.objects.update(applied_ok=False, applied_error=wire.ROLLED_BACK),
+            "rolled the change back",
+        ),
+        (lambda: Device.objects.update(status="offline"), "depot-gw has gone offline"),
+        (
+            lambda: Alarm.objects.create(kind="wan.lan_fault", lasts=True, device_id=device("depot-gw").pk),
+            "New alarm",
+        ),
+    ],
+)
+def test_a_site_that_gets_worse_stops_the_later_stages(admin, monkeypatch, harm, error):
+    branch_add(admin, "depot", 12)
+    page = FormPage(admin, "/sites/change/?what=wan.site_pairs:qos&sites=shop&sites=depot")
+    job = roll_out(page.send(traffic_classes="voice", traffic_classes_mode="add"), monkeypatch, harm)
+    assert re.search(f"stage 1 of 2.*{error}", job.error)
+    assert [each["traffic_classes"] for each in exported("wan.site_pairs")] == [["voice"], []]
+
+
+@pytest.mark.slow
+def test_a_shared_policy_is_staged_as_a_copy_despite_an_earlier_alarm(admin, policy, monkeypatch):
+    monkeypatch.setattr(bulk, "MAX_TRIED", 1)
+    Alarm.objects.create(kind="wan.lan_fault", lasts=True, device_id=device().pk)
+    page = (
+        FormPage(admin, f"{SHOP}/policies/{policy.pk}/")
+        .add_row("rules", "deny", "any", "sites")
+        .save(copy_name="next")
+    )
+    assert len(lan_of().rules) == 1
+    job = roll_out(FormPage(admin, page.location), monkeypatch)
+    assert (job.error, len(lan_of().rules), len(lan_of("depot-gw").rules)) == ("", 2, 2)
+    Job.objects.update(state="queued", finished_at=None)  # as after a crash
+    run_job(str(job.pk))
+    assert (Job.objects.get().state, ChangeSet.objects.first().records.count()) == ("succeeded", 2)
+    revert_page(admin).save()
+    assert policy.users.count() == 2
+
+
+@pytest.mark.parametrize(
+    ("repeats", "first", "expected"),
+    [
+        ("", "03-12", ["03-12 21"]),
+        ("weekly", "03-26", ["03-26 21", "04-02 20", "04-09 20", "04-16 20", "04-23 20"]),
+        ("monthly", "01-08", ["03-12 21", "04-09 20"]),
+        ("monthly", "01-31", ["02-28 21", "03-28 21", "04-25 20"]),
+    ],
+)
+def test_a_window_recurs_at_its_local_time(repeats, first, expected):
+    start = datetime.fromisoformat(f"2030-{first}T21:00Z")
+    period = datetime(2030, 3, 1, tzinfo=UTC), datetime(2030, 4, 28, tzinfo=UTC)
+    found = occurrences(start, start + timedelta(hours=4), repeats, "Europe/Paris", *period)
+    assert [f"{each:%m-%d %H}" for each, _ in found] == expected
+
+
+def test_a_window_covers_the_sites_of_its_tag(db):
+    times = {"starts_at": "2020-01-01T23:00Z", "ends_at": "2020-01-02T01:00Z", "repeats": "daily"}
+    apply(
+        {
+            "sites": [{"name": "a", "tags": "North, shop"}, {"name": "b"}],
+            "maintenance_windows": [{"reason": "r", "tag": "north", **times}],
+        }
+    )
+    (window,) = Silence.objects.during(at := datetime(2030, 5, 5, tzinfo=UTC), at)
+    assert [window.covers(Alarm(kind="wan.lan_fault", site_id=site.pk)) for site in Site.objects.all()] == [
+        True,
+        False,
+    ]
+    assert Silence.objects.during(window.ends_at, window.ends_at) == []

@@ -1,0 +1,93 @@
+"""The guided tasks of a site."""
+
+import pytest
+from django.test import Client
+
+from apps.wan.models import Standby, TunnelEnd, WanLink
+from apps.wan.specs.gateway import gateway_spec
+from nfvportal.config.section import object_url
+from nfvportal.config.services import config_export
+from nfvportal.inventory.models import Link
+from nfvportal.inventory.services import device_authenticate, device_token_rotate
+from tests.changes.conftest import SHOP, revert_page
+from tests.support.configuration import apply
+from tests.support.form_pages import FormPage
+from tests.wan.branches import device_make
+from tests.wan.test_lan import GUESTS, add, device, lan_of, pairs_of
+
+pytestmark = pytest.mark.slow
+
+
+def underlays():
+    return {name: sorted(link.tunnel.underlay for link in pair.links) for name, pair in pairs_of().items()}
+
+
+def test_an_uplink_reaches_every_headquarters_and_is_removed_and_restored(admin):
+    end = device_make("dc", "dc-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()
+    FormPage(admin, f"{SHOP}/headquarters/add/").save(endpoint=end.pk)
+    page = FormPage(admin, f"{SHOP}/uplinks/add/")
+    assert "carries the network lan" in page.send(interface="lan0", capacity_bps=100).errors
+    assert "an uplink already" in page.send(interface="wan1").errors
+    page.save(interface="wan3")
+    assert underlays() == {name: ["wan1", "wan2", "wan3"] for name in ("shop", "shop-dc")}
+    url = f"{SHOP}/uplinks/{Link.objects.get(name='shop-wan3').pk}/"
+    FormPage(admin, url).save(upload_bps=10)
+    assert (
+        list(Link.objects.filter(a__name="wan3").values_list("capacity_bps", "upload_bps"))
+        == [(10**8, 10**7)] * 2
+    )
+    apply({"wan.site_pairs": [{"name": "shop", "class_avoids": ["other=shop-wan3"]}]})
+    before = config_export()
+    FormPage(admin, f"{url}?delete").save()
+    assert underlays() == {name: ["wan1", "wan2"] for name in ("shop", "shop-dc")}
+    revert_page(admin).save()
+    assert config_export() == before
+
+
+@pytest.mark.parametrize("new", ["eth0 eth1 eth2 eth3", "lan1 lan0 wan2 wan1", "wan1 lan1 lan0 wan2"])
+def test_a_replacement_maps_every_port(admin, new):
+    add(admin, "networks", **GUESTS | {"interface": "lan1", "vlan": None})
+    for name in ("lan0", "eth2"):
+        device().interfaces.create(name=name)
+    before, names = config_export(), new.split()
+    ports = dict(zip(("port_lan0", "port_lan1", "port_wan1", "port_wan2"), names, strict=True))
+    page = FormPage(admin, f"/devices/{device().pk}/replace/").send(**ports).confirm()
+    assert "/join/" in page.text
+    assert [each.interface for each in lan_of().networks] == names[:2]
+    assert [link.tunnel.underlay for link in pairs_of()["shop"].links] == names[2:]
+    revert_page(admin).save()
+    assert config_export() == before
+
+
+def test_a_revoked_gateway_loses_its_keys_and_keeps_its_settings(admin):
+    token, second = (
+        device_token_rotate(device=device(), actor=None),
+        device_make("shop", "shop-gw2", "wan.gateway"),
+    )
+    told = {str(device().pk): {"is_active": True, "public_key": "B" * 59 + "=", "at_s": 1}}
+    Standby.objects.create(gateway=device(), device=second, addresses=["lan0=10.11.1.1/24"], told=told)
+    for row in WanLink.objects.all():
+        TunnelEnd.objects.create(wan_link=row, device=device(), public_key="A" * 43 + "=", is_up=True)
+    before, probe = config_export(), pairs_of("hq-gw")["shop"].probe
+    FormPage(admin, f"/devices/{device().pk}/revoke/").save(is_sure="on")
+    assert (device_authenticate(token), device().enrol_hash, config_export()) == (None, None, before)
+    assert [link.tunnel.peer_key for link in pairs_of("hq-gw")["shop"].links] == ["", ""]
+    assert pairs_of("hq-gw")["shop"].probe != probe
+    assert gateway_spec(second)["twin"]["peer_key"].startswith("MCowBQYDK2Vu")
+    assert "cannot be reverted" in revert_page(admin).errors
+
+
+def test_a_role_is_added_without_enrolling_again(admin):
+    token = device_token_rotate(device=device(), actor=None)
+    FormPage(admin, object_url("devices", device().pk, part="roles")).save(
+        roles=["wan.gateway", "mptcp.sensor"]
+    )
+    assert device_authenticate(token).roles == ["wan.gateway", "mptcp.sensor"]
+
+
+def test_a_superuser_adds_a_user_who_can_log_in(admin_client):
+    page = FormPage(admin_client, object_url("users"))
+    assert "too short" in page.send(name="vera", role="viewer", password="short").errors
+    page.save(password="a long passphrase")
+    assert Client().login(username="vera", password="a long passphrase")
+    assert "already used" in page.load().send(name="vera", password="a long passphrase").errors
