@@ -53,7 +53,7 @@ class GuardedAdmin(admin.ModelAdmin[Any]):
 
     def get_form(self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any) -> Any:
         """Return a form that is never valid, if the request is stale."""
-        form = super().get_form(request, obj, change, **kwargs)
+        form = super().get_form(request, obj, change=change, **kwargs)
         if obj is None or VERSION not in request.POST or request.POST[VERSION] == self._version(obj):
             return form
         return type(form.__name__, (form,), {"clean": _reject})

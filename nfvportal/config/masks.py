@@ -24,9 +24,7 @@ def snapshot(section: Section, row: Any, secrets: dict[str, Any] | None = None) 
 
     def walk(value: Any, path: FieldPath) -> Any:
         if path and value and value is not True and _is_secret(section, path, value):
-            digest = salted_hmac(
-                f"{section.name} {row.pk}", json.dumps(value), algorithm="sha256"
-            ).hexdigest()
+            digest = salted_hmac(f"{section.name} {row.pk}", _text_of(value), algorithm="sha256").hexdigest()
             mask = f"(secret {digest[:6]})"
             if secrets is not None:
                 secrets[mask] = value
@@ -48,6 +46,13 @@ def masks_replaced(data: Data, replace: Callable[[FieldPath, str], Any] = lambda
         return replace(path, value) if is_mask(value) else _mapped(value, path, walk)
 
     return dict(walk(data, ()))
+
+
+def _text_of(secret: Any) -> str:
+    try:
+        return json.dumps(secret)
+    except RecursionError:  # older releases stored a rule's arguments at any depth
+        return ""
 
 
 def _is_secret(section: Section, path: FieldPath, value: Any) -> bool:

@@ -11,6 +11,7 @@ from nfvportal.alarms.models import Alarm
 from nfvportal.audit.services import audit_record
 from nfvportal.automation.models import Match, Rule
 from nfvportal.automation.services import rule_delete
+from nfvportal.config.models import ChangeRecord
 from nfvportal.config.section import SystemActor
 from nfvportal.inventory.models import Device, SeedRecord
 from nfvportal.notices.models import Recipient, Silence
@@ -20,7 +21,7 @@ from nfvportal.supervise.errors import SuperviseError
 
 @transaction.atomic
 def app_purge(app: AppManifest, actor: SystemActor) -> None:
-    """Drop a loaded app's tables, and delete its alarms, permissions and the rules that use it. Safe to repeat.
+    """Drop a loaded app's tables, and delete its alarms, changes, permissions and rules that use it. Safe to repeat.
 
     Raises:
         SuperviseError: something still uses the app, or a migration cannot be reversed. Nothing was deleted.
@@ -36,6 +37,7 @@ def app_purge(app: AppManifest, actor: SystemActor) -> None:
     ContentType.objects.filter(app_label__in=labels).delete()
     prefix = f"{app.name}."
     Alarm.objects.filter(kind__startswith=prefix).delete()
+    ChangeRecord.objects.filter(section__startswith=prefix).delete()
     uses_app = Q(event__startswith=prefix) | Q(action__startswith=prefix) | Q(undo_event__startswith=prefix)
     for rule in Rule.objects.filter(uses_app):
         rule_delete(rule=rule, actor=actor)

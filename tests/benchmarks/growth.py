@@ -52,7 +52,7 @@ PAGES = {
     "admin_interfaces": "/admin/inventory/interface/",
     "admin_links": "/admin/inventory/link/",
     "admin_pair_form": "/admin/wan/sitepair/1/change/",
-    "admin_recipient_form": "/admin/notices/recipient/add/",
+    "admin_recipient_form": "/config/objects/recipients/add/",
     "metrics": "/metrics",
 }
 # What gateways would have reported. Its times lie ahead, so that it stays fresh while the pages are timed.

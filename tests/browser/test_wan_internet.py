@@ -31,16 +31,16 @@ def test_policy_is_saved_and_providers_appear(admin_page: Page, portal: WholePor
         page.locator("tbody a[href^='/wan/pairs/']").first.click()
         page.get_by_role("tab", name="Internet").click()
         expect(page.locator("#internet-summary")).to_contain_text("Unmanaged")
-        page.locator("#internet-site").select_option("local")
-        page.locator("#internet-backup").select_option("off")
+        page.get_by_role("link", name="Edit Internet access").click()
+        page.get_by_label("Internet access", exact=True).select_option("local")
+        page.get_by_label("Class", exact=True).first.select_option("backup")
+        page.get_by_label("Access", exact=True).first.select_option("off")
         page.get_by_label("Health check targets").fill("192.0.2.6, 192.0.2.7")
-        page.get_by_role("button", name="Save policy").click()
+        page.get_by_role("button", name="Save").click()
         expect(page.locator("#internet-summary")).to_contain_text("Backup traffic: off.")
         expect(page.locator("#providers tr", has_text="fiber")).to_contain_text(
             "No reply from 192.0.2.6, 192.0.2.7"
         )
         expect(page.locator("#providers tr", has_text="dsl")).to_contain_text("Active")
-        page.reload()
-        expect(page.locator("#internet-backup")).to_have_value("off")
     finally:
         portal.manage("shell", "--command", RESTORE)

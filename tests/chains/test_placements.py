@@ -121,7 +121,7 @@ def test_without_servers_there_is_none(client: Client) -> None:
     ("body", "field"),
     [
         ({"chains": ["gone"]}, "chains"),
-        ({"chains": "one"}, "chains"),
+        ({"chains": {"one": 1}}, "chains"),
         ({"weights": {"one": 0}}, "weights.one"),
         ({"weights": {"gone": 1}}, "weights"),
         ({"instance_cores": 2}, "instance_cores"),

@@ -12,7 +12,7 @@ from nfvportal.config.services import config_diff, config_export
 from nfvportal.interfaces.contract import Caller
 from nfvportal.interfaces.services import action_run
 from nfvportal.inventory.desired_states import devices_reconcile
-from nfvportal.inventory.models import DesiredState
+from nfvportal.inventory.models import DesiredState, Device
 from nfvportal.inventory.site_removal import site_remove
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job

@@ -44,7 +44,7 @@ def test_editing_keeps_the_password_and_never_shows_it() -> None:
     client.post("/cluster/add/", FIELDS | {"user": "root", "password": "s3cret"})
     url = f"/cluster/{Cluster.objects.get().pk}/edit/"
     page = client.get(url).content.decode()
-    assert "http://127.0.0.1:2379 http://127.0.0.2:2379" in page
+    assert "http://127.0.0.1:2379, http://127.0.0.2:2379" in page
     assert "s3cret" not in page
     assert client.post(url, FIELDS | {"user": "monitor"}).status_code == 302
     access = access_of(Cluster.objects.get())

@@ -125,22 +125,20 @@ def test_secrets_go_in_and_never_come_out() -> None:
         "endpoints": "https://[::1]:2379/, https://e:2379",
         "client_certificate": certificate,
     }
-    refused = client.post("/admin/cluster/cluster/add/", fields)
+    refused = client.post("/config/objects/cluster.clusters/add/", fields)
     assert "PEM format, match" in refused.content.decode()
     secrets = {"client_key": key, "user": "root", "password": " s3cret "}
-    assert client.post("/admin/cluster/cluster/add/", fields | secrets).status_code == 302
+    assert client.post("/config/objects/cluster.clusters/add/", fields | secrets).status_code == 302
     row = Cluster.objects.get()
     assert row.endpoints == ["https://[::1]:2379", "https://e:2379"]
-    assert (
-        client.post(f"/admin/cluster/cluster/{row.pk}/change/", fields | {"user": "root"}).status_code == 302
-    )
+    assert client.post(f"/cluster/{row.pk}/edit/", fields | {"user": "root"}).status_code == 302
     row.refresh_from_db()
     assert access_of(row).password == " s3cret ", "an empty one stays"
     told = client.get(f"{URL}{row.pk}/").content.decode() + str(AuditEntry.objects.values())
-    told += client.get(f"/admin/cluster/cluster/{row.pk}/change/").content.decode() + row.secrets_sealed
+    told += client.get(f"/cluster/{row.pk}/edit/").content.decode() + row.secrets_sealed
     assert "s3cret" not in told
     assert key.splitlines()[1] not in told
-    assert client.post(f"/admin/cluster/cluster/{row.pk}/change/", fields | {"user": ""}).status_code == 302
+    assert client.post(f"/cluster/{row.pk}/edit/", fields | {"user": ""}).status_code == 302
     row.refresh_from_db()
     assert access_of(row).password == "", "it goes with its user"
 

@@ -90,7 +90,7 @@ def test_the_most_there_can_be_are_taken_by_the_role(operator: Client) -> None:
     ("body", "field"),
     [
         ({}, "exporters"),
-        ({"exporters": "10.0.0.1"}, "exporters"),
+        ({"exporters": {"10.0.0.1": 1}}, "exporters"),
         ({"exporters": ["router"]}, "exporters"),
         ({"exporters": ["10.0.0.1/8"]}, "exporters"),
         ({"exporters": ["fe80::1%eth0"]}, "exporters"),

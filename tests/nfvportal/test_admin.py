@@ -5,7 +5,7 @@ from django.contrib import admin
 from django.contrib.auth.models import User
 from django.test import Client, RequestFactory
 
-from nfvportal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HISTORY = {"events.event", "inventory.desiredstate", "jobs.job", "wan.failoverevent", "wan.mapepoch"}
@@ -29,7 +29,8 @@ def test_history_is_to_look_at_even_for_superusers(admin_client: Client, admin_u
     pages = _read_only()
     assert set(pages) >= HISTORY
     for label, page in pages.items():
-        assert admin_client.get(f"/admin/{label.replace('.', '/')}/add/").status_code == 403, label
+        answer = admin_client.get(f"/admin/{label.replace('.', '/')}/add/")
+        assert answer.status_code == (302 if isinstance(page, MovedAdmin) else 403), label
         assert page.has_view_permission(request), label
         assert not page.has_change_permission(request), label
         assert not page.has_delete_permission(request), label

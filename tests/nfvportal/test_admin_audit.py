@@ -10,7 +10,6 @@ from django.forms import MultiWidget
 from django.test import Client
 
 from apps.chains.models import NfType
-from apps.cluster.models import Cluster
 from apps.wan.models import SitePair
 from nfvportal.accounts.access import sites_of
 from nfvportal.accounts.models import ApiToken
@@ -19,14 +18,11 @@ from nfvportal.accounts.services import api_token_authenticate, api_token_create
 from nfvportal.audit.models import AuditEntry
 from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface, Link, Site
-from nfvportal.notices.models import Recipient
-from nfvportal.notices.services import address_set
 from tests.support.people import session_client
 from tests.support.web import user_make
 
 pytestmark = pytest.mark.django_db
 PASSWORD = "quite a new secret"
-MAIL = "mailto://localhost?to=noc@example.net&from=portal@example.net"
 NEW_USER = {"password1": PASSWORD, "password2": PASSWORD, "usable_password": "true"}
 # Model -> a row that may go, a field to change, what it becomes, and what only its form for new ones asks for.
 CASES: dict[str, tuple[Any, str, str, dict[str, str]]] = {
@@ -37,13 +33,6 @@ CASES: dict[str, tuple[Any, str, str, dict[str, str]]] = {
     "inventory.interface": (lambda: _interface(_device()), "addresses", "10.9.0.1/24", {}),
     "inventory.link": (lambda: _link(), "provider", "Other", {}),
     "wan.sitepair": (lambda: SitePair.objects.get(), "probe_multiplier", "9", {}),
-    "cluster.cluster": (
-        lambda: Cluster.objects.create(name="c", endpoints=["http://[::1]:9"]),
-        "name",
-        "d",
-        {},
-    ),
-    "notices.recipient": (lambda: _recipient(), "delay_s", "60", {"new_address": MAIL}),
     "chains.nftype": (lambda: _nf_type(), "title", "Other", {"slug": "mine"}),
 }
 
@@ -61,13 +50,6 @@ def _device() -> Device:
 def _link() -> Link:
     ends = [_interface(device) for device in Device.objects.all()[:2]]
     return Link.objects.create(name="spare", kind="lan", a=ends[0], b=ends[1], capacity_bps=1)
-
-
-def _recipient() -> Recipient:
-    recipient = Recipient(name="noc")
-    address_set(recipient, address=MAIL, secret="")
-    recipient.save()
-    return recipient
 
 
 def _nf_type() -> NfType:

@@ -13,6 +13,7 @@ import pytest
 
 from nfvportal import __version__
 from tests.package.installation import CHECKOUT, Installation, locked_versions, run, uv
+from tests.support.form_pages import FormPage
 from tests.support.waiting import wait_until
 
 CAPTURE = Path(__file__).with_name("split-2-subflows.pcap")
@@ -143,6 +144,11 @@ def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installe
         disks = {"diskwatch.disks": [{"device": "nas", "path": "/", "limit_percent": 5}]}
         (change,) = send(browser, "POST", "config/diff/", disks)[1]["result"]["changes"]
         assert (change["name"], change["after"]) == ("nas:/", {"limit_percent": 5})
+        FormPage(browser, f"/config/objects/diskwatch.disks/{disk['id']}/").save(limit_percent="7 %")
+        newest, *earlier = browser.rows("/api/v1/config/changes/?section=diskwatch.disks")
+        assert (newest["records"][0]["after"], len(earlier)) == ({"limit_percent": 7}, 3)
+        FormPage(browser, f"/config/changes/{newest['id']}/revert/").confirm()
+        assert browser.rows("/api/v1/diskwatch/disks/")[0]["limit_percent"] == 0
         window = add_rule_and_window(browser)
 
     with installed.portal(NFV_APPS="cluster") as browser:

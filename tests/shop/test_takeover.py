@@ -180,3 +180,24 @@ def test_a_change_is_deployed_while_the_first_gateway_is_offline(operator, site)
         every_s=0.5,
     )
     assert not operator.browser.rows("/api/v1/audit/?action=inventory.event_rejected")
+
+
+def test_revoking_one_gateway_changes_the_sites_key_and_revoking_both_ends_its_tunnels(operator, site):
+    def revoke(name):
+        (row,) = (row for row in operator.browser.rows("/api/v1/inventory/devices/") if row["name"] == name)
+        operator.submit(f"/devices/{row['id']}/revoke/", is_sure="on")
+
+    def keys():
+        return {key for (key,) in operator.portal.ask("SELECT public_key FROM wan_tunnelend")}
+
+    def is_connected():
+        return seen_as(STAFF, SHOP.headquarters_host, "10.20.0.10", wait_s=3)
+
+    before = keys()
+    revoke(FIRST)
+    wait_until(
+        lambda: len(keys() ^ before) == 2 and is_connected(), "a new key works", every_s=0.5, within_s=120
+    )
+    revoke(SECOND)
+    operator.wait_applied("hq-gw")
+    assert not is_connected()

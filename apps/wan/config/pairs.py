@@ -27,6 +27,7 @@ from nfvportal.lib.checks import fields_of, list_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages import widgets
 from nfvportal.pages.form_layout import Step
+from nfvportal.pages.widgets import ListField
 
 MAX_INDEX = 255
 ROUTER_IDS = range(128, 256)
@@ -110,8 +111,10 @@ class SitePairs(Section):
         return schema
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
-        """Return rows for the lists."""
-        return rows.pair_rows(data.get("links", ()))
+        """Return rows for the lists, and show the default targets."""
+        targets = ListField(help_text="IPv4 addresses pinged through each provider.")
+        targets.widget.attrs["placeholder"] = f"Default: {', '.join(SitePair().default_targets)}"
+        return {**rows.pair_rows(data.get("links", ())), "internet_targets": targets}
 
     def page_of(self, row: SitePair) -> str:
         """Return the branch's page."""

@@ -1,5 +1,6 @@
 """What a gateway should do for its own site: networks, DHCP, DNS, zones and port forwards."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -16,7 +17,18 @@ from apps.wan.engine.lan_values import (
 from apps.wan.engine.zones import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule, ports_text
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS, MAX_ROUTED, MAX_SUBNETS
 from nfvportal.inputs.config_text import interface_of
-from nfvportal.inputs.records import OMIT, address, choice, items, or_empty, prefix, record, whole, word
+from nfvportal.inputs.records import (
+    OMIT,
+    address,
+    choice,
+    items,
+    or_empty,
+    pattern,
+    prefix,
+    record,
+    whole,
+    word,
+)
 from nfvportal.inputs.values import parse_mac
 from nfvportal.lib.checks import flag_of, object_of
 
@@ -179,7 +191,7 @@ class Ended:
 
     client: Annotated[str, address(4, 6)]
     server: Annotated[str, address(4, 6)]
-    service: Annotated[str, word(20)]
+    service: Annotated[str, pattern(re.compile(r"[a-z0-9:]{1,20}"), "a service such as tcp:443")]
     count: Annotated[int, whole(1, 2**31)]
 
 

@@ -3,7 +3,7 @@
 import { draftOf, isSame } from "./model.js";
 
 const CHAIN_FIELDS = [
-  ["title", "Title", (draft) => draft.title],
+  ["title", "Display name", (draft) => draft.title],
   ["attachment", "Attachment point", (draft) => draft.attachment],
   ["copy_of", "Copy of", (draft) => draft.copy_of],
   ["rate_pps", "Rate, packets/s", (draft) => draft.rate_pps],

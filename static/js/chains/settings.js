@@ -37,7 +37,7 @@ const ATTACHMENT_POINTS = JSON.parse(document.getElementById("attachment-points"
 
 const CHAIN_FIELDS = [
   { field: "name", label: "Name", parse: asText, get: (draft) => draft.name, set: (draft, name) => changeChain(draft, { name }), isOnlyNew: true, help: "Lowercase letters, digits and hyphens. Cannot be changed later." },
-  { field: "title", label: "Title", parse: asText, get: (draft) => draft.title, set: (draft, title) => changeChain(draft, { title }) },
+  { field: "title", label: "Display name", parse: asText, get: (draft) => draft.title, set: (draft, title) => changeChain(draft, { title }) },
   { field: "attachment", label: "Attachment point", choices: placesOf(ATTACHMENT_POINTS), get: (draft) => draft.attachment, set: (draft, attachment) => changeChain(draft, { attachment }), help: "The device whose traffic the chain takes. Required if there are several." },
   { field: "rate_pps", label: "Rate", unit: "packets/s", parse: asRate, get: (draft) => draft.rate_pps, set: (draft, rate) => changeChain(draft, { rate_pps: rate }), inputMode: "decimal" },
   { field: "slo_p99_ms", label: "p99 latency target", unit: "ms", parse: optionalNumber, get: (draft) => draft.slo_p99_ms, set: (draft, slo) => changeChain(draft, { slo_p99_ms: slo }), inputMode: "decimal", help: "Empty: no target." },

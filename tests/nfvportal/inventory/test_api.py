@@ -103,7 +103,7 @@ def test_places_are_on_earth(latitude: Any, client: Client) -> None:
     assert not Site.objects.filter(name="mars").exists()
 
 
-@pytest.mark.parametrize("roles", [{}, "wan.host", ["brew"], [["wan.host"]], None])
+@pytest.mark.parametrize("roles", [{}, "wan.host brew", ["brew"], [["wan.host"]], None])
 def test_odd_roles_are_refused(roles: Any, client: Client) -> None:
     path = f"devices/{Device.objects.get(name='gw-b').pk}/"
     assert _send(client, "PATCH", path, {"roles": roles}).status_code == 400

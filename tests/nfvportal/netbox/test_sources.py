@@ -16,6 +16,7 @@ from nfvportal.netbox.models import Source
 from nfvportal.netbox.schedule import schedule_sweep
 from tests.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, two_sites
 from tests.support.configuration import apply, assert_no_change, exported, rejected, traces
+from tests.support.form_pages import FormPage
 from tests.support.people import session_client, token_client
 
 pytestmark = pytest.mark.django_db
@@ -116,15 +117,13 @@ def test_cancelled_job_stops_reading(source, netbox, monkeypatch):
 def test_page_applies_what_it_previewed(netbox):
     two_sites(netbox)
     browser = session_client("admin")
-    form = {"name": "main", "url": netbox.url, "api_token": V1_TOKEN, "roles": "router = gateway"}
-    assert 'name="statuses" value="active"' in browser.get("/config/netbox/").text
-    wrong = browser.post("/config/netbox/", {**form, "url": "netbox"})
-    assert "must look like https://" in wrong.text
-    assert V1_TOKEN not in wrong.text
-    browser.post("/config/netbox/", form)
+    form = FormPage(browser, "/config/objects/netbox_sources/add/").add_row("roles", "router", "gateway")
+    assert form.values["statuses"] == ["active"]
+    assert "must look like https://" in form.send(name="main", url="netbox", token=V1_TOKEN).errors
+    assert V1_TOKEN not in form.page
+    form.save(url=netbox.url, token=V1_TOKEN)
     page = Source.objects.get().get_absolute_url()
-    assert 'value="router=gateway"' in browser.get(page).text
-    assert browser.post(page, {**form, "api_token": "", "statuses": "active, staged"}).status_code == 302
+    FormPage(browser, page).save(statuses="active, staged")
     assert Source.objects.values_list("token", "statuses").get() == (V1_TOKEN, ["active", "staged"])
     path = browser.post(f"{page}preview/")["Location"]
     work()

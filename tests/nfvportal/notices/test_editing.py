@@ -13,6 +13,7 @@ from nfvportal.accounts.models import SiteLimit
 from nfvportal.audit.models import AuditEntry
 from nfvportal.inventory.models import Site
 from nfvportal.notices.models import Notice, Recipient, Silence
+from tests.support.form_pages import FormPage
 from tests.support.people import session_client
 from tests.support.receivers import Mailbox
 from tests.support.receivers import mailbox as mailbox
@@ -112,18 +113,18 @@ def test_operators_plan_maintenance_for_their_sites_alone() -> None:
     ulm, bonn = Site.objects.create(name="ulm"), Site.objects.create(name="bonn")
     SiteLimit.objects.create(user=User.objects.get(username="otto"), site=ulm)
     body = {"reason": "new router", "starts_at": "2126-01-01T08:00", "ends_at": "2126-01-01T09:00"}
-    for site in ({}, {"site": bonn.pk}):
+    for site in ({}, {"site": "bonn"}):
         assert client.post("/alarms/silences/", body | site).status_code == 200, "the form says why not"
     for name in (None, "bonn"):
         answer = client.post(
             "/api/v1/notices/silences/", body | {"site": name}, content_type="application/json"
         )
         assert "must be one of the sites that your account is restricted to" in answer.content.decode()
-    assert client.post("/alarms/silences/", body | {"site": ulm.pk, "kinds": ["wan"]}).status_code == 302
+    assert client.post("/alarms/silences/", body | {"site": "ulm", "kinds": ["wan"]}).status_code == 302
     silence = Silence.objects.get()
     assert (silence.site, silence.kinds, silence.created_by) == (ulm, ["wan"], "otto")
     path = f"/alarms/silences/{silence.pk}/"
-    client.post(path, body | {"site": ulm.pk, "reason": "old router"})
+    client.post(path, body | {"site": "ulm", "reason": "old router"})
     assert "old router (ulm)" in client.get("/alarms/silences/").content.decode()
     Silence.objects.update(site=bonn)
     assert client.post(f"{path}delete/").status_code == 404
@@ -137,20 +138,12 @@ def test_operators_plan_maintenance_for_their_sites_alone() -> None:
 def test_admin_saves_and_waits_for_the_test(
     admin_client: Client, mailbox: Mailbox, celery_worker_process: "subprocess.Popen[bytes]"
 ) -> None:
-    fields = {
-        "name": "noc",
-        "new_address": mailbox.address,
-        "severity": "warning",
-        "delay_s": 30,
-        "is_active": "on",
-    }
-    page = admin_client.post("/admin/notices/recipient/add/", {**fields, "_test": "1"}, follow=True)
-    assert "The test notification was delivered to mailto://127.0.0.1" in page.content.decode()
+    form = FormPage(admin_client, admin_client.get("/admin/notices/recipient/add/")["Location"])
+    form.save(name="noc", address=mailbox.address, sends_test="on")
+    assert "The test notification was delivered to mailto://127.0.0.1" in admin_client.get(form.location).text
     assert mailbox.mails[0]["Subject"] == "Test notification from nfvportal"
     mailbox.refusals = ["550 nobody here"]
-    path = f"/admin/notices/recipient/{Recipient.objects.get().pk}/change/"
-    page = admin_client.post(path, {**fields, "new_address": "", "_test": "1"}, follow=True)
-    assert "The test notification failed" in page.content.decode()
+    form = FormPage(admin_client, f"/config/objects/recipients/{Recipient.objects.get().pk}/")
+    assert "The test notification failed" in form.save(sends_test="on").load().page
     assert Notice.objects.filter(retry_at=None).count() == 2
-    page = admin_client.post(path, {**fields, "new_address": "nonsense"})
-    assert "is neither an Apprise URL" in page.content.decode()
+    assert "is neither an Apprise URL" in form.send(address="nonsense").errors

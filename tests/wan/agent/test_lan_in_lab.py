@@ -1,10 +1,13 @@
 """LAN networks, zones, DHCP, DNS, port forwards and usage, with real agents, dnsmasq and packets."""
 
+import json
 import re
 import select
 import signal
 import socket
-from contextlib import contextmanager
+import subprocess
+import sys
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -203,7 +206,7 @@ def test_hosts_get_leases_options_and_names(bed):
 def test_options_arrive_as_meant_and_faults_are_reported_without_ending_dhcp(bed):
     options = [
         "69=mail.example.com", "224=1.2", "132=text:100", "160=text:10.20.0.5", "43=01:04:0a", "tftp-server=10.1.1.20",
-        "bootfile-name=till.efi", "classless-static-route=10.9.0.0/16 via 10.1.3.2",
+        r"bootfile-name=\boot\till.efi", "classless-static-route=10.9.0.0/16 via 10.1.3.2",
     ]  # fmt: skip
     reserved, dns = (
         [{"mac": MAC, "address": "10.1.3.9"}],
@@ -217,7 +220,7 @@ def test_options_arrive_as_meant_and_faults_are_reported_without_ending_dhcp(bed
         wait_until(lambda: f"name server {SERVER} does not respond" in findings(bed), "a report", every_s=0.5)
     assert [lease.options[code] for code in (132, 160, 43)] == [b"100", b"10.20.0.5", b"\1\4\n"]
     assert list(lease.options[121]) == [16, 10, 9, 10, 1, 3, 2, 0, 10, 1, 3, 1]
-    assert (lease.next_server, lease.options[67].rstrip(b"\0")) == ("10.1.1.20", b"till.efi")
+    assert (lease.next_server, lease.options[67].rstrip(b"\0")) == ("10.1.1.20", rb"\boot\till.efi")
     assert re.findall(r"without DHCP option (\S+)", findings(bed)) == ["69=mail.example.com", "224=1.2"]
     assert HUB not in findings(bed)
 
@@ -345,3 +348,39 @@ def test_usage_names_hosts_and_destinations(bed, mode):
     )
     apply(bed, lan=lan())
     assert "usage" not in bed.run("a", "nft list tables")
+
+
+PREVIEW = """
+import json, sys
+from apps.wan.agent.zones.preview import LanSpec, Site, ended_connections
+from apps.wan.formats.gateway_spec import parse_gateway_spec
+from nfvportal.inputs.records import record
+spec = json.load(open(sys.argv[1]))["wan.gateway"]["spec"]
+before, after = (record(LanSpec)("lan", each) for each in (spec["lan"], json.loads(sys.argv[2])))
+for each in ended_connections(Site(before, [one.spec for one in parse_gateway_spec(spec)]), after).ended:
+    print(each.service)
+"""
+
+
+def test_the_preview_is_right_about_port_forwards_and_ipv6(bed):
+    forwards = [forward("kept", 9401, HOST), forward("removed", 9402, HOST)]
+    apply(bed, lan=lan(forwards=forwards))
+    after = lan(forwards=forwards[:1], rules=["deny network:staff to network:guests tcp:9404"])
+    wait_connects(bed, "host", "guest", GUEST6)
+    with ExitStack() as stack:
+        opened = {
+            port: stack.enter_context(connection(bed, "net", "host", FIBER, port)) for port in (9401, 9402)
+        }
+        for port in (9403, 9404):
+            listener = stack.enter_context(bed.open("guest", socket.SOCK_STREAM, port, socket.AF_INET6))
+            listener.listen()
+            client = stack.enter_context(bed.open("host", socket.SOCK_STREAM, 0, socket.AF_INET6))
+            client.connect((GUEST6, port))
+            opened[port] = client, stack.enter_context(listener.accept()[0])
+        program = [sys.executable, "-c", PREVIEW, bed.state_dir("a") / "desired.json", json.dumps(after)]
+        foreseen = subprocess.check_output(["ip", "netns", "exec", bed.namespace("a"), *program], text=True)
+        assert sorted(foreseen.split()) == ["tcp:9402", "tcp:9404"]
+        apply(bed, lan=after)
+        wait_until(
+            lambda: [port for port in opened if not passes(*opened[port])] == [9402, 9404], "these end"
+        )

@@ -1,0 +1,160 @@
+"""Previews, reverts and a staged change with real agents. It leaves the sites as it found them."""
+
+import re
+from contextlib import ExitStack, suppress
+
+import pytest
+
+from tests.internet.network import HOSTS, WEB, black_hole
+from tests.shop.test_shop import SHOP
+from tests.sites.network import ip
+from tests.support.continuity import exchange, session
+from tests.support.form_pages import FormPage
+from tests.support.shop import seen_as
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.lab
+PAGES, TILL = "/wan/gateways/b1-gw", "10.11.40.9"
+GATEWAYS = ("b1-gw", "b2-gw", "hq-gw")
+
+
+def newest(operator):
+    return operator.browser.get_json("/api/v1/config/changes/?page_size=1")["results"][0]
+
+
+def wait_applied(operator):
+    wait_until(
+        lambda: newest(operator)["state"] == "applied", "the change is applied", every_s=0.3, within_s=180
+    )
+
+
+def revert(operator, change=None):
+    FormPage(operator.browser, f"/config/changes/{(change or newest(operator))['id']}/revert/").confirm()
+    assert newest(operator)["reverts"]
+
+
+def ended(page):
+    assert "Unknown" not in page.text, page.text.partition("Unknown")[2]
+    return set(re.findall(r"b1-gw ([\d.]+) ([\d.]+) tcp:(\d+) 1", page.text))
+
+
+def is_open(ends):
+    with suppress(ConnectionError, AssertionError):
+        exchange(*reversed(ends))
+        return True
+    return False
+
+
+def wait_reaches_headquarters():
+    wait_until(
+        lambda: seen_as(SHOP.guest, SHOP.headquarters_host, HOSTS["hq"]),
+        "traffic passes",
+        every_s=0.2,
+        within_s=120,
+    )
+
+
+@pytest.fixture(scope="module")
+def network(operator):
+    row = operator.call(
+        "wan/networks", gateway="b1-gw", name="tills", interface="lan1", address="10.11.40.1/24"
+    )
+    added = newest(operator)
+    ip("b1-guest", f"address add {TILL}/24 dev eth0")
+    ip("b1-guest", "route replace default via 10.11.40.1")
+    wait_reaches_headquarters()
+    yield row
+    revert(operator, added)
+    ip("b1-guest", "address flush dev eth0 scope global")
+
+
+def test_the_preview_names_exactly_the_connections_that_a_rule_ends(operator, network):
+    servers = [(SHOP.internet, WEB), (SHOP.headquarters_host, HOSTS["hq"])] * 2
+    with ExitStack() as stack:
+        opened = [stack.enter_context(session(SHOP.guest, *each)) for each in servers]
+        names = [(TILL, *map(str, near.getpeername())) for near, _ in opened]
+        rules = f"allow any to any tcp:{names[2][2]}\ndeny network:tills to internet\n"
+        rules += f"deny zone:trusted to sites tcp:{names[1][2]}"
+        page = FormPage(operator.browser, f"{PAGES}/policies/add/").send(rules=rules)
+        foreseen = ended(page)
+        assert all(map(is_open, opened))
+        assert page.confirm().status == 302
+        wait_applied(operator)
+        assert (
+            foreseen
+            == {name for name, ends in zip(names, opened, strict=True) if not is_open(ends)}
+            == set(names[:2])
+        )
+    revert(operator)
+
+
+def test_a_restored_network_and_uplink_carry_traffic(operator, network):
+    with session(SHOP.guest, SHOP.headquarters_host, HOSTS["hq"]) as (near, _):
+        page = FormPage(operator.browser, f"{PAGES}/networks/{network['id']}/?delete")
+        assert (TILL, *map(str, near.getpeername())) in ended(page)
+    page.confirm()
+    wait_applied(operator)
+    assert not seen_as(SHOP.guest, SHOP.headquarters_host, HOSTS["hq"])
+    revert(operator)
+    (link,) = (row for row in operator.browser.rows("/api/v1/inventory/links/") if row["name"] == "b1-wan2")
+    FormPage(operator.browser, f"{PAGES}/uplinks/{link['id']}/?delete").confirm()
+    wait_applied(operator)
+    assert "b1-wan2" not in operator.states()
+    revert(operator)
+    operator.wait_up()
+    with black_hole("isp1"):
+        wait_reaches_headquarters()
+    operator.wait_up()
+
+
+def test_a_staged_change_stops_at_the_site_that_it_breaks_and_one_revert_restores_all(operator):
+    def ports():
+        return [
+            row["interface"]
+            for row in operator.browser.rows("/api/v1/wan/networks/")
+            if row["name"] == "spare"
+        ]
+
+    for name in GATEWAYS:
+        ip(name, f"link add old0 type veth peer name {'other0' if name == 'hq-gw' else 'new0'}")
+        ip(name, f"link set {'other0' if name == 'hq-gw' else 'new0'} up")
+    sites = ["b1", "b2", "hq", *(f"s{number:02}" for number in range(17))]
+    document = {
+        "sites": [{"name": name, "tags": ["all"]} for name in sites],
+        "devices": [
+            {"name": f"{name}-gw", "site": name, "kind": "gateway", "roles": ["wan.gateway"]}
+            for name in sites[3:]
+        ],
+        "wan.networks": [
+            {
+                "gateway": f"{name}-gw",
+                "name": "spare",
+                "interface": "old0",
+                "address": f"10.99.{at}.1/24",
+                "has_dhcp": False,
+            }
+            for at, name in enumerate(sites)
+        ],
+    }
+    operator.call("config/apply", **document)
+    added = newest(operator)
+    for name in GATEWAYS:
+        operator.wait_applied(name)
+    page = FormPage(operator.browser, "/sites/change/?what=wan.networks:network&named=spare&tags=all")
+    page = FormPage(operator.browser, page.save(interface_mode="set", interface="new0", pause_s=1).location)
+    wait_until(
+        lambda: re.search("Rollout : (failed|succeeded)", page.load().text),
+        "it ends",
+        every_s=1,
+        within_s=300,
+    )
+    assert re.search("stopped in stage 2 of 5.*hq-gw.*new0 does not exist", page.text), page.text
+    assert ports() == ["new0"] * 6 + ["old0"] * 14
+    revert(operator)
+    assert ports() == ["old0"] * 20
+    for name in GATEWAYS:
+        operator.wait_applied(name)
+    revert(operator, added)
+    for name in GATEWAYS:
+        operator.wait_applied(name)
+        ip(name, "link delete old0")
