@@ -39,7 +39,9 @@ def ended(page):
 
 
 def is_open(ends):
-    with suppress(ConnectionError, AssertionError):
+    for each in ends:
+        each.settimeout(4)
+    with suppress(ConnectionError, TimeoutError, AssertionError):
         exchange(*reversed(ends))
         return True
     return False
