@@ -15,7 +15,6 @@ from nfvportal.changes.revert import Revert
 from nfvportal.changes.selectors import STATES, change_list, pending_devices, record_list, state_of
 from nfvportal.config.masks import masks_replaced
 from nfvportal.config.models import ChangeRecord, ChangeSet
-from nfvportal.inventory.models import Site
 from nfvportal.jobs.api.serializers import JobSerializer
 from nfvportal.rest.strict import StrictSerializer, text_filter
 from nfvportal.rest.views import READ_BY_SITE, ReadViewSet, accepted
@@ -90,8 +89,7 @@ class ChangeSetViewSet(ReadViewSet):
     def filter_queryset(self, queryset: QuerySet[Any]) -> QuerySet[Any]:
         """Return the change sets, each with the records that match."""
         site, actor, section = (text_filter(self.request, name) for name in self.filters)
-        site_id = Site.objects.filter(name=site).values_list("pk", flat=True).first() or 0 if site else None
-        records = record_list(self.request.user, site_id=site_id, section=section)
+        records = record_list(self.request.user, site=site, section=section)
         rows = change_list(records, actor=actor)
         return rows if self.action == "revert" else rows.prefetch_related(Prefetch("records", records))
 

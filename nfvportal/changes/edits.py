@@ -187,7 +187,11 @@ class _Run:
                 else:
                     del self._pending[at]
             if len(self._pending) in (0, count):
-                return problems
+                # A reference to an object that was itself rejected is no further problem.
+                follow_ups = {
+                    f"there is no {self._sections[each.section].noun} {each.name}" for each in problems
+                }
+                return [each for each in problems if each.message not in follow_ups] or problems
 
     def _write(self, at: int, section: Section, edit: Edit) -> None:
         row = None if edit.pk is None else section.rows().filter(pk=edit.pk).first()

@@ -44,6 +44,7 @@ def unit_of(name: str) -> str:
 def label_of(section: Section, name: str) -> str:
     """Return what pages call a field, without its unit."""
     label = section.labels.get(name) or str(getattr(section.fields.get(name), "label", None) or name)
+    label = re.sub(r"\b[Uu]rl\b", "URL", label)
     return str(
         capfirst(
             re.sub(rf"^Is | \(.*\)$| {name.rpartition('_')[2]}$" if unit_of(name) else "^Is ", "", label)

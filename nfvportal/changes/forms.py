@@ -170,6 +170,10 @@ class SectionForm(ChangeForm):
                 edits += other.follow_rename(section.name, self.stored, values["name"])
         return edits
 
+    def dependents(self) -> list[str]:
+        """Return what a deletion would break."""
+        return list(self.section.dependents(self.row))
+
     def deletion(self) -> list[Edit]:
         """Return the edits that delete the object."""
         return [Edit(self.section.name, self.row.pk, None)]
@@ -195,7 +199,7 @@ class DeleteForm(ChangeForm):
         super().__init__(data)
         self._form, section = form, form.section
         self.heading, self.back = f"Delete {section.noun} {form.name}", form.back
-        self.notices = list(section.dependents(form.row))
+        self.notices = form.dependents()
         self.intro = section.loses and f"A revert does not bring back its {section.loses}."
 
     def edits(self) -> list[Edit]:

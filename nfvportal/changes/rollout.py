@@ -21,7 +21,7 @@ from nfvportal.config.models import ChangeSet
 from nfvportal.config.outcome import ConfigError
 from nfvportal.config.section import Edit
 from nfvportal.inventory.answers import AnswerWord, answers_of
-from nfvportal.inventory.models import Device, DeviceMark, Site
+from nfvportal.inventory.models import Device, DeviceMark, DeviceStatus, Site
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.jobs.services import job_start
 from nfvportal.jobs.stages import stage_of, stages_of, watch
@@ -74,7 +74,13 @@ def rollout_run(job: JobHandle) -> dict[str, Any]:
                     plan["saved"] = number
                     row.save(update_fields=["plan"])
             _watch(job, reached, set(plan["known"]))
-    job.progress(1.0, f"changed at {len(reached)} sites")
+    checked = Site.objects.filter(pk__in=reached, devices__status=DeviceStatus.ONLINE).distinct().count()
+    note = (
+        f"; {len(reached) - checked} without a connected agent were not checked"
+        if checked < len(reached)
+        else ""
+    )
+    job.progress(1.0, f"changed at {len(reached)} sites{note}")
     return {
         "sites": len(reached),
         "stages": len(stages),

@@ -5,14 +5,14 @@ from datetime import datetime
 from pkgutil import resolve_name
 from typing import Final, NamedTuple
 
-from django.db.models import Count, Exists, OuterRef, QuerySet, Window
-from django.db.models.functions import RowNumber
+from django.db.models import BigIntegerField, Count, Exists, OuterRef, Q, QuerySet, Window
+from django.db.models.functions import Cast, RowNumber
 
 from nfvportal.accounts.access import AnyUser, sites_of, within_sites
 from nfvportal.changes.diffs import Diff, Differ
 from nfvportal.config.models import ChangeRecord, ChangeSet
 from nfvportal.inventory.answers import answers_of
-from nfvportal.inventory.models import DesiredState, Device, DeviceMark
+from nfvportal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus, Site
 from nfvportal.plugins.registry import registry
 
 # Worst first, with their badges.
@@ -66,17 +66,21 @@ def state_of(row: ChangeSet, pending: Sequence[Pending]) -> str:
 
 
 def record_list(
-    user: AnyUser, *, site_id: int | None = None, section: str = "", object_id: str = ""
+    user: AnyUser, *, site: str = "", section: str = "", object_id: str = ""
 ) -> QuerySet[ChangeRecord]:
-    """Return the records of objects that a user may read."""
+    """Return the records of objects that a user may read. ``site`` also names removed sites."""
     readable = [
         name for name, target in registry().config_sections.items() if resolve_name(target).may_read(user)
     ]
     rows = ChangeRecord.objects.filter(section__in=readable)
     if (sites := sites_of(user)) is not None:
         rows = rows.filter(site_ids__overlap=list(sites))
-    if site_id is not None:
-        rows = rows.filter(site_ids__contains=[site_id])
+    if site:
+        removed = ChangeRecord.objects.filter(section="sites", action="delete", key=[site.lower()])
+        rows = rows.filter(
+            Q(site_ids__overlap=Site.objects.filter(name=site.lower()).values("pk"))
+            | Q(site_ids__overlap=removed.values_list(Cast("object_id", BigIntegerField())))
+        )
     return rows.filter(
         **{name: value for name, value in (("section", section), ("object_id", object_id)) if value}
     )
@@ -120,7 +124,10 @@ def change_lines(
 def pending_devices(rows: Sequence[ChangeSet], user: AnyUser | None = None) -> dict[int, list[Pending]]:
     """Return, for each change set, the devices whose desired state has changed since and is not in force."""
     wanted = {pk for row in rows if not row.is_applied for pk in row.device_ids}
-    ids = dict(within_sites(Device.objects.filter(pk__in=wanted), user, "site").values_list("name", "pk"))
+    devices = within_sites(Device.objects.filter(pk__in=wanted), user, "site").values_list(
+        "name", "pk", "status"
+    )
+    ids = {name: pk for name, pk, _ in devices}
     marked = set(DeviceMark.objects.filter(device_id__in=ids.values()).values_list("device_id", flat=True))
     states = (
         DesiredState.objects.filter(device__in=ids.values())
@@ -130,7 +137,9 @@ def pending_devices(rows: Sequence[ChangeSet], user: AnyUser | None = None) -> d
     changed_at = {(pk, role): at for pk, role, at in states}
     # Each with the time of its desired state; ``None`` if the portal has not computed that.
     behind: list[tuple[Pending, datetime | None]] = [
-        (Pending(pk, name, "applying", ""), None) for name, pk in ids.items() if pk in marked
+        (Pending(pk, name, "applying" if status == DeviceStatus.ONLINE else "offline", ""), None)
+        for name, pk, status in devices
+        if pk in marked
     ]
     for answer in answers_of(set(ids.values()) - marked):
         if not answer.is_converged and (pk := ids.get(answer.device)):

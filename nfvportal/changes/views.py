@@ -43,20 +43,17 @@ class FilterForm(forms.Form):
 @role_required(Role.VIEWER, by_site=True)
 def changes(request: HttpRequest) -> HttpResponse:
     """List the changes that the user may see, newest first."""
-    form, sites = (
-        FilterForm(request.GET),
-        dict(within_sites(Site.objects.all(), request.user, "pk").values_list("name", "pk")),
-    )
-    form.fields["site"].widget = SuggestingInput(list(sites))
-    if form.is_valid() and form.cleaned_data["site"] not in ("", *sites):
-        form.add_error("site", "There is no such site.")
+    form = FilterForm(request.GET)
+    sites = list(within_sites(Site.objects.all(), request.user, "pk").values_list("name", flat=True))
+    form.fields["site"].widget = SuggestingInput(sites)
+    form.full_clean()
     asked = form.cleaned_data.get
+    site = asked("site", "").lower()
     records = record_list(
-        request.user,
-        site_id=sites.get(asked("site", "")),
-        section=asked("section", ""),
-        object_id=asked("object", ""),
+        request.user, site=site, section=asked("section", ""), object_id=asked("object", "")
     )
+    if site not in ("", *sites) and not records.exists():
+        form.add_error("site", "There is no such site.")
     rows = change_list(records, actor=asked("user", ""), since=asked("since"), until=asked("until"))
     listing = listing_of(request, rows.none() if form.errors else rows, (), find_in=["actor"])
     shown = {

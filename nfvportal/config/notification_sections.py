@@ -107,7 +107,8 @@ class MaintenanceWindows(Section):
                 widget=forms.TextInput({} if "time_zone" in data else {"data-local-zone": ""})
             ),
             **{
-                name: widgets.MomentField(help_text="In your time zone.") for name in ("starts_at", "ends_at")
+                name: widgets.MomentField(help_text="In your browser's time zone.")
+                for name in ("starts_at", "ends_at")
             },
         }
 

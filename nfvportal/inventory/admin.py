@@ -6,7 +6,7 @@ from typing import Any
 
 from django import forms
 from django.contrib import admin, messages
-from django.db.models import QuerySet
+from django.db.models import JSONField, QuerySet
 from django.http import HttpRequest
 from django.utils.html import format_html
 
@@ -16,7 +16,7 @@ from nfvportal.inputs.values import parse_mac
 from nfvportal.inventory import services
 from nfvportal.inventory.kernel_needs import KernelWarningForm, kernel_warnings
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, Interface, Link, Site
-from nfvportal.inventory.table_admin import EXPORT_ACTIONS, TableAdmin, TypedFieldsAdmin
+from nfvportal.inventory.table_admin import EXPORT_ACTIONS, TableAdmin, TypedFieldsAdmin, WordsField
 from nfvportal.lib.errors import InvalidInputError
 
 STATUS_SYMBOLS = {"online": "●", "offline": "✕", "unknown": "○"}
@@ -76,6 +76,7 @@ class SiteAdmin(AuditedAdmin):
     csv_table = "sites"
     list_display = ("name", "title", "latitude", "longitude")
     search_fields = ("name", "title")
+    formfield_overrides = {JSONField: {"form_class": WordsField}}
 
     def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> tuple[str, ...]:
         """Only the site's own form renames it, because that also updates the rules that name it."""

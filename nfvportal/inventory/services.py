@@ -258,7 +258,9 @@ def device_token_rotate(*, device: Device, actor: Actor) -> str:
 
 def device_revoke(*, device: Device, actor: Actor) -> None:
     """Lock a machine out of the portal, and make other devices stop trusting it. Its settings stay."""
-    with journal(actor, title=f"Revoke {device.name}"):
+    with journal(actor, title=f"Revoke {device.name}") as recorder:
+        if not device.token_hash:  # otherwise the rotation records it
+            recorder.revoked(device)
         device_token_rotate(device=device, actor=actor)
         Device.objects.filter(pk=device.pk).update(enrol_hash=None, enrol_until=None)
         for role in device.all_roles:

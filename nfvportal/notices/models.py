@@ -18,7 +18,7 @@ from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm, Incident
 from nfvportal.inventory.models import Site
 from nfvportal.inventory.validators import validate_name
-from nfvportal.notices.recurrence import PERIODS, REPEATS, occurrences
+from nfvportal.notices.recurrence import PERIODS, REPEATS, occurrences, recurrence_text
 from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
 
@@ -182,6 +182,11 @@ class Silence(models.Model):
     def scope(self) -> str:
         """Where it applies."""
         return f"tag {self.tag}" if self.tag else str(self.site or "all sites")
+
+    @property
+    def recurrence(self) -> str:
+        """When it recurs; empty if it does not."""
+        return self.repeats and recurrence_text(self.starts_at, self.repeats, self.time_zone)
 
     @cached_property
     def _tagged(self) -> set[int]:

@@ -30,6 +30,14 @@ def occurrences(
             yield start, end
 
 
+def recurrence_text(starts_at: datetime, repeats: str, time_zone: str) -> str:
+    """Return the rule of a recurring window, such as ``every second Tuesday of the month at 02:00 UTC``."""
+    first = starts_at.astimezone(ZoneInfo(time_zone or "UTC"))
+    week = ("first", "second", "third", "fourth", "last")[(first.day - 1) // 7]
+    days = {"daily": "day", "weekly": f"{first:%A}", "monthly": f"{week} {first:%A} of the month"}
+    return f"every {days[repeats]} at {first:%H:%M} {first.tzinfo}"
+
+
 def _is_same_week(first: datetime, day: datetime) -> bool:
     if first.day > 28:
         return (day + timedelta(weeks=1)).month != day.month

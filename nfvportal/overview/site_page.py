@@ -62,7 +62,7 @@ def site_page(request: HttpRequest, site: Site) -> dict[str, Any]:
     )
     listing = listing_of(request, links, LINK_COLUMNS, find_in=["name", "provider"])
     events = within_sites(event_log(site=site, since=timezone.now() - EVENTS_PAST), user, device="device_id")
-    records = record_list(user, site_id=site.pk)
+    records = record_list(user, site=site.name)
     return {
         "changes": change_lines(list(change_list(records)[:CHANGES_SHOWN]), records, user),
         "site": site,

@@ -82,6 +82,7 @@ def test_rules_survive_an_expired_session_and_another_users_edit(page):
     click(other, "Save")
     expect(other.locator(".field-error")).to_contain_text("their changes and yours")
     click(other, "Save", "Confirm")
+    expect(other.get_by_role("link", name="View or revert this change")).to_be_in_viewport()
     expect(other.locator("#firewall [data-label=Services]")).to_have_text(
         ["tcp:80 tcp:443", "tcp:23", "tcp:25"]
     )

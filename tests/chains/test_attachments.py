@@ -244,7 +244,7 @@ def test_the_pages_add_change_and_remove_an_attachment_point():
     assert "from_pypi numba 0.61\nfrom_pypi hyperscan 0.9\nneed numba python3-numba" in script
     edit = f"/chains/classifiers/{Device.objects.get().pk}/"
     assert 'value="wan0"' in client.get(edit).text
-    assert "each variable once" in client.post(edit, {**fields, "variables": "a=1 a=2"}).text
+    assert "each name once" in client.post(edit, {**fields, "variables": "a=1 a=2"}).text
     client.post(edit, {**fields, "on_failure": "open", "variables": "lan = 10.1.0.0/24, public=203.0.113.1"})
     point = AttachmentPoint.objects.get()
     assert (point.on_failure, point.variables) == ("open", {"lan": "10.1.0.0/24", "public": "203.0.113.1"})

@@ -54,7 +54,9 @@ def test_a_change_is_applied_only_once_its_devices_report_that(admin):
     def state():
         return admin.get(API).json()["results"][0]["state"]
 
-    assert state() == "applying"
+    for status, expected in (("online", "applying"), ("unknown", "offline")):
+        Device.objects.update(status=status)
+        assert state() == expected
     devices_reconcile()
     assert (settle(), state()) == (0, "offline")
     DesiredState.objects.update(applied_revision=F("revision"), applied_ok=False)
@@ -85,7 +87,14 @@ def test_a_removed_site_returns_in_a_job(admin, policy, monkeypatch):
     add(admin, "port-forwards", via="headquarters", **CAMERA)
     before = config_export()
     site_remove(site=device().site, actor=User.objects.get(), check=lambda _: None)
+    count = len(admin.get("/config/changes/?site=Shop").context["changes"])
     page = revert_page(admin)
     assert "shop-gw returns without its enrolment" in page.text
     run_job(page.confirm().location.split("/")[2])
     assert config_export() == before, Job.objects.get().error
+    assert (count, len(admin.get(f"{API}?site=shop").json()["results"])) == (4, 5)
+
+
+def test_a_sites_removal_names_the_rules_for_it(admin, policy):
+    page = admin.get(f"/sites/{Device.objects.get(name='hq-gw').site_id}/remove/").text
+    assert "shops will apply to all sites: deny network:lan to site:hq tcp:23" in page

@@ -91,3 +91,17 @@ def test_a_superuser_adds_a_user_who_can_log_in(admin_client):
     page.save(password="a long passphrase")
     assert Client().login(username="vera", password="a long passphrase")
     assert "already used" in page.load().send(name="vera", password="a long passphrase").errors
+
+
+def test_a_wrong_first_rule_gives_one_error(admin):
+    page = FormPage(admin, f"{SHOP}/policies/add/").send(rules="deny any to any tcp:99999")
+    assert "99999" in page.errors
+    assert "there is no zone policy" not in page.text
+
+
+def test_a_recurring_window_is_listed_with_its_local_time(admin):
+    times = {"starts_at": "2127-01-31T02:00", "ends_at": "2127-01-31T03:00", "time_zone": "Europe/Paris"}
+    FormPage(admin, "/config/objects/maintenance_windows/add/").save(
+        reason="patch", repeats="monthly", **times
+    )
+    assert "every last Friday of the month at 03:00 Europe/Paris" in admin.get("/alarms/silences/").text

@@ -28,7 +28,7 @@ NEW_USER = {"password1": PASSWORD, "password2": PASSWORD, "usable_password": "tr
 CASES: dict[str, tuple[Any, str, str, dict[str, str]]] = {
     "auth.user": (lambda: user_make("ann", "viewer"), "first_name", "Ann", NEW_USER),
     "auth.group": (lambda: Group.objects.create(name="night shift"), "name", "day shift", {}),
-    "inventory.site": (lambda: Site.objects.create(name="new"), "title", "New", {}),
+    "inventory.site": (lambda: Site.objects.create(name="new"), "title", "New", {"name": "new"}),
     "inventory.device": (lambda: _device(), "note", "in the cellar", {}),
     "inventory.interface": (lambda: _interface(_device()), "addresses", "10.9.0.1/24", {}),
     "inventory.link": (lambda: _link(), "provider", "Other", {}),

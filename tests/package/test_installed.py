@@ -68,7 +68,15 @@ def test_pip_installs_the_last_commit_from_a_git_url_without_node(tmp_path):
     uv("venv", "--seed", "--python", sys.executable, tmp_path / "venv")
     for name in ("node", "npm"):  # they come first on the PATH, and fail
         (tmp_path / name).symlink_to(shutil.which("false"))
-    pip = [installation.python, "-m", "pip", "install", "--constraint", locked_versions(tmp_path)]
+    pip = [
+        installation.python,
+        "-m",
+        "pip",
+        "install",
+        "--no-compile",
+        "--constraint",
+        locked_versions(tmp_path),
+    ]
     run(*pip, f"git+file://{CHECKOUT}", env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"})
     assert installation.command("associate", CAPTURE).returncode == 0
     assert list(tmp_path.glob("venv/lib/*/site-packages/nfvportal/static/vendor/*/plotly-basic.min.js"))

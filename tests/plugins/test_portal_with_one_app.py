@@ -10,12 +10,13 @@ from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.plugins.discovery import DEFAULT_APPS, manifest_of
 from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.portal import PortalOptions
+from tests.support.examples import repetitions
 from tests.support.whole_portal import whole_portal
 
 pytestmark = pytest.mark.scenario
 
 
-@pytest.mark.parametrize("name", DEFAULT_APPS)
+@pytest.mark.parametrize("name", repetitions(["wan", "slices"], long=DEFAULT_APPS))
 def test_one_app_alone(name, monkeypatch):
     monkeypatch.setenv("NFV_APPS", name)
     with whole_portal("--no-lab", "--topology", PortalOptions().topology) as portal:

@@ -139,7 +139,7 @@ REFUSED: list[tuple[dict[str, Any], str, str]] = [
     ({"gateway_a": "b1-host"}, "gateway_a", "b1-host needs the role wan.gateway"),
     ({"gateway_a": "hq-gw"}, "gateway_b", "must differ"),
     ({"remote_prefixes": ["10.200.0.1/24"]}, "remote_prefixes", "the prefix is 10.200.0.0/24"),
-    ({"remote_prefixes": "10.200.0.0/24"}, "remote_prefixes", 'like ["10.20.0.0/24"]'),
+    ({"remote_prefixes": {"10.200.0.0/24": 1}}, "remote_prefixes", 'like ["10.20.0.0/24"]'),
     ({"remote_prefixes": [["10.200.0.0/24"]]}, "remote_prefixes", "must be an IPv4 prefix"),
     ({"tcp_bypass": ["0"]}, "tcp_bypass", "must be an IPv4 prefix"),
     ({"tcp_bypass": ["23-20"]}, "tcp_bypass", "must start with its lower port"),

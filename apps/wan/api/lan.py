@@ -58,7 +58,7 @@ class LanSettingsSerializer(_GatewayRowSerializer):
         queryset=ZonePolicy.objects.all(),
         required=False,
         allow_null=True,
-        help_text="Null: only the presets apply.",
+        help_text="Null: only the networks' zones apply.",
     )
 
     class Meta:

@@ -66,7 +66,7 @@ def name_warnings(records: Sequence[ChangeRecord]) -> Iterator[str]:
         )
         added = _names(policy.rules, "network") - _names(former[str(policy.pk)], "network")
         for name in sorted(added.difference(networks.filter(name__in=added).values_list("name", flat=True))):
-            yield f"No site of zone policy {policy} has a network {name}, so its rules have no effect."
+            yield f"No site of zone policy {policy} has a network {name}, so the rules for that name have no effect."
     for record in records:
         kind = {"sites": "site", "wan.networks": "network"}.get(record.section)
         if kind and record.action == "update" and "name" in record.after:

@@ -47,7 +47,8 @@ def zone_rules() -> RowsField:
         split=_rule_cells,
         join=_rule,
         is_ordered=True,
-        help_text="The first rule that matches decides. An end may also be an address or a prefix. No services: all.",
+        help_text="The first rule that matches decides. Source and destination may also be addresses or prefixes. "
+        "No services: all.",
     )
 
 

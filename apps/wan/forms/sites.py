@@ -46,6 +46,11 @@ class FirstSiteForm(PageForm):
         super().__init__(data)
         self.gateways = gateways
         self.heading = self.heading if gateways else "Add the headquarters"
+        if not gateways and (waiting := Device.objects.filter(roles__contains=["wan.gateway"]).first()):
+            self.notices = [
+                f"{waiting} exists, but has no address yet. To add its branches, enrol it, "
+                "or add its uplink with an address under Settings > Interfaces."
+            ]
 
     def save(self, actor: Actor) -> Added | None:
         """Add the site; ``None`` when a field breaks a limit, which the form then says."""
@@ -139,7 +144,7 @@ class BranchForm(FirstSiteForm):
             Step(
                 "Internet links",
                 ["internet_links", "internet_end", "internet_access", "internet_fallback"],
-                "Each gets a WireGuard tunnel.",
+                "Each gets a WireGuard tunnel. SSH from providers stays allowed until you change it on the WAN tab.",
             ),
             Step(
                 "Direct links",

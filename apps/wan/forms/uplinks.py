@@ -153,6 +153,10 @@ class UplinkForm(SectionForm):
             *(Edit("links", link.pk, self.values()) for link in self._links if link != self.row),
         ]
 
+    def dependents(self) -> list[str]:
+        """Say where its traffic goes."""
+        return ["Its traffic moves to the other uplinks. Connections that use its provider's address end."]
+
     def deletion(self) -> list[Edit]:
         """Take them out of their site pairs, and delete them."""
         gone, edits = (

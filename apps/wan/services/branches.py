@@ -49,6 +49,8 @@ def site_add(*, name: str, title: str = "", actor: Actor) -> tuple[Device, str]:
 
 def _gateway_add(name: str, title: str, actor: Actor) -> Device:
     site = entity_save(entity=Site(name=name, title=title), actor=actor)
+    if other := Device.objects.filter(name=f"{name}-gw").first():
+        raise InvalidInputError("name", f"would name its gateway {other}, like a device at {other.site}")
     return entity_save(
         entity=Device(name=f"{name}-gw", site=site, kind=DeviceKind.GATEWAY, roles=[GATEWAY]), actor=actor
     )

@@ -7,8 +7,9 @@ from typing import Final
 from django.db.models import Q
 from django.utils.text import capfirst
 
+from apps.wan.engine.zones import rules_of
 from apps.wan.models import BgpNeighbour, GatewayRouting, Reservation, SitePair, Standby
-from apps.wan.models.lan import DhcpReservation, LanNetwork, PortForward
+from apps.wan.models.lan import DhcpReservation, LanNetwork, PortForward, ZonePolicy
 from apps.wan.services.pairs import pairs_delete
 from apps.wan.services.routing import routing_delete
 from apps.wan.specs.gateway import described_pairs
@@ -37,9 +38,18 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
             yield Deletion(str(capfirst(model._meta.verbose_name_plural)), str(row))
     for standby in Standby.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Standby settings", standby.gateway.name)
+    yield from _orphaned_rules(site)
     yield from _consequences(
         site, pairs, SitePair.objects.exclude(at_site).values_list("gateway_a", "gateway_b")
     )
+
+
+def _orphaned_rules(site: Site) -> Iterator[Consequence]:
+    for policy in ZonePolicy.objects.filter(rules__icontains=f"site:{site.name}"):
+        for rule in rules_of(policy.rules):
+            if site.name in rule.names("site"):
+                scope = "all sites" if rule.action == "deny" else "no site"
+                yield Consequence(f"This rule of zone policy {policy} will apply to {scope}: {rule}")
 
 
 def _consequences(

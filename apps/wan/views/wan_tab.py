@@ -30,6 +30,7 @@ def uplinks_panel(gateway: Device, *, can_edit: bool) -> SitePanel:
                 *[Cell("Remove", f"{base}{link.pk}/?delete")] * can_edit,
             ]
         )
+    rows.sort(key=lambda cells: cells[0].text)
     columns = ["Port", "State", "Link", "Headquarters", "Provider", "Bandwidth", *["Actions"] * can_edit]
     return SitePanel("Uplinks", columns, rows, actions=[Cell("Add uplink", f"{base}add/")] * can_edit)
 
@@ -73,9 +74,12 @@ def gateway_panel(gateway: Device, *, can_edit: bool) -> SitePanel:
             Cell("Replace", f"{own}replace/"),
             Cell("Revoke", f"{own}revoke/"),
         ]
-        agent = Cell(each.status, state="up" if each.status == DeviceStatus.ONLINE else "unknown")
+        agent = Cell(
+            "never connected" if each.status == DeviceStatus.UNKNOWN else each.status,
+            state="up" if each.status == DeviceStatus.ONLINE else "unknown",
+        )
         rows.append([Cell(each.name, own), agent, Cell(each.agent_version), *tasks * can_edit])
-    columns = ["Device", "Agent", "Version", *["Roles", "If it is dead", "If it was stolen"] * can_edit]
+    columns = ["Device", "Agent", "Version", *["Roles", "Hardware", "Access"] * can_edit]
     return SitePanel(
         "Gateway",
         columns,

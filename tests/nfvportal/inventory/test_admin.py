@@ -11,6 +11,7 @@ from django.utils.html import escape
 
 from apps.cluster.models import Cluster, ClusterMember
 from apps.wan.models import MapEpoch, SitePair
+from nfvportal.accounts.read_only import MovedAdmin
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event
 from nfvportal.inventory.desired_states import marked_reconcile
@@ -95,11 +96,10 @@ def test_forms_open_and_history_is_closed(client: Client) -> None:
         if row is None:
             without_rows.add(site.model._meta.label)
             continue
-        assert client.get(f"{path}{row.pk}/change/").status_code == 200, path
+        assert client.get(f"{path}{row.pk}/change/", follow=True).status_code == 200, path
         assert client.get(f"{path}{row.pk}/history/").status_code == 200, path
-        assert client.get(f"{path}add/").status_code == (200 if site.has_add_permission(request) else 403), (
-            path
-        )
+        may_add = site.has_add_permission(request) or isinstance(site, MovedAdmin)
+        assert client.get(f"{path}add/", follow=True).status_code == (200 if may_add else 403), path
     assert without_rows <= WITHOUT_ROWS
 
 
