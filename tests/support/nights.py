@@ -1,8 +1,10 @@
 """Synthetic networks as rows: sites with a gateway each, links to a hub, and a night in which much goes wrong."""
 
+from contextlib import suppress
 from datetime import timedelta
 from random import Random
 
+from django.db import IntegrityError
 from django.utils import timezone
 
 from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
@@ -122,7 +124,10 @@ def night_forget() -> None:
     """Remove the sites, links and alarms; the audit log stays."""
     Alarm.objects.filter(key__startswith=KEY).delete()
     Alarm.objects.filter(key="cluster:9").delete()
-    Incident.objects.all().delete()
+    for _ in range(5):
+        with suppress(IntegrityError):  # a worker has just added a notification of it
+            Incident.objects.all().delete()
+            break
     made = Site.objects.exclude(latitude=None)
     Link.objects.filter(a__device__site__in=made).delete()
     Device.objects.filter(site__in=made).delete()

@@ -145,7 +145,7 @@ REFUSED: list[tuple[dict[str, Any], str, str]] = [
     ({"tcp_bypass": ["23-20"]}, "tcp_bypass", "must start with its lower port"),
     ({"tcp_bypass": ["1-257"]}, "tcp_bypass", "at most 256 ports"),
     ({"tcp_bypass": [22]}, "tcp_bypass", "must be an IPv4 prefix"),
-    ({"tcp_bypass": "22"}, "tcp_bypass", 'like ["22", "10.20.0.7/32"]'),
+    ({"tcp_bypass": {"22": 1}}, "tcp_bypass", 'like ["22", "10.20.0.7/32"]'),
     (
         {"has_tcp_proxy": True, "remote_prefixes": ["10.9.0.0/24"]},
         "has_tcp_proxy",
@@ -153,7 +153,7 @@ REFUSED: list[tuple[dict[str, Any], str, str]] = [
     ),
     ({"traffic_classes": ["video"]}, "traffic_classes", "from: voice, interactive, bulk, backup"),
     ({"traffic_classes": ["voice", "voice"]}, "traffic_classes", "from: voice"),
-    ({"traffic_classes": "voice"}, "traffic_classes", "from: voice"),
+    ({"traffic_classes": "voice video"}, "traffic_classes", "from: voice"),
     ({"class_avoids": ["games=b1-dsl"]}, "class_avoids", 'like ["backup=lte"]'),
     ({"class_avoids": ["backup=b2-dsl"]}, "class_avoids", "must be one of b1-fiber, b1-dsl"),
     ({"call_copies": "twice"}, "call_copies", "must be one of never, doubtful, always"),

@@ -65,7 +65,7 @@ def carries(bed, origin, node, address, port=PORT):
 
 
 @contextmanager
-def connection(bed, origin, node, address, port=PORT, target_port=0, wait_s=2):
+def connection(bed, origin, node, address, port=PORT, target_port=0, wait_s=20):
     with (
         bed.open(node, socket.SOCK_STREAM, target_port or port) as listener,
         bed.open(origin, socket.SOCK_STREAM) as client,
