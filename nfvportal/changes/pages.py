@@ -27,7 +27,8 @@ def change_page(
     form, is_sent, shown = page_form(request, build), request.method == "POST", dict[str, Any]()
     if not form.fields and not form.is_bound:
         form = page_form(request, lambda _: build(QueryDict()))
-    is_sent &= bool(request.POST)  # JSON or an empty body would read as a form with every box cleared
+    # Any other body would read as a form with every box cleared.
+    is_sent &= request.content_type in ("application/x-www-form-urlencoded", "multipart/form-data")
     wanted = request.GET.get("back", "")
     is_local = (
         wanted.startswith("/") and wanted.isprintable() and url_has_allowed_host_and_scheme(wanted, None)

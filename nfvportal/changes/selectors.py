@@ -122,7 +122,10 @@ def change_lines(
 
 
 def pending_devices(rows: Sequence[ChangeSet], user: AnyUser | None = None) -> dict[int, list[Pending]]:
-    """Return, for each change set, the devices whose desired state has changed since and is not in force."""
+    """Return, for each change set, the devices whose desired state has changed since and is not in force.
+
+    A change set whose devices have nothing to apply loses its ``device_ids``, so that it is only *saved*.
+    """
     wanted = {pk for row in rows if not row.is_applied for pk in row.device_ids}
     devices = within_sites(Device.objects.filter(pk__in=wanted), user, "site").values_list(
         "name", "pk", "status"
@@ -146,9 +149,11 @@ def pending_devices(rows: Sequence[ChangeSet], user: AnyUser | None = None) -> d
             state = "rolled back" if answer.is_rolled_back else answer.apply_state
             at = None if state == "incomplete" else changed_at.get((pk, answer.role))
             behind.append((Pending(pk, answer.device, state, answer.reason), at))
-    found = {}
+    found, configured = {}, {pk for pk, _ in changed_at} | {each.device_id for each, _ in behind}
     for row in rows:
         own = set() if row.is_applied else set(row.device_ids)
+        if own and own.isdisjoint(configured):
+            row.device_ids = []
         found[row.pk] = list(
             dict.fromkeys(
                 each for each, at in behind if each.device_id in own and (at is None or at >= row.at)

@@ -16,5 +16,6 @@ def settle() -> int:
         .exclude(job__isnull=False, job__finished_at=None)
         .defer("plan")
     )
-    pending = pending_devices(list(rows[:AT_ONCE]))
+    pending = pending_devices(newest := list(rows[:AT_ONCE]))
+    rows.filter(pk__in=[row.pk for row in newest if not row.device_ids]).update(device_ids=[])
     return rows.filter(pk__in=[pk for pk, devices in pending.items() if not devices]).update(is_applied=True)

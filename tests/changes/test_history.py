@@ -98,3 +98,11 @@ def test_a_removed_site_returns_in_a_job(admin, policy, monkeypatch):
 def test_a_sites_removal_names_the_rules_for_it(admin, policy):
     page = admin.get(f"/sites/{Device.objects.get(name='hq-gw').site_id}/remove/").text
     assert "shops will apply to all sites: deny network:lan to site:hq tcp:23" in page
+
+
+def test_a_gateway_with_nothing_to_apply_has_not_applied_anything(admin):
+    apply({"devices": [{"name": "new", "site": "shop", "kind": "gateway", "roles": ["wan.gateway"]}]})
+    ChangeSet.objects.update(device_ids=[device("new").pk])
+    for step in (devices_reconcile, settle):
+        step()
+        assert admin.get(API).json()["results"][0]["state"] == "saved"
