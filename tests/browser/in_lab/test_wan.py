@@ -224,7 +224,8 @@ def test_an_application_gets_its_own_queue_by_one_switch_and_shows_where_it_ride
     expect(wan_page.locator("#classes-head th").nth(1)).to_contain_text("Subnet 1")
     calls.get_by_role("combobox").select_option("always")
     if os.geteuid() == 0:  # in the lab of others nobody may change packets
-        expect(calls.locator("td").nth(2)).to_contain_text("kbit/s")
+        # The copies avoid dsl while it counts as degraded.
+        expect(calls.locator("td.figure", has_text="kbit/s")).to_have_count(2)
     calls.get_by_role("button", name="Disable: Voice").click()
     expect(calls.locator("td").nth(1)).to_have_text("–")
 
