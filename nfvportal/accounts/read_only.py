@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 from django.contrib import admin
 from django.db.models import Model
-from django.http import HttpRequest, HttpResponseRedirect
+from django.http import HttpRequest, HttpResponseGone, HttpResponseRedirect
 
 from nfvportal.accounts.guarded_admin import GuardedAdmin
 
@@ -34,7 +34,11 @@ class MovedAdmin(ReadOnlyAdmin):
     def changeform_view(
         self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
     ) -> Any:
-        """Lead to the object's form."""
+        """Lead to the object's form. To a script that posts, a redirect would look like success."""
+        if request.method == "POST":
+            return HttpResponseGone(
+                f"Nothing was saved. Use /config/objects/{self.section}/ or the REST API."
+            )
         return HttpResponseRedirect(f"/config/objects/{self.section}/{quote(object_id or 'add', safe='')}/")
 
     delete_view = changeform_view

@@ -1,4 +1,4 @@
-"""Applies a user's edits: all or none, with that user's rights, and without overwriting anybody else's.
+"""Applies a user's edits: all or none, with that user's rights, and without overwriting another user's.
 
 Only the edited rows are locked, so that a page does not queue behind an import.
 """

@@ -1,12 +1,17 @@
 """The page on which operators plan silences and maintenance windows."""
 
+import re
+from typing import Any
+
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.utils import timezone
 from django.views.decorators.http import require_POST
 
 from nfvportal.accounts.access import Role, role_required, within_sites
+from nfvportal.accounts.drafts import SEEN
 from nfvportal.changes.pages import object_page
+from nfvportal.inventory.models import Site
 from nfvportal.notices.models import Silence
 from nfvportal.notices.services import entity_delete
 from nfvportal.pages.listing import Column, listing_of
@@ -26,6 +31,12 @@ COLUMNS = (
 @role_required(Role.OPERATOR, by_site=True)
 def silences(request: HttpRequest, pk: int | None = None) -> HttpResponse:
     """List the windows that are not over; add one, or change one."""
+    number = request.POST.get("site", "")
+    # Deprecated: scripts give the site's ID. The form, which has a token, gives its name.
+    if SEEN not in request.POST and re.fullmatch("[0-9]{1,18}", number):
+        sites = within_sites(Site.objects.filter(pk=number), request.user, "pk")
+        data: Any = request.POST.copy()
+        data["site"], request.POST = sites.values_list("name", flat=True).first() or number, data
     if pk or request.method == "POST":
         return object_page(request, "maintenance_windows", pk)
     rows = within_sites(Silence.objects.planned(timezone.now()), request.user, "site").order_by(

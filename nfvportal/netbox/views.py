@@ -1,5 +1,7 @@
 """The page of NetBox sources. A preview continues on the page of its configuration run."""
 
+from typing import Any
+
 from django.contrib import messages
 from django.contrib.auth.models import User
 from django.http import HttpRequest, HttpResponse
@@ -17,6 +19,9 @@ from nfvportal.netbox.services import source_delete
 @role_required(Role.ADMIN)
 def sources(request: HttpRequest, pk: int | None = None) -> HttpResponse:
     """List the sources; add one, or edit one."""
+    if "api_token" in request.POST:  # deprecated name of the field
+        data: Any = request.POST.copy()
+        data["token"], request.POST = data["api_token"], data
     if pk or request.method == "POST":
         return object_page(request, "netbox_sources", pk)
     rows = Source.objects.select_related("job").defer("token")

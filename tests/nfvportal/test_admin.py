@@ -34,3 +34,7 @@ def test_history_is_to_look_at_even_for_superusers(admin_client: Client, admin_u
         assert page.has_view_permission(request), label
         assert not page.has_change_permission(request), label
         assert not page.has_delete_permission(request), label
+
+
+def test_a_post_to_a_moved_form_does_not_look_like_success(admin_client):
+    assert admin_client.post("/admin/cluster/cluster/add/", {"name": "c"}).status_code == 410

@@ -82,7 +82,7 @@ class GatewayPolicyForm(PolicyForm):
         self.fields["name"].initial = gateway.site.name.replace(".", "-")
 
     def edits(self) -> list[Edit]:
-        """Also select a new policy, unless somebody has selected another meanwhile."""
+        """Also select a new policy, unless another user has selected one meanwhile."""
         return super().edits() + ([] if self.row else [self._selection(None, self.cleaned_data["name"])])
 
     def deletion(self) -> list[Edit]:

@@ -61,7 +61,7 @@ def lan_settings(request: HttpRequest, name: str, part: str) -> HttpResponse:
 def zone_policy(request: HttpRequest, name: str, pk: int | None = None) -> HttpResponse:
     """Change a zone policy, or add one that this gateway then uses."""
     gateway = _gateway(name)
-    pk = pk or LanStatus(gateway).settings.zone_policy_id  # somebody else may just have added one
+    pk = pk or LanStatus(gateway).settings.zone_policy_id  # another user may just have added one
     return object_page(
         request,
         "wan.zone_policies",

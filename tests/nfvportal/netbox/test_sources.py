@@ -173,3 +173,9 @@ def test_failed_import_has_an_alarm(source, netbox, remedy):
     work()
     schedule_sweep()
     assert open_alarms() == []
+
+
+def test_a_script_may_post_the_former_field_names(netbox):
+    form = {"name": "main", "url": netbox.url, "api_token": V1_TOKEN, "roles": "router = gateway"}
+    session_client("admin").post("/config/netbox/", form)
+    assert Source.objects.values_list("token", "roles").get() == (V1_TOKEN, {"router": "gateway"})

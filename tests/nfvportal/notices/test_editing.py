@@ -113,14 +113,14 @@ def test_operators_plan_maintenance_for_their_sites_alone() -> None:
     ulm, bonn = Site.objects.create(name="ulm"), Site.objects.create(name="bonn")
     SiteLimit.objects.create(user=User.objects.get(username="otto"), site=ulm)
     body = {"reason": "new router", "starts_at": "2126-01-01T08:00", "ends_at": "2126-01-01T09:00"}
-    for site in ({}, {"site": "bonn"}):
+    for site in ({}, {"site": "bonn"}, {"site": bonn.pk}):
         assert client.post("/alarms/silences/", body | site).status_code == 200, "the form says why not"
     for name in (None, "bonn"):
         answer = client.post(
             "/api/v1/notices/silences/", body | {"site": name}, content_type="application/json"
         )
         assert "must be one of the sites that your account is restricted to" in answer.content.decode()
-    assert client.post("/alarms/silences/", body | {"site": "ulm", "kinds": ["wan"]}).status_code == 302
+    assert client.post("/alarms/silences/", body | {"site": ulm.pk, "kinds": ["wan"]}).status_code == 302
     silence = Silence.objects.get()
     assert (silence.site, silence.kinds, silence.created_by) == (ulm, ["wan"], "otto")
     path = f"/alarms/silences/{silence.pk}/"
