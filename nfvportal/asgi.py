@@ -9,7 +9,6 @@ import os
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
 
 from a2wsgi import WSGIMiddleware
-from channels.auth import AuthMiddlewareStack
 from channels.routing import ProtocolTypeRouter, URLRouter
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -30,6 +29,6 @@ application = ProtocolTypeRouter(
     {
         # Its types are stricter than what it takes.
         "http": PromptBodies(WSGIMiddleware(_wsgi, workers=HTTP_THREADS)),  # type: ignore[arg-type]
-        "websocket": AuthMiddlewareStack(URLRouter(websocket_urlpatterns)),  # type: ignore[arg-type]  # path() makes them
+        "websocket": URLRouter(websocket_urlpatterns),  # type: ignore[arg-type]  # path() makes them
     }
 )

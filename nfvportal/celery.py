@@ -1,9 +1,10 @@
 """The Celery application: the queues of ``queues.py``, late acknowledgement, no eager mode anywhere."""
 
+import gc
 import os
 from typing import Any
 
-from celery import Celery
+from celery import Celery, signals
 from celery.contrib.django.task import DjangoTask
 from kombu.entity import Queue
 
@@ -91,5 +92,12 @@ def celery_make(**options: Any) -> Celery:
     return made
 
 
+def _prepare_worker(**_: object) -> None:
+    """Exempt the loaded code from garbage collection, and collect less often: tasks read thousands of rows."""
+    gc.freeze()
+    gc.set_threshold(20_000, 5, 5)
+
+
+signals.worker_init.connect(_prepare_worker)
 app = celery_make()
 app.autodiscover_tasks(lambda: [config.name for config in active_configs()])

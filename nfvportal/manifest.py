@@ -253,6 +253,38 @@ MANIFEST = AppManifest(
             description="A rule could not undo its action, which may still be in effect. "
             "Fix the cause, then undo it on the page Automation.",
         ),
+        "health.disk_filling": AlarmKind(
+            "Portal disk nearly full",
+            "critical",
+            0,
+            60,
+            "/",
+            flaps=0,
+            silence_s=600,
+            description="A disk of a portal server that holds its state, PostgreSQL or Valkey is over 90 % full. "
+            "Free some space. The disk of a separate database server is not checked.",
+        ),
+        "health.backlog": AlarmKind(
+            "Portal is behind",
+            "warning",
+            60,
+            60,
+            "/",
+            flaps=0,
+            description="Events or summaries have waited for over a minute, or over 1,000 tasks are queued. "
+            "Check the workers and the server's load.",
+        ),
+        "health.samples_dropped": AlarmKind(
+            "Samples dropped",
+            "warning",
+            90,
+            60,
+            "/",
+            flaps=0,
+            silence_s=45,
+            description="The portal keeps dropping fast samples: it is overloaded, a worker has stopped, or a device "
+            "exceeds its quota. Update older agents, which always send fast samples.",
+        ),
         "jobs.rows_failed": AlarmKind(
             "Periodic task failed",
             "warning",
@@ -277,12 +309,15 @@ MANIFEST = AppManifest(
             "control",
             "redispatch events whose tasks were lost in a crash",
         ),
+        Periodic("events.react", 5, "notices", "run the bulk reactions whose message was lost"),
+        Periodic("inventory.check_portal", 15, "notices", "raise alarms about the portal's disk and backlog"),
+        Periodic("inventory.store_summaries", 2, "telemetry", "move the agents' summaries into history"),
         Periodic("jobs.retention", 3600, "telemetry", "apply the retention rules of all tables"),
-        Periodic("alarms.sweep", 5, "control", "open and close alarms that are due"),
-        Periodic("notices.sweep", 5, "control", "send notifications, and retry those that failed"),
+        Periodic("alarms.sweep", 5, "notices", "open and close alarms that are due"),
+        Periodic("notices.sweep", 5, "notices", "send notifications, and retry those that failed"),
         Periodic("alarms.retention", 3600, "telemetry", "delete old closed alarms"),
         Periodic("jobs.sweep", 5, "control", "restart jobs whose worker died"),
-        Periodic("inventory.sweep_offline", 5, "control", "mark devices offline whose agent timed out"),
+        Periodic("inventory.sweep_offline", 5, "notices", "mark devices offline whose agent timed out"),
         Periodic("inventory.reconcile", 2, "control", "recompute pending device configurations"),
         Periodic(
             "inventory.reconcile_all",
@@ -332,6 +367,7 @@ MANIFEST = AppManifest(
         ),
         # As long as a removed machine may stay in storage.
         "inventory.FormerDevice": Retention(at="deleted_at", days=1825),
+        "inventory.SummaryStream": Retention(at="at", days=33, per="device_id", rows_per=1_000, order="at"),
         "alarms.Incident": Retention(at="closed_at", days=90, rows=10_000, only={"closed_at__isnull": False}),
         "notices.Notice": Retention(at="created_at", days=90, rows=50_000, only={"retry_at": None}),
         "interfaces.ActionRun": Retention(at="created_at", days=90),
@@ -379,6 +415,7 @@ MANIFEST = AppManifest(
         "config.ChangeRecord": "deleted with its change set",
         "inventory.AgentSignature": "one row per signed version of the agent",
         "inventory.DeviceMark": "deleted when the device has been computed",
+        "inventory.QueuedSummary": "deleted when stored; a full table takes no more",
         "inventory.SeedRecord": "one row per object of the lab's topologies",
         "servers.KeyFingerprint": "one row per key",
         "servers.Server": "one row per server",

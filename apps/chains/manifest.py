@@ -459,6 +459,7 @@ MANIFEST = AppManifest(
             "of the attachment point is older than 0.9. Update the agent.",
         ),
     },
+    bulk_reactions={"chains.announce_alarm": "apps.chains.services.announcements:announce_alarm_events"},
     reactions={
         "chains.undeclared_write": ["chains.record_undeclared_write"],
         "chains.classifier.state": ["chains.follow_fabric"],

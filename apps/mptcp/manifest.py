@@ -158,6 +158,7 @@ MANIFEST = AppManifest(
             "Lower the sampling rate or add CPU cores.",
         ),
     },
+    bulk_reactions={"mptcp.announce_alarm": "apps.mptcp.services.announcements:announce_alarm_events"},
     reactions={"alarms.opened": ["mptcp.announce_alarm"], "alarms.closed": ["mptcp.announce_alarm"]},
     schedule=[
         Periodic("mptcp.sweep", 2, "engine", "resume interrupted association; advance time in idle domains"),

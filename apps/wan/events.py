@@ -14,10 +14,11 @@ LINK_STATES: tuple[LinkStateName, ...] = get_args(LinkStateName)
 
 
 class LinkMeasurement(TypedDict):
-    """What is measured four times a second. ``goodput_bps`` is the rate of the busier direction."""
+    """A sample or a summary of ``interval_s``. ``goodput_bps`` is the rate of the busier direction."""
 
     name: str
     at_s: float
+    interval_s: float | None
     goodput_bps: float | None
     rx_bps: float | None
     tx_bps: float | None
@@ -97,6 +98,7 @@ class LinkData(TypedDict, total=False):
     metering: MeteringData | None
     drain: DrainData | None
     fault: str
+    interval_s: float | None
     at_s: float | None
     goodput_bps: float | None
     rx_bps: float | None

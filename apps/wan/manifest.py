@@ -32,7 +32,7 @@ MANIFEST = AppManifest(
     topics={
         "wan": Topic("apps.wan.selectors.summaries:wan_snapshot", by_site=True),
         "wan_list": Topic("apps.wan.selectors.summaries:list_snapshot", by_site=True),
-        "wan_pair": Topic("apps.wan.selectors:pair_snapshot", has_key=True, by_site=True),
+        "wan_pair": Topic("apps.wan.services.leases:leased_snapshot", has_key=True, by_site=True),
     },
     api_enums={"WanLinkStateEnum": "apps.wan.events.LINK_STATES"},
     csv_tables={
@@ -63,6 +63,8 @@ MANIFEST = AppManifest(
             bulk_spec="apps.wan.specs.gateway:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
             samples_owner=GATEWAY_SAMPLES,
+            bulk_samples="apps.wan.services.telemetry:gateway_batches_ingest",
+            state_lists=["pairs", "tunnels"],
             rolls_back=True,
             shared_addresses="apps.wan.selectors.shared_addresses:shared_addresses",
             programs={
@@ -288,6 +290,17 @@ MANIFEST = AppManifest(
         "lab.fault_started": ["wan.refresh_faults"],
         "lab.fault_cleared": ["wan.refresh_faults"],
     },
+    bulk_reactions={
+        **dict.fromkeys(
+            ["wan.record_failover", "wan.record_restore", "wan.reconcile_state"],
+            "apps.wan.services.reactions:gateway_events_record",
+        ),
+        "wan.refresh_agents": "apps.wan.services.reactions:agents_announce",
+    },
+    bulk_owners={
+        "apps.wan.selectors.ownership:own_links": "apps.wan.selectors.ownership:links_confirm",
+        "apps.wan.selectors.ownership:own_pairs": "apps.wan.selectors.ownership:pairs_confirm",
+    },
     jobs={
         "wan.import_branches": JobKind(
             "apps.wan.services.branch_import:run", "Branch import", minimum=UserRole.ADMIN
@@ -304,6 +317,11 @@ MANIFEST = AppManifest(
             "wan.reconcile_routes", 60, "control", "check BGP prefixes against the networks of all sites"
         ),
         Periodic("wan.delete_released", 10, "control", "delete reservations that the gateways have removed"),
+        Periodic(
+            "wan.check_unreachable", 5, "notices", "update the alarms of site pairs without a working link"
+        ),
+        Periodic("wan.renew_leases", 5, "control", "keep fast samples coming for open pages"),
+        Periodic("wan.measure_costs", 2, "engine", "work out what recent failovers cost"),
         Periodic("wan.rollup", 60, "telemetry", "aggregate link samples by minute and hour"),
         Periodic(
             "wan.partitions", 3600, "telemetry", "create upcoming sample partitions and drop expired ones"
@@ -389,7 +407,8 @@ MANIFEST = AppManifest(
             "SD-WAN failover time, lost throughput and link aggregation",
             needs_exact_timers=True,
         ),
-        "growth": Benchmark("tests.benchmarks.growth", "Imports, pages and memory at 200 and 2,000 branches"),
+        "growth": Benchmark("tests.benchmarks.growth", "Imports at 200 and 2,000 branches"),
+        "fleet": Benchmark("tests.benchmarks.fleet.suite", "A portal with thousands of connected branches"),
         "paint": Benchmark("tests.benchmarks.paint", "Time from a link fault until Chromium shows it"),
     },
 )

@@ -12,17 +12,19 @@ from django.utils import timezone
 
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import worst_state_name
-from apps.wan.models import FailoverEvent, VirtualSubnet, WanLink
+from apps.wan.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
 from apps.wan.selectors import FRESH, busier_bps, links_of_user, pairs_of
 from apps.wan.selectors.history import total_throughput
 from apps.wan.selectors.link_badges import BADGES
 from apps.wan.selectors.pair_lines import rate_text
+from apps.wan.services.leases import site_lease
 from nfvportal.accounts.access import AnyUser
 from nfvportal.inventory.models import Site
 from nfvportal.plugins import Cell, Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
 
 SECTION_ROWS: Final = 20
-# With more links the chart reads minute averages instead of samples, and reads them once a minute.
+SUMMARIES_WITHIN: Final = timedelta(seconds=30)
+# With more links, or without fast samples of all, the chart reads minute averages, once a minute.
 MAX_SAMPLED_LINKS: Final = 20
 
 
@@ -101,9 +103,11 @@ def _status(links: list[LinkSummary]) -> tuple[State, str]:
 
 
 def _chart(link_count: int, now: datetime) -> Chart:
-    if link_count <= MAX_SAMPLED_LINKS:
+    if not SitePair.objects.filter(has_fast_samples=False).exists() and link_count <= MAX_SAMPLED_LINKS:
         return Chart("Throughput, 5 min", "Mbit/s", _points(now - timedelta(minutes=5), now, "raw"))
-    points = cache.get_or_set("wan:throughput", lambda: _points(now - timedelta(minutes=30), now, "1m"), 60)
+    points = cache.get_or_set(
+        "wan:throughput", lambda: _points(now - timedelta(minutes=30), now - SUMMARIES_WITHIN, "1m"), 60
+    )
     return Chart("Throughput, 30 min", "Mbit/s", points or [])
 
 
@@ -121,6 +125,7 @@ def map_links() -> list[MapLink]:
 
 def site_links(site: Site, user: AnyUser) -> SiteSection:
     """Return the WAN links that end at a site, worst first."""
+    site_lease(site)
     at_site = links_of_user(user).filter(Q(pair__gateway_a__site=site) | Q(pair__gateway_b__site=site))
     links = sorted(_summaries(at_site), key=lambda link: list(BADGES).index(link.state))
     rows = [

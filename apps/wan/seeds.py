@@ -29,6 +29,7 @@ def seed_demo() -> None:
         gateway_a=gateways["gw-a"],
         gateway_b=gateways["gw-b"],
         remote_prefixes=["10.2.0.0/24"],
+        has_fast_samples=True,
         # The demo's traffic, see ``specs.TRAFFIC``.
         class_matches=["voice=udp:5003", "interactive=tcp:5002", "bulk=tcp:5001", "backup=tcp:5004"],
     )

@@ -9,13 +9,16 @@ from typing import Any
 from websockets.asyncio.client import ClientConnection
 
 from nfvportal.agent.outbox import Outbox
+from nfvportal.agent.telemetry import Telemetry
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.parts import PartsJoiner
+from nfvportal.lib.patches import patched
 from nfvportal.lib.wire import Frame
 
 logger = logging.getLogger(__name__)
-WELCOME_WITHIN_S = 5.0
+WELCOME_WITHIN_S = 15.0
+MAX_SPREAD_S = 30.0
 SILENT_BEATS = 3
 
 
@@ -33,6 +36,7 @@ class Connection:
     Args:
         socket: the open websocket.
         outbox: what is still to tell.
+        telemetry: the pending summaries; it also gets the leases.
         on_desired: called with every ``desired`` frame.
         on_welcome: called once the portal accepted us, before the outbox is drained.
         on_update: called with the digest of an archive that should replace this agent.
@@ -44,6 +48,7 @@ class Connection:
         self,
         socket: ClientConnection,
         outbox: Outbox,
+        telemetry: Telemetry,
         on_desired: Callable[[Frame], None],
         on_welcome: Callable[[], None],
         on_update: Callable[[str], None],
@@ -52,6 +57,8 @@ class Connection:
     ) -> None:
         self._socket = socket
         self._outbox = outbox
+        self._telemetry = telemetry
+        self._specs: dict[str, object] = {}  # by role, as the portal sent them last
         self._on_desired = on_desired
         self._on_welcome = on_welcome
         self._on_update = on_update
@@ -60,6 +67,8 @@ class Connection:
         self._replies: asyncio.Queue[Frame] = asyncio.Queue()
         self._parts = PartsJoiner()
         self._heard_at = time.monotonic()
+        self.is_queued = False  # the portal has said that others come first
+        self.spread_s = 0.0
         self.wake = asyncio.Event()
 
     async def run(self, hello: Frame, watchers: Sequence[Callable[[], Coroutine[Any, Any, None]]]) -> None:
@@ -70,12 +79,20 @@ class Connection:
             ConnectionError, OSError, websockets exceptions: the connection broke.
         """
         await self._socket.send(wire.encode(hello))
-        async with asyncio.timeout(WELCOME_WITHIN_S):
-            answer = wire.decode(await self._socket.recv(), wire.FROM_PORTAL)
+        while True:
+            async with asyncio.timeout(WELCOME_WITHIN_S):
+                answer = wire.decode(await self._socket.recv(), wire.FROM_PORTAL)
+            if answer["type"] != "ping":
+                break
+            self.is_queued = True
+        self.spread_s = min(max(answer.get("spread_s", 0), 0), MAX_SPREAD_S)
         if answer["type"] == "refused":
             raise RefusedError(answer["code"], answer["reason"])
         if answer["type"] != "welcome":
             raise InvalidInputError("type", "must be welcome or refused as the first frame")
+        self._heard_at = time.monotonic()
+        self._telemetry.has_summaries = answer.get(wire.SUMMARIES, False)
+        self._telemetry.spool.reconnected()
         self._outbox.reconnected()
         self._on_welcome()
         async with asyncio.TaskGroup() as group:
@@ -103,28 +120,42 @@ class Connection:
             except InvalidInputError as error:
                 logger.warning("ignored a frame from the portal: %s", error)
                 continue
-            kind = frame["type"]
-            if kind == "desired":
-                self._on_desired(frame)
-            elif kind == "ack":
-                self._outbox.acknowledge(frame["id"])
-            elif kind == "ping":
-                self.reply({"type": "pong", "at_s": frame["at_s"]})
-            elif kind == "update":
-                self._on_update(frame["sha256"])
-            elif kind == "retry":
-                self._on_retry()
-            elif kind == "ask":
-                self._on_ask(frame, self.reply)
-            elif kind == "refused":
-                raise RefusedError(frame["code"], frame["reason"])
+            self._handle(frame)
         raise ConnectionError("the portal closed the connection")
+
+    def _handle(self, frame: Frame) -> None:
+        match frame["type"]:
+            case "desired" | "desired_patch":
+                role = frame["role"]
+                # A patch that does not fit ends the connection, and the next one begins with whole states.
+                self._specs[role] = (
+                    patched(self._specs[role], frame["patch"]) if "patch" in frame else frame["spec"]
+                )
+                self._on_desired({"role": role, "revision": frame["revision"], "spec": self._specs[role]})
+            case "ack":
+                self._outbox.acknowledge(frame["id"])
+            case "summary_ack":
+                self._telemetry.spool.acknowledge(frame["id"])
+            case "lease":
+                self._telemetry.lease(frame["role"], frame["key"], frame["duration_s"])
+            case "ping":
+                self.reply({"type": "pong", "at_s": frame["at_s"]})
+            case "update":
+                self._on_update(frame["sha256"])
+            case "retry":
+                self._on_retry()
+            case "ask":
+                self._on_ask(frame, self.reply)
+            case "refused":
+                raise RefusedError(frame["code"], frame["reason"])
 
     async def _write(self) -> None:
         while True:
             while not self._replies.empty():
                 await self._send(self._replies.get_nowait())
             for frame in self._outbox.take():
+                await self._send(frame)
+            for frame in self._telemetry.spool.take() if self._telemetry.has_summaries else ():
                 await self._send(frame)
             await self.wake.wait()
             self.wake.clear()
@@ -139,6 +170,8 @@ class Connection:
             logger.error("dropped a frame of type %s: %s", frame.get("type"), error)
             if frame.get("type") == "event":
                 self._outbox.acknowledge(int(frame["id"]))
+            elif frame.get("type") == "summary":
+                self._telemetry.spool.acknowledge(int(frame["id"]))
             return
         await self._socket.send(text)
 
@@ -148,4 +181,4 @@ class Connection:
             if time.monotonic() - self._heard_at > SILENT_BEATS * heartbeat_s:
                 self._socket.transport.abort()  # a closing handshake would wait for its timeout too
                 raise ConnectionError(f"the portal missed {SILENT_BEATS} heartbeats")
-            self.reply({"type": "ping", "at_s": time.time()})
+            self.reply({"type": "ping", "at_s": round(time.time(), 2)})

@@ -11,6 +11,8 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from nfvportal.agent.roles import DECLARED
+from nfvportal.agent.state_changes import StateChanges
 from nfvportal.lib.wire import MAX_FRAME_BYTES, Frame
 
 MAX_EVENTS = 10_000
@@ -58,6 +60,7 @@ class Outbox:
     _events: "OrderedDict[int, Frame]" = field(default_factory=OrderedDict)
     _samples: deque[Frame] = field(default_factory=deque)
     _state_ids: dict[str, range] = field(default_factory=dict)
+    _changes: dict[str, StateChanges] = field(default_factory=dict)
     _next_id: int = 1
     _sent_up_to: int = 0
     _event_drops: int = 0
@@ -67,14 +70,15 @@ class Outbox:
     def add_event(self, role: str, event: str, data: Mapping[str, object], at_s: float) -> int:
         """Queue an event and return its id; of a state in several parts, the id of the last."""
         is_state = event.endswith(".state")
-        parts = state_parts(data) if is_state else [dict(data)]
         with self._lock:
+            parts = state_parts(self._changes_of(role).reduce(data)) if is_state else [dict(data)]
             ids = range(self._next_id, self._next_id + len(parts))
             self._next_id = ids.stop
             if is_state:
                 for replaced in self._state_ids.get(event, ()):
                     self._events.pop(replaced, None)
                 self._state_ids[event] = ids
+                self._changes_of(role).queued(ids)
             for event_id, part in zip(ids, parts, strict=True):
                 self._events[event_id] = {
                     "type": "event",
@@ -90,6 +94,10 @@ class Outbox:
                 self._event_drops += 1
         self.wake()
         return ids[-1]
+
+    def _changes_of(self, role: str) -> StateChanges:
+        lists = DECLARED[role].state_lists if role in DECLARED else ()
+        return self._changes.setdefault(role, StateChanges(lists))
 
     def add_samples(self, role: str, columns: Mapping[str, Sequence[object]]) -> None:
         """Queue one batch of samples."""
@@ -109,11 +117,14 @@ class Outbox:
         """Forget an event that the portal has committed; unknown ids are ignored."""
         with self._lock:
             self._events.pop(event_id, None)
+            for changes in self._changes.values():
+                changes.acknowledge(event_id)
 
     def reconnected(self) -> None:
         """Send everything unacknowledged again on the new connection."""
         with self._lock:
             self._sent_up_to = 0
+            self._changes.clear()
 
     def take(self) -> list[Frame]:
         """Return the frames to send now: events not yet sent on this connection, in order, then all samples."""

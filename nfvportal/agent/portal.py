@@ -48,6 +48,7 @@ class Portal:
 
     ``failed_source`` is the local address of a connection that stalled; its paths are tried last, once.
     ``responded_s`` is the monotonic time at which a server last responded at all, even with an error.
+    ``spread_s`` is how long the portal needs to admit all its agents, as its last welcome said.
 
     Raises:
         InvalidInputError: the address is neither.
@@ -67,6 +68,7 @@ class Portal:
         self.routes = ROUTES
         self.names = PortalNames(self._host, self.routes)
         self.failed_source = ""
+        self.spread_s = 0.0
         self.responded_s = -math.inf
         self._last_server = ""
 
@@ -82,7 +84,7 @@ class Portal:
         """
         if self.is_local:
             file = self.address.removeprefix("unix:")
-            return Opened(await unix_connect(file, f"ws://nfvportal{PATH}", **_options(token)))
+            return Opened(await unix_connect(file, f"ws://nfvportal{PATH}", **_options(token, self.spread_s)))
         failure: Exception = OSError(f"could not resolve {self._host}")
         tried: set[str] = set()
         async with contextlib.aclosing(self._server_lists()) as server_lists:
@@ -187,16 +189,18 @@ class Portal:
         """Open the websocket. The certificate is always checked against the portal's name."""
         # A new context each time, so that a CA added to the system's store needs no restart.
         tls = client_context() if self._is_secure else None
-        opened = await connect(self.address.rstrip("/") + PATH, sock=connected, ssl=tls, **_options(token))
+        opened = await connect(
+            self.address.rstrip("/") + PATH, sock=connected, ssl=tls, **_options(token, self.spread_s)
+        )
         self._last_server = path.server
         return Opened(opened, path)
 
 
-def _options(token: str) -> dict[str, Any]:
+def _options(token: str, spread_s: float) -> dict[str, Any]:
     return {
-        "additional_headers": {"Authorization": f"Bearer {token}"},
+        "additional_headers": {"Authorization": f"Bearer {token}", wire.WAITS_HEADER: "1"},
         "max_size": wire.MAX_FRAME_BYTES,
-        "open_timeout": OPEN_TIMEOUT_S,
+        "open_timeout": OPEN_TIMEOUT_S + 2 * spread_s,
         "close_timeout": OPEN_TIMEOUT_S,
         "compression": None,
         "ping_interval": None,

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
+from nfvportal.agent.telemetry import Telemetry
 from nfvportal.linux.trace_records import Trace
 
 
@@ -29,6 +30,13 @@ class DownloadingContext(RoleContext, Protocol):
 
     async def download(self, file: str, limit_bytes: int) -> bytes:
         """Return the portal's response to a GET with the device's token. Raises ``OSError`` if that fails."""
+
+
+@runtime_checkable
+class SummarisingContext(RoleContext, Protocol):
+    """The context in an agent that keeps summaries until the portal has them."""
+
+    telemetry: Telemetry | None
 
 
 class Role(Protocol):

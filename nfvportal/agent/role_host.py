@@ -17,6 +17,7 @@ from nfvportal.agent.desired import Desired
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.role import ExplainingRole, LastingRole, PreviewingRole, Role, RoleContext, VerifyingRole
 from nfvportal.agent.roles import load_role
+from nfvportal.agent.telemetry import Telemetry
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Trace
 
@@ -47,7 +48,9 @@ class HostedContext:
         outbox: Outbox,
         journal: TextIO | None,
         download: Callable[[str, int], Awaitable[bytes]] | None = None,
+        telemetry: Telemetry | None = None,
     ) -> None:
+        self.telemetry = telemetry
         self._download = download
         self.device = device
         self.role = role

@@ -13,7 +13,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, TextIO
 
-from websockets.exceptions import InvalidHandshake
+from websockets.exceptions import ConnectionClosed, InvalidHandshake
 
 from nfvportal import __version__
 from nfvportal.agent import path_watch, updates
@@ -29,6 +29,8 @@ from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.agent.questions import Questions
 from nfvportal.agent.role_host import Applied, HostedContext, RoleHost
 from nfvportal.agent.roles import MAKING, ROLLING_BACK
+from nfvportal.agent.spool import Spool
+from nfvportal.agent.telemetry import Telemetry
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.wire import Frame
@@ -36,6 +38,7 @@ from nfvportal.linux.capabilities import kernel_capabilities, retry_mptcp
 
 logger = logging.getLogger(__name__)
 RECONNECT_CAP_S = 5.0
+BUSY_FIRST_S, BUSY_CAP_S = 4.0, 20.0
 KEEP_EVENTS_EVERY_S = 5.0
 GUARD_EVERY_S = 2.0
 RETRY_MPTCP_EVERY_S = 5.0
@@ -63,6 +66,8 @@ class Agent:
         self._desired: dict[str, Desired] = {}
         self._boot_id = secrets.token_hex(8)
         self._outbox = Outbox(self._boot_id)
+        self._spool = Spool(self._boot_id, options.state_dir / "summaries")
+        self._telemetry = Telemetry(self._spool, has_summaries=options.portal is not None)
         self._connection: Connection | None = None
         self._welcomed_s = math.inf
         self._journal: TextIO | None = None
@@ -92,7 +97,8 @@ class Agent:
             loop.call_soon_threadsafe(self._wake)
 
         self._outbox.restore(_events_of(self._events_file))
-        self._outbox.wake = wake
+        self._spool.restore()
+        self._outbox.wake = self._spool.wake = wake
         with contextlib.ExitStack() as stack:
             if options.journal:
                 # Line buffered: whoever follows the file sees each line when it is written.
@@ -116,7 +122,7 @@ class Agent:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            self._outbox.wake = lambda: None
+            self._outbox.wake = self._spool.wake = lambda: None
             await self._host.close()
             if options.portal:
                 self._save_events()
@@ -140,7 +146,13 @@ class Agent:
         state_dir = self._options.state_dir / role
         state_dir.mkdir(parents=True, exist_ok=True)
         return HostedContext(
-            self._options.device, role, state_dir, self._outbox, self._journal, self._download
+            self._options.device,
+            role,
+            state_dir,
+            self._outbox,
+            self._journal,
+            self._download,
+            self._telemetry,
         )
 
     async def _download(self, file: str, limit_bytes: int) -> bytes:
@@ -194,6 +206,8 @@ class Agent:
                 self._guard.connected()
                 await self._guard.confirm(partial(self._can_connect, portal))
             else:
+                if self._connection is not None and self._connection.is_queued:
+                    portal.responded_s = time.monotonic()
                 self._guard.disconnected(portal.responded_s)
             await asyncio.sleep(GUARD_EVERY_S)
 
@@ -226,6 +240,7 @@ class Agent:
                 _report_kernel(self._outbox)
 
     def _save_events(self) -> None:
+        self._spool.save()
         events = self._outbox.pending()
         ids = [frame["id"] for frame in events]
         if ids == self._kept_ids:
@@ -239,6 +254,8 @@ class Agent:
     def _on_welcome(self) -> None:
         logger.info("connected to the portal")
         self._welcomed_s = time.monotonic()
+        if self._options.portal and self._connection:
+            self._options.portal.spread_s = self._connection.spread_s
         updates.prove()
         self._guard.connected()
         self._tell_states()
@@ -283,6 +300,7 @@ class Agent:
         """Connect again and again: soon after a lost connection, patiently after a refusal."""
         lost = Backoff(self._rng, cap_s=RECONNECT_CAP_S)
         refused = Backoff(self._rng, first_s=1.0)
+        busy = Backoff(self._rng, BUSY_FIRST_S, BUSY_CAP_S)
         opened = None
         while True:
             self._welcomed_s = math.inf
@@ -292,13 +310,15 @@ class Agent:
             opened = error.opened if isinstance(error, path_watch.FailbackError) else None
             if opened:
                 continue
-            if isinstance(error, RefusedError):
+            backoff = refused if isinstance(error, RefusedError) else busy if _is_busy(error) else lost
+            if backoff is not lost:
                 portal.responded_s = time.monotonic()
             # An attempt that takes long is no conversation: who hurried after it would keep a busy portal busy.
             if time.monotonic() - self._welcomed_s > RECONNECT_CAP_S:
                 lost.reset()
                 refused.reset()
-            delay_s = (refused if isinstance(error, RefusedError) else lost).next_s()
+                busy.reset()
+            delay_s = backoff.next_s() + self._rng.uniform(0, portal.spread_s)
             logger.info(
                 "not connected (%s: %s); next attempt in %.1f s", type(error).__name__, error, delay_s
             )
@@ -318,6 +338,7 @@ class Agent:
                 self._connection = Connection(
                     socket,
                     self._outbox,
+                    self._telemetry,
                     self._on_desired,
                     self._on_welcome,
                     self._on_update,
@@ -349,7 +370,9 @@ class Agent:
             "device": self._options.device,
             "version": __version__,
             "roles": list(self._options.roles),
-            "capabilities": _capabilities(self._outbox) | facts,
+            "capabilities": _capabilities(self._outbox)
+            | facts
+            | {"dropped_summary_count": self._spool.dropped_count},
             "boot_id": self._boot_id,
             "held": sorted(self._desired),
             "at_s": time.time(),
@@ -363,6 +386,14 @@ def _events_of(path: Path) -> list[Frame]:
     except (InvalidInputError, AttributeError, TypeError) as error:
         logger.error("could not read the events queued in %s: %s", path, error)
         return []
+
+
+def _is_busy(error: BaseException) -> bool:
+    return (
+        isinstance(error, ConnectionClosed)
+        and error.rcvd is not None
+        and error.rcvd.code == wire.TRY_AGAIN_CLOSE
+    )
 
 
 def _cause(error: BaseException) -> BaseException:
@@ -396,6 +427,7 @@ def _capabilities(outbox: Outbox) -> dict[str, Any]:
         "needs_signature": updates.pinned_keys_file() is not None,
         wire.EXPLAIN_PACKET: True,
         wire.PREVIEW_CHANGE: True,
+        wire.SUMMARIES: True,
         "cores": len(os.sched_getaffinity(0)),
         "dropped_event_count": drops.event_count,
         "dropped_sample_count": drops.sample_count,

@@ -8,6 +8,7 @@
 | else | an incident of its own |
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Final
@@ -26,6 +27,7 @@ JOINS_WITHIN: Final = timedelta(minutes=10)
 # After so long an incident is over, and an alarm that opens again is news, even when its old incident lasts. Longer
 # than the twelve minutes that a flapping alarm stays open after its last cause.
 QUIET: Final = timedelta(minutes=15)
+_COMPARED: Final = ("key", "causes", "incident", "began_at", "closed_at")
 LOCK: Final = 0x616C61726D  # "alarm": one sweep at a time, or one cause would make two incidents
 
 
@@ -35,6 +37,7 @@ class Group:
 
     incident: Incident
     alarms: list[Alarm] = field(default_factory=list)
+    joined: list[Alarm] = field(default_factory=list)  # in this sweep
     causes: set[str] = field(default_factory=set)
 
     def add(self, alarm: Alarm) -> None:
@@ -65,13 +68,20 @@ def incidents_sweep() -> None:
         with connection.cursor() as cursor:
             cursor.execute("SELECT pg_advisory_xact_lock(%s)", [LOCK])
         groups = {row.pk: Group(row) for row in Incident.objects.filter(closed_at=None)}
-        for alarm in Alarm.objects.filter(incident__in=groups, kind__in=KINDS):
+        for alarm in Alarm.objects.filter(incident__in=groups, kind__in=KINDS).only(*_COMPARED):
             groups[alarm.incident_id or 0].add(alarm)
         is_new = Q(incident=None) | Q(incident__closed_at__isnull=False)
         opened = Alarm.objects.filter(is_new, kind__in=KINDS, closed_at=None, opened_at__isnull=False)
-        for alarm in opened.order_by("opened_at", "id"):
+        locked = opened.select_for_update(of=["self"], skip_locked=True)
+        for alarm in locked.order_by("opened_at", "id"):
             _join(alarm, groups)
         for group in groups.values():
+            if group.joined:
+                Alarm.objects.filter(pk__in=[each.pk for each in group.joined]).update(
+                    incident=group.incident
+                )
+                group.incident.save(update_fields=["active_at"])
+                alarms_announce(group.joined)  # pages that show what belongs together look again
             _close(group, now)
 
 
@@ -82,13 +92,20 @@ def _join(alarm: Alarm, groups: dict[int, Group]) -> None:
         incident = Incident.objects.create(opened_at=alarm.opened_at, active_at=alarm.opened_at)
         group = groups[incident.pk] = Group(incident)
     group.add(alarm)
-    Alarm.objects.filter(pk=alarm.pk).update(incident=group.incident)
-    # Pages that show what belongs together look again.
-    data = {"alarm": alarm_data(alarm)}
-    transaction.on_commit(lambda: publish("alarms", "alarm_changed", data), robust=True)
-    if alarm.opened_at > group.incident.active_at:
-        group.incident.active_at = alarm.opened_at
-        group.incident.save(update_fields=["active_at"])
+    group.joined.append(alarm)
+    group.incident.active_at = max(group.incident.active_at, alarm.opened_at)
+
+
+def alarms_announce(alarms: Sequence[Alarm]) -> None:
+    """Send alarms to the pages after the commit."""
+    changes = [{"alarm": alarm_data(alarm)} for alarm in alarms]
+
+    def tell() -> None:
+        for change in changes:
+            publish("alarms", "alarm_changed", change)
+
+    if changes:
+        transaction.on_commit(tell, robust=True)
 
 
 def _close(group: Group, now: datetime) -> None:

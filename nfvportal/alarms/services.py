@@ -1,7 +1,9 @@
 """Writes of alarms: apps report causes, people take alarms, a sweep lets time pass."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from math import inf
 from typing import Any, Final
@@ -12,21 +14,69 @@ from django.db.models import Q
 from django.utils import timezone
 
 from nfvportal.alarms.engine import WINDOW_S, Course, Memory, judge, remember
-from nfvportal.alarms.incidents import QUIET
+from nfvportal.alarms.incidents import QUIET, alarms_announce
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import about_filter, alarm_data
+from nfvportal.alarms.selectors import about_filter
 from nfvportal.audit.services import audit_record
-from nfvportal.events.services import event_publish
-from nfvportal.live.publish import publish
+from nfvportal.bulk_sql import rows_update
+from nfvportal.events.models import Event
+from nfvportal.events.services import events_publish
 from nfvportal.plugins.registry import registry
 
 KEEP: Final = timedelta(days=90)
 KEEP_COUNT: Final = 10_000
 STEPS_KEPT: Final = 50
-SWEEP_LIMIT: Final = 500
+SWEEP_LIMIT: Final = 5000
 MAX_MESSAGE_LENGTH: Final = 500
 KEY_PATTERN: Final = re.compile(r"[a-z_]+:[^/]+(/[^/]+)*")
+_WRITTEN: Final = [each.name for each in Alarm._meta.fields if each.name not in ("id", "kind", "key")]
+
+
+@dataclass(frozen=True, slots=True)
+class AlarmReport:
+    """The arguments of ``alarm_report``."""
+
+    kind: str
+    key: str
+    subject: str
+    words: str
+    data: Mapping[str, Any] | None = None
+    causes: Sequence[str] = ()
+    device_id: int | None = None
+    site_id: int | None = None
+    at: datetime | None = None
+
+    @property
+    def texts(self) -> dict[str, Any]:
+        """The fields of its row that describe it."""
+        return {
+            "subject": self.subject[:200],
+            "words": self.words[:MAX_MESSAGE_LENGTH],
+            "causes": list(self.causes),
+        }
+
+
+@dataclass(slots=True)
+class _Writes:
+    """Locked rows that have changed, each with whether pages show it, and their events."""
+
+    rows: dict[Alarm, bool] = field(default_factory=dict)
+    events: list[Event] = field(default_factory=list)
+
+    def save(self, row: Alarm, *, is_news: bool) -> None:
+        row.version, row.changed_at = row.version + 1, timezone.now()
+        self.rows[row] = is_news or self.rows.get(row, False)
+
+
+@contextmanager
+def _writing() -> Iterator[_Writes]:
+    """Open a transaction at whose end all changes are written together."""
+    with transaction.atomic():
+        yield (writes := _Writes())
+        rows_update(writes.rows, _WRITTEN)
+        events_publish(writes.events)
+        alarms_announce([row for row, is_news in writes.rows.items() if is_news])
 
 
 def alarm_report(
@@ -52,35 +102,46 @@ def alarm_report(
         causes: what may lie behind it, in words, e.g. ``provider Telco``: alarms that share one are told as one.
         at: when a message says it was so; ``None``: it is so now.
     """
-    assert KEY_PATTERN.fullmatch(key), f"{key} does not begin with thing:id"
+    report = AlarmReport(kind, key, subject, words, data, list(causes), device_id, site_id, at)
+    known = Alarm.objects.filter(
+        kind=kind, key=key, lasts=True, device_id=device_id, site_id=site_id, **report.texts
+    )
+    if at is not None or KINDS[kind].silence_s != inf or not known.exists():
+        alarms_update(reported=[report])
+
+
+def alarms_update(
+    *,
+    reported: Sequence[AlarmReport] = (),
+    reworded: Sequence[AlarmReport] = (),
+    cleared: Sequence[tuple[str, str]] = (),
+) -> None:
+    """Do ``alarm_report`` and ``alarm_clear`` for many alarms, in a constant number of queries.
+
+    Args:
+        reworded: only their ``texts`` change, and neither count nor history.
+        cleared: kind and key of each.
+    """
+    assert all(KEY_PATTERN.fullmatch(each.key) for each in reported), "a key does not begin with thing:id"
+    if not (names := {*cleared, *((each.kind, each.key) for each in (*reported, *reworded))}):
+        return
     now = timezone.now()
-    told: dict[str, Any] = {
-        "subject": subject[:200],
-        "words": words[:MAX_MESSAGE_LENGTH],
-        "causes": list(causes),
-        "device_id": device_id,
-        "site_id": site_id,
-    }
-    if at is None and KINDS[kind].silence_s == inf:
-        known = Alarm.objects.filter(kind=kind, key=key, lasts=True, **told)
-        if known.exists():
-            return
-    with transaction.atomic():
-        row = _locked(kind, key)
-        if not row.lasts:
-            row.data = dict(data or {})
-        if at is None or row.began_at is None or at >= row.began_at:
-            for name, value in told.items():
-                setattr(row, name, value)
-        _hear(row, at or now, True, now)
-
-
-def alarm_reword(*, kind: str, key: str, subject: str, words: str) -> None:
-    """Update the text of a reported cause. Pages show it; its count, history and notifications are unaffected."""
-    with transaction.atomic():
-        if row := Alarm.objects.select_for_update().filter(kind=kind, key=key).first():
-            row.subject, row.words = subject[:200], words[:MAX_MESSAGE_LENGTH]
-            _save(row, is_news=row.is_open)
+    with _writing() as writes:
+        rows = _locked(names)
+        for report in reported:
+            row = rows[report.kind, report.key]
+            if not row.lasts:
+                row.data = dict(report.data or {})
+            if report.at is None or row.began_at is None or report.at >= row.began_at:
+                row.subject, row.words, row.causes = report.texts.values()
+                row.device_id, row.site_id = report.device_id, report.site_id
+            _hear(writes, row, report.at or now, True, now)
+        for report in reworded:
+            row = rows[report.kind, report.key]
+            row.subject, row.words, row.causes = report.texts.values()
+            writes.save(row, is_news=row.is_open)
+        for name in cleared:
+            _hear(writes, rows[name], now, False, now)
 
 
 def alarm_clear(*, kind: str, key: str, at: datetime | None = None) -> None:
@@ -92,8 +153,8 @@ def alarm_clear(*, kind: str, key: str, at: datetime | None = None) -> None:
     if at is None and not Alarm.objects.filter(kind=kind, key=key, lasts=True).exists():
         return
     now = timezone.now()
-    with transaction.atomic():
-        _hear(_locked(kind, key), at or now, False, now)
+    with _writing() as writes:
+        _hear(writes, _locked({(kind, key)})[kind, key], at or now, False, now)
 
 
 def alarms_clear_where(
@@ -109,15 +170,15 @@ def alarms_clear_where(
         condition &= about_filter(about)
     assert condition, "which alarms?"
     now = timezone.now()
-    with transaction.atomic():
+    with _writing() as writes:
         rows = Alarm.objects.select_for_update().filter(condition, Q(lasts=True) | Q(due_at__isnull=False))
         doomed = list(rows.order_by("id"))
         ended = Memory(messages=((now.timestamp(), False),))
         for row in doomed:
             if row.kind in KINDS:
-                _settle(row, ended, now)
+                _settle(writes, row, ended, now)
             else:
-                _close_silently(row, ended, now)
+                _close_silently(writes, row, ended, now)
     return len(doomed)
 
 
@@ -147,11 +208,11 @@ def alarms_hand_over(*, ids: Iterable[int], verb: str, user: User, taken_from: s
 def alarms_sweep() -> int:
     """Open and close alarms whose time has come; return how many."""
     now = timezone.now()
-    with transaction.atomic():
+    with _writing() as writes:
         due = Alarm.objects.select_for_update(skip_locked=True).filter(due_at__lte=now, kind__in=KINDS)
         rows = list(due.order_by("due_at")[:SWEEP_LIMIT])
         for row in rows:
-            _settle(row, _memory(row), now)
+            _settle(writes, row, _memory(row), now)
     return len(rows)
 
 
@@ -172,17 +233,23 @@ def alarms_retain(*, keep: timedelta = KEEP, keep_count: int = KEEP_COUNT) -> in
     return enabled.filter(doomed | ~Q(kind__in=KINDS)).delete()[0]
 
 
-def _locked(kind: str, key: str) -> Alarm:
-    """Return the row of a cause, made when it is new, locked until the transaction ends."""
-    return Alarm.objects.select_for_update().get_or_create(kind=kind, key=key)[0]
+def _locked(names: set[tuple[str, str]]) -> dict[tuple[str, str], Alarm]:
+    """Return the rows of causes by kind and key, made when they are new, locked until the transaction ends."""
+    kinds, keys = map(set, zip(*names, strict=True))
+    locked = Alarm.objects.select_for_update().filter(kind__in=kinds, key__in=keys).order_by("pk")
+    while missing := names - (rows := {(row.kind, row.key): row for row in locked.all()}).keys():
+        Alarm.objects.bulk_create(
+            [Alarm(kind=kind, key=key) for kind, key in sorted(missing)], ignore_conflicts=True
+        )
+    return rows
 
 
-def _hear(row: Alarm, at: datetime, lasts: bool, now: datetime) -> None:
+def _hear(writes: _Writes, row: Alarm, at: datetime, lasts: bool, now: datetime) -> None:
     message = (at.timestamp(), lasts)
-    _settle(row, remember(_memory(row), message, now.timestamp(), KINDS[row.kind]), now)
+    _settle(writes, row, remember(_memory(row), message, now.timestamp(), KINDS[row.kind]), now)
 
 
-def _settle(row: Alarm, memory: Memory, now: datetime) -> None:
+def _settle(writes: _Writes, row: Alarm, memory: Memory, now: datetime) -> None:
     """Store what is known of a cause, open or close its alarm accordingly, and tell who follows it."""
     verdict = judge(memory, now.timestamp(), KINDS[row.kind])
     was_open = row.is_open
@@ -196,24 +263,24 @@ def _settle(row: Alarm, memory: Memory, now: datetime) -> None:
             # Its incident may last for weeks because of others: people hear of this as of any new fault.
             row.incident, row.taken_by, row.taken_at = None, "", None
         row.opened_at, row.closed_at = now, None
-        _step(row, "opened", now)
+        _step(writes, row, "opened", now)
     elif was_open and not verdict.is_open:
         row.closed_at = now
-        _step(row, "closed", now)
-    _save(row, is_news=was_open or verdict.is_open)
+        _step(writes, row, "closed", now)
+    writes.save(row, is_news=was_open or verdict.is_open)
 
 
-def _close_silently(row: Alarm, memory: Memory, now: datetime) -> None:
+def _close_silently(writes: _Writes, row: Alarm, memory: Memory, now: datetime) -> None:
     """End an alarm of a disabled app, which no page shows and no notification can describe."""
     row.memory, row.due_at, row.lasts = _memory_as_json(memory), None, False
     if row.is_open:
         row.closed_at = now
-    _save(row, is_news=False)
+    writes.save(row, is_news=False)
 
 
 def _hand_over(alarm: Alarm, user: User, giver: str, holder: str) -> Alarm:
     now = timezone.now()
-    with transaction.atomic():
+    with _writing() as writes:
         row = Alarm.objects.select_for_update().get(pk=alarm.pk)
         if not row.is_open or row.taken_by != giver or giver == holder:
             return row
@@ -222,30 +289,24 @@ def _hand_over(alarm: Alarm, user: User, giver: str, holder: str) -> Alarm:
         audit_record(
             actor=user, action=f"alarms.{verb}", subject=str(row), before=before, after={"taken_by": holder}
         )
-        _step(row, "taken" if holder else "released", now, user.get_username())
-        _save(row, is_news=True)
+        _step(writes, row, "taken" if holder else "released", now, user.get_username())
+        writes.save(row, is_news=True)
     return row
 
 
-def _step(row: Alarm, what: str, at: datetime, by: str = "") -> None:
+def _step(writes: _Writes, row: Alarm, what: str, at: datetime, by: str = "") -> None:
     """Add a step to the history; openings and closings go to the event log too."""
     row.history = [*row.history, {"at_s": at.timestamp(), "what": what, "by": by}][-STEPS_KEPT:]
     if what in ("opened", "closed"):
-        event_publish(
-            type=f"alarms.{what}",
-            at_s=at.timestamp(),
-            severity="alarm" if what == "opened" else "info",
-            subject=row.subject,
-            data={"alarm": row.pk, "kind": row.kind, "key": row.key, "words": row.words},
+        writes.events.append(
+            Event(
+                type=f"alarms.{what}",
+                at=at,
+                severity="alarm" if what == "opened" else "info",
+                subject=row.subject,
+                data={"alarm": row.pk, "kind": row.kind, "key": row.key, "words": row.words},
+            )
         )
-
-
-def _save(row: Alarm, *, is_news: bool) -> None:
-    row.version += 1
-    row.save(force_update=True)  # all of it: it was locked before it was read
-    if is_news:
-        data = {"alarm": alarm_data(row)}
-        transaction.on_commit(lambda: publish("alarms", "alarm_changed", data), robust=True)
 
 
 def _memory(row: Alarm) -> Memory:

@@ -1,7 +1,7 @@
 """Writes of the event log: publish, dispatch to the reactions, keep within limits."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from pkgutil import resolve_name
 from typing import Any
@@ -13,7 +13,7 @@ from django.utils import timezone
 from nfvportal.celery import app
 from nfvportal.events.models import Event
 from nfvportal.events.selectors import event_data
-from nfvportal.live.publish import publish
+from nfvportal.live.publish import followed, publish
 from nfvportal.plugins.manifest import EventSeverity
 from nfvportal.plugins.registry import registry
 
@@ -22,6 +22,8 @@ DISPATCH_TIMEOUT = timedelta(seconds=2)
 # A message is lost if Valkey hands it to a worker at the moment when that worker's server fails.
 REACTION_TIMEOUT = timedelta(seconds=20)
 SWEEP_LIMIT = 500
+# The task that runs all bulk reactions. It stands for them in an event's ``pending_tasks``.
+BULK = "events.react"
 
 
 def event_publish(
@@ -45,34 +47,44 @@ def event_publish(
     Returns:
         The event, or ``None`` when ``source_key`` is already stored.
     """
-    now = timezone.now()
-    tasks = _tasks_for(type)
     event = Event(
         type=type,
-        at=_moment(at_s, now),
+        at=event_moment(at_s),
         severity=severity,
-        subject=subject[:200],
+        subject=subject,
         device_id=device_id,
         device_name=device_name,
         data=dict(data),
         source_key=source_key,
-        dispatched_at=None if tasks else now,
-        pending_tasks=tasks,
     )
+    return next(iter(events_publish([event])), None)
+
+
+def events_publish(events: Sequence[Event]) -> list[Event]:
+    """Do ``event_publish`` for unsaved rows in one statement, and return those that were new."""
+    fresh = list({event.source_key or at: event for at, event in enumerate(events)}.values())
+    if not fresh:
+        return []
+    now, tasks = timezone.now(), {name: _tasks_for(name) for name in {event.type for event in fresh}}
+    for event in fresh:
+        event.subject, event.pending_tasks = event.subject[:200], list(tasks[event.type])
+        event.dispatched_at = now if event.pending_tasks in ([], [BULK]) else None
     try:
         with transaction.atomic():
-            event.save(force_insert=True)
-            transaction.on_commit(lambda: _announce(event), robust=True)
+            Event.objects.bulk_create(fresh)
+            transaction.on_commit(lambda: _announce(fresh), robust=True)
     except IntegrityError:
-        if source_key is None or not Event.objects.filter(source_key=source_key).exists():
+        stored = Event.objects.filter(source_key__in=[event.source_key for event in fresh])
+        if not (known := set(stored.values_list("source_key", flat=True))):
             raise
-        return None
-    return event
+        return events_publish([event for event in fresh if event.source_key not in known])
+    return fresh
 
 
 def _tasks_for(event_type: str) -> list[str]:
     """Return the reactions to a type of event, and the subscriptions that want it now."""
-    tasks = list(registry().reactions.get(event_type, ()))
+    reactions = registry().reactions.get(event_type, ())
+    tasks = list(dict.fromkeys(BULK if task in registry().bulk_reactions else task for task in reactions))
     if event_type in registry().events:  # not the devices' frequent state reports
         tasks += [task for task, wants in registry().subscriptions.items() if resolve_name(wants)(event_type)]
     return tasks
@@ -86,7 +98,7 @@ def events_sweep() -> int:
     count = 0
     now = timezone.now()
     unsent = Q(dispatched_at=None, created_at__lt=now - DISPATCH_TIMEOUT)
-    unfinished = ~Q(pending_tasks=[]) & Q(dispatched_at__lt=now - REACTION_TIMEOUT)
+    unfinished = ~Q(pending_tasks=[]) & ~Q(pending_tasks=[BULK]) & Q(dispatched_at__lt=now - REACTION_TIMEOUT)
     with transaction.atomic():
         left = (
             Event.objects.select_for_update(skip_locked=True)
@@ -103,7 +115,7 @@ def events_sweep() -> int:
 def event_dispatch(event: Event) -> bool:
     """Hand the event to its reactions and remember that; ``False`` when the broker is away."""
     tasks = registry().reactions.get(event.type, ())
-    if event.dispatched_at is not None:
+    if event.dispatched_at is not None or event.pending_tasks:
         tasks = tuple(task for task in tasks if task in event.pending_tasks)
     tasks += tuple(task for task in registry().subscriptions if task in event.pending_tasks)
     try:
@@ -118,7 +130,7 @@ def event_dispatch(event: Event) -> bool:
         )
         return False
     Event.objects.filter(pk=event.pk).update(dispatched_at=timezone.now())
-    for task in set(event.pending_tasks).difference(tasks):  # its app has been disabled
+    for task in set(event.pending_tasks).difference(tasks, [BULK]):  # its app has been disabled
         reaction_finish(event_id=event.pk, task=task)
     return True
 
@@ -130,15 +142,27 @@ def reaction_finish(*, event_id: int, task: str) -> None:
     )
 
 
-def _announce(event: Event) -> None:
-    if event.dispatched_at is None:
-        event_dispatch(event)
-    publish("events", event.type, dict(event_data(event)), event.at.timestamp())
+def bulk_reactions_wake() -> None:
+    """Start the bulk reactions now; their schedule makes up for a lost message."""
+    try:
+        app.send_task(BULK, queue="notices", retry=False, expires=5)
+    except Exception as error:  # the broker's client raises errors of several libraries
+        logger.warning("reactions to events are deferred until the broker is reachable: %s", error)
 
 
-def _moment(at_s: float, now: datetime) -> datetime:
+def _announce(events: Sequence[Event]) -> None:
+    if any(BULK in event.pending_tasks for event in events):
+        bulk_reactions_wake()
+    for event in events:
+        if event.dispatched_at is None:
+            event_dispatch(event)
+    for event in events if len(events) == 1 or followed(["events"]) else ():
+        publish("events", event.type, dict(event_data(event)), event.at.timestamp())
+
+
+def event_moment(at_s: float) -> datetime:
     """Return ``at_s`` as a moment; a device's clock may say anything, our log holds only what a date can be."""
     try:
         return datetime.fromtimestamp(at_s, UTC)
     except (ValueError, OverflowError, OSError):
-        return now
+        return timezone.now()

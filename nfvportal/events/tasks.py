@@ -4,6 +4,7 @@ from typing import Any
 
 from celery import Task, shared_task, signals, states
 
+from nfvportal.events.bulk_reactions import bulk_reactions_run
 from nfvportal.events.services import events_sweep, reaction_finish
 from nfvportal.plugins.registry import registry
 
@@ -16,6 +17,12 @@ REACTIONS = frozenset(task for tasks in registry().reactions.values() for task i
 def sweep() -> int:
     """Dispatch what a dead broker or process left behind."""
     return events_sweep()
+
+
+@shared_task(name="events.react")
+def react() -> int:
+    """Run the bulk reactions."""
+    return bulk_reactions_run()
 
 
 def _finish_reaction(task: Task, kwargs: dict[str, Any], state: str, **_: object) -> None:

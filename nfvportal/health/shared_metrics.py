@@ -166,6 +166,12 @@ class SharedCollector(Collector):
         yield from families.values()
 
 
+def shared_total(counter: str) -> float:
+    """Return the value of a counter without labels, over all processes."""
+    value: Any = valkey().hget(TOTALS_KEY, json.dumps((counter, f"{counter}_total", ())))
+    return float(value or 0)
+
+
 def _read() -> tuple[dict[bytes, bytes], dict[Series, float]]:
     pipeline: Any = valkey().pipeline()
     pipeline.hgetall(FAMILIES_KEY).hgetall(TOTALS_KEY).hgetall(GAUGES_KEY).time()

@@ -4,7 +4,7 @@ import json
 import logging
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import redis
@@ -18,18 +18,22 @@ from nfvportal.lib.wire import Frame
 
 logger = logging.getLogger(__name__)
 ANSWER_WITHIN_S: Final = 10
-
-
-def agent_group(device_id: int) -> str:
-    """Return the channel-layer group on which the session of a device listens."""
-    return f"agent.{device_id}"
+# Each web process listens to this group of the channel layer, and passes messages to its sessions.
+AGENTS_GROUP: Final = "agents"
 
 
 def agent_tell(device_id: int, message: str, **told: object) -> None:
     """Tell the device's session something; while Valkey is away it finds out by itself within seconds."""
+    agents_tell([device_id], message, **told)
+
+
+def agents_tell(device_ids: Sequence[int], message: str, **told: object) -> None:
+    """Do the same for many devices, in one message."""
     layer = get_channel_layer()
     assert layer is not None
-    async_to_sync(layer.group_send)(agent_group(device_id), {"type": message, **told})
+
+    if device_ids:
+        async_to_sync(layer.group_send)(AGENTS_GROUP, {"type": message, "devices": list(device_ids), **told})
 
 
 class NoAnswerError(Exception):

@@ -5,29 +5,31 @@ import contextlib
 import logging
 import secrets
 import time
-from collections import deque
-from collections.abc import Callable, Coroutine, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Awaitable, Sequence
 from functools import lru_cache, partial
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 from weakref import WeakValueDictionary
 
 import django.db
 import redis
-from channels.db import DatabaseSyncToAsync
+from channels.consumer import get_handler_name
 from channels.generic.websocket import AsyncWebsocketConsumer
 from prometheus_client import Counter
 
 from nfvportal.inventory import sessions
-from nfvportal.inventory.agent_messages import agent_group, answer_deliver
-from nfvportal.inventory.desired_states import desired_frames, desired_state_applied
+from nfvportal.inventory.agent_messages import answer_deliver
+from nfvportal.inventory.batching import Batcher, FrameQueue, in_database
+from nfvportal.inventory.desired_states import desired_states_applied
+from nfvportal.inventory.fleet import Fleet, alone
 from nfvportal.inventory.kernel_needs import kernel_report
 from nfvportal.inventory.ownership import rejection_record
-from nfvportal.inventory.reported_interfaces import interfaces_report
+from nfvportal.inventory.reported_interfaces import interface_reports_store
 from nfvportal.inventory.samples import DROPPED, samples_forward
+from nfvportal.inventory.summaries import summaries_queue
 from nfvportal.inventory.update_job import rejection_report
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.lib.wire import TRY_AGAIN_CLOSE
 from nfvportal.southbound.clocks import DeviceClock, in_portal_time
 from nfvportal.southbound.quota import DeviceQuotas, quotas_make
 from nfvportal.southbound.refusals import RefusalBrake
@@ -50,26 +52,23 @@ from nfvportal.southbound.session import (
     StoreEvent,
     StoreInterfaces,
     StoreKernelSupport,
+    StoreSummary,
     StoreUpdateRejection,
 )
 
 logger = logging.getLogger(__name__)
-P = ParamSpec("P")
-R = TypeVar("R")
 
 TICK_S: Final = 1.0
 # A restarting agent or web process is back within a second: that is no outage.
 OFFLINE_GRACE_S: Final = 1.0
-# Messages of the channel layer may be lost with Valkey; looking into the tables every few seconds makes up for it.
-LOOK_EVERY_S: Final = 5.0
 # Few enough that whoever is let in is done long before agents give up, so that no greeting is for nothing; enough that
 # some may be slow to say hello. The others wait at the door, which costs nothing: to be sent away and come again costs
 # them and us a handshake.
-GREETED_AT_ONCE: Final = 50
-AT_DOOR_S: Final = 4.0  # agents give up after 5
-# Of one device, while the database takes nothing.
-MAX_EVENTS_KEPT: Final = 100
-TRY_AGAIN_CLOSE: Final = 1013
+GREETED_AT_ONCE: Final = 200
+AT_DOOR_S: Final = 4.0  # older agents give up after 5
+IN_QUEUE_S: Final = 120.0
+ADMITTED_PER_S: Final = 200
+CROWD_GRACE_S: Final = 60
 RESTART_CLOSE: Final = 1012
 # Shorter than the silence after which either end gives up.
 LONGEST_WAIT_S: Final = 5.0
@@ -78,74 +77,27 @@ REFUSED = Counter("nfvportal_agent_refused", "Agent connections rejected, by rea
 FRAMES = Counter("nfvportal_agent_frames", "Frames received from agents")
 IGNORED = Counter("nfvportal_agent_frames_ignored", "Valid frames ignored because the device lacks the role")
 
-_database_pool = ThreadPoolExecutor(4, thread_name_prefix="agent-database")
+_identities = Batcher(sessions.devices_identify)
+_refreshes = Batcher(sessions.sessions_refresh)
+_gone = Batcher(sessions.devices_gone)
+_online = Batcher[tuple[int, str, GoOnline], None](sessions.devices_online)
+_applied = Batcher[tuple[int, wire.Frame], None](desired_states_applied)
+_interfaces = Batcher[tuple[int, dict[str, list[Any]]], None](interface_reports_store, pause_s=0.5)
+_events = Batcher[sessions.Delivery, None](sessions.agent_events_store)
+_summaries = Batcher[sessions.Delivery, None](summaries_queue, pause_s=0.5)
 _brake = RefusalBrake()
 # By device, so that a new connection does not begin with full buckets.
 _quotas: dict[int, DeviceQuotas] = {}
 
 
-async def _in_database(function: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
-    call: Callable[P, Any] = DatabaseSyncToAsync(function, thread_sensitive=False, executor=_database_pool)
-    result: R = await call(*args, **kwargs)
-    return result
-
-
-async def _alone(work: Coroutine[Any, Any, None]) -> None:
-    try:
-        await work
-    except Exception as error:  # whatever it is: it is of one session
-        logger.warning("an agent session is delayed: %s", error)
-
-
-class Fleet:
-    """All agents that this process serves: the tables are asked once for all of them, however many there are."""
-
-    def __init__(self) -> None:
-        self._consumers: dict[str, AgentConsumer] = {}
-        self._watching: asyncio.Task[None] | None = None
-
-    def join(self, session_id: str, consumer: "AgentConsumer") -> None:
-        """Watch one more session."""
-        self._consumers[session_id] = consumer
-        loop = asyncio.get_running_loop()
-        if self._watching is None or self._watching.done() or self._watching.get_loop() is not loop:
-            self._watching = loop.create_task(self._watch())
-
-    def leave(self, session_id: str) -> None:
-        """Forget a session; it may never have joined."""
-        self._consumers.pop(session_id, None)
-
-    async def _watch(self) -> None:
-        while self._consumers:
-            try:
-                await self._look()
-            except (django.db.Error, redis.RedisError, OSError) as error:
-                logger.warning("%d agent sessions are delayed: %s", len(self._consumers), error)
-            await asyncio.sleep(LOOK_EVERY_S)
-
-    async def _look(self) -> None:
-        heard = [key for key, consumer in self._consumers.items() if consumer.was_heard()]
-        unknown = await _in_database(sessions.sessions_seen, heard)
-        devices = {consumer.device_id: consumer for consumer in self._consumers.values()}
-        states = await _in_database(sessions.device_states, list(devices))
-        work = [consumer.claim() for key, consumer in self._consumers.items() if key in unknown]
-        work += [consumer.compare(states.get(device_id)) for device_id, consumer in devices.items()]
-        work += [consumer.store_events() for consumer in devices.values() if consumer.has_events]
-        # An agent that reads slowly, or a session that ends just now, must not hold up the others.
-        if work:
-            await asyncio.wait([asyncio.create_task(_alone(one)) for one in work], timeout=LOOK_EVERY_S)
-
-
-_fleet = Fleet()
 # Device -> its newest connection.
 _greeted: "WeakValueDictionary[int, AgentConsumer]" = WeakValueDictionary()
 
 
 @lru_cache(maxsize=1)
-def _door(loop: asyncio.AbstractEventLoop) -> asyncio.Semaphore:
-    """Return what lets agents in, first come, first served; a semaphore belongs to one event loop."""
+def _fleet_of(loop: asyncio.AbstractEventLoop) -> Fleet:
     del loop
-    return asyncio.Semaphore(GREETED_AT_ONCE)
+    return Fleet(GREETED_AT_ONCE)
 
 
 class AgentConsumer(AsyncWebsocketConsumer):
@@ -165,20 +117,48 @@ class AgentConsumer(AsyncWebsocketConsumer):
         self._is_answering = False
         self._state: sessions.DeviceState | None = None
         self._greeting = contextlib.AsyncExitStack()
-        self._events: deque[wire.Frame] = deque()
-        self._storing = asyncio.Lock()
-        self._has_skipped = False
+        self._events = FrameQueue(partial(self._commit, _events, "ack"), self._send_away)
+        self._summaries = FrameQueue(partial(self._commit, _summaries, "summary_ack"), self._send_away)
+        self._fleet, self._greeting_over = _fleet_of(asyncio.get_running_loop()), asyncio.Event()
+        self._reporting: asyncio.Task[None] | None = None
+        # Channels would subscribe to Valkey for each session, and wait for it and the socket in two tasks per message.
+        self.scope, self.base_send = scope, partial(self._send_unless_gone, send)
         try:
-            await super().__call__(scope, receive, partial(self._send_unless_gone, send))
+            while (message := await receive())["type"] != "websocket.disconnect":
+                await self.dispatch(message)
+            await self.disconnect(message["code"])
         except (django.db.Error, redis.RedisError, OSError) as error:
-            logger.warning("agent session of %s ended: %s", self._name, error)
+            is_hang_up = isinstance(error, OSError) and self._device is None  # as after testing a change
+            logger.log(
+                logging.DEBUG if is_hang_up else logging.WARNING,
+                "agent session of %s ended: %s",
+                self._name,
+                error,
+            )
             self._session.closed()
             with contextlib.suppress(RuntimeError, OSError):  # it may be closed already
                 await send({"type": "websocket.close", "code": TRY_AGAIN_CLOSE})
         finally:
+            self._session.closed()
             await self._greeting.aclose()
-            _fleet.leave(self._session_id)
+            self._greeting_over.set()
+            self._fleet.leave(self._session_id, self.device_id)
             self._stop_ticker()
+
+    async def dispatch(self, message: dict[str, Any]) -> None:
+        """Call a message's handler. Channels would first check the database connection of a thread that is not used."""
+        await getattr(self, get_handler_name(message))(message)
+
+    async def deliver(self, message: dict[str, Any]) -> None:
+        """Handle a message of the channel layer. Nothing may overtake the welcome."""
+        await self._greeting_over.wait()
+        if self.is_welcomed:
+            await self.dispatch(message)
+
+    @property
+    def is_welcomed(self) -> bool:
+        """Whether the agent has its welcome, and the session lasts."""
+        return self._greeting_over.is_set() and self._session.state == SessionState.OPEN
 
     async def _send_unless_gone(self, send: Any, message: dict[str, Any]) -> None:
         """Drop what is for an agent that has hung up: its session must reach ``disconnect``, which marks it offline."""
@@ -190,17 +170,20 @@ class AgentConsumer(AsyncWebsocketConsumer):
 
     async def connect(self) -> None:
         """Accept, so that a refusal can say why, and look whose token it is. When all come at once, they queue."""
-        try:
-            async with asyncio.timeout(AT_DOOR_S):
-                await self._greeting.enter_async_context(_door(asyncio.get_running_loop()))
-        except TimeoutError:
-            self._session.closed()
-        await self.accept()
-        if self._session.state == SessionState.CLOSED:
-            await self.close(TRY_AGAIN_CLOSE)
+        began_s = time.monotonic()
+        if wire.WAITS_HEADER.encode() in dict(self.scope.get("headers", ())):
+            await self.accept()
+            is_admitted = await self._admit(IN_QUEUE_S, self._fleet.spawn(self._keep_waiting()))
+        else:
+            is_admitted = await self._admit(AT_DOOR_S)
+            await self.accept()
+        if not is_admitted:
+            await self._send_away()
             return
-        self._device = await _in_database(sessions.device_identify, self._token())
-        self._session = Session(self._device.identity if self._device else None, time.monotonic())
+        self._is_hello_old = time.monotonic() - began_s > AT_DOOR_S
+        self._device = await _identities.submit(self._token())
+        spread_s = self._device.fleet_size // ADMITTED_PER_S if self._device else 0
+        self._session = Session(self._device.identity if self._device else None, time.monotonic(), spread_s)
         if self._device is not None:
             self._clock = DeviceClock(self._device.clock_offset_s)
             await self._greet_alone(self._device.pk)
@@ -209,18 +192,36 @@ class AgentConsumer(AsyncWebsocketConsumer):
         await self._carry_out(self._session.start())
         self._ticker = asyncio.create_task(self._tick())
 
+    async def _admit(self, within_s: float, meanwhile: asyncio.Task[None] | None = None) -> bool:
+        """Wait for this agent's turn; return whether it came."""
+        try:
+            async with asyncio.timeout(within_s):
+                await self._greeting.enter_async_context(self._fleet.door)
+        except TimeoutError:
+            return False
+        finally:
+            if meanwhile:
+                meanwhile.cancel()
+        return True
+
+    async def _keep_waiting(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                await asyncio.sleep(AT_DOOR_S)
+                await self._send_frame({"type": "ping", "at_s": time.time()})
+
     async def _greet_alone(self, device_id: int) -> None:
         """End the device's connection that has not said hello yet: one token must not take all places at the door."""
         before, _greeted[device_id] = _greeted.get(device_id), self
         if before is not None and before._session.state == SessionState.GREETING:
-            await _alone(before._carry_out(before._session.replaced()))
+            await alone(before._carry_out(before._session.replaced()))
 
     async def receive(self, text_data: str | None = None, bytes_data: bytes | None = None) -> None:
         """Handle one message."""
         FRAMES.inc()
         text = text_data if text_data is not None else bytes_data or b""
         self._size_bytes = len(text)
-        self._is_answering = True
+        self._is_answering, self._received_s = True, time.monotonic()
         try:
             await self._carry_out(self._session.received(text, time.monotonic()))
         finally:
@@ -233,25 +234,22 @@ class AgentConsumer(AsyncWebsocketConsumer):
         # When this process ends, its agents go to another: the sweep finds who does not.
         if self._device is None or not self._is_online or code == RESTART_CLOSE:
             return
-        await self.channel_layer.group_discard(agent_group(self._device.pk), self.channel_name)
         await asyncio.sleep(OFFLINE_GRACE_S)
-        is_gone = await _in_database(
-            sessions.device_gone,
-            device_id=self._device.pk,
-            session_id=self._session_id,
-            reason="connection closed",
-        )
-        if is_gone:
+        for _ in range(CROWD_GRACE_S):  # its next connection may be waiting in the queue
+            if not self._fleet.is_crowded:
+                break
+            await asyncio.sleep(1)
+        if await _gone.submit((self._device.pk, self._session_id)):
             logger.info("agent of %s disconnected (%s)", self._name, code)
 
     async def desired_changed(self, message: dict[str, Any]) -> None:
         """Channel layer: a desired state of this device changed."""
         del message
-        await self._send_desired()
+        await self.send_desired()
 
     async def agent_replaced(self, message: dict[str, Any]) -> None:
         """Channel layer: a session of this device opened."""
-        if message["session"] != self._session_id:
+        if self._session_id in message["sessions"]:
             await self._carry_out(self._session.replaced())
 
     async def agent_token_rotated(self, message: dict[str, Any]) -> None:
@@ -267,6 +265,10 @@ class AgentConsumer(AsyncWebsocketConsumer):
         """Channel layer: a user retries the changes that the device rolled back."""
         del message
         await self._send_frame({"type": "retry"})
+
+    async def agent_lease(self, message: dict[str, Any]) -> None:
+        """Channel layer: a page or a client needs fast samples."""
+        await self._carry_out(self._session.lease(message["role"], message["key"], message["duration_s"]))
 
     async def agent_ask(self, message: dict[str, Any]) -> None:
         """Channel layer: a process waits for the device's answer to a question."""
@@ -290,9 +292,9 @@ class AgentConsumer(AsyncWebsocketConsumer):
         return raw.strip() if scheme.lower() == "bearer" else ""
 
     async def _tick(self) -> None:
-        """Once a second: notice silence. Who waits for our answer is not silent, however long we take."""
+        """Notice silence. Who waits for our answer is not silent, however long we take."""
         while self._session.state != SessionState.CLOSED:
-            await asyncio.sleep(TICK_S)
+            await asyncio.sleep(max(TICK_S, self._session.until_silent_s(time.monotonic())))
             if self._is_answering:
                 continue
             try:
@@ -310,23 +312,25 @@ class AgentConsumer(AsyncWebsocketConsumer):
         heard, self._was_heard = self._was_heard, False
         return heard
 
-    @property
-    def has_events(self) -> bool:
-        """Whether events wait for the database."""
-        return bool(self._events)
+    def reassure(self) -> None:
+        """Ping an agent whose own pings wait behind a message that takes long, so that it does not give up."""
+        if self._is_answering and AT_DOOR_S < time.monotonic() - self._received_s < CROWD_GRACE_S:
+            self._fleet.spawn(self._send_frame({"type": "ping", "at_s": time.time()}))
+
+    def resume_storing(self) -> None:
+        """Try again to store what the database did not take."""
+        self._events.resume()
+        self._summaries.resume()
 
     async def claim(self) -> None:
         """Say that the device is here although the table does not; give way when another session speaks for it."""
-        if not await _in_database(
-            sessions.device_seen, device_id=self.device_id, session_id=self._session_id
-        ):
+        if not await in_database(sessions.device_seen, device_id=self.device_id, session_id=self._session_id):
             await self._carry_out(self._session.replaced())
 
-    async def compare(self, state: sessions.DeviceState | None) -> None:
-        """Look closer when the device changed since the last look, and nobody told of it; ``None``: it is gone."""
-        if state is None or (state != self._state and state != self._told()):
-            await self._send_desired()
-        self._state = state
+    def is_outdated(self, state: sessions.DeviceState | None) -> bool:
+        """Whether the device changed since the last look without the session's knowledge; ``None``: it is gone."""
+        before, self._state = self._state, state
+        return state is None or (state != before and state != self._told())
 
     def _told(self) -> sessions.DeviceState | None:
         """Return the device as the session knows it."""
@@ -342,20 +346,26 @@ class AgentConsumer(AsyncWebsocketConsumer):
             match action:
                 case Send(frame):
                     await self._send_frame(frame)
-                case StoreEvent(frame):
-                    await self._store_event(frame)
+                case StoreEvent(frame) | StoreSummary(frame):
+                    await (self._events if isinstance(action, StoreEvent) else self._summaries).add(frame)
+                    await self._throttle()
                 case RejectEvent():
                     await self._reject_event(action)
                 case ForwardSamples(role, columns):
                     self._forward(role, columns)
                 case StoreApplied(frame):
-                    await self._store_applied(frame)
+                    await self._events.settle()
+                    await _applied.submit((self.device_id, frame))
                 case StoreInterfaces(columns):
-                    await self._store_report(interfaces_report, columns)
+                    await self._store_interfaces(columns)
                 case StoreKernelSupport(columns):
-                    await self._store_report(kernel_report, columns)
+                    await self._store_report(
+                        in_database(kernel_report, device_id=self.device_id, columns=columns)
+                    )
                 case StoreUpdateRejection(columns):
-                    await self._store_report(rejection_report, columns)
+                    await self._store_report(
+                        in_database(rejection_report, device_id=self.device_id, columns=columns)
+                    )
                 case DeliverAnswer(frame):
                     await asyncio.to_thread(answer_deliver, frame)
                 case ClockSeen(at_s):
@@ -365,7 +375,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
                 case GoOnline():
                     await self._go_online(action)
                 case LoadDesired():
-                    await self._send_desired()
+                    self._greeting_over.set()
+                    await self.send_desired()
                 case Ignore(reason):
                     IGNORED.inc()
                     logger.warning("agent of %s: %s", self._name, reason)
@@ -385,88 +396,66 @@ class AgentConsumer(AsyncWebsocketConsumer):
 
     async def _go_online(self, hello: GoOnline) -> None:
         assert self._device is not None
-        group = agent_group(self._device.pk)
-        await self.channel_layer.group_add(group, self.channel_name)
+        await self._fleet.join(self._session_id, self)
         self._is_online = True
-        await _in_database(
-            sessions.device_online, device_id=self._device.pk, session_id=self._session_id, hello=hello
-        )
+        await _online.submit((self._device.pk, self._session_id, hello))
         await self._greeting.aclose()
-        await self.channel_layer.group_send(group, {"type": "agent.replaced", "session": self._session_id})
-        # After all that waits: the fleet sends desired states, and none may overtake the welcome.
-        _fleet.join(self._session_id, self)
         logger.info("agent of %s connected, version %s", self._name, hello.version)
 
-    async def _send_desired(self) -> None:
+    async def send_desired(self) -> None:
         """Look how the device stands in the inventory, and send it what it does not know yet."""
         if self._device is None or not self._is_online:
             return
         async with self._sending:  # else an older revision could be sent after a newer one
-            device = await _in_database(sessions.device_again, self._device.pk)
+            device, states = await _refreshes.submit((self._device.pk, dict(self._sent_revisions)))
             if device is None or device.token_hash != self._device.token_hash:
                 await self._carry_out(self._session.token_rotated())
                 return
             # A role that was given after the agent connected may speak before its first spec goes out.
             self._session.device_is(name=device.identity.device, roles=device.identity.roles)
             self._device = device
-            states = await _in_database(desired_frames, device.pk, dict(self._sent_revisions))
             self._sent_revisions.update({role: revision for role, revision, _ in states})
             await self._carry_out(self._session.desired(states))
 
-    async def _store_event(self, frame: wire.Frame) -> None:
-        """Commit an event. Who sends more than its quota waits: its next message is read later."""
-        # After the first that was skipped no later one may be taken: they would be stored in the wrong order.
-        if self._has_skipped or len(self._events) >= MAX_EVENTS_KEPT:
-            self._has_skipped = True
-            return
-        self._events.append(frame)
-        if len(self._events) == 1:
-            await self.store_events()
-        await self._throttle()
-
     async def _reject_event(self, rejected: RejectEvent) -> None:
         IGNORED.inc()
-        await _in_database(
+        await in_database(
             rejection_record,
             device_id=self.device_id, device_name=self._name, event=rejected.event, reason=rejected.reason,
         )  # fmt: skip
         await self._throttle()
 
-    async def _store_report(self, store: Callable[..., object], columns: dict[str, list[Any]]) -> None:
+    async def _store_interfaces(self, columns: dict[str, list[Any]]) -> None:
+        """Store one report at a time in the background: it precedes the events of every new connection."""
+        if self._reporting:
+            await self._reporting
+        self._reporting = self._fleet.spawn(self._store_report(_interfaces.submit((self.device_id, columns))))
+
+    async def _store_report(self, storing: Awaitable[object]) -> None:
         try:
-            await _in_database(store, device_id=self.device_id, columns=columns)
+            await storing
         except django.db.Error as error:  # the agent repeats its report
             logger.warning("a report of %s is not stored yet: %s", self._name, error)
         await self._throttle()
 
     async def _throttle(self) -> None:
+        """A device that exceeds its quota waits: its next message is read later."""
         quotas, now_s = self._quotas(), time.monotonic()
         wait_s = max(quotas.events.take(1, now_s), quotas.event_bytes.take(self._size_bytes, now_s))
         if wait_s:
             await asyncio.sleep(min(wait_s, LONGEST_WAIT_S))
 
-    async def store_events(self) -> None:
-        """Commit and acknowledge what came, in its order; what the database does not take waits for the next look."""
-        assert self._device is not None
-        async with self._storing:
-            while self._events:
-                frame = self._events[0]
-                try:
-                    await _in_database(
-                        sessions.agent_event_store,
-                        device_id=self._device.pk, device_name=self._name, frame=frame, offset_s=self._clock.offset_s,
-                    )  # fmt: skip
-                except (django.db.OperationalError, django.db.InterfaceError) as error:
-                    logger.warning(
-                        "%d events of %s are not stored yet: %s", len(self._events), self._name, error
-                    )
-                    return
-                self._events.popleft()
-                await self._carry_out(self._session.committed(frame["id"]))
-            # On its next connection the agent tells again what was not acknowledged.
-            if self._has_skipped and self._session.state != SessionState.CLOSED:
-                self._session.closed()
-                await self.close(TRY_AGAIN_CLOSE)
+    async def _commit(
+        self, batcher: Batcher[sessions.Delivery, Any], ack: str, frames: list[wire.Frame]
+    ) -> None:
+        await batcher.submit(sessions.Delivery(self.device_id, self._name, frames, self._clock.offset_s))
+        for frame in frames:
+            await self._carry_out(self._session.committed(frame["id"], ack))
+
+    async def _send_away(self) -> None:
+        if self._session.state != SessionState.CLOSED:
+            self._session.closed()
+            await self.close(TRY_AGAIN_CLOSE)
 
     def _quotas(self) -> DeviceQuotas:
         assert self._device is not None
@@ -475,13 +464,9 @@ class AgentConsumer(AsyncWebsocketConsumer):
     async def _clock_seen(self, at_s: float) -> None:
         """Follow the device's clock; only a change that matters is written down."""
         assert self._device is not None
-        if self._clock.showed(at_s, time.time()):
-            await _in_database(sessions.clock_note, self._device.pk, self._clock.offset_s)
-
-    async def _store_applied(self, frame: wire.Frame) -> None:
-        assert self._device is not None
-        fields = {key: frame[key] for key in ("role", "revision", "ok", "error")}
-        await _in_database(desired_state_applied, device_id=self._device.pk, **fields)
+        is_old, self._is_hello_old = self._is_hello_old, False
+        if not is_old and self._clock.showed(at_s, time.time()):
+            await in_database(sessions.clock_note, self._device.pk, self._clock.offset_s)
 
     async def _refuse(self, refusal: Refuse) -> None:
         await self._greeting.aclose()  # who is refused may be slow to hang up
@@ -492,7 +477,7 @@ class AgentConsumer(AsyncWebsocketConsumer):
         held_back_count = _brake.admit(self._name, refusal.code, time.monotonic())
         if held_back_count is not None:
             report = {"source": self._name, "code": refusal.code, "reason": refusal.reason}
-            await _in_database(sessions.refusal_report, held_back_count=held_back_count, **report)
+            await in_database(sessions.refusal_report, held_back_count=held_back_count, **report)
 
     def _forward(self, role: str, columns: dict[str, list[Any]]) -> None:
         """Hand samples on, unless the device sends more than its quota."""

@@ -9,19 +9,23 @@ changes does not matter: whoever computes last has read last.
 import json
 import logging
 import time
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
 import django.db
+from django.core.cache import cache
 from django.db import connection, transaction
 from django.db.models import Prefetch
 from django.utils import timezone
 
 from nfvportal.audit.journal import current_recorder
+from nfvportal.bulk_sql import rows_update, try_lock, unlock
 from nfvportal.celery import app
 from nfvportal.desired import SPECS, Spec, specs_of
-from nfvportal.inventory.agent_messages import agent_tell
+from nfvportal.events.bulk_reactions import yields_to_storm
+from nfvportal.inventory.agent_messages import agent_tell, agents_tell
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus
 from nfvportal.inventory.standby import inheritance, role_spec
@@ -35,6 +39,9 @@ _PAUSE_LOCK: Final = 0x6E667670  # "nfvp": shared by all computations, exclusive
 _BACKLOG_LOCK: Final = 0x6E667662  # "nfvb": one worker at a time works off many marks
 BATCH_FROM: Final = 20
 BATCH_SIZE: Final = 100
+# A large spec is not computed again for a time that grows with its size, so that changes add up.
+LARGE_SPEC_BYTES, REST_BYTES_PER_S = 200_000, 50_000
+RoleState = tuple[str, int, Spec | None]  # role, revision and spec
 KnownSpecs = dict[tuple[int, str], Spec | None]  # by device id and role
 
 
@@ -85,17 +92,29 @@ def marked_reconcile(device_ids: Iterable[int] | None = None, *, budget_s: float
         else DeviceMark.objects.filter(device_id__in=device_ids)
     )
     marked = list(marks.order_by("device_id").values_list("device_id", flat=True).distinct())
-    if len(marked) < BATCH_FROM:
-        return _each(marked, only_marked=True)
     if budget_s is None:
-        return sum(map(_batch, _batches(marked)))
-    count, until_s = 0, time.monotonic() + budget_s
-    with _backlog_lock() as is_mine:
-        for batch in _batches(marked) if is_mine else ():
+        return (
+            _each(marked, only_marked=True)
+            if len(marked) < BATCH_FROM
+            else sum(map(_batch, _batches(marked)))
+        )
+    large = DesiredState.objects.filter(device__in=marked, size_bytes__gte=LARGE_SPEC_BYTES).order_by()
+    sizes = dict(large.values_list("device", "size_bytes"))
+    small, count = [pk for pk in marked if pk not in sizes], 0
+    if len(small) < BATCH_FROM:
+        small, count = [], _each(small, only_marked=True)
+    if not (small or sizes) or yields_to_storm("desired_states"):
+        return count
+    until_s = time.monotonic() + budget_s
+    with try_lock(_BACKLOG_LOCK) as is_mine:
+        rested = (
+            pk for pk, size in sizes.items() if cache.add(f"computed:{pk}", True, size // REST_BYTES_PER_S)
+        )
+        for batch in _batches(small) if is_mine else ():
             count += _batch(batch)
             if time.monotonic() >= until_s:
                 break
-    return count
+        return count + (_each(rested, only_marked=True) if is_mine else 0)
 
 
 def devices_reconcile(device_ids: Iterable[int] | None = None) -> int:
@@ -106,24 +125,6 @@ def devices_reconcile(device_ids: Iterable[int] | None = None) -> int:
 
 def _batches(device_ids: list[int]) -> list[list[int]]:
     return [device_ids[at : at + BATCH_SIZE] for at in range(0, len(device_ids), BATCH_SIZE)]
-
-
-@contextmanager
-def _backlog_lock() -> Iterator[bool]:
-    with connection.cursor() as cursor:
-        cursor.execute("SELECT pg_try_advisory_lock(%s)", [_BACKLOG_LOCK])
-        is_mine = cursor.fetchone()[0]
-    try:
-        yield is_mine
-    finally:
-        if is_mine:
-            _unlock(_BACKLOG_LOCK)
-
-
-def _unlock(lock: int) -> None:
-    if connection.connection is not None and connection.is_usable():  # otherwise the lock is gone already
-        with connection.cursor() as cursor:
-            cursor.execute("SELECT pg_advisory_unlock(%s)", [lock])
 
 
 def _batch(device_ids: list[int]) -> int:
@@ -148,7 +149,7 @@ def _batch_reconcile(device_ids: list[int]) -> set[int]:
             )
             locked = {pk for (pk,) in cursor.fetchall()}
         marks = dict(DeviceMark.objects.filter(device_id__in=locked).values_list("pk", "device_id"))
-        rows = Device.objects.select_related("site").filter(pk__in=locked)
+        rows = Device.objects.select_related("site").filter(pk__in=locked).order_by("pk")
         devices = list(rows.prefetch_related(Prefetch("desired_states", DesiredState.objects.order_by())))
         known = _bulk_specs(devices)
         changed = [device.pk for device in devices if _states_write(device, known)]
@@ -178,8 +179,7 @@ def _bulk_specs(devices: list[Device]) -> KnownSpecs:
 def _sessions_wake(device_ids: list[int]) -> None:
     """Wake the sessions of connected devices. One that connects later reads its desired states anyway."""
     online = Device.objects.filter(pk__in=device_ids, status=DeviceStatus.ONLINE)
-    for pk in online.values_list("pk", flat=True):
-        agent_tell(pk, "desired.changed")
+    agents_tell(list(online.values_list("pk", flat=True)), "desired.changed")
 
 
 def _each(device_ids: Iterable[int], *, only_marked: bool = False) -> int:
@@ -205,7 +205,7 @@ def reconciling_paused() -> Iterator[None]:
     try:
         yield
     finally:
-        _unlock(_PAUSE_LOCK)
+        unlock(_PAUSE_LOCK)
 
 
 def device_reconcile(device_id: int, *, only_marked: bool = False) -> bool:
@@ -290,14 +290,33 @@ def _spec_of(device: Device, role: str, state: DesiredState, known: KnownSpecs) 
 
 def desired_state_applied(*, device_id: int, role: str, revision: int, ok: bool, error: str | None) -> None:
     """Record what the agent says of a revision; an answer about an older revision than the last is ignored."""
-    states = DesiredState.objects.filter(device_id=device_id, role=role, revision__gte=revision)
-    states.exclude(applied_revision__gt=revision).update(
-        applied_revision=revision,
-        applied_ok=ok,
-        applied_error=(error or "")[:2000],
-        applied_at=timezone.now(),
+    desired_states_applied([(device_id, {"role": role, "revision": revision, "ok": ok, "error": error})])
+
+
+@transaction.atomic
+def desired_states_applied(answers: Sequence[tuple[int, Mapping[str, Any]]]) -> None:
+    """Do the same for the ``applied`` frames of many devices."""
+    device_ids = {pk for pk, _ in answers}
+    rows = DesiredState.objects.filter(
+        device__in=device_ids, role__in={frame["role"] for _, frame in answers}
     )
-    device_announce(device_id)
+    locked = rows.defer("spec").order_by("device_id", "role").select_for_update(no_key=True)
+    states, changed = {(state.device_id, state.role): state for state in locked}, set()
+    with_news = set()  # every new connection repeats the last answer
+    for device_id, frame in answers:
+        state = states.get((device_id, frame["role"]))
+        if state and (state.applied_revision or 0) <= frame["revision"] <= state.revision:
+            answer = frame["revision"], frame["ok"], (frame["error"] or "")[:2000]
+            if answer != (state.applied_revision, state.applied_ok, state.applied_error):
+                with_news.add(device_id)
+            (state.applied_revision, state.applied_ok, state.applied_error), state.applied_at = (
+                answer,
+                timezone.now(),
+            )
+            changed.add(state)
+    rows_update(changed, ["applied_revision", "applied_ok", "applied_error", "applied_at"])
+    for device_id in with_news:
+        device_announce(device_id)
 
 
 def held_roles_note(device_id: int, held: Iterable[str]) -> None:
@@ -318,22 +337,25 @@ def held_roles_note(device_id: int, held: Iterable[str]) -> None:
     )
 
 
-def desired_frames(device_id: int, known: dict[str, int]) -> list[tuple[str, int, dict[str, Any] | None]]:
-    """Return the desired states that a session has not sent yet, as ``(role, revision, spec)``.
-
-    Withdrawals that the device has carried out are not sent again.
+def desired_frames(sessions: Sequence[tuple[int, Mapping[str, int]]]) -> list[list[RoleState]]:
+    """Return the desired states that each session has not sent yet, but no withdrawal that was carried out.
 
     Args:
-        known: role -> revision the session sent last.
+        sessions: of each its device, and role -> the revision that it sent last.
     """
-    states = DesiredState.objects.filter(device_id=device_id, revision__gt=0)
-    newest = dict(states.values_list("role", "revision"))
-    changed = [role for role, revision in newest.items() if known.get(role) != revision]
-    if not changed:
-        return []
-    rows = list(states.filter(role__in=changed))
-    return [
-        (state.role, state.revision, state.spec)
-        for state in rows
-        if state.spec is not None or not state.is_converged
+    states = DesiredState.objects.filter(device__in={pk for pk, _ in sessions}, revision__gt=0).order_by(
+        "role"
+    )
+    newest = defaultdict[int, list[tuple[int, str, int]]](list)
+    for device_id, pk, role, revision in states.values_list("device", "pk", "role", "revision"):
+        newest[device_id].append((pk, role, revision))
+    due = [
+        [pk for pk, role, revision in newest[device] if sent.get(role) != revision]
+        for device, sent in sessions
     ]
+    frames = {
+        state.pk: (state.role, state.revision, state.spec)
+        for state in states.filter(pk__in=[pk for each in due for pk in each])
+        if state.spec is not None or not state.is_converged
+    }
+    return [[frames[pk] for pk in each if pk in frames] for each in due]

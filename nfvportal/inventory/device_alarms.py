@@ -8,7 +8,7 @@ from django.core.cache import cache
 from django.utils import timezone
 
 from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.alarms.services import MAX_MESSAGE_LENGTH, AlarmReport, alarms_update
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
 from nfvportal.lib import wire
 
@@ -16,7 +16,6 @@ OFFLINE: Final = "inventory.device_offline"
 ROLLED_BACK: Final = "inventory.change_rolled_back"
 OFFLINE_FOR_S: Final = 60
 SWEEP_GAP_S: Final = 30  # a longer gap between two sweeps was an outage of the portal
-CHANGES_PER_SWEEP: Final = 100  # failovers share the queue
 RUNNING_SINCE: Final = "inventory:sweeping_since"
 
 
@@ -53,11 +52,11 @@ def _running_s() -> float:
 
 def _reconcile(kind: str, causes: dict[str, tuple[Device, str]], *, may_open: bool) -> None:
     lasting = dict(Alarm.objects.filter(kind=kind, lasts=True).values_list("key", "words"))
-    for key in sorted(lasting.keys() - causes.keys())[:CHANGES_PER_SWEEP]:
-        alarm_clear(kind=kind, key=key)
-    changed = [key for key, (_, words) in causes.items() if may_open and lasting.get(key) != words]
-    for key in changed[:CHANGES_PER_SWEEP]:
-        device, words = causes[key]
-        alarm_report(
-            kind=kind, key=key, subject=device.name, words=words, device_id=device.pk, site_id=device.site_id
-        )
+    alarms_update(
+        reported=[
+            AlarmReport(kind, key, device.name, words, device_id=device.pk, site_id=device.site_id)
+            for key, (device, words) in causes.items()
+            if may_open and lasting.get(key) != words[:MAX_MESSAGE_LENGTH]
+        ],
+        cleared=[(kind, key) for key in lasting.keys() - causes.keys()],
+    )

@@ -339,6 +339,34 @@ class DeviceMark(models.Model):
         return f"device {self.device_id}"
 
 
+class QueuedSummary(models.Model):
+    """An agent's summary that was acknowledged and is not in history yet. ``batches`` is JSON."""
+
+    device_id = models.BigIntegerField()
+    role = models.CharField(max_length=64)
+    batches = models.TextField()
+    created_at = models.DateTimeField(db_default=Now())
+
+    def __str__(self) -> str:
+        return f"{self.role} of device {self.device_id}"
+
+
+class SummaryStream(models.Model):
+    """Up to which ID the summaries of one run of an agent have arrived, now and before the last delivery."""
+
+    device_id = models.BigIntegerField()
+    boot_id = models.CharField(max_length=64)
+    last_id = models.BigIntegerField()
+    previous_id = models.BigIntegerField()
+    at = models.DateTimeField()
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["device_id", "boot_id"], name="one_stream_per_boot")]
+
+    def __str__(self) -> str:
+        return f"{self.boot_id} of device {self.device_id}"
+
+
 class SeedRecord(models.Model):
     """Something that the demo has set up once and leaves alone from then on, also after a user has deleted it."""
 

@@ -3,7 +3,7 @@
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import lru_cache
 from pkgutil import resolve_name
 from typing import Any, Final
@@ -17,6 +17,7 @@ from nfvportal.southbound.refusals import RefusalBrake
 
 logger = logging.getLogger(__name__)
 Columns = Mapping[str, Sequence[Any]]
+Claim = tuple[str, int, Any]  # the function that checks it, the device, and the value that it names
 # Audit entries are never deleted, so a device must not be able to add many.
 AUDIT_EVERY_S: Final = 3600.0
 # Samples arrive several times a second, so a confirmed value is remembered for up to this long.
@@ -33,7 +34,43 @@ def event_subject(data: Mapping[str, Any], device_name: str) -> str:
     return str(data.get("link") or data.get("subject") or device_name)
 
 
-def event_problem(*, device_id: int, device_name: str, frame: Mapping[str, Any]) -> str:
+def _bulk_confirmed(claims: Iterable[Claim]) -> set[Claim]:
+    """Return the claims that the manifests' ``bulk_owners`` confirm. The others are still to be checked."""
+    asked = defaultdict[str, set[tuple[int, str | int]]](set)
+    for function, device_id, value in claims:
+        if function in registry().bulk_owners and _is_identifier(value):
+            asked[function].add((device_id, value))
+    return {
+        (function, *pair)
+        for function, pairs in asked.items()
+        for pair in resolve_name(registry().bulk_owners[function])(pairs)
+    }
+
+
+def event_claims_confirm(frames: Iterable[tuple[int, Mapping[str, Any]]]) -> set[Claim]:
+    """Check the events of many devices at once, for ``event_problem``."""
+    return _bulk_confirmed(
+        (function, device_id, frame["data"].get(name))
+        for device_id, frame in frames
+        if (declared := registry().events.get(frame["event"])) and declared.owner
+        for name, function in declared.owner.fields.items()
+    )
+
+
+def sample_claims_confirm(batches: Iterable[tuple[str, int, Columns]]) -> set[Claim]:
+    """Check the samples of many devices at once, for ``owned_rows``."""
+    return _bulk_confirmed(
+        (function, device_id, value)
+        for role, device_id, columns in batches
+        for name, function in (registry().roles[role].samples_owner or {}).items()
+        if function in registry().bulk_owners
+        for value in set(filter(_is_identifier, columns.get(name, ())))
+    )
+
+
+def event_problem(
+    *, device_id: int, device_name: str, frame: Mapping[str, Any], claims: Collection[Claim] = ()
+) -> str:
     """Return why a device may not send an event; empty if it may, or if the event has no declared owner."""
     declared = registry().events.get(frame["event"])
     if declared is None or (owner := declared.owner) is None:
@@ -46,7 +83,9 @@ def event_problem(*, device_id: int, device_name: str, frame: Mapping[str, Any])
     for name, value in named.items():
         function = owner.fields[name]
         if not _is_identifier(value) or not (
-            (function, value) in confirmed or value in resolve_name(function)(device_id, {value})
+            (function, device_id, value) in claims
+            or (function, value) in confirmed
+            or value in resolve_name(function)(device_id, {value})
         ):
             return f"{name} {value!r:.80} does not belong to the device, or no longer exists"
         confirmed.add((function, value))
@@ -73,13 +112,17 @@ def rejection_record(*, device_id: int, device_name: str, event: str, reason: st
     )
 
 
-def owned_rows(*, role: str, device_id: int, columns: Columns) -> Columns | None:
+def owned_rows(
+    *, role: str, device_id: int, columns: Columns, claims: Collection[Claim] = ()
+) -> Columns | None:
     """Return a batch of samples without the rows about others' objects; ``None`` if that leaves no row."""
     foreign: set[int] = set()
     for name, function in (registry().roles[role].samples_owner or {}).items():
         column = columns.get(name, ())
         known = _confirmed(time.monotonic() // REMEMBER_S)[function, device_id]
-        if new := {value for value in column if _is_identifier(value)} - known - {""}:
+        new = {value for value in column if _is_identifier(value)} - known - {""}
+        known.update(value for value in new if (function, device_id, value) in claims)
+        if new := new - known:
             known.update(resolve_name(function)(device_id, new))
         foreign.update(
             row

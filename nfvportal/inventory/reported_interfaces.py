@@ -1,6 +1,7 @@
 """Updates the inventory when a device's addresses change. Addresses that a user entered are never overwritten."""
 
 import logging
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pkgutil import resolve_name
 from typing import Any
@@ -17,6 +18,25 @@ from nfvportal.inventory.validators import validate_addresses
 from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
+
+
+def interface_reports_store(reports: Sequence[tuple[int, Mapping[str, Sequence[Any]]]]) -> None:
+    """Take the reports of many devices. Those that repeat what is known cost one query together."""
+    held = defaultdict[int, dict[str, Interface]](dict)
+    for row in Interface.objects.filter(device__in={pk for pk, _ in reports}).order_by():
+        held[row.device_id][row.name] = row
+    for device_id, columns in reports:
+        rows = zip(columns.get("name", ()), columns.get("addresses", ()), strict=False)
+        if not all(_is_known(held[device_id], str(name), addresses) for name, addresses in rows):
+            interfaces_report(device_id=device_id, columns=columns)
+
+
+def _is_known(held: Mapping[str, Interface], name: str, reported: Any) -> bool:
+    if (row := held.get(name)) is None:
+        return not any(each.is_learned for each in held.values())
+    if reported != row.reported_addresses or not isinstance(reported, list):
+        return False
+    return bool(row.addresses and not row.is_learned) or _merged(row.addresses, reported) == row.addresses
 
 
 def interfaces_report(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:

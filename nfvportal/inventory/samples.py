@@ -5,10 +5,13 @@ four times a second and not four times a second for each device.
 import asyncio
 import logging
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
+from pkgutil import resolve_name
 from typing import Any, Final
 
+from django.db import InterfaceError, OperationalError, transaction
 from django.db.models import Q
 from prometheus_client import Counter
 
@@ -16,7 +19,7 @@ from nfvportal.celery import app
 from nfvportal.desired import SPECS
 from nfvportal.health.heartbeats import waiting_counts
 from nfvportal.inventory.models import Device
-from nfvportal.inventory.ownership import owned_rows
+from nfvportal.inventory.ownership import owned_rows, sample_claims_confirm
 from nfvportal.live.publish import followed_kinds
 
 logger = logging.getLogger(__name__)
@@ -25,13 +28,13 @@ Batch = tuple[str, int, Columns]  # role, number of the device, what it measured
 
 GATHER_S: Final = 0.25
 # While no browser is connected, fewer and larger messages cost less CPU time.
-UNWATCHED_GATHER_S: Final = 2.0
+UNWATCHED_GATHER_S: Final = 1.0
 # While a worker has not even begun with the last message, the next one gathers here. Sent behind it, samples would wait
 # in line, and on a busy machine every page would for ever show what was measured many seconds ago.
 QUEUE_MAX: Final = 1
 # Longer than a worker needs to start again.
-KEEP_S: Final = 5.0
-EXPIRE_S: Final = 10
+KEEP_S: Final = 15.0
+EXPIRE_S: Final = 30
 # Reached only while the broker is away or slow: a quarter of a second of a thousand devices is less.
 WAITING_BYTES_MAX: Final = 8_000_000
 
@@ -134,11 +137,43 @@ def _of_active_machines(batches: Sequence[Batch]) -> list[Batch]:
     ]
 
 
-def samples_ingest(batches: Sequence[Batch]) -> None:
-    """Give each batch to the task of its role; what fails costs nobody else's."""
-    for role, device_id, columns in _merged(_of_active_machines(batches)):
-        try:
-            if (own := owned_rows(role=role, device_id=device_id, columns=columns)) is not None:
-                app.tasks[SPECS[role].samples_task].run(device_id=device_id, columns=own)
-        except Exception:
-            logger.exception("samples of %s from device %d", role, device_id)
+def samples_ingest(batches: Sequence[Batch], *, can_retry: bool = False) -> None:
+    """Give the batches to their roles; what fails costs no other batch.
+
+    Args:
+        can_retry: the caller has a transaction, and gets the temporary errors of the database.
+    """
+    raised = (OperationalError, InterfaceError) if can_retry else ()
+    batches = _merged(_of_active_machines([batch for batch in batches if batch[0] in SPECS]))
+    by_role = defaultdict[str, list[Batch]](list)
+    for batch in batches:
+        by_role[batch[0]].append(batch)
+    for role, own in by_role.items():
+        if SPECS[role].bulk_samples:
+            try:
+                _bulk_ingest(role, own)
+                continue
+            except raised:
+                raise
+            except Exception:
+                logger.exception("%d batches of %s failed together, and are taken one by one", len(own), role)
+        for _, device_id, columns in own:
+            try:
+                with transaction.atomic() if can_retry else nullcontext():
+                    if (rows := owned_rows(role=role, device_id=device_id, columns=columns)) is not None:
+                        app.tasks[SPECS[role].samples_task].run(device_id=device_id, columns=rows)
+            except raised:
+                raise
+            except Exception:
+                DROPPED.inc()
+                logger.exception("samples of %s from device %d", role, device_id)
+
+
+@transaction.atomic
+def _bulk_ingest(role: str, batches: Sequence[Batch]) -> None:
+    claims = sample_claims_confirm(batches)
+    owned = (
+        (pk, owned_rows(role=role, device_id=pk, columns=columns, claims=claims))
+        for _, pk, columns in batches
+    )
+    resolve_name(SPECS[role].bulk_samples)([(pk, columns) for pk, columns in owned if columns is not None])

@@ -1,23 +1,31 @@
 """What agent sessions write: who is online, what they report, what they applied."""
 
-import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
-from django.db import transaction
+from django.core.cache import cache
+from django.db import connection, transaction
 from django.db.models import F, Q
 from django.utils import timezone
 
 from nfvportal.alarms.services import alarm_report
-from nfvportal.events.services import event_publish
+from nfvportal.bulk_sql import rows_update
+from nfvportal.events.models import Event
+from nfvportal.events.services import event_moment, events_publish
 from nfvportal.events.words import severity_of
-from nfvportal.inventory.desired_states import device_announce, devices_mark, held_roles_note
+from nfvportal.inventory.agent_messages import agents_tell
+from nfvportal.inventory.desired_states import (
+    RoleState,
+    desired_frames,
+    device_announce,
+    devices_mark,
+    held_roles_note,
+)
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
-from nfvportal.inventory.ownership import event_problem, event_subject, rejection_record
+from nfvportal.inventory.ownership import event_claims_confirm, event_problem, event_subject, rejection_record
 from nfvportal.inventory.services import device_authenticate, token_hash
-from nfvportal.jobs.each import for_each
 from nfvportal.southbound.clocks import in_portal_time
 from nfvportal.southbound.session import HEARTBEAT_S, SILENT_BEATS, GoOnline, Identity
 
@@ -25,6 +33,22 @@ from nfvportal.southbound.session import HEARTBEAT_S, SILENT_BEATS, GoOnline, Id
 # session allows to notice, and then time to reach another server; it must not be reported offline meanwhile.
 RECONNECT_WITHIN_S: Final = 30.0
 OFFLINE_AFTER: Final = timedelta(seconds=(SILENT_BEATS + 1) * HEARTBEAT_S + RECONNECT_WITHIN_S)
+# Set while a web process admits a crowd of agents. Those that wait are not offline.
+ADMITTING: Final = "inventory:admitting"
+_IDENTITY: Final = ("name", "roles", "inherited_roles", "token_hash", "agent_name", "clock_offset_s")
+_OF_SESSION: Final = (
+    *("agent_version", "agent_name", "boot_id", "capabilities", "former_boot_id", "last_seen_at"),
+    *("session_id", "status", "status_since"),
+)
+
+
+class Delivery(NamedTuple):
+    """Events or summaries of one device, in their order. ``offset_s`` corrects its clock."""
+
+    device_id: int
+    device_name: str
+    frames: Sequence[Mapping[str, Any]]
+    offset_s: float
 
 
 class DeviceState(NamedTuple):
@@ -44,6 +68,7 @@ class KnownDevice:
     token_hash: str
     identity: Identity
     clock_offset_s: float
+    fleet_size: int = 0
 
 
 def device_identify(raw_token: str) -> KnownDevice | None:
@@ -58,14 +83,22 @@ def device_identify(raw_token: str) -> KnownDevice | None:
     return KnownDevice(former.device_id, former.token_hash, identity, clock_offset_s=0.0)
 
 
-def device_again(device_id: int) -> KnownDevice | None:
-    """Return the device as it is now; ``None`` when it was deleted."""
-    device = (
-        Device.objects.filter(pk=device_id)
-        .only("name", "roles", "inherited_roles", "token_hash", "agent_name", "clock_offset_s")
-        .first()
-    )
-    return None if device is None else _known(device)
+def devices_identify(raw_tokens: Sequence[str]) -> list[KnownDevice | None]:
+    """Do the same for many tokens; the valid ones cost two queries."""
+    rows = Device.objects.filter(token_hash__in=list(map(token_hash, raw_tokens))).only(*_IDENTITY)
+    size = Device.objects.exclude(status=DeviceStatus.UNKNOWN).count()
+    known = {row.token_hash: replace(_known(row), fleet_size=size) for row in rows}
+    return [known.get(token_hash(raw)) or device_identify(raw) for raw in raw_tokens]
+
+
+def sessions_refresh(
+    sessions: Sequence[tuple[int, Mapping[str, int]]],
+) -> list[tuple[KnownDevice | None, list[RoleState]]]:
+    """Return each session's device, ``None`` if it was deleted, with its ``desired_frames``."""
+    frames = desired_frames(sessions)  # first: the device must not lack a role of which a spec goes out
+    rows = Device.objects.filter(pk__in={pk for pk, _ in sessions}).only(*_IDENTITY)
+    known = {row.pk: _known(row) for row in rows}
+    return [(known.get(pk), due) for (pk, _), due in zip(sessions, frames, strict=True)]
 
 
 def _known(device: Device) -> KnownDevice:
@@ -73,40 +106,47 @@ def _known(device: Device) -> KnownDevice:
     return KnownDevice(device.pk, device.token_hash or "", identity, device.clock_offset_s)
 
 
-def device_online(*, device_id: int, session_id: str, hello: GoOnline) -> None:
-    """Note that a device's agent is here; an event when it was not."""
-    now = timezone.now()
-    with transaction.atomic():
-        device = Device.objects.select_for_update(of=("self",)).get(pk=device_id)
-        was_online = device.status == DeviceStatus.ONLINE
-        is_updated = device.agent_version != hello.version and bool(
-            device.agent_version or device.standby_for_id
-        )
-        is_new_boot = device.boot_id != hello.boot_id
-        if is_new_boot:
+@transaction.atomic
+def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> None:
+    """Note that agents are here, each with its device and session ID; an event for those that were not."""
+    now, events, replaced = timezone.now(), [], []
+    devices = _locked({pk for pk, _, _ in sessions})
+    configured = set(
+        DesiredState.objects.filter(device__in=devices, size_bytes__gt=0).values_list("device", "role")
+    )
+    for device_id, session_id, hello in sessions:
+        if (device := devices.get(device_id)) is None:  # just deleted; its session ends at the next step
+            continue
+        if device.agent_version != hello.version and (device.agent_version or device.standby_for_id):
+            devices_mark([device_id])  # specs depend on the version
+        if is_new_boot := device.boot_id != hello.boot_id:
             if hello.boot_id == device.former_boot_id:
                 _clone_report(device)
             device.former_boot_id = device.boot_id
+        if is_new_boot or device.status != DeviceStatus.ONLINE:
+            data = {"version": hello.version, "boot_id": hello.boot_id, "is_new_boot": is_new_boot}
+            events.append(_event_about(device.name, "inventory.device_online", data, device_id))
+        if device.status != DeviceStatus.ONLINE:
+            device.status, device.status_since = DeviceStatus.ONLINE, now
         device.agent_version, device.boot_id, device.agent_name = (
             hello.version,
             hello.boot_id,
             hello.agent_name,
         )
+        replaced.append(device.session_id)
         device.capabilities, device.last_seen_at, device.session_id = hello.capabilities, now, session_id
-        if not was_online:
-            device.status, device.status_since = DeviceStatus.ONLINE, now
-        device.save(
-            update_fields=[
-                "agent_version", "agent_name", "boot_id", "capabilities", "former_boot_id", "last_seen_at",
-                "session_id", "status", "status_since",
-            ]
-        )  # fmt: skip
-        if is_updated:  # specs depend on the version
-            devices_mark([device_id])
-        held_roles_note(device_id, hello.held)
-        if not was_online or is_new_boot:
-            data = {"version": hello.version, "boot_id": hello.boot_id, "is_new_boot": is_new_boot}
-            _event_about(device.name, "inventory.device_online", data, device_id)
+        if any((device_id, role) not in configured for role in hello.held):
+            held_roles_note(device_id, hello.held)
+    rows_update(devices.values(), _OF_SESSION)
+    _publish(events)
+    transaction.on_commit(
+        lambda: agents_tell(list(devices), "agent.replaced", sessions=replaced), robust=True
+    )
+
+
+def _locked(device_ids: set[int]) -> dict[int, Device]:
+    rows = Device.objects.filter(pk__in=device_ids).order_by("pk").select_for_update(of=["self"], no_key=True)
+    return {row.pk: row for row in rows}
 
 
 def _clone_report(device: Device) -> None:
@@ -127,21 +167,38 @@ def _clone_report(device: Device) -> None:
 
 def sessions_seen(session_ids: Sequence[str]) -> set[str]:
     """Note that these agents still live; return the sessions of which the table says something else."""
-    rows = Device.objects.filter(session_id__in=session_ids, status=DeviceStatus.ONLINE)
-    known = set(rows.values_list("session_id", flat=True))
-    rows.update(last_seen_at=timezone.now())
-    return set(session_ids) - known
+    with connection.cursor() as cursor:
+        cursor.execute(
+            """
+            WITH seen AS (
+                UPDATE inventory_device SET last_seen_at = %(now)s WHERE id IN (
+                    SELECT id FROM inventory_device WHERE session_id = ANY(%(ids)s) AND status = 'online'
+                    FOR NO KEY UPDATE SKIP LOCKED)
+            )
+            SELECT unnest(%(ids)s::text[]) EXCEPT SELECT session_id FROM inventory_device WHERE status = 'online'
+            """,
+            {"ids": list(session_ids), "now": timezone.now()},
+        )
+        return {session_id for (session_id,) in cursor.fetchall()}
 
 
 def device_states(device_ids: Sequence[int]) -> dict[int, DeviceState]:
-    """Return how devices stand that still exist. Two queries."""
-    rows = Device.objects.filter(pk__in=device_ids).only("name", "roles", "inherited_roles", "token_hash")
-    states = {
-        row.pk: DeviceState(row.token_hash or "", row.name, frozenset(row.all_roles), {}) for row in rows
-    }
-    revisions = DesiredState.objects.filter(device_id__in=states, revision__gt=0)
-    for pk, role, revision in revisions.values_list("device_id", "role", "revision"):
-        states[pk].revisions[role] = revision
+    """Return how devices stand that still exist. One query."""
+    states: dict[int, DeviceState] = {}
+    with connection.cursor() as cursor:
+        cursor.execute(
+            """
+            SELECT d.id, d.token_hash, d.name, ARRAY(SELECT jsonb_array_elements_text(d.roles || d.inherited_roles)),
+                   s.role, s.revision
+            FROM inventory_device d LEFT JOIN inventory_desiredstate s ON s.device_id = d.id AND s.revision > 0
+            WHERE d.id = ANY(%s)
+            """,
+            [list(device_ids)],
+        )
+        for pk, token, name, roles, role, revision in cursor.fetchall():
+            state = states.setdefault(pk, DeviceState(token or "", name, frozenset(roles), {}))
+            if role:
+                state.revisions[role] = revision
     return states
 
 
@@ -156,19 +213,34 @@ def device_seen(*, device_id: int, session_id: str) -> bool:
         if not rows.update(status=DeviceStatus.ONLINE, status_since=now, last_seen_at=now):
             return False
         name = Device.objects.values_list("name", flat=True).get(pk=device_id)
-        _event_about(name, "inventory.device_online", {"is_new_boot": False}, device_id)
+        _publish([_event_about(name, "inventory.device_online", {"is_new_boot": False}, device_id)])
     return True
 
 
-def device_gone(*, device_id: int, session_id: str, reason: str) -> bool:
-    """Mark a device offline when its session ended; nothing happens when a newer session speaks for it."""
-    rows = Device.objects.filter(pk=device_id, session_id=session_id, status=DeviceStatus.ONLINE)
-    with transaction.atomic():
-        if not rows.update(status=DeviceStatus.OFFLINE, status_since=timezone.now()):
-            return False
-        name = Device.objects.values_list("name", flat=True).get(pk=device_id)
-        _event_about(name, "inventory.device_offline", {"reason": reason}, device_id)
-    return True
+@transaction.atomic
+def devices_gone(sessions: Sequence[tuple[int, str]], reason: str = "connection closed") -> list[bool]:
+    """Mark devices offline whose session has ended; return for each whether no newer session speaks for it."""
+    ended = set(sessions)
+    gone = {
+        (pk, device.session_id): device
+        for pk, device in _locked({pk for pk, _ in sessions}).items()
+        if device.status == DeviceStatus.ONLINE and (pk, device.session_id) in ended
+    }
+    Device.objects.filter(pk__in=[pk for pk, _ in gone]).update(
+        status=DeviceStatus.OFFLINE, status_since=timezone.now()
+    )
+    _publish(
+        [
+            _event_about(each.name, "inventory.device_offline", {"reason": reason}, each.pk)
+            for each in gone.values()
+        ]
+    )
+    return [session in gone for session in sessions]
+
+
+def admission_note() -> None:
+    """Note that agents are waiting for their turn to connect."""
+    cache.set(ADMITTING, True, RECONNECT_WITHIN_S)
 
 
 def devices_sweep() -> int:
@@ -180,14 +252,17 @@ def devices_sweep() -> int:
     late = timezone.now() - OFFLINE_AFTER / 2
     online = Device.objects.filter(status=DeviceStatus.ONLINE)
     is_doubted = Q(doubted_at__gt=F("last_seen_at"))
-    online.filter(~is_doubted, last_seen_at__lt=late).update(doubted_at=timezone.now())
-    silent = online.filter(is_doubted, doubted_at__lt=late)
-    reason = f"no heartbeat for {OFFLINE_AFTER.total_seconds():.0f} s"
-
-    def gone(device: Device) -> bool:
-        return device_gone(device_id=device.pk, session_id=device.session_id, reason=reason)
-
-    return sum(for_each(silent, gone, task="inventory.sweep_offline"))
+    with transaction.atomic():
+        unheard = online.filter(~is_doubted, last_seen_at__lt=late).select_for_update(
+            skip_locked=True, no_key=True
+        )
+        online.filter(pk__in=unheard.values("pk")).update(doubted_at=timezone.now())
+        silent = online.filter(is_doubted, doubted_at__lt=late).select_for_update(
+            skip_locked=True, no_key=True
+        )
+        if not (sessions := list(silent.values_list("pk", "session_id"))) or cache.get(ADMITTING):
+            return 0
+        return sum(devices_gone(sessions, f"no heartbeat for {OFFLINE_AFTER.total_seconds():.0f} s"))
 
 
 def clock_note(device_id: int, offset_s: float) -> None:
@@ -195,40 +270,41 @@ def clock_note(device_id: int, offset_s: float) -> None:
     Device.objects.filter(pk=device_id).update(clock_offset_s=round(offset_s, 1))
 
 
-def agent_event_store(*, device_id: int, device_name: str, frame: Mapping[str, Any], offset_s: float) -> None:
-    """Commit what an agent reports, in the portal's time, unless it is not its owner. A repetition is stored once."""
-    if reason := event_problem(device_id=device_id, device_name=device_name, frame=frame):
-        rejection_record(device_id=device_id, device_name=device_name, event=frame["event"], reason=reason)
-        return
-    frame = in_portal_time(frame, offset_s)
-    data = frame["data"]
-    event_publish(
-        type=frame["event"],
-        at_s=float(frame["at_s"]),
-        severity=severity_of(frame["event"]),
-        subject=event_subject(data, device_name),
-        data=data,
-        device_id=device_id,
-        device_name=device_name,
-        source_key=f"{device_id}:{frame['boot_id']}:{frame['id']}",
-    )
+def agent_events_store(deliveries: Sequence[Delivery]) -> None:
+    """Commit what agents report, in the portal's time, unless they are not its owners. A repetition is stored once."""
+    claims = event_claims_confirm((each.device_id, frame) for each in deliveries for frame in each.frames)
+    events = []
+    for device_id, name, frames, offset_s in deliveries:
+        for frame in in_portal_time(list(frames), offset_s):
+            if reason := event_problem(device_id=device_id, device_name=name, frame=frame, claims=claims):
+                rejection_record(device_id=device_id, device_name=name, event=frame["event"], reason=reason)
+                continue
+            event = _event_about(name, frame["event"], frame["data"], device_id)
+            event.at, event.subject = event_moment(float(frame["at_s"])), event_subject(frame["data"], name)
+            event.source_key = f"{device_id}:{frame['boot_id']}:{frame['id']}"
+            events.append(event)
+    events_publish(events)
 
 
 def refusal_report(*, source: str, code: str, reason: str, held_back_count: int) -> None:
     """Store that an agent was refused."""
     data = {"code": code, "reason": reason, "held_back_count": held_back_count}
-    _event_about(source, "inventory.agent_refused", data)
+    _publish([_event_about(source, "inventory.agent_refused", data)])
 
 
-def _event_about(name: str, event_type: str, data: dict[str, Any], device_id: int | None = None) -> None:
-    event_publish(
+def _event_about(name: str, event_type: str, data: dict[str, Any], device_id: int | None = None) -> Event:
+    return Event(
         type=event_type,
-        at_s=time.time(),
+        at=timezone.now(),
         severity=severity_of(event_type),
         subject=name,
         data=data,
         device_id=device_id,
         device_name=name[:64],
     )
-    if device_id is not None:
-        device_announce(device_id)
+
+
+def _publish(events: Sequence[Event]) -> None:
+    for event in events_publish(events):
+        if event.device_id is not None:
+            device_announce(event.device_id)

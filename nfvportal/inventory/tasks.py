@@ -4,11 +4,14 @@ from collections.abc import Sequence
 
 from celery import shared_task
 
+from nfvportal.events.bulk_reactions import is_storm
 from nfvportal.inventory.desired_states import devices_reconcile, marked_reconcile
 from nfvportal.inventory.device_alarms import device_alarms_sweep
 from nfvportal.inventory.models import Device
+from nfvportal.inventory.portal_alarms import portal_alarms_check
 from nfvportal.inventory.samples import Batch, samples_ingest
 from nfvportal.inventory.sessions import devices_sweep
+from nfvportal.inventory.summaries import summaries_store
 from nfvportal.inventory.takeovers import standby_alarms_sweep
 from nfvportal.jobs.turns import next_turn
 
@@ -40,6 +43,8 @@ def reconcile(device_ids: list[int] | None = None) -> int:
 @shared_task(name="inventory.reconcile_all")
 def reconcile_all() -> int:
     """Compute the desired states of every device; of a large inventory, the next share."""
+    if is_storm():
+        return 0
     ids = Device.objects.order_by().values_list("pk", flat=True)
     return devices_reconcile(next_turn("inventory.reconcile_all", ids, DEVICES_PER_RUN))
 
@@ -48,3 +53,15 @@ def reconcile_all() -> int:
 def ingest(batches: Sequence[Batch]) -> None:
     """Take what devices measured."""
     samples_ingest(batches)
+
+
+@shared_task(name="inventory.store_summaries")
+def store_summaries() -> int:
+    """Move the agents' summaries into history."""
+    return summaries_store()
+
+
+@shared_task(name="inventory.check_portal")
+def check_portal() -> None:
+    """Update the alarms about the portal itself."""
+    portal_alarms_check()

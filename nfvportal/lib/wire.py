@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from nfvportal.lib.checks import flag_of, object_of
+from nfvportal.lib.checks import flag_of, list_of, object_of
 from nfvportal.lib.errors import InvalidInputError
 
 PROTOCOL: Final = 2
@@ -32,6 +32,12 @@ ROLLED_BACK: Final = (
 # The question of an ``ask`` frame. An agent that answers it has a capability of the same name.
 EXPLAIN_PACKET: Final = "explain_packet"
 PREVIEW_CHANGE: Final = "preview_change"
+# A capability in the hello, which the welcome repeats. Only then do both ends use summaries, leases and patches.
+SUMMARIES: Final = "summaries"
+# An agent that connects with this header waits for its welcome as long as the portal sends pings.
+WAITS_HEADER: Final = "nfvportal-waits"
+MAX_BATCHES: Final = 64
+TRY_AGAIN_CLOSE: Final = 1013  # the close code of a portal that is busy
 
 Frame = dict[str, Any]
 Check = Callable[[str, object], object]
@@ -86,6 +92,11 @@ def _columns(field: str, value: object) -> None:
         raise InvalidInputError(field, "must all have the same length")
 
 
+def _batches(field: str, value: object) -> None:
+    for index, columns in enumerate(list_of(field, value, 1, MAX_BATCHES)):
+        _columns(f"{field}[{index}]", columns)
+
+
 # Type -> field -> what it may hold. All fields are required but those of ``OPTIONAL``; unknown fields are refused.
 FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     "hello": {
@@ -98,12 +109,15 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
         "held": _roles,
         "at_s": _number,
     },
-    "welcome": {"heartbeat_s": _number},
+    # ``spread_s``: over this time the agents spread their next connections, should they all lose this one.
+    "welcome": {"heartbeat_s": _number, SUMMARIES: flag_of, "spread_s": _number},
     "refused": {"code": _text(32), "reason": _text(2000)},
     # Without a spec the role is withdrawn: the agent undoes what it made.
     "desired": {"role": _text(64), "revision": _count, "spec": _object_or_null},
     # A desired state that is larger than a frame: its JSON text in parts, see nfvportal.lib.parts.
     "desired_part": {"index": _count, "count": _count, "text": _text(MAX_FRAME_BYTES)},
+    # The difference from the role's previous desired state on this connection; see nfvportal.lib.patches.
+    "desired_patch": {"role": _text(64), "revision": _count, "patch": object_of},
     "applied": {"role": _text(64), "revision": _count, "ok": flag_of, "error": _text_or_null},
     "event": {
         "id": _count,
@@ -122,15 +136,24 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     "ask": {"id": _text(64), "question": _text(64), "data": object_of},
     "answer": {"id": _text(64), "data": _object_or_null, "error": _text_or_null},
     "samples": {"role": _text(64), "columns": _columns},
+    # Batches of samples that the agent keeps until they are acknowledged. IDs ascend.
+    "summary": {"id": _count, "boot_id": _text(64), "role": _text(64), "batches": _batches},
+    "summary_ack": {"id": _count},
+    # Send fast samples of one object for some time.
+    "lease": {"role": _text(64), "key": _text(128), "duration_s": _number},
     "ping": {"at_s": _number},
     "pong": {"at_s": _number},
 }
-FROM_AGENT: Final = frozenset({"hello", "applied", "event", "samples", "answer", "ping", "pong"})
+FROM_AGENT: Final = frozenset({"hello", "applied", "event", "samples", "summary", "answer", "ping", "pong"})
 FROM_PORTAL: Final = frozenset(
     {"welcome", "refused", "desired", "desired_part", "ack", "update", "retry", "ask", "ping", "pong"}
+    | {"desired_patch", "summary_ack", "lease"}
 )
 # ``held``: roles whose desired state the agent kept from before; ``at_s``: its clock. Since protocol 2.
-OPTIONAL: Final[Mapping[str, frozenset[str]]] = {"hello": frozenset({"held", "at_s"})}
+OPTIONAL: Final[Mapping[str, frozenset[str]]] = {
+    "hello": frozenset({"held", "at_s"}),
+    "welcome": frozenset({SUMMARIES, "spread_s"}),
+}
 
 
 def encode(frame: Mapping[str, object]) -> str:
@@ -197,21 +220,27 @@ def _refuse_constant(name: str) -> float:
 
 def _check_values(frame: Frame) -> None:
     """Refuse what Postgres could not store: NUL and lone surrogates in text, and nesting beyond ``MAX_DEPTH``."""
-    pending: list[tuple[object, int]] = [(frame, 0)]
-    while pending:
-        value, depth = pending.pop()
-        if depth > MAX_DEPTH:
-            raise InvalidInputError("frame", f"must be nested at most {MAX_DEPTH} deep")
-        if isinstance(value, str):
-            if "\x00" in value or not _is_unicode(value):
-                raise InvalidInputError("frame", "must hold text without NUL and lone surrogates")
-        elif isinstance(value, float):
-            _number("frame", value)
-        elif isinstance(value, dict):
-            pending.extend((key, depth + 1) for key in value)
-            pending.extend((item, depth + 1) for item in value.values())
-        elif isinstance(value, list):
-            pending.extend((item, depth + 1) for item in value)
+    level: list[object] = [frame]
+    for _ in range(MAX_DEPTH + 1):
+        below: list[object] = []
+        texts = []
+        for value in level:
+            if isinstance(value, str):
+                texts.append(value)
+            elif isinstance(value, float):
+                if not math.isfinite(value):
+                    _number("frame", value)
+            elif isinstance(value, dict):
+                below += value
+                below += value.values()
+            elif isinstance(value, list):
+                below += value
+        text = "".join(texts)
+        if "\x00" in text or not _is_unicode(text):
+            raise InvalidInputError("frame", "must hold text without NUL and lone surrogates")
+        if not (level := below):
+            return
+    raise InvalidInputError("frame", f"must be nested at most {MAX_DEPTH} deep")
 
 
 def _is_unicode(value: str) -> bool:

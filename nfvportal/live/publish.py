@@ -93,11 +93,16 @@ def followed_kinds() -> set[str]:
 
     A process stays subscribed for ``hub.IDLE_TOPIC_S`` after the last browser has left.
     """
+    return {topic.partition(":")[0] for topic in followed_topics()}
+
+
+def followed_topics() -> set[str]:
+    """Return the same with their keys."""
     try:
         channels: Any = _client().pubsub_channels(f"{EVENT_CHANNEL}*")
     except redis.RedisError:
         return set()
-    return {channel.decode().removeprefix(EVENT_CHANNEL).partition(":")[0] for channel in channels}
+    return {channel.decode().removeprefix(EVENT_CHANNEL) for channel in channels}
 
 
 def encode(data: object) -> str:

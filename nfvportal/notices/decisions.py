@@ -62,11 +62,14 @@ def notices_write() -> int:
         incidents = list(Incident.objects.filter(Q(closed_at=None) | Q(closed_at__gt=now - LOOKED_BACK)))
         if not (sites and incidents):
             return 0
+        ongoing = [incident for incident in incidents if incident.closed_at is None]
         alarms = defaultdict[int | None, list[Alarm]](list)
-        for alarm in Alarm.objects.filter(incident__in=incidents, kind__in=KINDS).order_by("id"):
+        for alarm in (
+            Alarm.objects.filter(incident__in=ongoing, kind__in=KINDS).defer("memory").order_by("id")
+        ):
             alarms[alarm.incident_id].append(alarm)
         silences = Silence.objects.during(now, now)
-        places = {site.pk: str(site) for site in Site.objects.all()}
+        places = {site.pk: str(site) for site in Site.objects.only("name", "title")} if ongoing else {}
         # In their order, so that the newest stays.
         told = Notice.objects.filter(incident__in=incidents).order_by("id")
         last = {(notice.recipient_id, notice.incident_id): notice for notice in told}

@@ -1,9 +1,14 @@
 """Celery tasks of notices."""
 
+import threading
+
 from celery import shared_task
 
 from nfvportal.notices.decisions import notices_write
 from nfvportal.notices.services import notice_send, notices_dispatch
+from nfvportal.workers.queues import SENDING_THREADS
+
+_sending = threading.BoundedSemaphore(SENDING_THREADS)
 
 
 @shared_task(name="notices.sweep")
@@ -15,5 +20,10 @@ def sweep() -> int:
 
 @shared_task(name="notices.send")
 def send(notice_id: int) -> bool:
-    """Send one notice."""
-    return notice_send(notice_id)
+    """Send one notice. While too many receivers are slow, it waits for the next sweep."""
+    if not _sending.acquire(timeout=0.2):
+        return False
+    try:
+        return notice_send(notice_id)
+    finally:
+        _sending.release()

@@ -1,15 +1,18 @@
 """What a message says: for somebody who is woken by it."""
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
 from django.conf import settings
+from django.utils.text import capfirst
 
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
 
 NAMES_SHOWN = 8
 ALARMS_SHOWN = 10
+SHARED_FROM_SITES = 2
 Places = Mapping[int, str]
 
 
@@ -36,8 +39,26 @@ def names_line(names: Sequence[str]) -> str:
 
 
 def sentence_of(alarms: Iterable[Alarm], places: Places) -> str:
-    """Return one sentence: who feels what, and what seems to lie behind it; each name stands with its worst alarm."""
+    """Return an incident's title. It begins with the cause that several sites share, unless others are worse off."""
     rows = _worst_first(alarms)
+    felt = sorted({(cause, felt_by(alarm, places)) for alarm in rows for cause in alarm.causes})
+    counts = Counter(cause for cause, _ in felt)
+    most = max(counts.values(), default=0)
+    if most < SHARED_FROM_SITES:
+        causes = [set(alarm.causes) for alarm in rows if alarm.causes]
+        common = sorted(set.intersection(*causes)) if causes else []
+        return _impacts(rows, places) + (f" ({', '.join(common)})" if common else "")
+    leading = [cause for cause, count in counts.items() if count == most]
+    names = {name for cause, name in felt if cause in leading}
+    hit = [alarm for alarm in rows if felt_by(alarm, places) in names]
+    others = [alarm for alarm in rows if felt_by(alarm, places) not in names]
+    parts = [f"{capfirst(names_line(leading))}: {_impacts(hit, places)}", _impacts(others, places)]
+    is_worse = (severity_of(others), severity_of(hit)) == ("critical", "warning")
+    return ". ".join(filter(None, reversed(parts) if is_worse else parts))
+
+
+def _impacts(rows: Sequence[Alarm], places: Places) -> str:
+    """Return who feels what; each name stands with its worst alarm."""
     parts, named = [], set[str]()
     for kind in dict.fromkeys(alarm.kind for alarm in rows):
         names = dict.fromkeys(felt_by(alarm, places) for alarm in rows if alarm.kind == kind)
@@ -47,9 +68,7 @@ def sentence_of(alarms: Iterable[Alarm], places: Places) -> str:
             row = KINDS[kind]
             line = names_line(fresh)
             parts.append(f"{line} {row.impact}" if row.impact else f"{row.title}: {line}")
-    causes = [set(alarm.causes) for alarm in rows if alarm.causes]
-    common = sorted(set.intersection(*causes)) if causes else []
-    return "; ".join(parts) + (f" ({', '.join(common)})" if common else "")
+    return "; ".join(parts)
 
 
 def text_of(alarms: Sequence[Alarm], places: Places, takers: Iterable[str]) -> str:

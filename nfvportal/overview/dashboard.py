@@ -4,18 +4,20 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
-from django.db.models import Q
+from django.db.models import Count, Max, Q
 from django.template.defaultfilters import pluralize
 from django.utils import timezone
 
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import alarm_list, alarm_spans
+from nfvportal.audit.models import AuditEntry
 from nfvportal.health.selectors import PartData, part_health
 from nfvportal.inventory.models import Site
 from nfvportal.lib.time_axis import SHORTEST, on_axis
 from nfvportal.overview.past import moments, together
 from nfvportal.overview.problems import incidents, problem_of
+from nfvportal.overview.shared_result import SharedResult
 from nfvportal.overview.site_status import SiteStatus, site_statuses, sites_summary, state_counts
 from nfvportal.overview.tiles import AppTile, app_tiles
 from nfvportal.overview.topology import topology_of
@@ -26,6 +28,9 @@ PAST: Final = timedelta(days=1)
 PROBLEMS_SHOWN: Final = 20
 SITES_SHOWN: Final = 5
 DEVICE_PARTS: Final = ("agents", "lab")  # their state shows in that of the sites, not in the portal's
+SHARED_FROM_SITES: Final = 100
+
+_shared = SharedResult[dict[str, Any]]()
 
 
 class Summary(NamedTuple):
@@ -42,6 +47,18 @@ def dashboard(username: str, layout: str = "") -> dict[str, Any]:
     Args:
         layout: see ``topology_of``.
     """
+    sites = Site.objects.aggregate(count=Count("pk"), last=Max("pk"))
+    action = AuditEntry.objects.aggregate(last=Max("pk"))["last"]  # what a user has done shows at once
+    if sites["count"] < SHARED_FROM_SITES:
+        context = _for_all_users(layout)
+    else:
+        context = _shared.get((layout, action, *sites.values()), lambda: _for_all_users(layout))
+    return context | {
+        "problems": [problem_of(group, context["labels"], username) for group in context["groups"]]
+    }
+
+
+def _for_all_users(layout: str) -> dict[str, Any]:
     now = timezone.now()
     since = now - PAST
     recent = list(alarm_list().filter(Q(closed_at=None) | Q(closed_at__gte=since)).defer("memory"))
@@ -64,7 +81,8 @@ def dashboard(username: str, layout: str = "") -> dict[str, Any]:
         "tiles": tiles,
         "topology": topology_of(sites, layout),
         "alarm_count": len(alarms),
-        "problems": [problem_of(group, labels, username) for group in groups[:PROBLEMS_SHOWN]],
+        "groups": groups[:PROBLEMS_SHOWN],
+        "labels": labels,
         "more_alarms": sum(map(len, groups[PROBLEMS_SHOWN:])),
         "site_count": len(sites),
         "counts": state_counts(sites),

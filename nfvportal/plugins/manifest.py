@@ -89,6 +89,9 @@ class AgentRole:
             Empty: the samples concern only the sender. ``None``: unchecked.
         standby: set it if the role acts on the traffic that its device routes.
         revoke: ``(device) -> None`` makes other devices stop trusting a machine that was stolen.
+        bulk_samples: ``(list of (device ID, columns)) -> None`` takes the samples of many devices in one transaction.
+            If it raises an error, ``samples_task`` gets each batch alone.
+        state_lists: the lists in its state whose unchanged items the agent may leave out, setting ``is_partial``.
     """
 
     implementation: str
@@ -110,6 +113,8 @@ class AgentRole:
     samples_owner: Mapping[str, str] | None = None
     standby: OnStandby | None = None
     revoke: str = ""
+    bulk_samples: str = ""
+    state_lists: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +186,7 @@ class EventType:
         timeline: its colour on the overview's timeline; empty: not shown there.
         data: the fields of its data that subscribers and automation rules can rely on.
         owner: who may send it. ``None``: unchecked; every device with a role of the app may.
+        is_urgent: for a minute after it, bulk reactions take the events of its device first.
     """
 
     title: str
@@ -189,6 +195,7 @@ class EventType:
     timeline: Literal["", "info", "unknown", "warning", "down"] = ""
     data: Fields = field(default_factory=dict)
     owner: Owner | None = None
+    is_urgent: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -447,6 +454,8 @@ class AppManifest:
     # Like ``site_sections``. New fields come last, because callers may pass arguments by position.
     site_tabs: str = ""
     routed_networks: str = ""
+    bulk_reactions: Mapping[str, str] = field(default_factory=dict)
+    bulk_owners: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def unchecked(self) -> list[str]:

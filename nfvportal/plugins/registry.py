@@ -74,6 +74,8 @@ class Registry:
         self.checks = self._joined(lambda app: app.checks)
         self.benchmarks = self._merged("benchmark", lambda app: app.benchmarks)
         self.subscriptions = self._merged("subscription", lambda app: app.subscriptions)
+        self.bulk_reactions = self._merged("bulk reaction", lambda app: app.bulk_reactions)
+        self.bulk_owners = self._merged("owner check", lambda app: app.bulk_owners)
         self.reactions: dict[str, tuple[str, ...]] = {}
         for event, tasks in self._joined(lambda app: app.reactions.items()):
             self.reactions[event] = (*self.reactions.get(event, ()), *tasks)

@@ -12,6 +12,8 @@ MOMENTS: Final = ("at_s", "since_s", "until_s")
 CLOCK_SLACK_S: Final = 1.0
 # An agent gives a portal up that is silent for fewer pings than this.
 PINGS_REMEMBERED: Final = 5
+# A busy portal reads a message up to this late, but not several in a row with the same delay.
+LONGEST_DELAY_S, STEADY_COUNT, STEADY_WITHIN_S = 20.0, 3, 0.25
 
 
 @dataclass(slots=True)
@@ -33,6 +35,9 @@ class DeviceClock:
         """Take what the clock showed in a ping read at ``now_s``; return whether ``offset_s`` changed."""
         self._late_s.append(now_s - at_s)
         late_s = min(self._late_s)
+        is_steady = sum(each - late_s < STEADY_WITHIN_S for each in self._late_s) >= STEADY_COUNT
+        if abs(late_s) > CLOCK_SLACK_S and 0 < late_s - self.offset_s < LONGEST_DELAY_S and not is_steady:
+            return False
         offset_s = late_s if abs(late_s) > CLOCK_SLACK_S else 0.0
         if bool(offset_s) == bool(self.offset_s) and abs(offset_s - self.offset_s) <= CLOCK_SLACK_S:
             return False

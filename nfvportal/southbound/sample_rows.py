@@ -11,13 +11,12 @@ from typing import Any
 
 Columns = Mapping[str, Sequence[Any]]
 Check = Callable[[object], bool]
+_NUMBER = (int, float)
 
 
 def number(low: float, high: float) -> Check:
     """Accept numbers from ``low`` to ``high``; NaN is in no range."""
-    return lambda value: (
-        isinstance(value, int | float) and not isinstance(value, bool) and low <= value <= high
-    )
+    return lambda value: isinstance(value, _NUMBER) and not isinstance(value, bool) and low <= value <= high
 
 
 def count(low: int, high: int) -> Check:
@@ -58,9 +57,18 @@ def valid_rows(
         dict(zip(names, values, strict=True))
         for values in zip(*(columns.get(name, absent) for name in names), strict=True)
     ]
-    good = [row for row in rows if keeps_limits(batch, row)]
+    good = rows if _all_keep_limits(batch, columns) else [row for row in rows if keeps_limits(batch, row)]
     count_rejected(length - len(good))
     return good
+
+
+def _all_keep_limits(batch: Batch, columns: Columns) -> bool:
+    """Check by column, which is faster than by row."""
+    return all(all(map(check, columns[name])) for name, check in batch.required.items()) and all(
+        value is None or check(value)
+        for name, check in batch.optional.items()
+        for value in columns.get(name, ())
+    )
 
 
 def keeps_limits(batch: Batch, row: Mapping[str, Any]) -> bool:

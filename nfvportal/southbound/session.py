@@ -8,6 +8,7 @@ greeting   hello of a deleted device           open        Send welcome, Send wi
 greeting   anything else, or silence           closed      Refuse
 open       event of an own role                open        StoreEvent (acknowledged by ``committed``)
 open       event of a foreign role             open        Ignore, Send ack: it would come again for ever
+open       summary of an own role              open        StoreSummary (acknowledged by ``committed``)
 open       samples of an own role              open        ForwardSamples
 open       samples of the device's interfaces  open        StoreInterfaces
 open       samples of what its kernel can do   open        StoreKernelSupport
@@ -32,13 +33,15 @@ from typing import Any, Final, Literal
 
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.parts import split_frame
+from nfvportal.lib.parts import spec_text, split_frame
+from nfvportal.lib.patches import patch_of
 from nfvportal.lib.wire import Frame
 
 HEARTBEAT_S: Final = 5.0
 HELLO_WITHIN_S: Final = 5.0
 SILENT_BEATS: Final = 3
 MAX_OPEN_QUESTIONS: Final = 64
+PATCHED_FROM_BYTES: Final = 8192
 SILENT_CLOSE: Final = 4408
 DELETED: Final = "the device was deleted from the portal"
 WITHDRAWAL: Final = 0  # the revision by which a deleted device is told; all others are larger
@@ -148,6 +151,13 @@ class StoreEvent:
 
 
 @dataclass(frozen=True, slots=True)
+class StoreSummary:
+    """Commit a summary, then call ``committed``."""
+
+    frame: Frame
+
+
+@dataclass(frozen=True, slots=True)
 class StoreApplied:
     """Note how far the device is."""
 
@@ -217,6 +227,7 @@ Action = (
     | GoOnline
     | LoadDesired
     | StoreEvent
+    | StoreSummary
     | RejectEvent
     | StoreApplied
     | ForwardSamples
@@ -242,14 +253,18 @@ class Session:
     Args:
         identity: whose token came with the connection; ``None`` when it is nobody's.
         now_s: the time of the connection, of any steady clock.
+        spread_s: for the welcome.
     """
 
-    def __init__(self, identity: Identity | None, now_s: float) -> None:
+    def __init__(self, identity: Identity | None, now_s: float, spread_s: float = 0.0) -> None:
+        self._spread_s = spread_s
         self._identity = identity
         self._state = SessionState.GREETING
         self._heard_at_s = now_s
         self._seen_at_s = now_s
         self._protocol = wire.PROTOCOL
+        self._has_summaries = False
+        self._large_specs: dict[str, dict[str, Any]] = {}  # by role, as sent last
         self._undoing: set[str] = set()
         self._questions: deque[str] = deque(maxlen=MAX_OPEN_QUESTIONS)
 
@@ -287,6 +302,12 @@ class Session:
         """Note that what was received is dealt with: the agent had no chance to be heard meanwhile."""
         self._heard_at_s = max(self._heard_at_s, now_s)
 
+    def until_silent_s(self, now_s: float) -> float:
+        """Return how long ``tick`` certainly has nothing to do."""
+        return (
+            self._heard_at_s + SILENT_BEATS * HEARTBEAT_S - now_s if self._state == SessionState.OPEN else 0.0
+        )
+
     def tick(self, now_s: float) -> tuple[Action, ...]:
         """Notice silence. Call about once a second."""
         silent_s = now_s - self._heard_at_s
@@ -297,11 +318,11 @@ class Session:
             return (Close(SILENT_CLOSE, f"no heartbeat for {silent_s:.0f} s"),)
         return ()
 
-    def committed(self, event_id: int) -> tuple[Action, ...]:
-        """Acknowledge an event that is in the database."""
+    def committed(self, frame_id: int, ack: str = "ack") -> tuple[Action, ...]:
+        """Acknowledge an event or a summary that is in the database."""
         if self._state != SessionState.OPEN:
             return ()
-        return (Send({"type": "ack", "id": event_id}),)
+        return (Send({"type": ack, "id": frame_id}),)
 
     def desired(self, states: Sequence[tuple[str, int, dict[str, Any] | None]]) -> tuple[Action, ...]:
         """Send desired states, each ``(role, revision, spec)``; without a spec the role is withdrawn.
@@ -312,7 +333,7 @@ class Session:
             return ()
         actions: list[Action] = []
         for role, revision, spec in states:
-            frames = list(split_frame({"type": "desired", "role": role, "revision": revision, "spec": spec}))
+            frames = list(split_frame(self._desired_frame(role, revision, spec)))
             if self._protocol == 1 and (spec is None or len(frames) > 1):
                 what = "withdraw a role" if spec is None else "receive a desired state of more than one frame"
                 error = f"this agent is too old to {what}: update it"
@@ -321,6 +342,25 @@ class Session:
             else:
                 actions.extend(Send(frame) for frame in frames)
         return tuple(actions)
+
+    def _desired_frame(self, role: str, revision: int, spec: dict[str, Any] | None) -> Frame:
+        before = self._large_specs.pop(role, None)
+        if self._has_summaries and spec and (before or len(spec_text(spec)) >= PATCHED_FROM_BYTES):
+            self._large_specs[role] = spec
+            if before:
+                return {
+                    "type": "desired_patch",
+                    "role": role,
+                    "revision": revision,
+                    "patch": patch_of(before, spec),
+                }
+        return {"type": "desired", "role": role, "revision": revision, "spec": spec}
+
+    def lease(self, role: str, key: str, duration_s: float) -> tuple[Action, ...]:
+        """Ask for fast samples. An older agent always sends them."""
+        if self._state != SessionState.OPEN or not self._has_summaries:
+            return ()
+        return (Send({"type": "lease", "role": role, "key": key, "duration_s": duration_s}),)
 
     def ask(self, question_id: str, question: str, data: dict[str, Any]) -> tuple[Action, ...]:
         """Send a question. Only one answer with its ID is accepted."""
@@ -369,7 +409,9 @@ class Session:
         self._state = SessionState.OPEN
         self._seen_at_s = now_s
         self._protocol = frame["protocol"]
-        welcome = Send({"type": "welcome", "heartbeat_s": HEARTBEAT_S})
+        self._has_summaries = frame["capabilities"].get(wire.SUMMARIES) is True
+        features = {wire.SUMMARIES: True, "spread_s": self._spread_s} if self._has_summaries else {}
+        welcome = Send({"type": "welcome", "heartbeat_s": HEARTBEAT_S, **features})
         if self._identity.is_former:
             self._undoing = set(frame.get("held", ()))
             withdrawals = self.desired([(role, WITHDRAWAL, None) for role in sorted(self._undoing)])
@@ -406,8 +448,9 @@ class Session:
         if kind == "event":
             return self._event(frame, self._identity.roles)
         if role not in self._identity.roles:
-            return (Ignore(f"samples of role {role} are not allowed from this device"),)
-        return (ForwardSamples(role, frame["columns"]),)
+            ack = self.committed(frame["id"], "summary_ack") if kind == "summary" else ()
+            return (Ignore(f"samples of role {role} are not allowed from this device"), *ack)
+        return (StoreSummary(frame) if kind == "summary" else ForwardSamples(role, frame["columns"]),)
 
     def _event(self, frame: Frame, roles: frozenset[str]) -> tuple[Action, ...]:
         """Pass on an event of one of the device's roles, within that role's app. Its owner is checked when stored."""

@@ -6,8 +6,11 @@ other program can take the port in between.
 
 import argparse
 import asyncio
+import gc
 import os
+import resource
 import socket
+import sys
 from collections.abc import Callable
 from importlib import import_module
 
@@ -19,6 +22,7 @@ from nfvportal.supervise.websocket_protocol import SharedFrameProtocol
 # Larger than the agent protocol's largest frame, so that an oversized one is refused with a reason, not a reset.
 WEBSOCKET_MAX_BYTES = 1 << 20
 GRACEFUL_WITHIN_S = 3
+OPEN_FILES = 65_536
 
 
 # Whoever comes back costs the other process a handshake and some queries: a hundred a second are no crowd at its door.
@@ -81,6 +85,15 @@ def server_make(application: object) -> Server:
     return Server(config)
 
 
+def _prepare_process() -> None:
+    """Make room for thousands of connections. Their objects live long, so frequent collections would find nothing."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
+    sys.setswitchinterval(0.001)  # the event loop waits this long after each system call while a page renders
+    gc.freeze()
+    gc.set_threshold(20_000, 5, 5)
+
+
 def main() -> None:
     """Import the portal, wait for the gate to open, serve until SIGTERM."""
     parser = argparse.ArgumentParser(description="Serve the portal on inherited listening sockets.")
@@ -102,6 +115,7 @@ def main() -> None:
         sockets.append(tcp_listen("127.0.0.1", options.port))
     for listening in sockets:
         listening.setblocking(False)
+    _prepare_process()
     server = server_make(application)
     server.is_relieved = options.port is not None  # the proxy knows others
     server.after_shutdown = metrics.metrics_push_stop

@@ -17,6 +17,11 @@ FINAL_TEXT = 0x81
 class SharedFrameProtocol(WebSocketsSansIOProtocol):
     """uvicorn's websocket protocol with a short way for text on an open websocket. Needs compression off."""
 
+    def schedule_ping(self) -> None:
+        """Ping only browsers. Agents have heartbeats, and their uplinks may be metered."""
+        if not self.scope["path"].endswith("/ws/agent/"):
+            super().schedule_ping()
+
     async def send(self, message: Any) -> None:
         """Send one ASGI message."""
         text = message.get("text")

@@ -6,7 +6,9 @@ A task's queue stands beside the task: in the manifest's ``schedule``, or where 
 from typing import Final
 
 # Worker -> tasks at a time. Three jobs: two long ones still leave room for a fault in the lab or a short change.
-WORKERS: Final = {"worker-control": 2, "worker-engine": 2, "worker-jobs": 3, "worker-notices": 8}
+WORKERS: Final = {"worker-control": 2, "worker-engine": 2, "worker-jobs": 3, "worker-notices": 12}
+# Of the last worker's threads, this many may wait for receivers. The others stay free for alarms.
+SENDING_THREADS: Final = 8
 # What only waits for others' servers does so in threads of one process.
 THREADED: Final = frozenset({"worker-notices"})
 
@@ -16,5 +18,5 @@ QUEUES: Final = {
     "engine": "worker-engine",  # computations that take up to seconds
     "telemetry": "worker-engine",  # samples, roll-ups, retention
     "jobs": "worker-jobs",  # everything that a person starts and watches, see JobKind
-    "notices": "worker-notices",  # messages to people and webhooks: a flood of samples must not hold up an alarm
+    "notices": "worker-notices",  # the path of an alarm, from the event to the notification; no bookkeeping
 }

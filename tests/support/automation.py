@@ -12,7 +12,7 @@ from nfvportal.config.section import SystemActor
 from nfvportal.events.models import Event
 from nfvportal.events.services import event_publish, reaction_finish
 from nfvportal.inventory.models import Device
-from nfvportal.inventory.sessions import agent_event_store
+from nfvportal.inventory.sessions import Delivery, agent_events_store
 from nfvportal.plugins.registry import registry
 from tests.support.web import user_make
 
@@ -53,9 +53,7 @@ def agent_reports(device, type, **data):
         "boot_id": uuid.uuid4().hex,
         "id": 1,
     }
-    agent_event_store(
-        device_id=Device.objects.get(name=device).pk, device_name=device, frame=frame, offset_s=0
-    )
+    agent_events_store([Delivery(Device.objects.get(name=device).pk, device, [frame], 0)])
 
 
 def deliver():

@@ -54,6 +54,7 @@ def test_link_carries_units_state_fault_and_newest_measurement(client: Client) -
     links = {link["name"]: link for link in _get(client, "links/")["results"]}
     fiber = links["fiber"]
     assert fiber == {
+        "interval_s": None,
         "drain": None,
         "internet": None,
         "id": fiber["id"], "name": "fiber", "provider": "Northline", "capacity_bps": 50_000_000, "delay_ms": 5.0,
@@ -238,7 +239,15 @@ def test_samples_raw_and_by_minute(client: Client) -> None:
     recent = _get(client, "samples/?link=fiber")
     assert (recent["link"], recent["resolution"]) == ("fiber", "raw")
     assert [sample["rtt_ms"] for sample in recent["samples"]] == [2.0, 1.0]
-    assert recent["samples"][0].keys() == {"at_s", "rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps"}
+    assert recent["samples"][0].keys() == {
+        "at_s",
+        "rtt_ms",
+        "jitter_ms",
+        "loss_ratio",
+        "rx_bps",
+        "tx_bps",
+        "is_summary",
+    }
     assert len(_get(client, f"samples/?link=fiber&since={now_s - 500}")["samples"]) == 3
     rollup()
     minutes = _get(client, f"samples/?link=fiber&since={now_s - 120}&resolution=1m")

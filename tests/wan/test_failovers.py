@@ -7,7 +7,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from celery.exceptions import Retry
 from django.db import connection, transaction
 from django.db.models import F
 from django.test.utils import CaptureQueriesContext
@@ -17,8 +16,9 @@ from hypothesis import strategies as st
 
 from apps.wan.models import FailoverEvent, LinkState, MapEpoch, SitePair, TunnelEnd, WanLink
 from apps.wan.selectors import failover_data, link_state_data, wan_link_list
-from apps.wan.services.failovers import (
+from apps.wan.services.failover_costs import (
     COST_WINDOW_S,
+    GIVE_UP_AFTER,
     OTHER_GATEWAY_WITHIN,
     PAYLOAD_SHARE,
     failover_measure,
@@ -26,7 +26,7 @@ from apps.wan.services.failovers import (
 from apps.wan.services.samples import BIN_COLUMNS, samples_copy
 from apps.wan.tasks import (
     ingest_gateway_samples,
-    measure_cost,
+    measure_costs,
     reconcile_state,
     record_failover,
     record_restore,
@@ -472,11 +472,11 @@ def test_late_bins_are_waited_for(until_s: float | None, pair: SitePair, cut_at:
     if until_s is not None:
         _bins(cut_at, 0, 8_000_000, until_s=until_s)
     assert not failover_measure(failover_id=failover.pk)
-    with pytest.raises(Retry):
-        measure_cost.apply(kwargs={"failover_id": failover.pk}, throw=True).get()
-    last_try = measure_cost.apply(kwargs={"failover_id": failover.pk}, retries=measure_cost.max_retries)
-    assert last_try.successful(), "bins that never come are no error"
-    failover.refresh_from_db()
+    for age, is_waited_for in ((timedelta(0), True), (GIVE_UP_AFTER, False)):
+        FailoverEvent.objects.update(cost_due_at=timezone.now(), detected_at=timezone.now() - age)
+        measure_costs()
+        failover.refresh_from_db()
+        assert bool(failover.cost_due_at) == is_waited_for
     assert failover.lost_ms is None
 
 

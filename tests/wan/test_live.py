@@ -276,7 +276,7 @@ def test_snapshots_need_as_many_queries_for_many_rows_as_for_few(
     _many_failovers()
     _subflows()
     pairs_make(10)
-    with django_assert_max_num_queries(15):
+    with django_assert_max_num_queries(16):
         pair_snapshot(user, TOPIC)
     with django_assert_max_num_queries(5):
         assert len(wan_snapshot(user, "wan")["pairs"]) == 11

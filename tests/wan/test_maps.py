@@ -84,14 +84,14 @@ def test_one_pair_s_trouble_is_not_the_others(pair: SitePair, monkeypatch: pytes
     branches_make([1], headquarters_make())
     say("dsl", "down")
     say("b1-dsl", "down", "b1-gw")
-    replan = maps.map_replan
+    plan = maps.planned_map
 
-    def fail_first(*, pair_id: int, reason: str) -> MapEpoch | None:
-        if pair_id != pair.pk:
+    def fail_first(row: SitePair) -> dict[str, str]:
+        if row != pair:
             raise ValueError("odd row")
-        return replan(pair_id=pair_id, reason=reason)
+        return plan(row)
 
-    monkeypatch.setattr(maps, "map_replan", fail_first)
+    monkeypatch.setattr(maps, "planned_map", fail_first)
     reconcile()
     assert [epoch.pair for epoch in MapEpoch.objects.filter(number=2)] == [pair]
 

@@ -41,6 +41,6 @@ def test_provider_that_takes_three_sites_down_is_one_mail(
         for notice in Notice.objects.filter(sent_at=None):
             assert notice_send(notice.pk)
     [mail] = mailbox.mails
-    assert mail["Subject"] == "Critical: b1, b2 and b3 lost all links (provider Telco)"
+    assert mail["Subject"] == "Critical: Provider Telco: b1, b2 and b3 lost all links"
     assert "Not acknowledged." in text_of(mail)
     assert "/alarms/" in text_of(mail)

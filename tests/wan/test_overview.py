@@ -8,7 +8,8 @@ from django.utils import timezone
 
 from apps.wan import overview
 from apps.wan.models import LinkLatest, LinkState, WanLink
-from apps.wan.services.samples import LINK_COLUMNS, minutes_roll_up, samples_copy
+from apps.wan.services.minutes import minutes_roll_up
+from apps.wan.services.samples import LINK_COLUMNS, samples_copy
 from nfvportal.accounts.models import SiteLimit
 from nfvportal.inventory.models import Site
 from tests.support.demo import failover_make, pairs_make

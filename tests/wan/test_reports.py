@@ -26,12 +26,18 @@ from tests.support.devices import device_id
 from tests.support.examples import examples
 
 pytestmark = pytest.mark.django_db
-TASKS = (record_failover, record_restore, reconcile_state, refresh_agents, refresh_faults)
+TASKS = {
+    record_failover: "wan.link_failed",
+    record_restore: "wan.link_restored",
+    reconcile_state: "wan.gateway.state",
+    refresh_agents: "inventory.device_online",
+    refresh_faults: "lab.fault_started",
+}
 
 
-def _event(data: dict[str, Any]) -> Event:
+def _event(data: dict[str, Any], kind: str = "wan.gateway.state") -> Event:
     return Event.objects.create(
-        type="wan.link_failed",
+        type=kind,
         at=timezone.now(),
         severity="alarm",
         subject="fiber",
@@ -57,7 +63,7 @@ ODD_FIELDS: dict[str, list[Any]] = {
 def test_odd_report_is_passed_over(field: str, pair: SitePair) -> None:
     good = failed_event().data
     for odd in ODD_FIELDS[field]:
-        record_failover(_event({**good, field: odd}).pk)
+        record_failover(_event({**good, field: odd}, "wan.link_failed").pk)
         assert not FailoverEvent.objects.exists(), repr(odd)
     assert not LinkState.objects.exists()
 
@@ -106,8 +112,7 @@ fields = st.sampled_from([*ODD_FIELDS, "up_at_s", "links"])
 @example({"link": "fiber", "up_at_s": 5.0, "map": {"1": "dsl"}})
 def test_whatever_an_event_holds_the_tasks_end_well(pair: SitePair, data: dict[str, Any]) -> None:
     with transaction.atomic():
-        event = _event(data)
-        for task in TASKS:
-            task(event.pk)
+        for task, kind in TASKS.items():
+            task(_event(data, kind).pk)
         json.loads(encode(wan_snapshot(None, "wan")))  # type: ignore[arg-type]  # every viewer sees the same
         transaction.set_rollback(True)

@@ -12,14 +12,13 @@ from django.utils import timezone
 from apps.wan.models import SitePair, WanLink
 from apps.wan.selectors import goodput_by_second, traffic_bins
 from apps.wan.selectors.history import link_series
+from apps.wan.services.minutes import HOURS_KEPT, minutes_pack, minutes_roll_up
 from apps.wan.services.samples import (
     BIN_COLUMNS,
     DAYS_AHEAD,
-    HOURS_KEPT,
     LINK_COLUMNS,
     PARTITIONED,
     is_storable,
-    minutes_roll_up,
     partitions_drop,
     partitions_make,
     samples_copy,
@@ -95,7 +94,7 @@ def test_batch_that_postgres_refuses_stores_nothing_and_leaves_the_transaction_u
 def test_retention_drops_whole_days_past_their_table_s_limit(db: None) -> None:
     _drop_all()
     today = NOON.date()
-    for age in range(0, 12, 3):
+    for age in range(0, 36, 3):
         partitions_make(today - timedelta(days=age))
     dropped = partitions_drop(today)
     for table, days in PARTITIONED.items():
@@ -132,9 +131,10 @@ def test_minutes_and_hours_go_when_they_are_old() -> None:
                 f"INSERT INTO wan_link{column} (wan_link_id, {column}, {count}_count) VALUES (1, %s, %s)"
             )
             _sql(statement, now - timedelta(days=days), days)
+    minutes_pack(now + timedelta(hours=1))
     partitions()
-    assert _sql("SELECT sample_count FROM wan_linkminute ORDER BY 1") == [(0,), (31,)]
-    assert _sql("SELECT minute_count FROM wan_linkhour ORDER BY 1") == [(0,), (31,), (33,), (396,)]
+    assert _sql("SELECT unnest(sample_count) FROM wan_minutepack ORDER BY 1") == [(0,), (31,)]
+    assert _sql("SELECT minute_count FROM wan_linkhour ORDER BY 1") == [(1,), (31,), (33,), (396,)]
 
 
 @pytest.mark.parametrize(
@@ -190,7 +190,7 @@ def test_series_is_side_a_ascending_limited_and_the_same_by_minute(pair: SitePai
     assert [(row["at_s"], row["rtt_ms"]) for row in series] == sorted(
         (at.timestamp(), float(index)) for index, at in enumerate(times)
     )
-    assert series[0].keys() == {"at_s", "rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps"}
+    assert series[0].keys() == {"at_s", "rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps", "is_summary"}
     assert len(link_series(pk, start, "raw", 2)) == 2
     assert link_series(pk, times[0] + timedelta(seconds=1), "raw", 9) == []
     minutes_roll_up(start)

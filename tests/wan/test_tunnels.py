@@ -55,7 +55,7 @@ def tell(name: str, **changes: object) -> None:
         severity="info",
         data=data,
     )
-    tunnels_take(event=event)
+    tunnels_take([event])
 
 
 def test_both_ends_get_addresses_and_only_the_branch_knows_where_to_call(fiber: WanLink) -> None:

@@ -1,6 +1,6 @@
 """What browsers are told after a commit, in one place: which change goes onto which topic."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from django.db import transaction
@@ -98,3 +98,10 @@ def announce_alarm(alarm_id: int) -> None:
     """Publish the deprecated event ``alarm``, if this committed alarm is about a chain."""
     for row in chain_alarm_list().filter(pk=alarm_id):
         publish(topic_of(row.subject), "alarm", {"alarm": chain_alarm_data(row)})
+
+
+def announce_alarm_events(events: Sequence[Event]) -> None:
+    """Do ``announce_alarm`` for the events of this app's alarms."""
+    for event in events:
+        if event.data["kind"].startswith("chains."):
+            announce_alarm(event.data["alarm"])

@@ -1,6 +1,6 @@
 """What browsers are told after a commit, in one place: which change goes onto which topic."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from django.db import transaction
@@ -17,6 +17,7 @@ from apps.mptcp.selectors import (
     mptcp_alarm_list,
     sensors_by_site,
 )
+from nfvportal.events.models import Event
 from nfvportal.live.publish import followed, publish, publish_latest
 
 LIST_TOPIC: Final = "mptcp"
@@ -97,3 +98,10 @@ def announce_alarm(alarm_id: int) -> None:
         publish(LIST_TOPIC, "alarm_changed", {"alarm": alarm})
         if alarm["connection"] is not None:
             announce_connections([alarm["connection"]])
+
+
+def announce_alarm_events(events: Sequence[Event]) -> None:
+    """Do ``announce_alarm`` for the events of this app's alarms."""
+    for event in events:
+        if event.data["kind"].startswith("mptcp."):
+            announce_alarm(event.data["alarm"])

@@ -28,6 +28,7 @@ from apps.wan.agent.routing.part import BgpPart
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.standby.part import ConnectionSyncPart, StandbyPart
 from apps.wan.agent.subflows.part import SubflowsPart
+from apps.wan.agent.telemetry.reporter import Reporter
 from apps.wan.agent.tunnels.part import TunnelsPart
 from apps.wan.agent.usage.part import UsagePart
 from apps.wan.agent.zones.part import ZonesPart
@@ -55,7 +56,8 @@ class Gateway:
     """The role; see nfvportal.agent.role.Role."""
 
     def __init__(self, context: RoleContext) -> None:
-        self._context = context
+        self._context = Reporter(context)
+        context = self._context
         self._state = state = GatewayState()
         self._headquarters = HeadquartersPart(context, state)
         self._links = links = LinksPart(context, state, self._report_state)
@@ -113,6 +115,7 @@ class Gateway:
                 _prepare_process()
                 self._keeper = asyncio.create_task(self._keep(), name="wan-routes")
             state.described, state.settings = {item.number: item for item in asked}, settings
+            self._context.configure(state.specs_of(state.described), counts_usage=settings.lan.counts_usage)
             await self._reconcile(is_new=True)
         for part in self._parts:
             await part.settle()
@@ -174,6 +177,7 @@ class Gateway:
             self._keeper = None
             for part in self._parts:
                 await part.close()
+            self._context.close()
 
     async def _keep(self) -> None:
         """Reconcile periodically, and soon after the kernel's state changes or a peer becomes unreachable."""

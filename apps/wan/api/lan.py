@@ -14,6 +14,7 @@ from apps.wan.api.routing import GatewayRowViewSet
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
 from apps.wan.selectors.lan import LanStatus, Status
 from apps.wan.services.lan import TABLES, lan_delete, lan_save
+from apps.wan.services.leases import site_lease
 from nfvportal.accounts.access import within_sites
 from nfvportal.inventory.models import Device
 from nfvportal.rest.strict import StrictModelSerializer, check_filters, text_filter
@@ -185,6 +186,7 @@ class LanStatusView(APIView):
         check_filters(request, ("gateway",), paged=False)
         devices = within_sites(Device.objects.filter(roles__contains=["wan.gateway"]), request.user, "site")
         status = LanStatus(get_object_or_404(devices, name=text_filter(request, "gateway")))
+        site_lease(status.gateway.site, is_script=True)
         data = {
             "is_online": status.is_online,
             "networks": [_state(row.name, status.network(row)) for row in status.networks],

@@ -79,6 +79,7 @@ class WanLinkSerializer(serializers.Serializer[WanLink]):
     internet = InternetProviderSerializer(allow_null=True)
     fault = serializers.CharField()
     at_s = serializers.FloatField(allow_null=True)
+    interval_s = serializers.FloatField(allow_null=True, help_text="The time that the measurement covers.")
     goodput_bps = serializers.FloatField(allow_null=True)
     rx_bps = serializers.FloatField(allow_null=True)
     tx_bps = serializers.FloatField(allow_null=True)

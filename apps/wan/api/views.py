@@ -36,6 +36,7 @@ from apps.wan.services.branch_import import branch_import_start
 from apps.wan.services.branch_table import BranchSerializer, branch_rows
 from apps.wan.services.branches import branches_add
 from apps.wan.services.drills import drill_cancel, drill_plan
+from apps.wan.services.leases import pair_lease
 from apps.wan.services.maps import map_set
 from apps.wan.services.pairs import pair_delete, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
@@ -217,6 +218,12 @@ class WanLinkViewSet(ReadViewSet):
         """Return all WAN links, filtered in lists."""
         return _listed(self, selectors.wan_link_list(), pair="pair__name")
 
+    def get_object(self) -> WanLink:
+        """Return one link, whose gateway then sends fast samples for a while."""
+        row: WanLink = super().get_object()
+        pair_lease(row.pair.name, is_script=True)
+        return row
+
 
 @_filters(pair="name of a site pair")
 class VirtualSubnetViewSet(ReadViewSet):
@@ -307,7 +314,7 @@ class SampleView(APIView):
         ],
     )
     def get(self, request: Request) -> Response:
-        """Return samples from ``since`` on, ascending, at most 10,000."""
+        """Return samples from ``since`` on, ascending, at most 10,000. ``raw`` has summaries where there are none."""
         check_filters(request, ("link", "since", "resolution"), paged=False)
         name = text_filter(request, "link")
         known = links_of_user(request.user).filter(link__name=name)
@@ -322,6 +329,8 @@ class SampleView(APIView):
         except (ValueError, OverflowError, OSError) as error:
             raise InvalidInputError("since", "must be a time in epoch seconds") from error
         resolution = choice_filter(request, "resolution", history.SERIES) or "raw"
+        if resolution == "raw" and isinstance(row, WanLink):
+            pair_lease(row.pair.name, is_script=True)
         samples = history.link_series(row.pk, since, resolution, MAX_SAMPLES)
         return Response({"link": name, "resolution": resolution, "samples": samples})
 

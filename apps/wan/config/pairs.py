@@ -68,6 +68,7 @@ class SitePairs(Section):
         Step(
             "Failover", ["probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"]
         ),
+        Step("Monitoring", ["has_fast_samples"]),
     )
     loses = "failover history and bandwidth reservations"
 

@@ -68,6 +68,7 @@ EVENTS: Final = {
         "Peer unreachable",
         "{device} receives no probes on any link of {pair}.",
         severity="alarm",
+        is_urgent=True,
         data={"pair": _OPTIONAL_PAIR, "direction": _DIRECTION},
         owner=_GATEWAY,
     ),
@@ -126,7 +127,7 @@ _LINK_STATE: Final = {
         choices=["unknown", "up", "pausing", "lossy", "down", "hold_down"],
     ),
     "is_stale": Field(
-        "boolean", "Whether the last measurement is older than 15 s. Measurements are then null."
+        "boolean", "Whether the last measurement is older than 150 s. Measurements are then null."
     ),
     "is_drained": Field("boolean", "Whether the link is drained."),
     "is_metered": Field("boolean", "Whether the link has a monthly allowance."),

@@ -72,7 +72,7 @@ _LINK_CAPACITY: Final = {
         for direction, preposition in (("up", "from"), ("down", "to"))
     },
     "rtt_ms": _optional(
-        "number", "Lowest round-trip time of the last minute; null after 15 s without a sample."
+        "number", "Lowest round-trip time of the last minute; null after 150 s without a measurement."
     ),
     "jitter_ms": _optional("number", "Median jitter, likewise."),
     "loss_ratio": _optional("number", "Mean loss outside outages, likewise."),

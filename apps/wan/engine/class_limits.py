@@ -16,6 +16,7 @@ UNITS: Final = {
 }
 # What is measured goes up and down. A link that was beyond such a limit must come back to this share of it.
 MEASURED, RETURN_SHARE = ("ms", "%"), 0.8
+JUDGED_OVER_S: Final = 30
 _LIMIT: Final = re.compile(rf"([a-z]+)=([0-9]{{1,7}}(?:\.[0-9]{{1,4}})?)({'|'.join(UNITS)})")
 
 

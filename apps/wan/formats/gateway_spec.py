@@ -37,6 +37,8 @@ MAX_AS: Final = 2**32 - 2
 # The middle line of a PEM file.
 STANDBY_KEY: Final = re.compile("[A-Za-z0-9+/]{59}=|")
 SYNC_PORT: Final = 3780
+# The key of the telemetry lease on a gateway's own site. That of a site pair is its name.
+SITE_LEASE: Final = "/site"
 UNNUMBERED: Final = 0
 """The number of the one pair in a spec without ``pairs``."""
 # BIRD's strings have no escapes in common across its versions.

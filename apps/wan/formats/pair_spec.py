@@ -277,6 +277,7 @@ def in_match_order(reservations: Collection[ReservationSpec]) -> tuple[Reservati
     return tuple(sorted(reservations, key=lambda each: (-each.priority, each.number)))
 
 
+_LIMITS: Final = items(number(0, 1e7), 0, MAX_LISTED)
 _RESERVATIONS: Final = items(record(ReservationSpec), 0, MAX_PER_PAIR, lambda each: in_match_order([*each]))
 
 
@@ -305,6 +306,8 @@ class PairSpec:
         is_unreachable: set by the agent, on a pair with a rank whose other site is lost.
         served_prefixes: at the headquarters of a pair with a rank, the branch's remote prefixes.
         lacks_lan: set by the agent there, while no port to those has a carrier.
+        has_fast_samples: whether every sample is sent, also without a lease.
+        rtt_limits_ms, loss_limits: by which the portal steers classes; it gets fast samples when a link crosses one.
     """
 
     number: Annotated[int, whole(1, MAX_PAIR_NUMBER)]
@@ -338,6 +341,9 @@ class PairSpec:
     is_unreachable: Annotated[bool, flag_of, OMIT] = False
     served_prefixes: Annotated[tuple[str, ...], items(prefix(4, 6), 0, MAX_LISTED), OMIT] = ()
     lacks_lan: Annotated[bool, flag_of, OMIT] = False
+    has_fast_samples: Annotated[bool, flag_of, Key("fast_samples"), OMIT] = False
+    rtt_limits_ms: Annotated[tuple[float, ...], _LIMITS, OMIT] = ()
+    loss_limits: Annotated[tuple[float, ...], _LIMITS, OMIT] = ()
 
     def check(self) -> None:
         """Check what the fields say about each other."""

@@ -126,6 +126,12 @@ class SitePair(InternetSettings):
         db_default=False,
         help_text="Route the subflows of an MPTCP connection over different links, even if they share an address.",
     )
+    has_fast_samples = models.BooleanField(
+        "always send fast samples",
+        default=False,
+        db_default=False,
+        help_text="Also while the site is not watched and has no incident. Uses up to 3.5 GB of traffic a month.",
+    )
 
     traffic_classes = models.JSONField(
         "QoS classes",
@@ -507,6 +513,7 @@ class LinkLatest(models.Model):
     rx_bps = models.FloatField(null=True)
     tx_bps = models.FloatField(null=True)
     peer_rx_bps = models.FloatField(null=True)
+    interval_s = models.FloatField(null=True)
 
     def __str__(self) -> str:
         return f"{self.wan_link} at {self.at:%H:%M:%S}"
@@ -566,6 +573,7 @@ class FailoverEvent(models.Model):
     lost_ms = models.FloatField(null=True, blank=True)
     stall_ms = models.FloatField(null=True, blank=True)
     counted_by = models.CharField(max_length=8, blank=True, default="")
+    cost_due_at = models.DateTimeField(null=True, blank=True, db_index=True)
     is_drill = models.BooleanField(default=False)
     moves = models.JSONField(default=list)
     reports = models.JSONField(default=dict)

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from ipaddress import ip_address, ip_interface, ip_network
+from operator import itemgetter
 from typing import Any, cast
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
@@ -59,7 +60,8 @@ FAILOVERS_SHOWN, DRILLS_SHOWN = 20, 12
 # So far may the clocks and timers of gateways be from ours.
 DRILL_SLACK = timedelta(seconds=2)
 GOODPUT_WINDOW = timedelta(minutes=5)
-FRESH = timedelta(seconds=15)
+FRESH = timedelta(seconds=150)  # one summary may be late
+SAMPLE_FRESH = timedelta(seconds=15)
 CLASSES_FRESH = timedelta(seconds=15)  # they are told every five
 # How flows begin that no host counted.
 ARRIVALS = "arrivals:"
@@ -87,6 +89,7 @@ def link_data(row: WanLink, faults: dict[str, str]) -> LinkData:
             "fault": faults.get(row.link.name, ""),
             "at_s": latest.at.timestamp() if latest else None,
             "goodput_bps": busier_bps(latest.rx_bps, latest.tx_bps) if latest else None,
+            "interval_s": latest.interval_s if latest else None,
             "rx_bps": latest.rx_bps if latest else None,
             "tx_bps": latest.tx_bps if latest else None,
             "rtt_ms": latest.rtt_ms if latest else None,
@@ -203,13 +206,6 @@ def is_drilled(row: WanLink, at: datetime, *, is_returning: bool = False) -> boo
     )
     drill, hold = begun.first(), timedelta(seconds=row.pair.hold_max_s + 10 if is_returning else 0)
     return drill is not None and at <= drill.ends_at + DRILL_SLACK + hold
-
-
-def gateway_id_of(device_id: int) -> int:
-    """Return the gateway that a device stands by for, else itself. Asked for every batch of samples, hence as SQL."""
-    with connection.cursor() as cursor:
-        cursor.execute("SELECT gateway_id FROM wan_standby WHERE device_id = %s", [device_id])
-        return int((cursor.fetchone() or [device_id])[0])
 
 
 def _with_standbys(gateway_ids: object) -> Q:
@@ -481,7 +477,27 @@ def proxy_data(pair: SitePair) -> ProxyData:
 def goodput_list(pair: SitePair | None = None) -> list[GoodputPoint]:
     """Return the last minutes of goodput of one pair or of all, a point per link and second."""
     points = goodput_by_second(timezone.now() - GOODPUT_WINDOW, pair.pk if pair else None)
+    if pair:
+        summarised = _goodput_by_minute(pair)
+        seconds = summarised | {(name, second): bps for name, second, bps in points}
+        points = sorted(((name, second, bps) for (name, second), bps in seconds.items()), key=itemgetter(1))
     return [{"link": name, "at_s": second, "bps": round(bps)} for name, second, bps in points]
+
+
+def _goodput_by_minute(pair: SitePair) -> dict[tuple[str, float], float]:
+    """Return the mean of each recent summary for all seconds of its minute."""
+    with connection.cursor() as cursor:
+        cursor.execute(
+            """
+            SELECT l.name, date_part('epoch', m.minute), greatest(m.rx_bps_avg, m.tx_bps_avg)
+            FROM wan_wanlink w
+            JOIN inventory_link l ON l.id = w.link_id
+            JOIN wan_linkminute m ON m.wan_link_id = w.id
+            WHERE w.pair_id = %s AND m.minute >= date_trunc('minute', %s) AND m.is_summary AND m.rx_bps_avg IS NOT NULL
+            """,
+            [pair.pk, timezone.now() - GOODPUT_WINDOW],
+        )
+        return {(name, at_s + second): bps for name, at_s, bps in cursor.fetchall() for second in range(60)}
 
 
 def goodput_by_second(since: datetime, pair_id: int | None = None) -> list[tuple[str, float, float]]:

@@ -134,12 +134,19 @@ def _quality(links: Mapping[int, WanLink]) -> dict[int, dict[str, float | None]]
     with connection.cursor() as cursor:
         cursor.execute(
             """
-            SELECT wan_link_id, min(rtt_ms), percentile_cont(0.5) WITHIN GROUP (ORDER BY jitter_ms), avg(loss_ratio)
-            FROM wan_linksample WHERE wan_link_id = ANY(%s) AND at >= %s AND loss_ratio < 0.5 GROUP BY 1
+            SELECT wan_link_id, min(rtt_ms_min), avg(jitter_ms_avg), avg(loss_ratio_avg), false AS is_sampled
+            FROM wan_linkminute
+            WHERE wan_link_id = ANY(%(links)s) AND minute >= %(fresh)s AND is_summary AND loss_ratio_avg < 0.5
+            GROUP BY 1
+            UNION ALL
+            SELECT wan_link_id, min(rtt_ms), percentile_cont(0.5) WITHIN GROUP (ORDER BY jitter_ms),
+                   avg(loss_ratio), true
+            FROM wan_linksample WHERE wan_link_id = ANY(%(links)s) AND at >= %(since)s AND loss_ratio < 0.5 GROUP BY 1
+            ORDER BY is_sampled
             """,
-            [list(links), now - QUALITY_WINDOW],
+            {"links": list(links), "since": now - QUALITY_WINDOW, "fresh": now - FRESH},
         )
-        sampled = {pk: values for pk, *values in cursor.fetchall()}
+        sampled = {pk: values for pk, *values, _ in cursor.fetchall()}
     names, quality = ("rtt_ms", "jitter_ms", "loss_ratio"), {}
     for pk, row in links.items():
         quality[pk] = dict.fromkeys(names)

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
@@ -19,41 +19,49 @@ from apps.wan.models import (
     ClassMonth,
     FailoverEvent,
 )
-from apps.wan.selectors import former_links_of, links_of_user
+from apps.wan.selectors import FRESH, former_links_of, links_of_user
+from apps.wan.selectors.minutes import COLUMNS, minutes_sql
 
+_MINUTES = minutes_sql("%(link)s", "%(since)s")
+_MEANS = ", ".join(f"{column} AS {name}" for column, name in COLUMNS.items() if column.endswith("_avg"))
+_EXTREMES = ", ".join(column for column in COLUMNS if column.endswith(("_min", "_max")))
 # How fine measurements of a link are wanted -> what reads them.
 SERIES = {
-    "raw": """
-        SELECT extract(epoch FROM s.at)::float8 AS at_s, s.rtt_ms, s.jitter_ms, s.loss_ratio, s.rx_bps, s.tx_bps
-        FROM wan_linksample s
-        JOIN wan_wanlink w ON w.id = s.wan_link_id
-        JOIN wan_sitepair p ON p.id = w.pair_id AND p.gateway_a_id = s.device_id
-        WHERE s.wan_link_id = %s AND s.at >= %s ORDER BY s.at LIMIT %s
+    "raw": f"""
+        WITH fast AS (
+            SELECT s.* FROM wan_linksample s
+            JOIN wan_wanlink w ON w.id = s.wan_link_id
+            JOIN wan_sitepair p ON p.id = w.pair_id AND p.gateway_a_id = s.device_id
+            WHERE s.wan_link_id = %(link)s AND s.at >= %(since)s ORDER BY s.at LIMIT %(limit)s + 1
+        )
+        SELECT date_part('epoch', at) AS at_s, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, false AS is_summary
+        FROM fast
+        UNION ALL
+        SELECT date_part('epoch', minute), {_MEANS}, true FROM ({_MINUTES}) m
+        WHERE minute NOT IN (SELECT date_trunc('minute', at) FROM fast)
+        ORDER BY 1 LIMIT %(limit)s
     """,
-    "1m": """
-        SELECT extract(epoch FROM minute)::float8 AS at_s, rtt_ms_avg AS rtt_ms, loss_ratio_avg AS loss_ratio,
-               rx_bps_avg AS rx_bps, tx_bps_avg AS tx_bps
-        FROM wan_linkminute WHERE wan_link_id = %s AND minute >= %s ORDER BY minute LIMIT %s
+    "1m": f"""
+        SELECT date_part('epoch', minute) AS at_s, {_MEANS}, {_EXTREMES} FROM ({_MINUTES}) m
+        ORDER BY minute LIMIT %(limit)s
     """,
-    "1h": """
-        SELECT extract(epoch FROM hour)::float8 AS at_s, rtt_ms_avg AS rtt_ms, loss_ratio_avg AS loss_ratio,
-               rx_bps_avg AS rx_bps, tx_bps_avg AS tx_bps
-        FROM wan_linkhour WHERE wan_link_id = %s AND hour >= %s ORDER BY hour LIMIT %s
+    "1h": f"""
+        SELECT date_part('epoch', hour) AS at_s, {_MEANS}
+        FROM wan_linkhour WHERE wan_link_id = %(link)s AND hour >= %(since)s ORDER BY hour LIMIT %(limit)s
     """,
 }
+# Fewer seconds of fast samples say less about a link than its last minute.
+SAMPLED_AT_LEAST = timedelta(seconds=10)
 
 # Resolution -> seconds per point, and the query for each link's rate in each such period.
 _LINK_RATES = {
     "raw": (5, """
         SELECT wan_link_id, floor(extract(epoch FROM at) / 5) * 5 AS at_s, avg(greatest(rx_bps, tx_bps)) AS bps
-        FROM wan_linksample WHERE at >= %s GROUP BY 1, 2
+        FROM wan_linksample WHERE at >= %(since)s GROUP BY 1, 2
     """),
-    "1m": (60, """
-        SELECT own.id AS wan_link_id, m.* FROM wan_wanlink own CROSS JOIN LATERAL (
-            SELECT extract(epoch FROM minute) AS at_s, greatest(rx_bps_avg, tx_bps_avg) AS bps
-            FROM wan_linkminute WHERE wan_link_id = own.id AND minute >= %s
-            OFFSET 0 -- keeps the lookup by key: the table has no index on time alone
-        ) m
+    "1m": (60, f"""
+        SELECT own.id AS wan_link_id, date_part('epoch', minute) AS at_s, greatest(rx_bps_avg, tx_bps_avg) AS bps
+        FROM wan_wanlink own CROSS JOIN LATERAL ({minutes_sql("own.id", "%(since)s")}) m
     """),
 }  # fmt: skip
 
@@ -68,9 +76,12 @@ def total_throughput(since: datetime, until: datetime, resolution: str) -> list[
     statement = f"""
         SELECT r.at_s::float8 AS at_s, sum(least(r.bps, l.capacity_bps))::float8 AS bps FROM ({rates}) r
         JOIN wan_wanlink w ON w.id = r.wan_link_id JOIN inventory_link l ON l.id = w.link_id
-        WHERE r.bps IS NOT NULL AND r.at_s <= %s GROUP BY 1 ORDER BY 1
-    """  # noqa: S608  # composed of constants
-    return [(row["at_s"], row["bps"]) for row in _rows(statement, [since, until.timestamp() - period_s])]
+        WHERE r.bps IS NOT NULL AND r.at_s <= %(until)s GROUP BY 1 ORDER BY 1
+    """
+    return [
+        (row["at_s"], row["bps"])
+        for row in _rows(statement, {"since": since, "until": until.timestamp() - period_s})
+    ]
 
 
 def link_series(wan_link_id: int, since: datetime, resolution: str, limit: int) -> list[dict[str, Any]]:
@@ -79,19 +90,26 @@ def link_series(wan_link_id: int, since: datetime, resolution: str, limit: int) 
     Args:
         resolution: a key of ``SERIES``.
     """
-    return _rows(SERIES[resolution], [wan_link_id, since, limit])
+    return _rows(SERIES[resolution], {"link": wan_link_id, "since": since, "limit": limit})
 
 
 def link_quality(wan_link_ids: list[int], since: datetime) -> dict[int, dict[str, Any]]:
-    """Return ``rtt_ms`` (the median) and ``loss_ratio`` of links since a moment, where anything was measured."""
+    """Return ``rtt_ms`` and ``loss_ratio`` of links: of the samples since a moment, or else of the last summary."""
     statement = """
-        SELECT wan_link_id, percentile_cont(0.5) WITHIN GROUP (ORDER BY rtt_ms) AS rtt_ms, avg(loss_ratio) AS loss_ratio
-        FROM wan_linksample WHERE wan_link_id = ANY(%s) AND at >= %s GROUP BY 1
+        SELECT wan_link_id, percentile_cont(0.5) WITHIN GROUP (ORDER BY rtt_ms) AS rtt_ms,
+               avg(loss_ratio) AS loss_ratio, max(at) AS at
+        FROM wan_linksample WHERE wan_link_id = ANY(%(links)s) AND at >= %(since)s
+        GROUP BY 1 HAVING max(at) >= %(since)s + %(least)s
+        UNION ALL
+        SELECT wan_link_id, rtt_ms_avg, loss_ratio_avg, least(minute, %(since)s) FROM wan_linkminute
+        WHERE wan_link_id = ANY(%(links)s) AND minute >= %(since)s - %(fresh)s AND is_summary
+        ORDER BY at
     """
-    return {row["wan_link_id"]: row for row in _rows(statement, [wan_link_ids, since])}
+    parameters = {"links": wan_link_ids, "since": since, "least": SAMPLED_AT_LEAST, "fresh": FRESH}
+    return {row["wan_link_id"]: row for row in _rows(statement, parameters)}
 
 
-def _rows(statement: str, parameters: list[Any]) -> list[dict[str, Any]]:
+def _rows(statement: str, parameters: list[Any] | dict[str, Any]) -> list[dict[str, Any]]:
     with connection.cursor() as cursor:
         cursor.execute(statement, parameters)
         assert cursor.description is not None

@@ -134,7 +134,7 @@ class LanStatus:
     def live_usage(self, kind: str) -> list[dict[str, Any]] | None:
         """Return the rates of the largest ``hosts`` or ``destinations``; ``None`` without a recent report."""
         usage, at = self.report.usage, self.report.usage_at
-        if at is None or timezone.now() - at > LIVE_WITHIN:
+        if at is None or timezone.now() - at > LIVE_WITHIN + timedelta(seconds=1.25 * usage["interval_s"]):
             return None
         factor = 8 / usage["interval_s"]
         return [

@@ -1,12 +1,12 @@
 """Which links, site pairs and reservations a gateway may report about, and the networks of sites."""
 
 from collections.abc import Collection, Iterable, Iterator
+from typing import Any
 
 from django.db.models import Q, QuerySet
 
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.models import LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
-from apps.wan.selectors import gateway_id_of
 from nfvportal.inventory.models import Device, LinkKind
 from nfvportal.inventory.selectors import links_of
 
@@ -20,6 +20,30 @@ def own_links(device_id: int, names: Collection[str | int]) -> Iterable[str]:
     """Return those of some links that end at a gateway."""
     rows = WanLink.objects.order_by().filter(pair__in=_pairs_at(device_id), link__name__in=names)
     return rows.values_list("link__name", flat=True)
+
+
+def pairs_confirm(claims: Collection[tuple[int, str | int]]) -> Iterator[tuple[int, str]]:
+    """Do ``own_pairs`` for many gateways, each with a name."""
+    return _confirmed(SitePair.objects.all(), claims, "name", "gateway_a", "gateway_b")
+
+
+def links_confirm(claims: Collection[tuple[int, str | int]]) -> Iterator[tuple[int, str]]:
+    """Do ``own_links`` for many gateways, each with a name."""
+    return _confirmed(WanLink.objects.all(), claims, "link__name", "pair__gateway_a", "pair__gateway_b")
+
+
+def _confirmed(
+    rows: QuerySet[Any], claims: Collection[tuple[int, str | int]], name: str, *ends: str
+) -> Iterator[tuple[int, str]]:
+    named = rows.order_by().filter(**{f"{name}__in": {value for _, value in claims}})
+    for value, *device_ids in named.values_list(name, *ends, *(f"{end}__standby__device" for end in ends)):
+        yield from ((pk, value) for pk in device_ids if (pk, value) in claims)
+
+
+def gateway_ids(device_ids: Collection[int]) -> dict[int, int]:
+    """Return device -> the gateway that it stands by for, or else itself. Deleted devices are left out."""
+    rows = Device.objects.order_by().filter(pk__in=device_ids).values_list("pk", "stands_by__gateway")
+    return {pk: gateway_id or pk for pk, gateway_id in rows}
 
 
 def own_reservations(device_id: int, numbers: Collection[str | int]) -> Iterable[int]:
@@ -51,5 +75,5 @@ def routed_networks(gateway: Device) -> dict[str, str]:
 
 
 def _pairs_at(device_id: int) -> QuerySet[SitePair]:
-    gateway = gateway_id_of(device_id)
+    gateway = gateway_ids([device_id]).get(device_id, device_id)
     return SitePair.objects.order_by().filter(Q(gateway_a=gateway) | Q(gateway_b=gateway))

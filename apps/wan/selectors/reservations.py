@@ -9,7 +9,7 @@ from django.db.models import QuerySet
 from apps.wan.engine.delay_histogram import Histogram, merged, percentile_ms, upper_ms
 from apps.wan.models import Reservation, ReservationReport, SitePair, WanLink
 from apps.wan.models.reservations import REMOVED
-from apps.wan.selectors import FRESH
+from apps.wan.selectors import SAMPLE_FRESH
 from apps.wan.selectors.capacity import sites_of
 from apps.wan.specs.reservations import demand_of, links_by_id
 
@@ -41,7 +41,7 @@ def settings_of(row: Reservation, links: Mapping[int, WanLink]) -> dict[str, Any
 
 def _described(row: Reservation, pair: SitePair, links: Mapping[int, WanLink]) -> dict[str, Any]:
     up, down = sorted(row.reports.all(), key=lambda each: each.side)
-    fresh = [each for each in (up, down) if each.at_s > time.time() - FRESH.total_seconds()]
+    fresh = [each for each in (up, down) if each.at_s > time.time() - SAMPLE_FRESH.total_seconds()]
     windows = up.recent if up in fresh else []
     histogram = merged(each["histogram"] for each in windows)
     recent = _probes(histogram, sum(each["lost_count"] for each in windows))

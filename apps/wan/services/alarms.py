@@ -1,18 +1,18 @@
 """What is wrong with site pairs, from what their gateways say. A failover that worked is history, not an alarm."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import partial
 from itertools import chain
 
+from django.db.models import F, Func, TextField, Value
 from django.utils import timezone
 
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import worst_state
-from apps.wan.models import LinkLatest, SitePair, WanLink
-from apps.wan.models.lan import LanReport
-from apps.wan.selectors import FRESH, is_drilled, pair_data
+from apps.wan.models import Drill, LinkLatest, SitePair, WanLink
+from apps.wan.selectors import FRESH, SAMPLE_FRESH, is_drilled, pair_data
 from apps.wan.selectors.diagnoses import Findings, findings_of
 from apps.wan.selectors.faults import (
     forwarding_faults,
@@ -22,11 +22,12 @@ from apps.wan.selectors.faults import (
     private_endpoint_fault,
     proxy_failures,
 )
+from apps.wan.selectors.headquarters import headquarters_in_use, lost_headquarters, lost_origin
 from apps.wan.selectors.internet import provider_data, provider_faults
 from apps.wan.specs.gateway import interfaces_of, pair_problem, proxy_problem
 from apps.wan.specs.internet import needs_proxy
 from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import MAX_MESSAGE_LENGTH, alarm_clear, alarm_report, alarm_reword
+from nfvportal.alarms.services import AlarmReport, alarms_update
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Interface
 from nfvportal.jobs.each import for_each
@@ -64,49 +65,84 @@ class Cause:
     origins: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """What is read once for many site pairs. ``tested_links`` have had a failover test."""
+
+    interfaces: Mapping[int, Sequence[Interface]]
+    findings: Findings
+    tested_links: Collection[int]
+    lost_headquarters: Collection[int]
+    headquarters_in_use: Mapping[int, SitePair]
+
+
 def alarms_compare(pairs: Iterable[SitePair]) -> None:
     """Report what is wrong with site pairs, and clear what is no more. What is known already costs no write.
 
     Args:
         pairs: of ``described_pairs`` with the links' states and newest measurements.
     """
-    rows = {f"site_pair:{pair.pk}": pair for pair in pairs}
-    interfaces, findings = interfaces_of(rows.values()), findings_of(rows.values())
-    told = for_each(
-        rows.values(), lambda pair: list(causes_of(pair, interfaces, findings)), task="wan.alarms"
-    )
+    if not (rows := {f"site_pair:{pair.pk}": pair for pair in pairs}):
+        return
+    around = _surroundings(rows.values())
+    told = for_each(rows.values(), lambda pair: list(causes_of(pair, around)), task="wan.alarms")
     causes = {(cause.kind, cause.key): cause for cause in chain.from_iterable(told)}
     for pair, words in proxy_failures(list(filter(needs_proxy, rows.values()))):
         key = f"site_pair:{pair.pk}"
         causes.setdefault(("wan.proxy_off", key), Cause("wan.proxy_off", key, pair.name, words))
-    prefix = (
-        next(iter(rows)) if len(rows) == 1 else ""
-    )  # after a failover, skip the alarms of all other pairs
-    alarms = Alarm.objects.filter(kind__startswith="wan.", key__startswith=prefix, lasts=True)
-    known = alarms.values_list("kind", "key", "subject", "words")
-    lasting = {
-        (kind, key): (subject, words) for kind, key, subject, words in known if key.split("/")[0] in rows
+    about = Func(F("key"), Value("/"), 1, function="split_part", output_field=TextField())
+    alarms = Alarm.objects.alias(about=about).filter(kind__startswith="wan.", about__in=rows, lasts=True)
+    reworded, cleared = [], []
+    for known in (AlarmReport(**row) for row in alarms.values("kind", "key", "subject", "words", "causes")):
+        pair = rows[known.key.split("/")[0]]
+        if cause := causes.pop((known.kind, known.key), None):
+            now = _report_of(cause, pair)
+        elif cause := _unrecovered(pair, known.kind, known.key):
+            now = replace(known, subject=cause.subject, words=cause.words)
+        else:
+            cleared.append((known.kind, known.key))
+            now = (
+                replace(known, words=ENDED[known.kind].format(known.subject))
+                if known.kind in ENDED
+                else known
+            )
+        if now.texts != known.texts:
+            reworded.append(now)
+    starting = _starting_devices() if any(cause.is_unconfirmed for cause in causes.values()) else set()
+    reported = [
+        _report_of(cause, pair)
+        for cause in causes.values()
+        for pair in [rows[cause.key.split("/")[0]]]
+        if not (cause.is_unconfirmed and starting & {pair.gateway_a_id, pair.gateway_b_id})
+    ]
+    alarms_update(reported=reported, reworded=reworded, cleared=cleared)
+
+
+def _surroundings(pairs: Collection[SitePair]) -> Surroundings:
+    tested = Drill.objects.filter(wan_link__pair__in=pairs).order_by().values_list("wan_link", flat=True)
+    troubled = {
+        pair.gateway_b_id
+        for pair in pairs
+        if all(
+            (state := worst_state(row.states.all())) and state.state not in WORKING
+            for row in pair.links.all()
+        )
     }
-    for (kind, key), (subject, words) in lasting.items():
-        cause = causes.get((kind, key)) or _unrecovered(rows[key.split("/")[0]], kind, key)
-        if cause is None:
-            if kind in ENDED:
-                alarm_reword(kind=kind, key=key, subject=subject, words=ENDED[kind].format(subject))
-            alarm_clear(kind=kind, key=key)
-        elif (subject, words) != (cause.subject, cause.words[:MAX_MESSAGE_LENGTH]):
-            alarm_reword(kind=kind, key=key, subject=cause.subject, words=cause.words)
-    new = [causes[name] for name in causes.keys() - lasting.keys()]
-    starting = _starting_devices() if any(cause.is_unconfirmed for cause in new) else set()
-    for cause in new:
-        pair = rows[cause.key.split("/")[0]]
-        if cause.is_unconfirmed and starting & {pair.gateway_a_id, pair.gateway_b_id}:
-            continue
-        alarm_report(
-            kind=cause.kind, key=cause.key, subject=cause.subject, words=cause.words, at=cause.at,
-            causes=[*(f"provider {name}" for name in cause.providers), *cause.origins],
-            data={"pair": pair.name, "sites": [pair.gateway_a.site_id, pair.gateway_b.site_id]},
-            site_id=pair.gateway_a.site_id,
-        )  # fmt: skip
+    return Surroundings(
+        interfaces_of(pairs),
+        findings_of(pairs),
+        set(tested),
+        lost_headquarters(troubled),
+        headquarters_in_use(pairs),
+    )
+
+
+def _report_of(cause: Cause, pair: SitePair) -> AlarmReport:
+    return AlarmReport(
+        cause.kind, cause.key, cause.subject, cause.words, at=cause.at, site_id=pair.gateway_a.site_id,
+        causes=[*(f"provider {name}" for name in cause.providers), *cause.origins],
+        data={"pair": pair.name, "sites": [pair.gateway_a.site_id, pair.gateway_b.site_id]},
+    )  # fmt: skip
 
 
 def _unrecovered(pair: SitePair, kind: str, key: str) -> Cause | None:
@@ -132,11 +168,9 @@ def _starting_devices() -> set[int | None]:
     return set(started.values_list("device_id", flat=True))
 
 
-def causes_of(
-    pair: SitePair, interfaces: Mapping[int, Sequence[Interface]], findings: Findings
-) -> Iterator[Cause]:
+def causes_of(pair: SitePair, around: Surroundings) -> Iterator[Cause]:
     """Yield what is wrong with a pair now; one cause each, however many reports tell of it."""
-    key, seen = f"site_pair:{pair.pk}", pair_data(pair)
+    key, seen, findings = f"site_pair:{pair.pk}", pair_data(pair), around.findings
     states = {row: worst_state(row.states.all()) for row in pair.links.all()}
     is_unprobed = all(state is None or state.state == "unknown" for state in states.values())
     reporting = {state.device_id for row in states for state in row.states.all()}
@@ -150,13 +184,13 @@ def causes_of(
         yield Cause(
             "wan.provider_down", f"{key}/{row.pk}", row.link.name, message, providers=_providers([row])
         )
-    if problem := proxy_problem(pair, interfaces):
+    if problem := proxy_problem(pair, around.interfaces):
         words = f"The TCP proxy {problem}. Until then, new TCP connections use one link at a time."
         yield Cause("wan.proxy_off", key, pair.name, words)
     bad = {
         row: state for row, state in states.items() if state is not None and state.state in ("down", "lossy")
     }
-    drilled = {row for row in bad if is_drilled(row, timezone.now())}
+    drilled = {row for row in bad if row.pk in around.tested_links and is_drilled(row, timezone.now())}
     for gateway, words in forwarding_faults(pair, findings):
         origins = (f"the firewall of {gateway.name}",)
         yield Cause("wan.forwarding_blocked", f"{key}/{gateway.pk}", pair.name, words, origins=origins)
@@ -183,26 +217,18 @@ def causes_of(
     words = " ".join([seen["message"], *list(faults.values())[:1]])
     cause = partial(Cause, key=key, subject=pair.name, words=words, is_unconfirmed=is_unknown and not down)
     if seen["state"] == "down" or (is_unknown and any(states.values()) and not _is_carrying(pair)):
-        if other := _headquarters_in_use(pair):
+        lost = (lost_origin(pair.gateway_b.name),) if pair.gateway_b_id in around.lost_headquarters else ()
+        if other := around.headquarters_in_use.get(pair.pk):
             words = f"{pair.gateway_a} cannot reach {pair.gateway_b}, and uses {other.gateway_b}."
-            yield cause("wan.headquarters_lost", words=words, origins=(f"headquarters {pair.gateway_b}",))
+            yield cause(
+                "wan.headquarters_lost", words=words, origins=lost or (f"headquarters {pair.gateway_b}",)
+            )
         else:
-            yield cause("wan.site_cut_off", providers=_providers(down))
+            yield cause("wan.site_cut_off", providers=() if lost else _providers(down), origins=lost)
     elif is_unknown or (
         up_count + len(drilled) == 1 and len(states) > 2
     ):  # of two, the one that is down says it
         yield cause("wan.failover_off")
-
-
-def _headquarters_in_use(pair: SitePair) -> SitePair | None:
-    """Return the site pair to another headquarters, if the branch is online and reports that it uses it."""
-    if not pair.headquarters_rank or pair.gateway_a.status != "online":
-        return None
-    report = (
-        LanReport.objects.filter(gateway=pair.gateway_a_id).values_list("headquarters", flat=True).first()
-    )
-    others = pair.gateway_a.pairs_a.exclude(pk=pair.pk).select_related("gateway_b")
-    return others.filter(name=(report or {}).get("pair", "")).first()
 
 
 def _providers(rows: Iterable[WanLink]) -> tuple[str, ...]:
@@ -212,7 +238,15 @@ def _providers(rows: Iterable[WanLink]) -> tuple[str, ...]:
 def _is_carrying(pair: SitePair) -> bool:
     """Whether the peer's frames arrive at side ``a``: then a firewall, not the links, blocks the probes."""
     newest: list[LinkLatest] = [row.latest for row in pair.links.all() if hasattr(row, "latest")]
-    fresh = (row for row in newest if timezone.now() - row.at < FRESH)
+    now = timezone.now()
+    silent_since = max(state.since for row in pair.links.all() for state in row.states.all())
+    # An older measurement counts only if it began during the silence.
+    fresh = (
+        row
+        for row in newest
+        if now - row.at
+        < (FRESH if row.at - timedelta(seconds=(row.interval_s or 60)) > silent_since else SAMPLE_FRESH)
+    )
     rates = (
         row.rx_bps if row.peer_rx_bps is None else row.peer_rx_bps for row in fresh
     )  # None: an older agent

@@ -8,6 +8,8 @@ what subscribers written for release a82d4e8 expect of it.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
 
 from django.db import transaction
 from django.db.models import Q
@@ -21,6 +23,7 @@ from apps.wan.selectors import (
     class_list,
     drill_list,
     failover_data,
+    goodput_list,
     link_state_data,
     map_data,
     map_get,
@@ -29,11 +32,13 @@ from apps.wan.selectors import (
     pair_parts,
     proxy_data,
     subflow_list,
+    wan_link_list,
 )
+from apps.wan.services.reports import KnownLink
 from apps.wan.specs.gateway import pairs_of_device
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import Device
-from nfvportal.live.publish import followed, publish, publish_latest
+from nfvportal.live.publish import followed, followed_topics, publish, publish_latest
 
 LIST_TOPIC = "wan"
 PAGE_TOPIC = "wan_list"
@@ -46,19 +51,44 @@ def topic_of(name: str) -> str:
     return f"wan_pair:{name}"
 
 
-def announce_failover(row: WanLink, failover: FailoverEvent, mapping: Mapping[str, str] | None) -> None:
-    """Tell that a gateway rerouted around a link, and where it moved the subnets."""
-    _announce(row.pair, "failover_recorded", _link_change(row, failover, mapping))
-    _announce_states([row.pair_id])
+def watched_pairs() -> set[str]:
+    """Return the names of the site pairs whose changes have a subscriber."""
+    names = {
+        topic.removeprefix(topic_of("")) for topic in followed_topics() if topic.startswith(topic_of(""))
+    }
+    return names | set(SitePair.objects.values_list("name", flat=True)) if _is_mirrored() else names
 
 
-def announce_links(
-    ended: Mapping[WanLink, FailoverEvent | None], mapping: Mapping[str, str] | None = None
-) -> None:
-    """Tell that links changed, which failover that ended for each, and where the gateway moved the subnets."""
-    for row, failover in ended.items():
-        _announce(row.pair, "link_changed", _link_change(row, failover, mapping))
-    _announce_states({row.pair_id for row in ended})
+def _read_pairs(names: Collection[str]) -> set[str]:
+    """Return those of some site pairs for which publishing is worthwhile. Call it after the commit."""
+    topics = followed([topic_of(name) for name in names])
+    return set(names) if len(names) == 1 else {name for name in names if topic_of(name) in topics}
+
+
+class LinkChange(NamedTuple):
+    """A link has changed; with the failover that this began or ended, and where the gateway moved the subnets."""
+
+    link: KnownLink
+    event: str = "link_changed"
+    failover: FailoverEvent | None = None
+    mapping: Mapping[str, str] | None = None
+
+
+def announce_links(changes: Sequence[LinkChange]) -> None:
+    """Tell that links changed."""
+
+    def tell() -> None:
+        names = _read_pairs({each.link.pair for each in changes})
+        rows = wan_link_list().in_bulk([each.link.id for each in changes if each.link.pair in names])
+        for link, event, failover, mapping in changes:
+            if row := rows.get(link.id):
+                if failover:
+                    failover.wan_link = row
+                _publish(row.pair, event, _link_change(row, failover, mapping))
+
+    if changes:
+        transaction.on_commit(tell, robust=True)
+        _announce_states({each.link.pair_id for each in changes})
 
 
 def announce_failover_facts(failover: FailoverEvent) -> None:
@@ -66,11 +96,28 @@ def announce_failover_facts(failover: FailoverEvent) -> None:
     _announce(failover.wan_link.pair, "failover_updated", {"failover": failover_data(failover)})
 
 
-def announce_map(epoch: MapEpoch) -> None:
-    """Tell that a pair has a new map."""
-    subflows = subflow_list(epoch.pair, epoch.mapping)
-    _announce(epoch.pair, "map_changed", {"map": map_data(epoch), "subflows": subflows})
-    defer(_announce_states, [epoch.pair_id])
+def announce_maps(epochs: Sequence[MapEpoch]) -> None:
+    """Tell that pairs have new maps."""
+
+    def tell() -> None:
+        names = _read_pairs({epoch.pair.name for epoch in epochs})
+        for epoch in (each for each in epochs if each.pair.name in names):
+            subflows = subflow_list(epoch.pair, epoch.mapping)
+            _publish(epoch.pair, "map_changed", {"map": map_data(epoch), "subflows": subflows})
+
+    transaction.on_commit(tell, robust=True)
+    defer(_announce_states, [epoch.pair_id for epoch in epochs])
+
+
+def announce_goodput(names: Collection[str]) -> None:
+    """Send the chart's history again, because gateways have delivered earlier samples."""
+
+    def tell() -> None:
+        for pair in SitePair.objects.filter(name__in=watched_pairs().intersection(names)):
+            publish(topic_of(pair.name), "goodput_changed", {"goodput": goodput_list(pair)})
+
+    if names:
+        transaction.on_commit(tell, robust=True)
 
 
 def announce_fault(row: WanLink) -> None:
@@ -89,14 +136,22 @@ def announce_subflows(host: Device) -> None:
     _announce_device(host, "subflows_changed", change)
 
 
-def announce_agent(device: Device) -> None:
-    """Tell that the agent of a gateway or host came or went."""
-    agent = agent_data(device)
-    data: WanChange = {"agent": agent}
-    if "wan.gateway" in device.roles:
-        transaction.on_commit(lambda: publish(LIST_TOPIC, "agent_changed", data), robust=True)
+def announce_agents(device_ids: Collection[int]) -> None:
+    """Tell that the agents of gateways or hosts came or went."""
+    devices = Device.objects.filter(pk__in=device_ids, roles__has_any_keys=["wan.gateway", "wan.host"])
+    watched = SitePair.objects.filter(name__in=watched_pairs())
+    sites = {pk for ends in watched.values_list("gateway_a__site", "gateway_b__site") for pk in ends}
+    if gateways := [device for device in devices if "wan.gateway" in device.roles]:
         _announce_list()
-    _announce_device(device, "agent_changed", lambda pair: {"agent": agent})
+    for device in gateways:
+        data: WanChange = {"agent": agent_data(device)}
+        transaction.on_commit(partial(publish, LIST_TOPIC, "agent_changed", data))
+    for device in (each for each in devices if each.site_id in sites):
+        _announce_agent(device)
+
+
+def _announce_agent(device: Device) -> None:
+    _announce_device(device, "agent_changed", lambda pair: {"agent": agent_data(device)})
 
 
 def announce_proxy(pair: SitePair) -> None:
@@ -151,10 +206,13 @@ def announce_removed(name: str) -> None:
 
 def announce_measurements(measured: Sequence[tuple[str, int, LinkMeasurement]]) -> None:
     """Publish the newest measurements, each with its pair's name and its link's id. Losing one does no harm."""
-    is_mirrored = bool(measured) and _is_mirrored()
+    topics = followed_topics() if measured else set()
+    is_mirrored = LIST_TOPIC in topics and _is_mirrored()
     for pair, link_id, measurement in measured:
-        publish_latest(topic_of(pair), measurement["name"], measurement)
-        if is_mirrored or is_list_turn(link_id, measurement["at_s"]):
+        if topic_of(pair) in topics:
+            publish_latest(topic_of(pair), measurement["name"], measurement)
+        is_turn = is_list_turn(link_id, measurement["at_s"], measurement["interval_s"] or SAMPLE_S)
+        if is_mirrored or (is_turn and LIST_TOPIC in topics):
             goodput: LinkGoodput = {
                 "pair": pair,
                 "link": measurement["name"],
@@ -166,13 +224,13 @@ def announce_measurements(measured: Sequence[tuple[str, int, LinkMeasurement]]) 
             )
 
 
-def is_list_turn(link_id: int, at_s: float) -> bool:
+def is_list_turn(link_id: int, at_s: float, interval_s: float = SAMPLE_S) -> bool:
     """Whether a link's sample is the one of ``LIST_EVERY_S`` that the list hears of; links take turns.
 
     >>> [at_s for at_s in (0.0, 0.25, 0.5, 3.0, 3.25, 5.0, 8.1) if is_list_turn(2, at_s)]
     [3.0, 8.1]
     """
-    return (at_s + link_id) % LIST_EVERY_S < SAMPLE_S
+    return (at_s + link_id) % LIST_EVERY_S < interval_s
 
 
 def _link_change(
@@ -191,12 +249,13 @@ def _link_change(
 
 
 def _announce(pair: SitePair, event: str, change: PairChange) -> None:
-    def tell() -> None:
-        publish(topic_of(pair.name), event, change)
-        if _is_mirrored():
-            publish(LIST_TOPIC, event, change)
+    transaction.on_commit(lambda: _publish(pair, event, change), robust=True)
 
-    transaction.on_commit(tell, robust=True)
+
+def _publish(pair: SitePair, event: str, change: PairChange) -> None:
+    publish(topic_of(pair.name), event, change)
+    if _is_mirrored():
+        publish(LIST_TOPIC, event, change)
 
 
 def _is_mirrored() -> bool:

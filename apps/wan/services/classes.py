@@ -8,28 +8,29 @@ from typing import Any, Final
 from django.db import connection, transaction
 from django.utils import timezone
 
-from apps.wan.engine.class_limits import MEASURED, parse_limit, shortfall
+from apps.wan.engine.class_limits import JUDGED_OVER_S, MEASURED, parse_limit, shortfall
 from apps.wan.engine.traffic_classes import CLASSES
 from apps.wan.models import ClassMonth, SitePair
 from apps.wan.selectors.history import link_quality
 from apps.wan.services.announcements import announce_classes
-from apps.wan.services.reports import known_links
+from apps.wan.services.reports import known_links, moment_of
+from apps.wan.services.rows import DeviceRows
 from apps.wan.services.standbys import with_standbys_mark
 
-JUDGED_OVER: Final = timedelta(seconds=30)
+JUDGED_OVER: Final = timedelta(seconds=JUDGED_OVER_S)
 
 
-def volumes_add(*, device_id: int, rows: Iterable[Mapping[str, Any]]) -> None:
-    """Count what a gateway's classes have sent since it last told. Two queries.
+def volumes_add(rows: DeviceRows) -> None:
+    """Count what the classes of gateways have sent since they last told. Two queries.
 
     Args:
-        rows: of ``rows.CLASSES``.
+        rows: of ``rows.VOLUMES`` or ``rows.CLASSES``.
     """
-    links, names = known_links(device_id), {each.name for each in CLASSES}
+    links, names = known_links((pk, row["link"]) for pk, row in rows), {each.name for each in CLASSES}
     sent = [
-        (link.id, row["name"], row["sent_bytes"] * (not link.is_side_a), row["sent_bytes"] * link.is_side_a)
-        for row in rows
-        if row["sent_bytes"] and row["name"] in names and (link := links.get(row["link"]))
+        (moment_of(row["at_s"]), link.id, row["name"], size * (not link.is_side_a), size * link.is_side_a)
+        for pk, row in rows
+        if (size := row["sent_bytes"]) and row["name"] in names and (link := links.get((pk, row["link"])))
     ]
     if not sent:
         return
@@ -37,13 +38,14 @@ def volumes_add(*, device_id: int, rows: Iterable[Mapping[str, Any]]) -> None:
         cursor.execute(
             """
             INSERT INTO wan_classmonth AS m (month, link_number, name, rx_bytes, tx_bytes)
-            SELECT %s, link, name, sum(rx), sum(tx)
-            FROM unnest(%s::bigint[], %s::text[], %s::bigint[], %s::bigint[]) AS told (link, name, rx, tx)
-            GROUP BY 2, 3 ORDER BY 2, 3
+            SELECT date_trunc('month', at, 'UTC'), link, name, sum(rx), sum(tx)
+            FROM unnest(%s::timestamptz[], %s::bigint[], %s::text[], %s::bigint[], %s::bigint[])
+                AS told (at, link, name, rx, tx)
+            GROUP BY 1, 2, 3 ORDER BY 1, 2, 3
             ON CONFLICT (month, link_number, name) DO UPDATE
             SET rx_bytes = m.rx_bytes + excluded.rx_bytes, tx_bytes = m.tx_bytes + excluded.tx_bytes
             """,
-            [_this_month(), *map(list, zip(*sent, strict=True))],
+            [*map(list, zip(*sent, strict=True))],
         )
 
 

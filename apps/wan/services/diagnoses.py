@@ -1,6 +1,7 @@
 """Requests troubleshooting checks from gateways, and stores what they report."""
 
 import re
+from collections.abc import Sequence
 from typing import Any, Final
 
 from django.db import transaction
@@ -11,15 +12,16 @@ from apps.wan.formats.pair_spec import MAX_LISTED
 from apps.wan.models import SitePair, TunnelEnd, WanLink
 from apps.wan.models.diagnoses import Diagnosis, GatewayHealth
 from apps.wan.selectors.diagnoses import gateway_runs
+from apps.wan.services.reports import listed_rows
 from apps.wan.services.rows import NAME
 from nfvportal.accounts.access import AnyUser
 from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.audit.services import audit_record
+from nfvportal.bulk_sql import rows_lock, rows_update
 from nfvportal.events.models import Event
 from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Batch, count, keeps_limits, text
+from nfvportal.southbound.sample_rows import Batch, count, text
 from nfvportal.testbed.services import lab_links
 
 _sentences = text(re.compile(".{0,2000}", re.DOTALL))
@@ -87,33 +89,30 @@ def _surroundings(pair: SitePair, *, is_branch: bool) -> dict[str, Any]:
     }
 
 
-def checks_record(*, event: Event) -> set[int]:
-    """Store the results in a gateway's state; return the IDs of the site pairs whose findings changed."""
-    if event.device_id is None:
-        return set()
-    for run in _valid(RUN, event.data.get("diagnoses")):
-        with transaction.atomic():
+@transaction.atomic
+def checks_record(events: Sequence[Event]) -> set[int]:
+    """Store the results in the states of existing gateways; return the IDs of the site pairs whose findings changed."""
+    rows, names = (
+        rows_lock(GatewayHealth.objects.all(), {event.device_id or 0 for event in events}),
+        set[str](),
+    )
+    for event in events:
+        for run in listed_rows(RUN, event.data.get("diagnoses")):
             pending = Diagnosis.objects.filter(pk=run["id"], device=event.device_id, finished_at=None)
             if pending.update(results=_results(run.get("results")), finished_at=timezone.now()):
                 devices_mark([event.device_id])
-    health = event.data.get("health")
-    reported = health.get("findings") if isinstance(health, dict) else []
-    with transaction.atomic():
-        locked = GatewayHealth.objects.select_for_update()
-        row = locked.filter(device=event.device_id).first()
-        if row is None and Device.objects.filter(pk=event.device_id).exists():
-            row, _ = locked.get_or_create(device_id=event.device_id)
-        if row is None or event.pk < row.event_number:
-            return set()
-        before = row.findings
+        if event.pk < (row := rows[event.device_id or 0]).event_number:
+            continue
+        before, health = row.findings, event.data.get("health")
+        reported = health.get("findings") if isinstance(health, dict) else []
         row.findings = before if reported is None else _results(reported)  # None: the agent has just started
         row.event_number, row.has_checks = event.pk, health is not None
-        row.save(update_fields=["findings", "event_number", "has_checks"])
-    changed = [each for each in (*before, *row.findings) if (each in before) != (each in row.findings)]
-    for check in DEVICE_ALARMS.keys() & {each["check"] for each in changed}:
-        _alarm_compare(row, check)
-    links = WanLink.objects.filter(link__name__in={name for each in changed for name in each["links"]})
-    return set(links.values_list("pair", flat=True))
+        changed = [each for each in (*before, *row.findings) if (each in before) != (each in row.findings)]
+        for check in DEVICE_ALARMS.keys() & {each["check"] for each in changed}:
+            _alarm_compare(row, check)
+        names.update(name for each in changed for name in each["links"])
+    rows_update(rows.values(), ["findings", "event_number", "has_checks"])
+    return set(WanLink.objects.filter(link__name__in=names).values_list("pair", flat=True))
 
 
 def _alarm_compare(health: GatewayHealth, check: str) -> None:
@@ -134,9 +133,4 @@ def _alarm_compare(health: GatewayHealth, check: str) -> None:
 
 
 def _results(value: object) -> list[dict[str, Any]]:
-    return [{name: row[name] for name in RESULT.required} for row in _valid(RESULT, value)[:MAX_RESULTS]]
-
-
-def _valid(batch: Batch, value: object) -> list[dict[str, Any]]:
-    rows = value if isinstance(value, list) else []
-    return [row for row in rows if isinstance(row, dict) and keeps_limits(batch, row)]
+    return [{name: row[name] for name in RESULT.required} for row in listed_rows(RESULT, value)[:MAX_RESULTS]]

@@ -1,39 +1,47 @@
-"""Failovers: what gateways report, merged into one event per failure, with what it cost."""
+"""Failovers: what gateways report, merged into one event per failure."""
 
-from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from django.db import transaction
-from django.db.models import Q, QuerySet
+from django.db.models import Q
 from django.utils import timezone
 
-from apps.wan.engine.failover_cost import failover_cost
 from apps.wan.engine.pair_verdict import WORKING
-from apps.wan.mapping import merged_direction, worst_state
-from apps.wan.models import FailoverEvent, LinkState, WanLink
-from apps.wan.selectors import ARRIVALS, arrivals_of, failover_list, is_drilled, traffic_bins, wan_link_list
-from apps.wan.services.announcements import announce_failover, announce_failover_facts, announce_links
-from apps.wan.services.reports import FAILED, RESTORED, known_links, link_states_of, links_of, report_of
-from nfvportal.celery import app
+from apps.wan.mapping import merged_direction
+from apps.wan.models import Drill, FailoverEvent, LinkState, WanLink
+from apps.wan.selectors import is_drilled
+from apps.wan.services.announcements import LinkChange, announce_links
+from apps.wan.services.reports import (
+    FAILED,
+    RESTORED,
+    KnownLink,
+    known_links,
+    link_states_of,
+    moment_of,
+    report_of,
+)
+from nfvportal.bulk_sql import rows_update
 from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
 
-COST_WINDOW_S = 2.0
-COST_DELAY_S = 2.8
-BEFORE_S = 2.0
-STEADY_SHARE = 0.9
-# The first gateway to send its bins may have received only acknowledgements. A large headquarters sends none.
-OTHER_GATEWAY_WITHIN = timedelta(seconds=10)
-FAULT_WITHIN = timedelta(seconds=5)
+COST_DELAY = timedelta(seconds=2.8)
+# Failovers that ended this long before a report are not considered for it.
+LOOKED_BACK = timedelta(minutes=10)
 MERGE_WITHIN = timedelta(seconds=5)
 # A silence is a pause before it is a failure. Both date from its start, apart from rounding.
 SAME_SILENCE = timedelta(seconds=0.1)
-# A device's clock may be off by so much before the portal corrects what it tells.
-CLOCK_SLACK = timedelta(seconds=1)
-# Share of a link's rate that reaches the application over Multipath TCP: 1428 of 1514 bytes of a full frame
-# (14 Ethernet, 20 IP, 32 TCP with timestamps, 20 DSS).
-PAYLOAD_SHARE = 1428 / 1514
+_OF_FIRST_REPORT = (
+    "direction",
+    "last_heard_at",
+    "detected_at",
+    "acted_at",
+    "detection_ms",
+    "action_ms",
+    "moves",
+)
 
 
 class LinkWord(NamedTuple):
@@ -51,248 +59,176 @@ class LinkWord(NamedTuple):
         return not is_older and (known.state, known.direction) != (self.state, self.direction)
 
 
-def failover_record(*, event: Event) -> FailoverEvent | None:
-    """Record that a gateway rerouted around a link; the second gateway's report joins the first's.
+class LinkReport(NamedTuple):
+    """One gateway's report about one link. ``kind`` is ``failed`` or ``restored`` for an event of its own."""
 
-    Returns ``None`` for a link that does not end at this gateway. Recording the same report twice changes nothing.
+    link: KnownLink
+    device_id: int
+    word: LinkWord
+    kind: str = ""
+    data: Mapping[str, Any] = {}
+    device_name: str = ""
+
+    @property
+    def is_known(self) -> bool:
+        """Whether it only repeats the stored state."""
+        link = self.link
+        told = self.word.state, self.word.direction, self.data.get("mtu_bytes", link.mtu_bytes)
+        return not self.kind and told == (link.state, link.direction, link.mtu_bytes)
+
+
+def link_reports(events: Sequence[Event]) -> list[LinkReport]:
+    """Return what events say about links that end at their gateways, in their order."""
+    said: list[tuple[Event, str, LinkWord, str, Mapping[str, Any]]] = []
+    for event in events:
+        if event.type == "wan.link_failed" and (data := report_of(FAILED, event)):
+            word = LinkWord("down", data["direction"], moment_of(data["detected_at_s"]))
+            said.append((event, data["link"], word, "failed", data))
+        elif event.type == "wan.link_restored" and (data := report_of(RESTORED, event)):
+            said.append(
+                (event, data["link"], LinkWord("up", "", moment_of(data["up_at_s"])), "restored", data)
+            )
+        elif event.type == "wan.gateway.state":
+            for each in link_states_of(event):
+                word = LinkWord(each["state"], each["direction"], moment_of(each["since_s"]))
+                said.append((event, each["name"], word, "", {"mtu_bytes": each.get("mtu_bytes")}))
+    links = known_links((event.device_id or 0, name) for event, name, *_ in said)
+    return [
+        LinkReport(link, event.device_id, word, kind, facts, event.device_name)
+        for event, name, word, kind, facts in said
+        if event.device_id and (link := links.get((event.device_id, name)))
+    ]
+
+
+def link_reports_record(reports: Sequence[LinkReport]) -> set[int]:
+    """Store states and failovers, and return the site pairs that changed. Recording a report twice changes nothing.
+
+    Complexity: a constant number of queries, and one for each failover of a link that has had a failover test.
     """
-    data = report_of(FAILED, event)
-    row = links_of(event.device_id, [data["link"]]).get(data["link"]) if data else None
-    if data is None or row is None or event.device_id is None:
-        return None
-    with transaction.atomic():
-        detected_at = moment_of(data["detected_at_s"])
-        told = LinkWord("down", data["direction"], detected_at)
-        _states_set(event.device_id, {row.pk: told})
-        failover = _failover_with_report(row, event.device_name, data)
-        row = wan_link_list().get(pk=row.pk)
-        # The restore may have been recorded first: tasks of a busy moment overtake each other.
-        closed = _close_failover(row)
-        failover = closed if closed == failover else failover
-        announce_failover(row, failover, data.get("map"))
-        transaction.on_commit(lambda: _measure_later(failover.pk), robust=True)
-    return failover
-
-
-def _failover_with_report(row: WanLink, device_name: str, data: Mapping[str, Any]) -> FailoverEvent:
-    """Return the failover that a report belongs to, with the report in it; the caller has locked the link's row."""
-    report = {
-        name: data[name] for name in ("direction", "detected_at_s", "detection_ms", "action_ms", "moves")
-    }
-    detected_at = moment_of(data["detected_at_s"])
-    fields = {
-        "direction": data["direction"],
-        "last_heard_at": moment_of(data["last_heard_at_s"]),
-        "detected_at": detected_at,
-        "acted_at": moment_of(data["acted_at_s"]),
-        "detection_ms": data["detection_ms"],
-        "action_ms": data["action_ms"],
-        "moves": data["moves"],
-    }
-    known = failover_list().select_for_update(of=("self",)).filter(wan_link=row)
-    if told := known.filter(
-        reports__contains={device_name: {"detected_at_s": data["detected_at_s"]}}
-    ).first():
-        return told
-    failover = _failover_of_moment(known, detected_at)
-    if failover is None:
-        # A report that waited at the agent while the link failed again tells of a failure that is over.
-        later = known.filter(detected_at__gt=detected_at).order_by("detected_at").first()
-        fields["restored_at"] = later.detected_at if later else None
-        fields["is_drill"] = is_drilled(row, detected_at)
-        failover = FailoverEvent.objects.create(wan_link=row, reports={device_name: report}, **fields)
-    else:
-        failover.reports = {**failover.reports, device_name: report}
-        if detected_at < failover.detected_at:
-            for name, value in fields.items():
-                setattr(failover, name, value)
-        failover.direction = merged_direction(failover.reports)
-        if not failover.moves:
-            failover.moves = data["moves"]
-        failover.save(update_fields=["reports", *fields])
-    newest = known.order_by("-detected_at").first()
-    if newest is not None and newest.restored_at is not None:
-        # Closed again at once unless a gateway still calls the link down.
-        newest.restored_at = None
-        newest.save(update_fields=["restored_at"])
-    return newest if newest == failover else failover
-
-
-def _failover_of_moment(known: QuerySet[FailoverEvent], detected_at: datetime) -> FailoverEvent | None:
-    """Return the failover that was going on when a gateway noticed, or that began within ``MERGE_WITHIN`` after it.
-
-    The earliest of them: taking a later one would make it begin before the earlier one ended.
-    """
-    is_going_on = Q(restored_at=None) | Q(restored_at__gt=detected_at)
-    return (
-        known.filter(is_going_on, detected_at__lte=detected_at + MERGE_WITHIN).order_by("detected_at").first()
-    )
-
-
-def restore_record(*, event: Event) -> WanLink | None:
-    """Record that a gateway trusts a link again; the failover ends when both do. Return the gateway's link."""
-    data = report_of(RESTORED, event)
-    row = links_of(event.device_id, [data["link"]]).get(data["link"]) if data else None
-    if data is None or row is None or event.device_id is None:
-        return None
-    with transaction.atomic():
-        _states_set(event.device_id, {row.pk: LinkWord("up", "", moment_of(data["up_at_s"]))})
-        row = wan_link_list().get(pk=row.pk)
-        announce_links({row: _close_failover(row)}, data.get("map"))
-    return row
-
-
-def _close_failover(row: WanLink) -> FailoverEvent | None:
-    """End the link's open failover at the moment since when every gateway trusts it; ``None``: there is none to end."""
-    states = list(row.states.all())
-    if not states or any(state.state not in WORKING for state in states):
-        return None
-    failover = failover_list().select_for_update(of=("self",)).filter(wan_link=row, restored_at=None).first()
-    if failover is not None:
-        failover.restored_at = max(failover.detected_at, *(state.since for state in states))
-        # A link that does not come back after its drill has failed.
-        failover.is_drill = failover.is_drill and is_drilled(row, failover.restored_at, is_returning=True)
-        failover.save(update_fields=["restored_at", "is_drill"])
-    return failover
-
-
-def _states_set(device_id: int, words: Mapping[int, LinkWord]) -> list[int]:
-    """Store what a gateway says of links, by number, unless it said something newer; return those that changed.
-
-    Locks the links' rows until the transaction ends: whatever follows from a state is written by one task at a time.
-    """
-    locked = list(
-        WanLink.objects.select_for_update().filter(pk__in=words).order_by("pk").values_list("pk", flat=True)
-    )
-    known = {row.wan_link_id: row for row in LinkState.objects.filter(wan_link__in=locked, device=device_id)}
-    changed = [pk for pk in locked if pk not in known or words[pk].replaces(known[pk])]
-    LinkState.objects.bulk_create(
-        [LinkState(wan_link_id=pk, device_id=device_id, **words[pk]._asdict()) for pk in changed],
-        update_conflicts=True,
-        unique_fields=("wan_link", "device"),
-        update_fields=(*LinkWord._fields, "updated_at"),
-    )
-    return changed
-
-
-def states_take(*, device_id: int, words: Mapping[str, LinkWord]) -> set[int]:
-    """Take over what a gateway says of links, by name; return the site pairs where anything changed.
-
-    Complexity: a constant number of queries, and two for each failover that is still open.
-    """
-    known = known_links(device_id)
-    news = {
-        link.id: word
-        for name, word in words.items()
-        if (link := known.get(name)) and (link.state, link.direction) != (word.state, word.direction)
-    }
-    if not news:
+    link_ids = {report.link.id for report in reports if not report.is_known}
+    if not (reports := [report for report in reports if report.link.id in link_ids]):
         return set()
     with transaction.atomic():
-        rows = list(wan_link_list().filter(pk__in=_states_set(device_id, news)))
-        failing = set(
-            FailoverEvent.objects.filter(wan_link__in=rows, restored_at=None).values_list(
-                "wan_link", flat=True
-            )
+        failed_at = [report.word.since for report in reports if report.kind == "failed"]
+        records = _locked_records(link_ids, min(failed_at, default=timezone.now()) - LOOKED_BACK)
+        changes = [
+            change
+            for report in reports
+            if report.link.id in records and (change := records[report.link.id].take(report))
+        ]
+        LinkState.objects.bulk_create(
+            [each.states[device_id] for each in records.values() for device_id in each.changed_devices],
+            update_conflicts=True,
+            unique_fields=("wan_link", "device"),
+            update_fields=(*LinkWord._fields, "mtu_bytes", "updated_at"),
         )
-        announce_links({row: _close_failover(row) if row.pk in failing else None for row in rows})
-    return {row.pair_id for row in rows}
+        failovers = [row for each in records.values() for row in each.changed_failovers.values()]
+        for is_open in (False, True):  # a link has at most one open failover, also between two statements
+            stored = [row for row in failovers if row.pk and (row.restored_at is None) == is_open]
+            rows_update(stored, [*_OF_FIRST_REPORT, "reports", "restored_at", "is_drill", "cost_due_at"])
+        FailoverEvent.objects.bulk_create([row for row in failovers if row.pk is None])
+        announce_links(changes)
+    return {change.link.pair_id for change in changes}
 
 
-def states_reconcile(*, event: Event) -> set[int]:
-    """Take over a gateway's whole state, as it tells it on every connect; return the site pairs that changed."""
-    words = {
-        told["name"]: LinkWord(told["state"], told["direction"], moment_of(told["since_s"]))
-        for told in link_states_of(event)
-    }
-    return states_take(device_id=event.device_id, words=words) if event.device_id else set()
+@dataclass(slots=True)
+class _LinkRecord:
+    """A locked link's states by gateway and its recent failovers, which reports change in memory."""
+
+    row: WanLink
+    has_drills: bool
+    states: dict[int, LinkState] = field(default_factory=dict)
+    failovers: list[FailoverEvent] = field(default_factory=list)
+    changed_devices: set[int] = field(default_factory=set)
+    changed_failovers: dict[int, FailoverEvent] = field(
+        default_factory=dict
+    )  # by identity: new ones have no key
+
+    def take(self, report: LinkReport) -> LinkChange | None:
+        """Apply a report; return what pages shall hear of it."""
+        if not self._set_state(report) and not report.kind:
+            return None
+        failover = self._add_failure(report) if report.kind == "failed" else None
+        # The restore may have been recorded first.
+        closed = self._close()
+        event = "failover_recorded" if failover else "link_changed"
+        return LinkChange(report.link, event, failover or closed, report.data.get("map"))
+
+    def _set_state(self, report: LinkReport) -> bool:
+        known = self.states.get(report.device_id)
+        state = known or LinkState(wan_link_id=self.row.pk, device_id=report.device_id)
+        if is_changed := known is None or report.word.replaces(known):
+            state.state, state.direction, state.since = report.word
+        if report.data.get("mtu_bytes", state.mtu_bytes) != state.mtu_bytes and not report.kind:
+            state.mtu_bytes, is_changed = report.data["mtu_bytes"], True
+        if is_changed:
+            self.states[report.device_id], state.pk = state, None  # it is written by link and device
+            self.changed_devices.add(report.device_id)
+        return is_changed
+
+    def _add_failure(self, report: LinkReport) -> FailoverEvent:
+        """Return the failover that a report belongs to, with the report in it."""
+        data, detected_at = report.data, report.word.since
+        for known in self.failovers:
+            if known.reports.get(report.device_name, {}).get("detected_at_s") == data["detected_at_s"]:
+                return known
+        failover = self._changed(self._failover_at(detected_at))
+        if not failover.reports or detected_at < failover.detected_at:
+            for name in _OF_FIRST_REPORT:
+                setattr(failover, name, moment_of(data[f"{name}_s"]) if name.endswith("_at") else data[name])
+        kept = ("direction", "detected_at_s", "detection_ms", "action_ms", "moves")
+        failover.reports = {**failover.reports, report.device_name: {name: data[name] for name in kept}}
+        failover.direction, failover.moves = (
+            merged_direction(failover.reports),
+            failover.moves or data["moves"],
+        )
+        failover.cost_due_at = timezone.now() + COST_DELAY
+        # It is closed again at once unless a gateway still calls the link down.
+        self._changed(max(self.failovers, key=attrgetter("detected_at"))).restored_at = None
+        return failover
+
+    def _failover_at(self, at: datetime) -> FailoverEvent:
+        """Return the earliest failover that was going on then or began within ``MERGE_WITHIN``, or else a new one."""
+        for known in sorted(self.failovers, key=attrgetter("detected_at")):
+            if (
+                known.restored_at is None or known.restored_at > at
+            ) and known.detected_at <= at + MERGE_WITHIN:
+                return known
+        # A report that waited at the agent while the link failed again tells of a failure that is over.
+        next_at = min((each.detected_at for each in self.failovers if each.detected_at > at), default=None)
+        is_drill = self.has_drills and is_drilled(self.row, at)
+        self.failovers.append(
+            FailoverEvent(wan_link=self.row, detected_at=at, restored_at=next_at, is_drill=is_drill)
+        )
+        return self.failovers[-1]
+
+    def _close(self) -> FailoverEvent | None:
+        """End the open failover, if there is one, at the moment since when every gateway trusts the link."""
+        failover = next((each for each in self.failovers if each.restored_at is None), None)
+        if failover is None or any(state.state not in WORKING for state in self.states.values()):
+            return None
+        failover.restored_at = max(failover.detected_at, *(state.since for state in self.states.values()))
+        # A link that does not come back after its drill has failed.
+        failover.is_drill = failover.is_drill and is_drilled(
+            self.row, failover.restored_at, is_returning=True
+        )
+        return self._changed(failover)
+
+    def _changed(self, failover: FailoverEvent) -> FailoverEvent:
+        return self.changed_failovers.setdefault(id(failover), failover)
 
 
-def sizes_take(*, event: Event) -> None:
-    """Take over how large packets may be on their way from a gateway."""
-    sizes = {told["name"]: told.get("mtu_bytes") for told in link_states_of(event)}
-    states = LinkState.objects.filter(device=event.device_id)
-    changed = []
-    for link_id, name, mtu_bytes in states.values_list("wan_link", "wan_link__link__name", "mtu_bytes"):
-        if sizes.get(name, mtu_bytes) != mtu_bytes:
-            states.filter(wan_link=link_id).update(mtu_bytes=sizes[name])
-            changed.append(link_id)
-    announce_links(dict.fromkeys(wan_link_list().filter(pk__in=changed)))
-
-
-def failover_measure(*, failover_id: int) -> bool:
-    """Write what a failover cost the traffic; ``False`` while bins are still expected.
-
-    Hosts that count what they receive know it best; where none does, gateways tell what arrived at their links.
-    """
-    failover = failover_list().filter(pk=failover_id).first()
-    if failover is None:
-        return True
-    failover.fault_at = _fault_before(failover)
-    cut_at = failover.fault_at or failover.last_heard_at
-    start, end = cut_at - timedelta(seconds=BEFORE_S), cut_at + timedelta(seconds=COST_WINDOW_S)
-    pair = failover.wan_link.pair
-    counting = Device.objects.filter(site__in=(pair.gateway_a.site_id, pair.gateway_b.site_id))
-    flows = traffic_bins(start, end + timedelta(milliseconds=50), counting.values_list("pk", flat=True))
-    hosts = {name: bins for name, bins in flows.items() if not name.startswith(ARRIVALS)}
-    link = arrivals_of(failover.wan_link.link.name)
-    gateways = {name: bins for name, bins in flows.items() if name.startswith(link)}
-    is_one_missing = len(gateways) < 2 and timezone.now() - cut_at < OTHER_GATEWAY_WITHIN
-    if not hosts and (not gateways or is_one_missing):
-        return False
-    # The flow that carried most before the cut tells the cost; small ones cannot fill the links.
-    bins = max(
-        (hosts or gateways).values(),
-        key=lambda rows: sum(size for at_s, size in rows if at_s < cut_at.timestamp()),
+def _locked_records(link_ids: set[int], since: datetime) -> dict[int, _LinkRecord]:
+    """Lock links until the transaction ends: whatever follows from a state is written by one task at a time."""
+    locked = (
+        WanLink.objects.filter(pk__in=link_ids).order_by("pk").select_for_update(no_key=True).only("pair")
     )
-    if bins[-1][0] < end.timestamp() - 0.2:
-        return False
-    before = [size for at_s, size in bins if at_s < cut_at.timestamp()]
-    owed_bps = min(8 * sum(before) / BEFORE_S, _surviving_bps(failover))
-    # Gaps in what was never steady say nothing of the failover.
-    is_steady = bool(hosts) or sum(map(bool, before)) >= STEADY_SHARE * len(before)
-    if owed_bps > 0 and is_steady:
-        cost = failover_cost(
-            [at_s for at_s, _ in bins],
-            [size for _, size in bins],
-            cut_at.timestamp(),
-            owed_bps,
-            COST_WINDOW_S,
-        )
-        failover.stall_ms, failover.lost_ms, failover.transport_ms = (
-            cost.stall_ms,
-            cost.lost_ms,
-            cost.transport_ms,
-        )
-        failover.counted_by = "hosts" if hosts else "gateways"
-    failover.save(update_fields=["stall_ms", "lost_ms", "transport_ms", "counted_by", "fault_at"])
-    announce_failover_facts(failover)
-    return True
-
-
-def _fault_before(failover: FailoverEvent) -> datetime | None:
-    """Return when the lab broke the link, when that is what this failover answers."""
-    detected_at = failover.detected_at
-    started = Event.objects.filter(type="lab.fault_started", subject=failover.wan_link.link.name)
-    window = (detected_at - FAULT_WITHIN, detected_at + CLOCK_SLACK)
-    moments = started.filter(at__range=window).values_list("at", flat=True)
-    return min(moments, key=lambda at: (at > detected_at, abs(detected_at - at)), default=None)
-
-
-def _surviving_bps(failover: FailoverEvent) -> float:
-    """Return the payload rate of the pair's other links that are not down."""
-    others = wan_link_list().filter(pair=failover.wan_link.pair).exclude(pk=failover.wan_link_id)
-    alive = [
-        row for row in others if (state := worst_state(row.states.all())) is None or state.state in WORKING
-    ]
-    return sum(row.link.capacity_bps for row in alive) * PAYLOAD_SHARE
-
-
-def _measure_later(failover_id: int) -> None:
-    kwargs = {"failover_id": failover_id}
-    app.send_task("wan.measure_cost", kwargs=kwargs, queue="telemetry", countdown=COST_DELAY_S, retry=False)
-
-
-def moment_of(at_s: float) -> datetime:
-    """Return when something was that a gateway tells of: not after now, or all that follows would count as older."""
-    return min(datetime.fromtimestamp(at_s, UTC), timezone.now())
+    drilled = set(Drill.objects.filter(wan_link__in=link_ids).values_list("wan_link", flat=True))
+    records = {row.pk: _LinkRecord(row, row.pk in drilled) for row in locked}
+    for state in LinkState.objects.filter(wan_link__in=records):
+        records[state.wan_link_id].states[state.device_id] = state
+    for failover in FailoverEvent.objects.filter(
+        Q(restored_at=None) | Q(restored_at__gte=since), wan_link__in=records
+    ):
+        records[failover.wan_link_id].failovers.append(failover)
+    return records

@@ -16,6 +16,7 @@ from nfvportal.lib.errors import InvalidInputError
 _COPIED: Final = (
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
     *("tcp_bypass", "traffic_classes", "class_matches", "class_limits", "call_copies", "has_disjoint_paths"),
+    "has_fast_samples",
 )
 _COPIED_OF_LINKS: Final = ("kind", "capacity_bps", "upload_bps", "provider", "cost_per_gb", "monthly_gb")
 

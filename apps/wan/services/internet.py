@@ -12,12 +12,14 @@ from apps.wan.engine.internet_policy import LOCAL, MODES, OFF, UNMANAGED
 from apps.wan.engine.provider_health import STATES
 from apps.wan.models import SitePair, WanLink
 from apps.wan.services.announcements import announce_pairs
+from apps.wan.services.reports import known_links, listed_rows
 from apps.wan.services.rows import NAME
 from apps.wan.specs.internet import falls_back, is_internet_link, uses_mode
+from nfvportal.bulk_sql import rows_update
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Link
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Batch, count, keeps_limits, text
+from nfvportal.southbound.sample_rows import Batch, count, text
 
 _FLAGS: Final = ("is_active", "has_route")
 PROVIDER: Final = Batch(
@@ -66,25 +68,28 @@ def internet_clean(pair: SitePair, links: Sequence[Link]) -> None:
         )
 
 
-def providers_record(*, event: Event) -> set[int]:
-    """Store what a branch gateway reports of its providers, and return the pairs that changed."""
-    rows = event.data.get("providers")
-    if not rows or not isinstance(rows, list):
-        return set()
-    reports = {row["link"]: row for row in rows if isinstance(row, dict) and keeps_limits(PROVIDER, row)}
-    at_s, changed = event.at.timestamp(), set()
+def providers_record(events: Sequence[Event]) -> set[int]:
+    """Store what branch gateways report of their providers, and return the pairs that changed."""
+    reports = [
+        ((event.device_id or 0, row["link"]), row, event.at.timestamp())
+        for event in events
+        for row in listed_rows(PROVIDER, event.data.get("providers"))
+    ]
+    ids = {key: link.id for key, link in known_links(key for key, _, _ in reports).items() if link.is_side_a}
+    changed = set()
     with transaction.atomic():
-        own = WanLink.objects.filter(pair__gateway_a=event.device_id, link__name__in=reports).order_by("pk")
-        for link in own.select_related("link", "pair").select_for_update(of=["self"], no_key=True):
-            old = link.provider_report
-            if at_s < old.get("at_s", 0):
+        own = WanLink.objects.filter(pk__in=ids.values()).order_by("pk").select_for_update(no_key=True)
+        links = {link.pk: link for link in own}
+        for key, row, at_s in reports:
+            if (link := links.get(ids.get(key, 0))) is None or at_s < (old := link.provider_report).get(
+                "at_s", 0
+            ):
                 continue
-            new = {name: reports[link.link.name][name] for name in ("state", *_FLAGS)}
-            new["mtu_bytes"] = reports[link.link.name].get("mtu_bytes")
+            new = {name: row.get(name) for name in ("state", *_FLAGS, "mtu_bytes")}
             if any(old.get(name) != value for name, value in new.items()):
-                changed.add(link.pair)
+                changed.add(link.pair_id)
             since_s = old["since_s"] if new["state"] == old.get("state") else at_s
             link.provider_report = {**new, "since_s": since_s, "at_s": at_s}
-            link.save(update_fields=["provider_report"])
-        announce_pairs(changed)
-    return {pair.pk for pair in changed}
+        rows_update(links.values(), ["provider_report"])
+        announce_pairs(SitePair.objects.filter(pk__in=changed).only("pk"))
+    return changed

@@ -2,7 +2,9 @@
 
 import contextlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from functools import lru_cache
 from math import inf
 from typing import Any, Final
 
@@ -12,18 +14,19 @@ from django.utils import timezone
 from apps.wan.formats.lan_spec import MAX_FORWARDS, MAX_HOSTS, MAX_NETWORKS, MAX_TALKERS, Host
 from apps.wan.models import Standby
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, UsageHour
-from apps.wan.selectors.lan import talkers_sum
-from apps.wan.services.failovers import moment_of
-from apps.wan.services.rows import NAME, rows_of
-from apps.wan.services.samples import is_storable
+from apps.wan.selectors.lan import LIVE_WITHIN, talkers_sum
+from apps.wan.services.reports import moment_of
+from apps.wan.services.rows import NAME, DeviceBatches, DeviceRows, rows_of
+from apps.wan.services.samples import LATE_AT_MOST, is_storable
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs.lan import counts_usage
+from nfvportal.bulk_sql import rows_lock, rows_update
 from nfvportal.events.models import Event
 from nfvportal.inputs.records import address, read_record, write_record
-from nfvportal.inventory.models import Device
+from nfvportal.inventory.desired_states import device_announce
 from nfvportal.lib.checks import whole_of
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Batch, Columns, keeps_limits, number, text
+from nfvportal.southbound.sample_rows import Batch, keeps_limits, number, text
 
 KEPT_PER_HOUR: Final = 200
 KINDS: Final = ("hosts", "destinations")
@@ -51,27 +54,32 @@ USAGE: Final = Batch(
 )
 
 
-def lan_state_record(*, event: Event) -> None:
-    """Store the LAN part of a gateway's state, unless it comes from a site's standby gateway."""
-    data, twin = event.data, event.data.get("twin")
-    if event.device_id is None or (isinstance(twin, dict) and not twin.get("is_active")):
-        return
-    headquarters = data.get("headquarters")
-    is_valid = isinstance(headquarters, dict) and keeps_limits(HEADQUARTERS, headquarters)
-    fields = {
-        "networks": _by_name(NETWORK, data["networks"], MAX_NETWORKS) if "networks" in data else None,
-        "forwards": _by_name(FORWARD, data.get("forwards"), MAX_FORWARDS),
-        "headquarters": {name: data["headquarters"][name] for name in HEADQUARTERS.required}
-        if is_valid
-        else {},
+@transaction.atomic
+def lan_states_record(events: Sequence[Event]) -> None:
+    """Store the LAN part of the states of existing gateways, unless it comes from a site's standby gateway."""
+    newest = {
+        event.device_id or 0: event
+        for event in events
+        if not isinstance(twin := event.data.get("twin"), dict) or twin.get("is_active")
     }
-    rows = LanReport.objects.filter(gateway=event.device_id)
-    if not rows.filter(event_number__lte=event.pk).update(event_number=event.pk, **fields) and any(
-        fields.values()
-    ):
-        with transaction.atomic():
-            if _locked_report(event.device_id):
-                rows.filter(event_number__lte=event.pk).update(event_number=event.pk, **fields)
+    fields = ["event_number", "networks", "forwards", "headquarters"]
+    stored = LanReport.objects.filter(gateway__in=newest).values_list("pk", flat=True)
+    with_lan = {pk for pk, event in newest.items() if any(map(event.data.get, fields))}
+    reports = rows_lock(LanReport.objects.only(*fields), with_lan.union(stored))
+    for gateway_id, report in reports.items():
+        event = newest[gateway_id]
+        data, headquarters = event.data, event.data.get("headquarters")
+        if report.event_number <= event.pk:
+            report.event_number = event.pk
+            report.networks = (
+                _by_name(NETWORK, data["networks"], MAX_NETWORKS) if "networks" in data else None
+            )
+            report.forwards = _by_name(FORWARD, data.get("forwards"), MAX_FORWARDS)
+            is_valid = isinstance(headquarters, dict) and keeps_limits(HEADQUARTERS, headquarters)
+            report.headquarters = {
+                name: data["headquarters"][name] for name in HEADQUARTERS.required if is_valid
+            }
+    rows_update(reports.values(), fields)
 
 
 def _by_name(batch: Batch, value: object, most: int) -> dict[str, dict[str, Any]]:
@@ -81,28 +89,27 @@ def _by_name(batch: Batch, value: object, most: int) -> dict[str, dict[str, Any]
     }
 
 
-def _locked_report(gateway_id: int) -> LanReport | None:
-    locked = LanReport.objects.select_for_update()
-    if (report := locked.filter(gateway=gateway_id).first()) or not Device.objects.filter(
-        pk=gateway_id
-    ).exists():
-        return report
-    return locked.get_or_create(gateway_id=gateway_id)[0]
+@transaction.atomic(savepoint=False)
+def site_reports_ingest(batches: DeviceBatches) -> None:
+    """Take the DHCP leases and the usage of existing gateways, in a constant number of queries."""
+    reports = rows_lock(LanReport.objects.only("leases", "leases_at", "usage_at"), {pk for pk, _ in batches})
+    _leases_store(reports, _recent(LEASES, [each for each in batches if "leases" in each[1]]))
+    if usage := _recent(USAGE, [each for each in batches if "leases" not in each[1]]):
+        _usage_store(reports, usage)
 
 
-@transaction.atomic
-def leases_ingest(*, device_id: int, columns: Columns) -> None:
-    """Take all leases of a site. Its standby gateway gets them if more than their expiry has changed."""
-    for row in _recent(LEASES, columns):
-        report, at = _locked_report(device_id), moment_of(row["at_s"])
-        if report is None or (report.leases_at and at < report.leases_at):
-            return
-        before = {(each["mac"], each["address"], each["name"]) for each in report.leases}
-        report.leases, report.leases_at = sorted(_leases(row), key=lambda each: each["mac"]), at
-        report.save(update_fields=["leases", "leases_at"])
-        is_changed = before != {(each["mac"], each["address"], each["name"]) for each in report.leases}
-        if is_changed and Standby.objects.filter(gateway=device_id).exists():
-            with_standbys_mark([device_id])
+def _leases_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
+    """A site's standby gateway gets the leases if more than their expiry has changed."""
+    changed = set()
+    for device_id, row in rows:
+        report, at = reports[device_id], moment_of(row["at_s"])
+        if report.leases_at is None or at >= report.leases_at:
+            before = {(each["mac"], each["address"], each["name"]) for each in report.leases}
+            report.leases, report.leases_at = sorted(_leases(row), key=lambda each: each["mac"]), at
+            if before != {(each["mac"], each["address"], each["name"]) for each in report.leases}:
+                changed.add(device_id)
+    rows_update({reports[device_id] for device_id, _ in rows}, ["leases", "leases_at"])
+    with_standbys_mark(list(Standby.objects.filter(gateway__in=changed).values_list("gateway", flat=True)))
 
 
 def _leases(row: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
@@ -114,40 +121,63 @@ def _leases(row: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
             yield {"name": "", **write_record(host), "expires_at_s": expires_at_s}
 
 
-@transaction.atomic
-def usage_ingest(*, device_id: int, columns: Columns) -> None:
-    """Take the largest hosts and destinations of some seconds, and add them to their hour."""
-    for row in _recent(USAGE, columns):
-        report, at = _locked_report(device_id), moment_of(row["at_s"])
-        # Read after the lock, so that nothing is stored once counting has been turned off.
-        settings = LanSettings.objects.filter(gateway=device_id).first()
-        has_networks = bool(settings) or LanNetwork.objects.filter(gateway=device_id).exists()
-        if report is None or not counts_usage(settings, has_networks=has_networks):
-            return
-        names = {each["address"]: each["name"] for each in report.leases if each["name"]}
-        names |= dict(
-            DhcpReservation.objects.filter(gateway=device_id).exclude(name="").values_list("address", "name")
-        )
-        talkers = {kind: dict(_talkers(row[kind], names)) for kind in KINDS}
+def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
+    """Take the largest hosts and destinations of some time, and add them to their hour."""
+    # Read after the lock, so that nothing is stored once counting has been turned off.
+    settings = {each.gateway_id: each for each in LanSettings.objects.filter(gateway__in=reports)}
+    with_networks = set(LanNetwork.objects.filter(gateway__in=reports).values_list("gateway", flat=True))
+    names = {pk: {each["address"]: each["name"] for each in report.leases} for pk, report in reports.items()}
+    reserved = DhcpReservation.objects.filter(gateway__in=reports).exclude(name="")
+    for gateway_id, own, name in reserved.values_list("gateway", "address", "name"):
+        names[gateway_id][own] = name
+    stored = UsageHour.objects.filter(gateway__in=reports, hour__in={_hour_of(row) for _, row in rows})
+    hours = {(each.gateway_id, each.hour): each for each in stored}
+    newer = set()
+    for device_id, row in rows:
+        if not counts_usage(settings.get(device_id), has_networks=device_id in with_networks):
+            continue
+        report, at = reports[device_id], moment_of(row["at_s"])
+        talkers = {kind: dict(_talkers(row[kind], names[device_id])) for kind in KINDS}
         if report.usage_at is None or at > report.usage_at:
+            if (
+                report.usage_at
+                and row["interval_s"] < LIVE_WITHIN.total_seconds() < (at - report.usage_at).total_seconds()
+            ):
+                device_announce(device_id)  # the first rates under a lease
             report.usage, report.usage_at = {"interval_s": row["interval_s"], **talkers}, at
-            report.save(update_fields=["usage", "usage_at"])
+            newer.add(report)
         if any(talkers.values()):
-            hour, _ = UsageHour.objects.get_or_create(
-                gateway_id=device_id, hour=at.replace(minute=0, second=0, microsecond=0)
+            hour = hours.setdefault(
+                (device_id, _hour_of(row)), UsageHour(gateway_id=device_id, hour=_hour_of(row))
             )
             for kind in KINDS:
                 setattr(hour, kind, talkers_sum([getattr(hour, kind), talkers[kind]], KEPT_PER_HOUR))
-            hour.save(update_fields=KINDS)
+    rows_update(newer, ["usage", "usage_at"])
+    rows_update([each for each in hours.values() if each.pk], KINDS)
+    UsageHour.objects.bulk_create([each for each in hours.values() if each.pk is None])
+
+
+def _hour_of(row: Mapping[str, Any]) -> datetime:
+    return moment_of(row["at_s"]).replace(minute=0, second=0, microsecond=0)
+
+
+@lru_cache(maxsize=4096)  # most destinations are the same at all sites
+def _address(text: str) -> str:
+    return str(address(4, 6)("", text))
 
 
 def _talkers(items: list[Any], names: Mapping[str, str]) -> Iterator[tuple[str, list[Any]]]:
     for item in items[:MAX_TALKERS]:
         with contextlib.suppress(InvalidInputError, TypeError, ValueError):
             own, down, up = item
-            own = address(4, 6)("", own)
+            own = _address(own)
             yield own, [whole_of("", down, 0, 2**50), whole_of("", up, 0, 2**50), names.get(own, "")]
 
 
-def _recent(batch: Batch, columns: Columns) -> list[dict[str, Any]]:
-    return [row for row in (rows_of(batch, columns) or [])[-1:] if is_storable(row["at_s"], timezone.now())]
+def _recent(batch: Batch, batches: DeviceBatches) -> DeviceRows:
+    rows = (
+        (device_id, row) for device_id, columns in batches for row in (rows_of(batch, columns) or [])[-1:]
+    )
+    return [
+        (device_id, row) for device_id, row in rows if is_storable(row["at_s"], timezone.now(), LATE_AT_MOST)
+    ]

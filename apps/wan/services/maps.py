@@ -1,19 +1,20 @@
 """Maps: the portal's view of which link carries which virtual subnet, and why."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db import transaction
-from django.db.models import prefetch_related_objects
+from django.db.models import Max, prefetch_related_objects
 
 from apps.wan.mapping import home_of, mapping_to_json, planned_map
-from apps.wan.models import MapEpoch, SitePair
-from apps.wan.services.announcements import announce_map
+from apps.wan.models import LinkState, MapEpoch, SitePair
+from apps.wan.services.announcements import announce_maps
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs.gateway import described_pairs
 from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
-from nfvportal.events.services import event_publish
+from nfvportal.events.models import Event
+from nfvportal.events.services import events_publish
 from nfvportal.jobs.each import for_each
 from nfvportal.lib.errors import InvalidInputError
 
@@ -40,19 +41,30 @@ def map_follow(*, pair: SitePair, reason: str) -> None:
         _epoch_start(pair, mapping, reason=reason, actor=GATEWAYS)
 
 
-def maps_compare(pairs: Iterable[SitePair], *, reason: str, task: str) -> None:
-    """Plan pairs anew. Only those whose map would change are locked and written, each for itself.
+def maps_compare(pairs: Iterable[SitePair], reasons: Mapping[int, str], *, reason: str) -> None:
+    """Plan pairs anew, in a constant number of queries. The rows get their new maps.
 
     Args:
         pairs: of ``described_pairs`` with the links' states.
-        task: that asks; an alarm names it when a pair fails.
+        reasons: by pair, where there is a better one than ``reason``.
     """
-
-    def compare(pair: SitePair) -> None:
-        if planned_map(pair) != pair.riding:
-            map_replan(pair_id=pair.pk, reason=reason)
-
-    for_each(pairs, compare, task=task)
+    planned = for_each(pairs, lambda pair: (pair, planned_map(pair)), task="wan.reconcile")
+    if not (due := {pair: mapping for pair, mapping in planned if mapping != pair.riding}):
+        return
+    with transaction.atomic():
+        rows = SitePair.objects.filter(pk__in=[pair.pk for pair in due]).order_by("pk")
+        locked = list(rows.select_for_update(no_key=True).values_list("pk", flat=True))
+        epochs = dict(rows.filter(pk__in=locked).values_list("pk").annotate(Max("epochs__number")))
+        states = set(LinkState.objects.filter(wan_link__pair__in=locked).values_list("pk", "updated_at"))
+        fresh = []
+        for pair, mapping in due.items():
+            read = {(each.pk, each.updated_at) for link in pair.links.all() for each in link.states.all()}
+            if pair.pk in epochs and epochs[pair.pk] == pair.epoch and read <= states:
+                fresh.append(_next_epoch(pair, mapping, reasons.get(pair.pk, reason), GATEWAYS))
+                pair.epoch, pair.riding = fresh[-1].number, mapping
+            else:  # it has changed since it was read
+                map_replan(pair_id=pair.pk, reason=reasons.get(pair.pk, reason))
+        _epochs_start(fresh)
 
 
 @recorded("pair")
@@ -95,16 +107,30 @@ def _locked(pair_id: int) -> SitePair | None:
 
 
 def _epoch_start(pair: SitePair, mapping: dict[str, str], *, reason: str, actor: str) -> MapEpoch:
-    epoch = MapEpoch.objects.create(
+    epoch = _next_epoch(pair, mapping, reason, actor)
+    _epochs_start([epoch])
+    return epoch
+
+
+def _next_epoch(pair: SitePair, mapping: dict[str, str], reason: str, actor: str) -> MapEpoch:
+    return MapEpoch(
         pair=pair, number=(pair.epoch or 0) + 1, mapping=mapping, reason=reason[:200], actor=actor
     )
-    with_standbys_mark([pair.gateway_a_id, pair.gateway_b_id])
-    event_publish(
-        type="wan.map_changed",
-        at_s=epoch.created_at.timestamp(),
-        severity="info",
-        subject=pair.name,
-        data={"number": epoch.number, "mapping": mapping, "reason": epoch.reason, "actor": actor},
+
+
+def _epochs_start(epochs: Sequence[MapEpoch]) -> None:
+    MapEpoch.objects.bulk_create(epochs)
+    with_standbys_mark([pk for each in epochs for pk in (each.pair.gateway_a_id, each.pair.gateway_b_id)])
+    events_publish(
+        [
+            Event(
+                type="wan.map_changed",
+                at=each.created_at,
+                severity="info",
+                subject=each.pair.name,
+                data={name: getattr(each, name) for name in ("number", "mapping", "reason", "actor")},
+            )
+            for each in epochs
+        ]
     )
-    announce_map(epoch)
-    return epoch
+    announce_maps(epochs)

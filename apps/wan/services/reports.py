@@ -5,16 +5,14 @@ A report that breaks a limit is logged and passed over.
 
 import logging
 import re
-from collections.abc import Collection, Mapping
-from datetime import datetime
+from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 from django.db import connection
-from django.db.models import Q
+from django.utils import timezone
 
 from apps.wan.events import LINK_STATES
-from apps.wan.models import WanLink
-from apps.wan.selectors import wan_link_list
 from apps.wan.services.rows import NAME
 from nfvportal.events.models import Event
 from nfvportal.southbound.sample_rows import Batch, keeps_limits, number, text
@@ -91,12 +89,6 @@ def link_states_of(event: Event) -> list[Mapping[str, Any]]:
     return [link for link in told if link["state"] != "unknown" or link["direction"]]
 
 
-def links_of(device_id: int | None, names: Collection[str]) -> dict[str, WanLink]:
-    """Return those of some links that end at a gateway, by name: the only ones of which it may say anything."""
-    at_gateway = Q(pair__gateway_a=device_id) | Q(pair__gateway_b=device_id)
-    return {row.link.name: row for row in wan_link_list().filter(at_gateway, link__name__in=names)}
-
-
 class KnownLink(NamedTuple):
     """A link that ends at a gateway, and what that gateway last said of it: ``None`` when nothing yet."""
 
@@ -106,23 +98,42 @@ class KnownLink(NamedTuple):
     state: str | None
     direction: str | None
     told_at: datetime | None
+    mtu_bytes: int | None
+    pair_id: int
+    peer_id: int
+    has_tunnel: bool
 
 
-def known_links(device_id: int) -> dict[str, KnownLink]:
-    """Return the links that end at a gateway, by name, as its samples need them.
+KnownLinks = Mapping[tuple[int, str], KnownLink]
 
-    It is asked four times a second for each gateway. Django would take ten times as long to write the query.
-    """
+
+def known_links(named: Iterable[tuple[int, str]]) -> KnownLinks:
+    """Return the links that gateways name, by gateway and name, if they end at that gateway. One query."""
+    if not (columns := [list(column) for column in zip(*set(named), strict=True)]):
+        return {}
     with connection.cursor() as cursor:
         cursor.execute(
             """
-            SELECT l.name, w.id, p.name, p.gateway_a_id = %(device)s, s.state, s.direction, s.updated_at
-            FROM wan_sitepair p
-            JOIN wan_wanlink w ON w.pair_id = p.id
-            JOIN inventory_link l ON l.id = w.link_id
-            LEFT JOIN wan_linkstate s ON s.wan_link_id = w.id AND s.device_id = %(device)s
-            WHERE %(device)s IN (p.gateway_a_id, p.gateway_b_id)
+            SELECT n.device, l.name, w.id, p.name, p.gateway_a_id = n.device, s.state, s.direction, s.updated_at,
+                   s.mtu_bytes, p.id, p.gateway_a_id + p.gateway_b_id - n.device, l.tunnel_port IS NOT NULL
+            FROM unnest(%s::bigint[], %s::text[]) AS n (device, name)
+            JOIN inventory_link l ON l.name = n.name
+            JOIN wan_wanlink w ON w.link_id = l.id
+            JOIN wan_sitepair p ON p.id = w.pair_id
+            LEFT JOIN wan_linkstate s ON s.wan_link_id = w.id AND s.device_id = n.device
+            WHERE n.device IN (p.gateway_a_id, p.gateway_b_id)
             """,
-            {"device": device_id},
+            columns,
         )
-        return {name: KnownLink(*values) for name, *values in cursor.fetchall()}
+        return {(device_id, name): KnownLink(*values) for device_id, name, *values in cursor.fetchall()}
+
+
+def listed_rows(batch: Batch, value: object) -> list[dict[str, Any]]:
+    """Return the valid items of a list in a gateway's state."""
+    rows = value if isinstance(value, list) else []
+    return [row for row in rows if isinstance(row, dict) and keeps_limits(batch, row)]
+
+
+def moment_of(at_s: float) -> datetime:
+    """Return when something was that a gateway tells of: not after now, or all that follows would count as older."""
+    return min(datetime.fromtimestamp(at_s, UTC), timezone.now())

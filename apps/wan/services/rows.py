@@ -2,6 +2,7 @@
 
 import math
 import re
+from collections.abc import Sequence
 from typing import Any, Final
 
 from prometheus_client import Counter
@@ -13,6 +14,8 @@ MAX_BPS: Final = 1e13
 MAX_COUNT: Final = 2**31 - 1
 NAME = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _ADDRESS = re.compile(r"[0-9A-Fa-f.:]{2,45}")
+DeviceBatches = Sequence[tuple[int, Columns]]
+DeviceRows = list[tuple[int, dict[str, Any]]]
 
 REFUSED = Counter(
     "nfvportal_wan_rows_refused", "Sample rows rejected because a value is out of range", ["batch"]
@@ -25,6 +28,7 @@ GATEWAY: Final = Batch(
     {"at_s": number(0, math.inf), "link": text(NAME)},
     {
         "state": text(NAME),
+        "interval_s": number(0, 86_400),
         "rtt_ms": number(0, MAX_MS),
         "jitter_ms": number(0, MAX_MS),
         "loss_ratio": number(0, 1),
@@ -33,6 +37,24 @@ GATEWAY: Final = Batch(
         "peer_rx_bps": number(0, MAX_BPS),
         "probe_gap_ms_max": number(0, MAX_MS),
     },
+)
+STATES: Final = Batch("states", {**GATEWAY.required, "new_state": text(NAME)}, {})
+MINUTES: Final = Batch(
+    "minutes",
+    {"since_s": number(0, 2**32), "link": text(NAME), "sample_count": count(1, 2**15 - 1)},
+    {
+        **GATEWAY.optional,
+        **{
+            f"{name}_{end}": GATEWAY.optional[name]
+            for name in ("rtt_ms", "rx_bps", "tx_bps")
+            for end in ("min", "max")
+        },
+    },
+)
+VOLUMES: Final = Batch(
+    "volumes",
+    {"at_s": number(0, 2**32), "link": text(NAME), "name": text(NAME), "sent_bytes": count(0, 2**50)},
+    {},
 )
 HOST: Final = Batch(
     "host",
@@ -95,3 +117,8 @@ TRAFFIC: Final = Batch(
 def rows_of(batch: Batch, columns: Columns) -> list[dict[str, Any]] | None:
     """Return the rows that keep every limit, with a value or ``None`` for each column; ``None``: refused as a whole."""
     return valid_rows(batch, columns, REFUSED.labels(batch.name).inc)
+
+
+def device_rows(batch: Batch, batches: DeviceBatches) -> DeviceRows:
+    """Return the valid rows of many batches, each with its device."""
+    return [(device_id, row) for device_id, columns in batches for row in rows_of(batch, columns) or ()]

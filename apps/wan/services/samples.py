@@ -1,11 +1,7 @@
-"""Samples: daily partitions, COPY in, BRIN index, roll-up by minute and hour, retention by dropping partitions.
-
-Raw tables (see migration 0002):
+"""Fast samples, the newest measurement of each link, and the daily partitions. ``minutes.py`` has the aggregates.
 
 - ``wan_linksample(at, wan_link_id, device_id, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, gap_ms_max)``
-- ``wan_trafficbin(at, device_id, flow, bytes)``, 10 ms bins of the lab's receivers
-- ``wan_linkminute(wan_link_id, minute, ...)``, the roll-up, not partitioned, kept for a month
-- ``wan_linkhour(wan_link_id, hour, ...)``, rolled up from the minutes, kept for 13 months (migration 0006)
+- ``wan_trafficbin(at, device_id, flow, bytes)``, 10 ms bins of receivers
 """
 
 import io
@@ -30,9 +26,14 @@ LINK_COLUMNS = (
 )
 BIN_COLUMNS = ("at", "device_id", "flow", "bytes")
 # Table -> days kept.
-PARTITIONED = {"wan_linksample": 7, "wan_trafficbin": 1}
-# 200 branches with two links each make 18 million minutes a month.
-MINUTES_KEPT, HOURS_KEPT = timedelta(days=32), timedelta(days=397)
+PARTITIONED = {"wan_linksample": 7, "wan_trafficbin": 1, "wan_minutepack": 32}
+# Table -> the index of each new partition. One on the table would have to be built for gigabytes at an upgrade.
+INDEXES = {
+    "wan_linksample": "wan_link_id, at",
+    "wan_trafficbin": "device_id, at",
+    "wan_minutepack": "wan_link_id, hour",
+}
+LATE_AT_MOST = timedelta(days=1)
 DAYS_AHEAD = 2
 CLOCK_SLACK = timedelta(hours=1)
 
@@ -60,10 +61,10 @@ def samples_copy(table: str, columns: Sequence[str], rows: Iterable[Sequence[Any
             cursor.copy_expert(statement, io.StringIO(text))
 
 
-def is_storable(at_s: float, now: datetime) -> bool:
+def is_storable(at_s: float, now: datetime, late_at_most: timedelta = CLOCK_SLACK) -> bool:
     """Whether a sample's time is near enough to ours to have a partition."""
     try:
-        return abs(datetime.fromtimestamp(at_s, UTC) - now) < CLOCK_SLACK
+        return -late_at_most < datetime.fromtimestamp(at_s, UTC) - now < CLOCK_SLACK
     except (ValueError, OverflowError, OSError):
         return False
 
@@ -82,13 +83,20 @@ def partitions_make(today: date) -> None:
     Raises:
         OperationalError: a backup reads the tables; the days ahead leave time to try again.
     """
+    for table in PARTITIONED:
+        days_make(table, [today + timedelta(days=offset) for offset in range(-1, DAYS_AHEAD + 1)])
+
+
+def days_make(table: str, days: Iterable[date]) -> None:
+    """Make the missing ones of some partitions. Raises like ``partitions_make``."""
     with _altering() as cursor:
-        for table in PARTITIONED:
-            for offset in range(-1, DAYS_AHEAD + 1):
-                day = today + timedelta(days=offset)
+        for day in days:
+            cursor.execute("SELECT to_regclass(%s) IS NULL", [name := f"{table}_{day:%Y%m%d}"])
+            if cursor.fetchone() == (True,):
                 cursor.execute(
-                    f"CREATE TABLE IF NOT EXISTS {table}_{day:%Y%m%d} PARTITION OF {table} "
-                    f"FOR VALUES FROM ('{day}') TO ('{day + timedelta(days=1)}')"
+                    f"CREATE TABLE IF NOT EXISTS {name} PARTITION OF {table} "
+                    f"FOR VALUES FROM ('{day}') TO ('{day + timedelta(days=1)}'); "
+                    f"CREATE INDEX IF NOT EXISTS {name}_key ON {name} ({INDEXES[table]})"
                 )
 
 
@@ -110,83 +118,29 @@ def partitions_drop(today: date) -> list[str]:
     return dropped
 
 
-def minutes_roll_up(since: datetime) -> None:
-    """Write one row per link and minute from ``since`` on; repeating it gives the same rows."""
-    with connection.cursor() as cursor:
-        cursor.execute(
-            """
-            INSERT INTO wan_linkminute
-                (wan_link_id, minute, rtt_ms_avg, rtt_ms_max, loss_ratio_avg, rx_bps_avg, tx_bps_avg, sample_count)
-            SELECT s.wan_link_id, date_trunc('minute', s.at), avg(s.rtt_ms), max(s.rtt_ms), avg(s.loss_ratio),
-                   avg(s.rx_bps), avg(s.tx_bps), count(*)
-            FROM wan_linksample s
-            JOIN wan_wanlink w ON w.id = s.wan_link_id
-            JOIN wan_sitepair p ON p.id = w.pair_id AND p.gateway_a_id = s.device_id
-            WHERE s.at >= date_trunc('minute', %s::timestamptz)
-            GROUP BY 1, 2
-            ON CONFLICT (wan_link_id, minute) DO UPDATE SET
-                rtt_ms_avg = excluded.rtt_ms_avg, rtt_ms_max = excluded.rtt_ms_max,
-                loss_ratio_avg = excluded.loss_ratio_avg, rx_bps_avg = excluded.rx_bps_avg,
-                tx_bps_avg = excluded.tx_bps_avg, sample_count = excluded.sample_count
-            """,
-            [since],
-        )
-
-
-def hours_roll_up(since: datetime) -> None:
-    """Write one row per link and hour from ``since`` on; repeating it gives the same rows."""
-    with connection.cursor() as cursor:
-        # Link by link, so that each is found by its key: the table has no index on time alone.
-        cursor.execute(
-            """
-            INSERT INTO wan_linkhour
-                (wan_link_id, hour, rtt_ms_avg, rtt_ms_max, loss_ratio_avg, rx_bps_avg, tx_bps_avg, busiest_bps,
-                 minute_count, heard_count)
-            SELECT w.id, m.* FROM wan_wanlink w CROSS JOIN LATERAL (
-                SELECT date_trunc('hour', minute), avg(rtt_ms_avg), max(rtt_ms_max), avg(loss_ratio_avg),
-                       avg(rx_bps_avg), avg(tx_bps_avg), max(greatest(rx_bps_avg, tx_bps_avg)), count(*),
-                       count(rtt_ms_avg)
-                FROM wan_linkminute
-                WHERE wan_link_id = w.id AND minute >= date_trunc('hour', %s::timestamptz)
-                GROUP BY 1
-            ) m
-            ON CONFLICT (wan_link_id, hour) DO UPDATE SET
-                rtt_ms_avg = excluded.rtt_ms_avg, rtt_ms_max = excluded.rtt_ms_max,
-                loss_ratio_avg = excluded.loss_ratio_avg, rx_bps_avg = excluded.rx_bps_avg,
-                tx_bps_avg = excluded.tx_bps_avg, busiest_bps = excluded.busiest_bps,
-                minute_count = excluded.minute_count, heard_count = excluded.heard_count
-            """,
-            [since],
-        )
-
-
-def rolled_up_drop(now: datetime) -> None:
-    """Delete minutes and hours past their retention."""
-    with connection.cursor() as cursor:
-        cursor.execute("DELETE FROM wan_linkminute WHERE minute < %s", [now - MINUTES_KEPT])
-        cursor.execute("DELETE FROM wan_linkhour WHERE hour < %s", [now - HOURS_KEPT])
-
-
-def latest_set(rows: Iterable[Sequence[Any]]) -> None:
-    """Replace the newest measurements of links, in one statement; an older one changes nothing.
+def latest_set(rows: Iterable[Sequence[Any]]) -> set[int]:
+    """Replace the newest measurements of links, in one statement; return the links that had no newer one.
 
     Args:
-        rows: wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps; each link once.
+        rows: wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps, interval_s; each link once.
     """
     columns = [list(column) for column in zip(*rows, strict=True)]
     if not columns:
-        return
+        return set()
     with connection.cursor() as cursor:
         cursor.execute(
             """
-            INSERT INTO wan_linklatest (wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps)
+            INSERT INTO wan_linklatest
+                (wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps, interval_s)
             SELECT * FROM unnest(%s::bigint[], %s::timestamptz[], %s::float8[], %s::float8[], %s::float8[],
-                                 %s::float8[], %s::float8[], %s::float8[])
+                                 %s::float8[], %s::float8[], %s::float8[], %s::float8[]) ORDER BY 1
             ON CONFLICT (wan_link_id) DO UPDATE SET
                 at = excluded.at, rtt_ms = excluded.rtt_ms, jitter_ms = excluded.jitter_ms,
                 loss_ratio = excluded.loss_ratio, rx_bps = excluded.rx_bps, tx_bps = excluded.tx_bps,
-                peer_rx_bps = excluded.peer_rx_bps
+                peer_rx_bps = excluded.peer_rx_bps, interval_s = excluded.interval_s
             WHERE wan_linklatest.at < excluded.at
+            RETURNING wan_link_id
             """,
             columns,
         )
+        return {pk for (pk,) in cursor.fetchall()}

@@ -1,59 +1,66 @@
-"""What agents measure: into partitions, into the newest row per link, onto the live stream."""
+"""Sorts what agents measure by kind, and stores the kinds that have no module of their own."""
 
-from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+from functools import partial
 from operator import itemgetter
 from typing import Any
 
 from django.utils import timezone
 
-from apps.wan.events import LINK_STATES, LinkMeasurement
 from apps.wan.models import ClassRates, HostSubflows, ProxyUse, SitePair
-from apps.wan.selectors import arrivals_of, busier_bps, proxy_data
+from apps.wan.selectors import arrivals_of, proxy_data
+from apps.wan.selectors.ownership import gateway_ids
 from apps.wan.services.announcements import (
     announce_classes,
-    announce_measurements,
     announce_proxy,
     announce_subflows,
 )
 from apps.wan.services.classes import volumes_add
-from apps.wan.services.failovers import LinkWord, moment_of, states_take
-from apps.wan.services.reports import KnownLink, known_links
-from apps.wan.services.rows import ARRIVALS, CLASSES, GATEWAY, HOST, PROXY, TRAFFIC, rows_of
-from apps.wan.services.samples import BIN_COLUMNS, LINK_COLUMNS, is_storable, latest_set, samples_copy
+from apps.wan.services.lan_reports import site_reports_ingest
+from apps.wan.services.link_samples import link_batches_ingest
+from apps.wan.services.reports import known_links, moment_of
+from apps.wan.services.reservation_reports import reservation_samples_ingest
+from apps.wan.services.rows import (
+    ARRIVALS,
+    CLASSES,
+    HOST,
+    PROXY,
+    TRAFFIC,
+    VOLUMES,
+    DeviceBatches,
+    device_rows,
+    rows_of,
+)
+from apps.wan.services.samples import BIN_COLUMNS, is_storable, samples_copy
+from apps.wan.services.subflow_links import subflow_links_ingest
 from nfvportal.inventory.models import Device
 from nfvportal.southbound.sample_rows import Columns
 
-# An event tells a change of state at once; samples only mend what an event failed to tell.
-STATE_PATIENCE = timedelta(seconds=3)
+_Ingest = Callable[[DeviceBatches], None]
 
 
-def gateway_samples_ingest(*, device_id: int, columns: Columns) -> int:
-    """Take one batch of a gateway's link samples; return how many rows were stored: those of side ``a``.
+def gateway_batches_ingest(batches: DeviceBatches) -> None:
+    """Take the samples and summaries of many gateways, kind by kind."""
+    gateway_of = gateway_ids({device_id for device_id, _ in batches})
+    # Always in the same order, so that two workers take their locks alike.
+    by_function: dict[_Ingest, list[tuple[int, Columns]]] = {
+        each: [] for each in (*_BY_COLUMN.values(), link_batches_ingest)
+    }
+    for device_id, columns in batches:
+        if device_id in gateway_of:
+            function = next(
+                (each for column, each in _BY_COLUMN.items() if column in columns), link_batches_ingest
+            )
+            by_function[function].append((gateway_of[device_id], columns))
+    for function, own in by_function.items():
+        if own:
+            function(own)
 
-    Side ``b`` measures the same links; only the states that it tells count. Rows of links that do not end at the
-    gateway, with times far from ours or values beyond their limits are left out.
-    """
-    links, now = known_links(device_id), timezone.now()
-    rows = [
-        row
-        for row in rows_of(GATEWAY, columns) or ()
-        if row["link"] in links and is_storable(row["at_s"], now)
-    ]
-    measures = ("rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps", "probe_gap_ms_max")
-    stored = [
-        (_stamp(row["at_s"]), links[row["link"]].id, device_id, *(row[name] for name in measures))
-        for row in rows
-        if links[row["link"]].is_side_a
-    ]
-    samples_copy("wan_linksample", LINK_COLUMNS, stored)
-    newest = {row["link"]: row for row in sorted(rows, key=itemgetter("at_s"))}
-    seen = [(links[name], row) for name, row in newest.items()]
-    _latest_set([(link, row) for link, row in seen if link.is_side_a])
-    words = {row["link"]: word for link, row in seen if (word := _word_missed(link, row))}
-    if words:
-        states_take(device_id=device_id, words=words)
-    return len(stored)
+
+def _one_by_one(function: Callable[..., object], batches: DeviceBatches) -> None:
+    for device_id, columns in sorted(batches, key=itemgetter(0)):
+        function(device_id=device_id, columns=columns)
 
 
 def proxy_samples_ingest(*, device_id: int, columns: Columns) -> None:
@@ -71,47 +78,25 @@ def proxy_samples_ingest(*, device_id: int, columns: Columns) -> None:
             announce_proxy(pair)
 
 
-def class_samples_ingest(*, device_id: int, columns: Columns) -> None:
-    """Take what the classes of traffic of a gateway's site pairs send; tell whoever looks at one of them."""
+def class_samples_ingest(batches: DeviceBatches) -> None:
+    """Take what the classes of traffic send, or have sent in a minute; tell whoever looks at one of them."""
     now = timezone.now()
-    rows = [row for row in rows_of(CLASSES, columns) or () if is_storable(row["at_s"], now)]
-    if rows and Device.objects.filter(pk=device_id).exists():
-        values = {"at": moment_of(max(row["at_s"] for row in rows)), "rates": rows}
-        ClassRates.objects.update_or_create(device_id=device_id, defaults=values)
-        volumes_add(device_id=device_id, rows=rows)
-        announce_classes(device_id, {row["pair"] for row in rows})
-
-
-def _latest_set(seen: list[tuple[KnownLink, Mapping[str, Any]]]) -> None:
-    """Store and tell the newest measurement of each link."""
-    measures = ("rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps", "peer_rx_bps")
-    latest_set((link.id, _stamp(row["at_s"]), *(row[name] for name in measures)) for link, row in seen)
-    measured = []
-    for link, row in seen:
-        measurement: LinkMeasurement = {
-            "name": row["link"],
-            "at_s": row["at_s"],
-            "goodput_bps": busier_bps(row["rx_bps"], row["tx_bps"]),
-            "rx_bps": row["rx_bps"],
-            "tx_bps": row["tx_bps"],
-            "rtt_ms": row["rtt_ms"],
-            "jitter_ms": row["jitter_ms"],
-            "loss_ratio": row["loss_ratio"],
-        }
-        measured.append((link.pair, link.id, measurement))
-    announce_measurements(measured)
-
-
-def _word_missed(link: KnownLink, row: Mapping[str, Any]) -> LinkWord | None:
-    """Return the state that a sample tells when no event told it for some time."""
-    told, at = row["state"], datetime.fromtimestamp(row["at_s"], UTC)
-    if told not in LINK_STATES or told == (link.state or "unknown"):
-        return None
-    is_hold_down = told == "hold_down" and link.state == "down"
-    if link.told_at is not None and not is_hold_down and at - link.told_at < STATE_PATIENCE:
-        return None
-    direction = link.direction or "" if told in ("down", "hold_down") else ""
-    return LinkWord(told, direction, moment_of(row["at_s"]))
+    volumes = device_rows(VOLUMES, [each for each in batches if "dropped_count" not in each[1]])
+    rates: dict[int, ClassRates] = {}
+    for batch in (each for each in batches if "dropped_count" in each[1]):
+        if rows := [row for _, row in device_rows(CLASSES, [batch]) if is_storable(row["at_s"], now)]:
+            at = moment_of(max(row["at_s"] for row in rows))
+            rates[batch[0]] = ClassRates(device_id=batch[0], at=at, rates=rows)
+            volumes += [(batch[0], row) for row in rows]
+    ClassRates.objects.bulk_create(
+        [rates[pk] for pk in sorted(rates)],
+        update_conflicts=True,
+        unique_fields=["device"],
+        update_fields=["at", "rates"],
+    )
+    volumes_add(volumes)
+    for device_id, each in rates.items():
+        announce_classes(device_id, {row["pair"] for row in each.rates})
 
 
 def host_samples_ingest(*, device_id: int, columns: Columns) -> None:
@@ -151,9 +136,10 @@ def traffic_samples_ingest(*, device_id: int, columns: Columns) -> int:
     return len(rows)
 
 
-def arrivals_ingest(*, device_id: int, columns: Columns) -> None:
-    """Take what arrived at a gateway around a failover, in bins: ``failover_measure`` works out what it cost."""
-    links, now = known_links(device_id), timezone.now()
+def arrivals_ingest(batches: DeviceBatches) -> None:
+    """Take what arrived at gateways around a failover, in bins: ``failover_measure`` works out what it cost."""
+    told, now = device_rows(ARRIVALS, batches), timezone.now()
+    links = known_links((device_id, row["link"]) for device_id, row in told)
     rows = [
         (
             _stamp(row["at_s"]),
@@ -161,8 +147,8 @@ def arrivals_ingest(*, device_id: int, columns: Columns) -> None:
             f"{arrivals_of(row['link'])}{device_id}:{row['cut_at_s']}",
             row["bytes"],
         )
-        for row in rows_of(ARRIVALS, columns) or ()
-        if row["link"] in links and is_storable(row["at_s"], now)
+        for device_id, row in told
+        if (device_id, row["link"]) in links and is_storable(row["at_s"], now)
     ]
     samples_copy("wan_trafficbin", BIN_COLUMNS, rows)
 
@@ -173,3 +159,16 @@ def _stamp(at_s: float) -> str:
 
 def _identity(flow: Mapping[str, Any]) -> tuple[Any, ...]:
     return flow["token"], flow["local"], flow["remote"], flow["index"]
+
+
+# A column that only one kind of a gateway's batches has -> what takes them. Those about links have none of these.
+_BY_COLUMN: dict[str, _Ingest] = {
+    "reservation": partial(_one_by_one, reservation_samples_ingest),  # first: it also counts drops and bytes
+    "connection_count": partial(_one_by_one, proxy_samples_ingest),
+    "dropped_count": class_samples_ingest,
+    "sent_bytes": class_samples_ingest,
+    "cut_at_s": arrivals_ingest,
+    "wan_link": partial(_one_by_one, subflow_links_ingest),
+    "leases": site_reports_ingest,
+    "destinations": site_reports_ingest,
+}

@@ -4,6 +4,7 @@ import re
 import secrets
 import time
 from base64 import b64encode
+from collections.abc import Sequence
 from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -12,10 +13,8 @@ from django.db import transaction
 from django.db.models import Q
 
 from apps.wan.models import SitePair, Standby, TunnelEnd
-from apps.wan.selectors import wan_link_list
-from apps.wan.services.announcements import announce_links
-from apps.wan.services.failovers import moment_of
-from apps.wan.services.reports import MAX_AT_S, links_of
+from apps.wan.services.announcements import LinkChange, announce_links
+from apps.wan.services.reports import MAX_AT_S, known_links, listed_rows, moment_of
 from apps.wan.services.rows import NAME
 from apps.wan.services.site_routes import with_peers_mark
 from apps.wan.services.standbys import with_standbys_mark
@@ -23,7 +22,7 @@ from nfvportal.accounts.sealing import seal
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device
 from nfvportal.lib.probe_codec import KEY_BYTES
-from nfvportal.southbound.sample_rows import Batch, keeps_limits, number, text
+from nfvportal.southbound.sample_rows import Batch, number, text
 
 TUNNEL: Final = Batch(
     "tunnel",
@@ -39,45 +38,43 @@ TUNNEL: Final = Batch(
 TOLD: Final = ("public_key", "is_up", "endpoint", "handshake_at")
 
 
-def tunnels_take(*, event: Event) -> None:
-    """Take over what a gateway says of its tunnels; gateways at the other ends get a key that is new.
+def tunnels_take(events: Sequence[Event]) -> None:
+    """Take over what gateways say of their tunnels; gateways at the other ends get a key that is new.
 
     Complexity: a constant number of queries.
     """
-    told = event.data.get("tunnels")
-    rows = (
-        [row for row in told if isinstance(row, dict) and keeps_limits(TUNNEL, row)]
-        if isinstance(told, list)
-        else []
+    rows = {
+        (event.device_id or 0, row["link"]): (row, event)
+        for event in events
+        for row in listed_rows(TUNNEL, event.data.get("tunnels"))
+    }
+    if not (links := {key: link for key, link in known_links(rows).items() if link.has_tunnel}):
+        return
+    ends = TunnelEnd.objects.filter(wan_link__in=[link.id for link in links.values()])
+    stored = {each[:2]: each[2:] for each in ends.values_list("wan_link", "device", *TOLD)}
+    rotated = dict(
+        Device.objects.filter(pk__in={pk for pk, _ in links}).values_list("pk", "token_rotated_at")
     )
-    if event.device_id is None or not rows:
-        return
-    links = links_of(event.device_id, [row["link"] for row in rows])
     changed, keyed = {}, set()
-    for row in rows:
-        link = links.get(row["link"])
-        if link is None or link.link.tunnel_port is None:
-            continue
+    for (device_id, name), link in sorted(links.items()):
+        (row, event), before = rows[device_id, name], stored.get((link.id, device_id))
         shaken_at = moment_of(row["handshake_at_s"]) if row["handshake_at_s"] else None
-        end = TunnelEnd(
-            wan_link=link, device_id=event.device_id, public_key=row["public_key"], is_up=row["is_up"],
-            endpoint=row["endpoint"], handshake_at=shaken_at,
-        )  # fmt: skip
-        before = next((each for each in link.tunnel_ends.all() if each.device_id == event.device_id), None)
-        if before is None or any(getattr(before, name) != getattr(end, name) for name in TOLD):
-            changed[link.pk] = end
-        if before is None or before.public_key != end.public_key:
-            keyed |= {link.pair.gateway_a_id, link.pair.gateway_b_id} - {event.device_id}
-    # A report that was still queued must not bring back the key of a revoked machine.
-    if keyed and Device.objects.filter(pk=event.device_id, token_rotated_at__gt=event.created_at).exists():
-        return
+        told = row["public_key"], row["is_up"], row["endpoint"], shaken_at
+        if before is None or before[0] != row["public_key"]:
+            # A report that was still queued must not bring back the key of a revoked machine.
+            if (rotated.get(device_id) or event.created_at) > event.created_at:
+                continue
+            keyed.add(link.peer_id)
+        if before != told:
+            changed[link] = TunnelEnd(
+                wan_link_id=link.id, device_id=device_id, **dict(zip(TOLD, told, strict=True))
+            )
     with transaction.atomic():
-        ends = [changed[pk] for pk in sorted(changed)]
         TunnelEnd.objects.bulk_create(
-            ends, update_conflicts=True, unique_fields=("wan_link", "device"), update_fields=TOLD
+            changed.values(), update_conflicts=True, unique_fields=("wan_link", "device"), update_fields=TOLD
         )
         with_standbys_mark(keyed)
-        announce_links(dict.fromkeys(wan_link_list().filter(pk__in=changed)))
+        announce_links([LinkChange(link) for link in changed])
 
 
 def gateway_revoke(device: Device) -> None:

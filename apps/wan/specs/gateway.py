@@ -18,6 +18,7 @@ from django.db.models import Count, OuterRef, Prefetch, Q, QuerySet, Subquery
 from django.template.defaultfilters import pluralize
 
 from apps.wan.engine.addresses import bypassed_ports, is_port, of_version, parse_shared
+from apps.wan.engine.class_limits import parse_limit
 from apps.wan.engine.lan_values import is_proxy_subnet
 from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
 from apps.wan.formats.gateway_spec import (
@@ -257,6 +258,7 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
         bool(of_version(6, (row.prefix for row in subnets))),
     )
     probed = max(counts[pair.gateway_a_id], counts[pair.gateway_b_id])
+    limits = [parse_limit("class_limits", text) for text in pair.class_limits if side == "a"]
     return PairSpec(
         number=pair.pk,
         name=pair.name,
@@ -290,6 +292,9 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
         drained=frozenset(drained_of(links)),
         has_disjoint_paths=pair.has_disjoint_paths,
         name_servers=tuple(pair.name_servers) if side == "a" else (),
+        has_fast_samples=pair.has_fast_samples,
+        rtt_limits_ms=tuple(sorted({each.most for each in limits if each.unit == "ms"})),
+        loss_limits=tuple(sorted({each.most / 100 for each in limits if each.unit == "%"})),
         rank=pair.headquarters_rank,
         served_prefixes=tuple(pair.remote_prefixes) if side == "b" and pair.headquarters_rank else (),
     )
@@ -447,4 +452,4 @@ def _address(text: str) -> Address:
 
 def ipv4_of(interface: Interface) -> list[IPv4Interface]:
     """Return an interface's IPv4 addresses."""
-    return [IPv4Interface(address) for address in of_version(4, interface.addresses)]
+    return [address for address in addresses_of(interface) if isinstance(address, IPv4Interface)]

@@ -19,11 +19,13 @@ export class GoodputHistory {
     this.series.clear();
   }
 
-  add(link, atS, bps) {
+  add(link, atS, bps, intervalS = 0) {
     if (typeof bps !== "number" || typeof atS !== "number") return;
     let points = this.series.get(link);
     if (!points) this.series.set(link, (points = new Map()));
     points.set(Math.floor(atS), bps);
+    // A measurement also stands for the seconds that it covers.
+    for (let second = Math.floor(atS) - 1; second > atS - intervalS - 1 && intervalS > 1 && !points.has(second); second--) points.set(second, bps);
     if (points.size > WINDOW_S + 60) {
       const oldest = Math.floor(atS) - WINDOW_S - 2;
       for (const second of points.keys()) if (second < oldest) points.delete(second);

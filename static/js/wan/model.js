@@ -3,7 +3,9 @@
 import { moment } from "../format.js";
 import { agentOf, throughput } from "./words.js";
 
-export const STALE_AFTER_S = 3; // the gateways measure four times a second
+const STALE_AFTER_S = 3;
+/** When a link's next measurement is overdue. It may be a fast sample or the summary of a minute. */
+export const staleAfterS = (row) => STALE_AFTER_S + 2 * Math.max(row.interval_s ?? 0, row.metering?.probe_interval_s ?? 0);
 const FAILOVER_LIMIT = 50;
 
 const valueOr = (value, otherwise = null) => (value === undefined ? otherwise : value);
@@ -55,7 +57,11 @@ export class WanModel {
     this.agents = new Map((data.agents ?? []).map((row) => [row.device, agentOf(row)]));
     this.failovers = (data.failovers ?? []).map(failoverOf);
     this.history.clear();
-    for (const row of data.goodput ?? []) this.history.add(row.link, row.at_s, row.bps);
+    this.takeGoodput(data);
+  }
+
+  takeGoodput(data) {
+    for (const row of data.goodput ?? []) this.history.add(row.link, row.at_s, row.bps, this.linkRows.get(row.link)?.interval_s);
   }
 
   /** What people entered, and where the pair stands; a measurement that is held is newer than what comes along. */
@@ -83,6 +89,7 @@ export class WanModel {
       return null;
     }
     this.takeParts(data);
+    this.takeGoodput(data);
     if (data.link) this.mergeLink(data.link);
     this.takeMap(data.map);
     if (data.agent) this.agents.set(data.agent.device, agentOf(data.agent));
@@ -96,7 +103,7 @@ export class WanModel {
 
   takeMeasurement(row, atS) {
     this.mergeLink(row);
-    this.history.add(row.name, row.at_s ?? atS, row.goodput_bps);
+    this.history.add(row.name, row.at_s ?? atS, row.goodput_bps, row.interval_s);
   }
 
   mergeFailover(failover) {
@@ -150,7 +157,7 @@ export class WanModel {
       jitterMs: valueOr(row.jitter_ms),
       lossRatio: valueOr(row.loss_ratio),
       measuredAtS: valueOr(row.at_s),
-      isStale: !row.at_s || nowS - row.at_s > STALE_AFTER_S + 2 * (row.metering?.probe_interval_s ?? 0),
+      isStale: !row.at_s || nowS - row.at_s > staleAfterS(row),
       metering: row.metering ?? null,
       drain: row.drain ?? null,
       fault: row.fault ?? "",
@@ -163,7 +170,7 @@ export class WanModel {
   }
 }
 
-const MEASURED = ["at_s", "goodput_bps", "rx_bps", "tx_bps", "rtt_ms", "jitter_ms", "loss_ratio"];
+const MEASURED = ["at_s", "interval_s", "goodput_bps", "rx_bps", "tx_bps", "rtt_ms", "jitter_ms", "loss_ratio"];
 const measurementOf = (row) => (row?.at_s ? Object.fromEntries(MEASURED.map((name) => [name, row[name]])) : {});
 
 // A subflow's RTT is left out: TCP updates it only while that end sends, so it can contradict the link's.

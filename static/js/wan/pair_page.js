@@ -12,7 +12,7 @@ import { announceWords, latestWords, showFailoverChart, showFailoverTable } from
 import { GoodputChart, GoodputHistory } from "./goodput.js";
 import { showInternet } from "./internet.js";
 import { showMap } from "./map_picture.js";
-import { STALE_AFTER_S, WanModel } from "./model.js";
+import { staleAfterS, WanModel } from "./model.js";
 import { openProxySwitch, showProxy } from "./proxy.js";
 import { openReservations } from "./reservations.js";
 import { pairWords } from "./words.js";
@@ -61,7 +61,7 @@ const actions = canOperate ? { toggleDrain, toggleFault: options.hasLab === "tru
 
 /** The one line an operator reads first. What is not fresh never looks well. */
 function showVerdict(links, nowS, streamStale) {
-  const { state, chip, words } = pairWords(model.pairNow, model.agents, nowS, STALE_AFTER_S);
+  const { state, chip, words } = pairWords(model.pairNow, model.agents, nowS, Math.max(0, ...model.pairNow.links.map(staleAfterS)));
   const verdict = find("#verdict");
   const isOld = streamStale || state === "stale";
   setData(verdict, "state", isOld ? "unknown" : state === "unknown" ? "degraded" : state);

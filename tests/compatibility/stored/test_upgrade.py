@@ -233,7 +233,7 @@ def test_no_device_is_left_without_its_configuration(release, upgrade, upgraded)
     assert len(configured) > 10
     for (device_id, role), old_revision in configured.items():
         held_roles_note(device_id, [role])
-        sent = {name: (revision, spec) for name, revision, spec in desired_frames(device_id, {})}
+        sent = {name: (revision, spec) for name, revision, spec in desired_frames([(device_id, {})])[0]}
         assert role in sent, (device_id, role)
         assert sent[role][1], f"{role} is withdrawn from device {device_id}"
         assert sent[role][0] >= old_revision

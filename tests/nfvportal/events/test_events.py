@@ -1,7 +1,7 @@
 """The event log as outbox: stored once, dispatched at least once, kept within its limits."""
 
 import json
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -120,5 +120,4 @@ def test_snapshot_holds_the_newest_and_agrees_with_the_list() -> None:
 
 @given(st.floats(allow_nan=False, allow_infinity=False))
 def test_any_clock_of_a_device_becomes_a_moment(at_s: float) -> None:
-    now = datetime.now(UTC)
-    assert services._moment(at_s, now).tzinfo is not None
+    assert services.event_moment(at_s).tzinfo is not None

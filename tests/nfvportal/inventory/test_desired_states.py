@@ -21,7 +21,7 @@ from nfvportal.inventory.desired_states import (
 )
 from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Site
 from nfvportal.inventory.services import entity_delete, entity_save
-from nfvportal.inventory.sessions import device_online
+from nfvportal.inventory.sessions import devices_online
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plugins import AgentRole
 from nfvportal.southbound.session import GoOnline
@@ -116,7 +116,7 @@ def test_a_spec_beyond_the_limit_is_refused_where_it_is_stored(monkeypatch: pyte
     (answer,) = answers_of([device.pk])
     assert (answer.word, answer.revision) == ("incomplete", 0)
     assert "the limit is 40" in answer.reason
-    assert desired_frames(device.pk, {}) == []
+    assert desired_frames([(device.pk, {})]) == [[]]
 
 
 @pytest.mark.django_db(transaction=True)
@@ -174,11 +174,11 @@ class Agent:
         """Say hello, and forget nothing."""
         self.known = {}
         hello = GoOnline("1", "boot", {}, 2, device.name, tuple(sorted(self.held)))
-        device_online(device_id=device.pk, session_id="s", hello=hello)
+        devices_online([(device.pk, "s", hello)])
 
     def listen(self, device: Device) -> None:
         """Take what the portal has for it, and answer."""
-        for role, revision, spec in desired_frames(device.pk, self.known):
+        for role, revision, spec in desired_frames([(device.pk, self.known)])[0]:
             self.known[role] = revision
             self.held[role] = spec
             if spec is None:

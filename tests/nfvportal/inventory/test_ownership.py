@@ -19,7 +19,7 @@ from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import Device, Site
 from nfvportal.inventory.ownership import owned_rows
 from nfvportal.inventory.samples import samples_ingest
-from nfvportal.inventory.sessions import agent_event_store
+from nfvportal.inventory.sessions import Delivery, agent_events_store
 from nfvportal.plugins import AppManifest, EventType
 from nfvportal.plugins.registry import registry
 from tests.support.automation import agent_reports, deliver, shipped_rule_enable
@@ -102,7 +102,7 @@ def send(device, role, event, data):
         "boot_id": uuid.uuid4().hex,
         "id": 1,
     }
-    agent_event_store(device_id=row.pk, device_name=device, frame=frame, offset_s=0)
+    agent_events_store([Delivery(row.pk, device, [frame], 0)])
 
 
 def react():

@@ -89,8 +89,8 @@ def test_one_devices_trouble_is_nobody_elses(monkeypatch: pytest.MonkeyPatch) ->
         del columns
         taken.append(10 // device_id)
 
-    monkeypatch.setitem(app.tasks, "wan.ingest_gateway_samples", SimpleNamespace(run=take))
-    samples_ingest([("wan.gateway", device_id, COLUMNS) for device_id in (0, 1, 2)])
+    monkeypatch.setitem(app.tasks, "wan.ingest_host_samples", SimpleNamespace(run=take))
+    samples_ingest([("wan.host", device_id, COLUMNS) for device_id in (0, 1, 2)])
     assert taken == [10, 5]
 
 

@@ -104,7 +104,7 @@ def test_a_second_outage_is_news_while_something_else_keeps_the_first_one_open(n
     night.pass_(5 * 86_400, every_s=3600)
     report("ulm", "test.cut", "provider Telco")
     night.pass_(1200, every_s=30)
-    first = ("opened", "bonn and ulm lost every line (provider Telco)")
+    first = ("opened", "Provider Telco: bonn and ulm lost every line")
     assert (night.told(), night.told("boss")) == ([first, ULM_AGAIN], [ULM_AGAIN])
 
 
@@ -117,7 +117,7 @@ def test_what_shares_a_provider_is_one_message_though_it_falls_over_minutes(nigh
     report("kiel", "test.down", "provider Other")
     night.pass_(600)
     assert night.told() == [
-        ("opened", "bonn, trier and ulm lost every line (provider Telco)"),
+        ("opened", "Provider Telco: bonn, trier and ulm lost every line"),
         ("opened", "kiel lost a line (provider Other)"),
     ]
 
@@ -140,7 +140,7 @@ def test_an_incident_that_grows_is_news_now_and_then_and_at_once_when_it_is_wors
         night.pass_(20)
     assert len(night.told()) == 1
     night.pass_(200)
-    assert night.told()[1:] == [("grown", "b0, b1, b2, b3, b4, b5 and ulm lost a line (provider Telco)")]
+    assert night.told()[1:] == [("grown", "Provider Telco: b0, b1, b2, b3, b4, b5 and ulm lost a line")]
     report("ulm", "test.cut", "provider Telco")
     night.pass_(10)
     assert [what for what, _ in night.told()] == ["opened", "grown", "grown"]

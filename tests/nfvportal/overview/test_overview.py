@@ -80,7 +80,7 @@ def test_an_outage_names_sites_and_causes() -> None:
     provider, cluster = shown["problems"]  # the second is acknowledged
     assert (provider.count, cluster.count) == (4, 1)
     assert all(
-        word in provider.summary for word in ("Lyon lost", "Nice and Paris lost", "(provider Nordlink)")
+        word in provider.summary for word in ("Lyon lost", "Nice and Paris lost", "Provider Nordlink: ")
     )
     assert [site.state for site in shown["sites"]] == ["down", "offline", "degraded", "degraded", "up"]
     rows = {

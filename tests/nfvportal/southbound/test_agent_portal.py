@@ -216,7 +216,7 @@ async def test_interface_reports_and_retries(server: WebServer, token: str) -> N
             {"type": "applied", "role": "test.echo", "revision": 1, "ok": False, "error": wire.ROLLED_BACK},
         )
         await _applied(1)
-        assert await in_database(lambda: _device().interfaces.get().addresses) == ["10.0.0.2/24"]
+        await eventually(lambda: in_database(lambda: _device().interfaces.get().addresses == ["10.0.0.2/24"]))
         await in_database(lambda: device_change_retry(device=_device(), actor=None))
         assert [(await _answer(socket))["type"] for _ in range(3)] == ["welcome", "desired", "retry"]
 
@@ -430,8 +430,8 @@ def no_events_taken() -> Iterator[None]:
 async def test_events_that_the_database_does_not_take_wait(
     server: WebServer, token: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(consumers, "LOOK_EVERY_S", 0.05)
-    monkeypatch.setattr(consumers, "MAX_EVENTS_KEPT", 2)
+    monkeypatch.setattr("nfvportal.inventory.fleet.LOOK_EVERY_S", 0.05)
+    monkeypatch.setattr("nfvportal.inventory.batching.MAX_FRAMES_KEPT", 2)
     async with running_agent(server, tmp_path) as agent:
         await _status("online")
         context = agent._context_for("test.echo")
@@ -473,7 +473,7 @@ async def test_samples_reach_the_queue_and_unknown_roles_do_not(server: WebServe
 async def test_change_reaches_the_agent_even_when_its_message_is_lost(
     server: WebServer, token: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(consumers, "LOOK_EVERY_S", 0.05)
+    monkeypatch.setattr("nfvportal.inventory.fleet.LOOK_EVERY_S", 0.05)
     async with running_agent(server, tmp_path):
         await _status("online")
         # Written behind the services' back: nobody tells the session.
@@ -488,7 +488,7 @@ async def test_change_reaches_the_agent_even_when_its_message_is_lost(
 async def test_nothing_overtakes_the_welcome_when_valkey_is_slow(
     server: WebServer, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(consumers, "LOOK_EVERY_S", 0.05)
+    monkeypatch.setattr("nfvportal.inventory.fleet.LOOK_EVERY_S", 0.05)
     layer = get_channel_layer()
     group_send = layer.group_send
 

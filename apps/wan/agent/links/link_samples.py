@@ -42,6 +42,7 @@ class LinkSamples:
             self._began = {name: reading for name, reading in self._began.items() if name in names}
         return {
             "at_s": [round(time.time(), 3)] * len(windows),
+            "interval_s": [round(window.interval_s, 2) for window in windows],
             "link": [window.link.name for window in windows],
             "state": [window.state for window in windows],
             "rtt_ms": [window.rtt_ms for window in windows],

@@ -80,6 +80,7 @@ class QualityWindow:
     jitter_ms: float | None
     loss_ratio: float
     gap_ms_max: float | None
+    interval_s: float
 
 
 class SitePair:
@@ -451,7 +452,13 @@ class SitePair:
             quality = self._exchange.quality(name).take(windows_s[name], interval_ms)
             state = str(states[name]["state"])
             yield QualityWindow(
-                link.link, state, quality.rtt_ms, quality.jitter_ms, quality.loss_ratio, quality.gap_ms_max
+                link.link,
+                state,
+                quality.rtt_ms,
+                quality.jitter_ms,
+                quality.loss_ratio,
+                quality.gap_ms_max,
+                windows_s[name],
             )
 
 

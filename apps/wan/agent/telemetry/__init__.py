@@ -1,0 +1,1 @@
+"""Decides which of a gateway's measurements travel at once, and summarises the others."""

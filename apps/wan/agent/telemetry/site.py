@@ -1,0 +1,63 @@
+"""Reduces the reports of a gateway's own site: usage and DHCP leases. No clock, no network."""
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Final
+
+from apps.wan.agent.telemetry.links import Row
+from apps.wan.formats.lan_spec import MAX_TALKERS
+
+USAGE_EVERY_S: Final = 300.0
+LEASES_AGAIN_S: Final = 3600.0
+# A renewal is reported before the portal takes the lease for expired. Leases are offered here once a minute.
+BEFORE_EXPIRY_S: Final = 180.0
+
+
+@dataclass(slots=True)
+class UsageRecorder:
+    """Usage reports that have not been sent."""
+
+    rows: list[Row] = field(default_factory=list)
+
+    @property
+    def is_due(self) -> bool:
+        """Whether they cover a summary's time."""
+        return bool(sum(row["interval_s"] for row in self.rows) >= USAGE_EVERY_S)
+
+    def take(self, *, keep_count: int = 0) -> list[Row]:
+        """Return the sum of all but the newest ``keep_count`` reports, as one row or none."""
+        count = max(0, len(self.rows) - keep_count)
+        rows, self.rows = self.rows[:count], self.rows[count:]
+        if not rows:
+            return []
+        total = {"at_s": rows[-1]["at_s"], "interval_s": round(sum(row["interval_s"] for row in rows), 3)}
+        for kind in ("hosts", "destinations"):
+            down, up = Counter[str](), Counter[str]()
+            for address, down_bytes, up_bytes in (item for row in rows for item in row[kind]):
+                down[address] += down_bytes
+                up[address] += up_bytes
+            total[kind] = [[each, down[each], up[each]] for each, _ in (down + up).most_common(MAX_TALKERS)]
+        return [total]
+
+
+@dataclass(slots=True)
+class DhcpReports:
+    """When to report the leases: at once if a host has come or gone, and seldom for renewals."""
+
+    _expiries_s: dict[tuple[str, ...], float] | None = None
+    _sent_s: float = 0.0
+
+    def is_due(self, row: Row) -> bool:
+        """Take the current leases, and return whether to report them."""
+        at_s, known = row["at_s"], self._expiries_s
+        expiries_s = {tuple(host): at_s + left_s for *host, left_s in row["leases"]}
+        if (
+            known is not None
+            and known.keys() == expiries_s.keys()
+            and abs(at_s - self._sent_s) < LEASES_AGAIN_S
+        ):
+            renewed = (known[host] for host, expiry_s in expiries_s.items() if expiry_s > known[host] + 2)
+            if all(expiry_s > at_s + BEFORE_EXPIRY_S for expiry_s in renewed):
+                return False
+        self._expiries_s, self._sent_s = expiries_s, at_s
+        return True

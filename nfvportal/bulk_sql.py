@@ -1,0 +1,70 @@
+"""Statements for work on many rows that Django's ORM lacks, or builds too slowly."""
+
+import json
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, TypeVar
+
+from django.db import connection, models
+
+Row = TypeVar("Row", bound=models.Model)
+
+
+def rows_update(rows: Collection[models.Model], fields: Sequence[str]) -> None:
+    """Do what ``bulk_update`` does, without its ``CASE`` for each value. Lock the rows first, in the order of keys."""
+    if not rows:
+        return
+    meta: Any = next(iter(rows))._meta
+    named = [meta.pk, *map(meta.get_field, fields)]
+    values = [{field.column: getattr(row, field.attname) for field in named} for row in rows]
+    changes = ", ".join(f'"{field.column}" = new."{field.column}"' for field in named[1:])
+    table, key = meta.db_table, meta.pk.column
+    with connection.cursor() as cursor:
+        cursor.execute(
+            f"UPDATE {table} old SET {changes} FROM jsonb_populate_recordset(NULL::{table}, %s) new "  # noqa: S608  # names of a model
+            f"WHERE old.{key} = new.{key} AND old.{key} = ANY(%s)",
+            [json.dumps(values, default=str), [row.pk for row in rows]],
+        )
+
+
+@contextmanager
+def try_lock(number: int) -> Iterator[bool]:
+    """Yield whether this process got an advisory lock, which it then holds across transactions."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_try_advisory_lock(%s)", [number])
+        is_mine = cursor.fetchone()[0]
+    try:
+        yield is_mine
+    finally:
+        if is_mine:
+            unlock(number)
+
+
+def unlock(number: int) -> None:
+    """Release an advisory lock, unless it went with the connection."""
+    if connection.connection is not None and connection.is_usable():
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT pg_advisory_unlock(%s)", [number])
+
+
+@contextmanager
+def lock_timeout(seconds: float) -> Iterator[None]:
+    """Make statements raise ``OperationalError`` rather than wait longer for a lock."""
+    with connection.cursor() as cursor:
+        cursor.execute("SET lock_timeout = %s", [int(1000 * seconds)])
+    try:
+        yield
+    finally:
+        if connection.connection is not None and connection.is_usable():
+            with connection.cursor() as cursor:
+                cursor.execute("RESET lock_timeout")
+
+
+def rows_lock(rows: models.QuerySet[Row], keys: Collection[int]) -> dict[int, Row]:
+    """Return rows by primary key, locked until the transaction ends. Missing ones are created with their defaults."""
+    locked = rows.filter(pk__in=keys).order_by("pk").select_for_update(no_key=True)
+    found = {row.pk: row for row in locked}
+    if missing := sorted(set(keys) - found.keys()):
+        rows.bulk_create([rows.model(pk=key) for key in missing], ignore_conflicts=True)
+        found |= {row.pk: row for row in locked.filter(pk__in=missing)}
+    return found

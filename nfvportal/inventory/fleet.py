@@ -1,0 +1,121 @@
+"""All agent sessions of one web process, which share one subscription and one look at the tables."""
+
+import asyncio
+import logging
+import time
+from collections import deque
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Final
+
+from channels.layers import get_channel_layer
+
+from nfvportal.events.bulk_reactions import storm_note
+from nfvportal.inventory import sessions
+from nfvportal.inventory.agent_messages import AGENTS_GROUP
+from nfvportal.inventory.batching import in_database
+
+if TYPE_CHECKING:
+    from nfvportal.inventory.consumers import AgentConsumer
+
+logger = logging.getLogger(__name__)
+# Messages of the channel layer may be lost with Valkey; looking into the tables every few seconds makes up for it.
+LOOK_EVERY_S: Final = 5.0
+CROWD_SIZE, CROWD_WITHIN_S = 100, 10.0
+
+
+async def alone(work: Coroutine[Any, Any, None]) -> None:
+    """Do something for one session, whose errors concern no other."""
+    try:
+        await work
+    except Exception as error:
+        logger.warning("an agent session is delayed: %s", error)
+
+
+class Fleet:
+    """Belongs to one event loop. ``door`` admits agents in their order, so many at a time."""
+
+    def __init__(self, greeted_at_once: int) -> None:
+        self.door = asyncio.Semaphore(greeted_at_once)
+        self._arrivals_s: deque[float] = deque(maxlen=CROWD_SIZE)
+        self._consumers: dict[int, dict[str, AgentConsumer]] = {}  # by device and session
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._starting = asyncio.Lock()
+        self._is_started = False
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether many agents are connecting."""
+        is_recent = (
+            len(self._arrivals_s) == CROWD_SIZE and self._arrivals_s[0] > time.monotonic() - CROWD_WITHIN_S
+        )
+        return is_recent or self.door.locked()
+
+    async def join(self, session_id: str, consumer: "AgentConsumer") -> None:
+        """Serve one more session. Raises the errors of Valkey."""
+        async with self._starting:
+            if not self._is_started:
+                layer: Any = get_channel_layer()
+                channel = await layer.new_channel()
+                await layer.group_add(AGENTS_GROUP, channel)
+                self._is_started = True
+                self.spawn(self._listen(layer, channel))
+                self.spawn(self._repeat(self._look))
+                self.spawn(self._repeat(self._bear_load))
+        self._arrivals_s.append(time.monotonic())
+        self._consumers.setdefault(consumer.device_id, {})[session_id] = consumer
+
+    def leave(self, session_id: str, device_id: int) -> None:
+        """Forget a session; it may never have joined."""
+        own = self._consumers.get(device_id, {})
+        if own.pop(session_id, None) and not own:
+            del self._consumers[device_id]
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Work in the background: an agent that reads slowly must not hold up the others."""
+        task = asyncio.create_task(alone(work))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _listen(self, layer: Any, channel: str) -> None:
+        while True:
+            message = await layer.receive(channel)
+            for device_id in message["devices"]:
+                for consumer in self._consumers.get(device_id, {}).values():
+                    self.spawn(consumer.deliver(message))
+
+    async def _repeat(self, step: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        while True:
+            await asyncio.sleep(LOOK_EVERY_S)
+            if self._consumers:
+                await alone(step())
+
+    async def _bear_load(self) -> None:
+        for own in self._consumers.values():
+            for consumer in own.values():
+                if consumer.is_welcomed:
+                    consumer.reassure()
+        if self.is_crowded:
+            await asyncio.to_thread(sessions.admission_note)
+        if self.door.locked():
+            await asyncio.to_thread(storm_note)
+
+    async def _look(self) -> None:
+        welcomed = {
+            key: each for own in self._consumers.values() for key, each in own.items() if each.is_welcomed
+        }
+        unknown = await in_database(
+            sessions.sessions_seen, [key for key, each in welcomed.items() if each.was_heard()]
+        )
+        states = await in_database(sessions.device_states, [each.device_id for each in welcomed.values()])
+        work = []
+        for key, consumer in welcomed.items():
+            if not consumer.is_welcomed:  # it has ended meanwhile
+                continue
+            consumer.resume_storing()
+            if key in unknown:
+                work.append(self.spawn(consumer.claim()))
+            if consumer.is_outdated(states.get(consumer.device_id)):
+                work.append(self.spawn(consumer.send_desired()))
+        if work:
+            await asyncio.wait(work, timeout=LOOK_EVERY_S)

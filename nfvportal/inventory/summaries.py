@@ -1,0 +1,78 @@
+"""Summaries on their way into history, exactly once.
+
+A web process commits them to an inbox and acknowledges them. A worker stores them and deletes them from the inbox, in
+one transaction. While the inbox is full, they wait on the devices.
+"""
+
+import json
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from django.db import connection, transaction
+from django.db.models import Max, Min
+
+from nfvportal.bulk_sql import try_lock
+from nfvportal.events.bulk_reactions import yields_to_storm
+from nfvportal.inventory.batching import BusyError
+from nfvportal.inventory.models import QueuedSummary
+from nfvportal.inventory.samples import samples_ingest
+from nfvportal.inventory.sessions import Delivery
+from nfvportal.southbound.clocks import in_portal_time
+
+INBOX_MAX: Final = 20_000
+BATCH_SIZE: Final = 300
+BUDGET_S: Final = 1.5
+LOCK: Final = 0x6E667673  # "nfvs"
+# It also locks the streams' rows, in case two servers hear the same agent.
+_ADVANCE: Final = """
+    INSERT INTO inventory_summarystream AS s (device_id, boot_id, last_id, previous_id, at)
+    SELECT device, boot, max(id), -1, now() FROM unnest(%s::bigint[], %s::text[], %s::bigint[]) AS f (device, boot, id)
+    GROUP BY 1, 2 ORDER BY 1, 2
+    ON CONFLICT (device_id, boot_id) DO UPDATE
+    SET previous_id = s.last_id, last_id = greatest(s.last_id, excluded.last_id), at = excluded.at
+    RETURNING device_id, boot_id, previous_id
+"""
+
+
+@transaction.atomic
+def summaries_queue(deliveries: Sequence[Delivery]) -> None:
+    """Commit the frames that are no repetition.
+
+    Raises:
+        BusyError: the inbox is full.
+    """
+    span = QueuedSummary.objects.aggregate(span=Max("pk") - Min("pk"))["span"]
+    if (span or 0) >= INBOX_MAX:
+        raise BusyError
+    frames = {
+        (each.device_id, frame["boot_id"], frame["id"]): in_portal_time(frame, each.offset_s)
+        for each in deliveries
+        for frame in each.frames
+    }
+    with connection.cursor() as cursor:
+        cursor.execute(_ADVANCE, [list(column) for column in zip(*frames, strict=True)])
+        stored_id = {(device_id, boot_id): last for device_id, boot_id, last in cursor.fetchall()}
+    QueuedSummary.objects.bulk_create(
+        QueuedSummary(device_id=device_id, role=frame["role"], batches=json.dumps(frame["batches"]))
+        for (device_id, boot_id, frame_id), frame in frames.items()
+        if frame_id > stored_id[device_id, boot_id]
+    )
+
+
+def summaries_store() -> int:
+    """Work off the inbox for a while, unless another worker does; return how many frames."""
+    if not QueuedSummary.objects.exists() or yields_to_storm("summaries"):
+        return 0
+    count, until_s = 0, time.monotonic() + BUDGET_S
+    with try_lock(LOCK) as has_work:
+        while has_work and time.monotonic() < until_s:
+            with transaction.atomic():
+                rows = list(QueuedSummary.objects.order_by("pk")[:BATCH_SIZE])
+                batches = [
+                    (row.role, row.device_id, columns) for row in rows for columns in json.loads(row.batches)
+                ]
+                samples_ingest(batches, can_retry=True)
+                QueuedSummary.objects.filter(pk__in=[row.pk for row in rows]).delete()
+            count, has_work = count + len(rows), len(rows) == BATCH_SIZE
+    return count
