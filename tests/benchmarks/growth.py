@@ -1,7 +1,6 @@
-"""Suite ``growth``: imports, pages and memory of a whole portal at two sizes.
+"""Suite ``growth``: imports into a whole portal at two sizes.
 
 Each size gets a new portal, which imports a branch table. Its export is then applied to a second, empty portal.
-No agent connects: link states, measurements and a day of history are written to the database before pages are timed.
 """
 
 import json
@@ -24,53 +23,10 @@ from tests.support.whole_portal import WholePortal, whole_portal
 from tests.wan.branches import HUB_COUNT, branch_table
 
 SIZES, SIZES_QUICK = (200, 2000), (30, 60)
-IMPORT_GOAL_S, PAGE_GOAL_S = 180.0, 1.0
+IMPORT_GOAL_S = 180.0
 # Ratios of the large size to the small one: of the time per branch, and of the time of a one-row import.
 LINEAR_GOAL, CONSTANT_GOAL = 1.5, 1.5
 PATIENCE_S = 900
-REPETITIONS = 3
-# TABLE: name -> address. Site 1 and device 1 are the first headquarters and its gateway.
-PAGES = {
-    "overview": "/",
-    "sites": "/sites/",
-    "site_hub": "/sites/1/",
-    "devices": "/devices/",
-    "device_hub": "/devices/1/",
-    "alarms": "/alarms/",
-    "maintenance": "/alarms/silences/",
-    "events": "/events/",
-    "audit": "/audit/",
-    "jobs": "/jobs/",
-    "search": "/search/?q=b1",
-    "wan_list": "/wan/pairs/",
-    "wan_pair": "/wan/pairs/b1/",
-    "wan_report": "/api/v1/wan/report/",
-    "add_site": "/wan/sites/add/",
-    "rest_site_pairs": "/api/v1/wan/site-pairs/",
-    "admin_devices": "/admin/inventory/device/",
-    "admin_device_form": "/admin/inventory/device/1/change/",
-    "admin_interfaces": "/admin/inventory/interface/",
-    "admin_links": "/admin/inventory/link/",
-    "admin_pair_form": "/admin/wan/sitepair/1/change/",
-    "admin_recipient_form": "/config/objects/recipients/add/",
-    "metrics": "/metrics",
-}
-# What gateways would have reported. Its times lie ahead, so that it stays fresh while the pages are timed.
-TELEMETRY = """
-    UPDATE inventory_device SET status = 'online', last_seen_at = now() + interval '1 hour';
-    INSERT INTO wan_linkstate (wan_link_id, device_id, state, direction, since, updated_at)
-    SELECT w.id, unnest(ARRAY[p.gateway_a_id, p.gateway_b_id]), 'up', '', now(), now()
-    FROM wan_wanlink w JOIN wan_sitepair p ON p.id = w.pair_id;
-    INSERT INTO wan_linklatest (wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps)
-    SELECT id, now() + interval '1 hour', 12.5, 0.5, 0.001, 4e6, 1e6 FROM wan_wanlink;
-    INSERT INTO wan_linkhour (wan_link_id, hour, rtt_ms_avg, rtt_ms_max, loss_ratio_avg, rx_bps_avg, tx_bps_avg,
-                              busiest_bps, minute_count, heard_count)
-    SELECT id, date_trunc('hour', now()) - age * interval '1 hour', 12.5, 20, 0.001, 4e6, 1e6, 9e6, 60, 60
-    FROM generate_series(24, 1, -1) AS age, wan_wanlink;
-    ANALYZE wan_linkstate, wan_linklatest, wan_linkhour;
-    COMMIT;
-    SELECT 1
-"""
 Figures = dict[str, tuple[float, str]]  # name -> value and unit
 
 
@@ -90,12 +46,6 @@ class Administrator:
         )
         assert status < 300, text[:1000]
         return headers
-
-    def get(self, path: str) -> bytes:
-        """Return a page."""
-        status, _, text = self.browser.request("GET", path)
-        assert status == 200, (path, status)
-        return text
 
     def finished(self, location: str) -> dict[str, Any]:
         """Wait for a job to succeed, and return it."""
@@ -129,15 +79,6 @@ class Administrator:
         query = "SELECT 1 FROM inventory_devicemark LIMIT 1"
         wait_until(lambda: not self.portal.ask(query), "desired states", every_s=0.2, within_s=PATIENCE_S)
         assert not self.portal.ask("SELECT problem FROM inventory_desiredstate WHERE problem <> ''")
-
-    def snapshot(self, topic: str) -> int:
-        """Subscribe to a topic; return the bytes of its snapshot."""
-        with self.browser.live() as stream:
-            stream.send(json.dumps({"subscribe": [topic]}))
-            while (kind := json.loads(text := stream.recv(timeout=60))["type"]) == "ping":
-                pass
-        assert kind == "snapshot", text
-        return len(text)
 
     def peak_mb(self, name: str) -> float:
         """Return the highest peak resident memory among the processes of one part of the portal."""
@@ -204,13 +145,7 @@ def _by_table(count: int, export: Path) -> Figures:
         figures["one_row_import"] = _one_row_s(admin), "s"
         admin.portal.manage("check")  # loads Django, which the commands' times leave out
         figures["config_export"] = _timed(lambda: export.write_text(admin.portal.manage("config", "export")))
-        admin.portal.ask(TELEMETRY)
-        for name, path in PAGES.items():
-            figures[f"page_{name}"] = _timed(partial(admin.get, path), REPETITIONS)
-        figures["wan_list_page"] = len(admin.get(PAGES["wan_list"])) / 1e3, "kB"
-        for topic in ("wan_list", "wan"):
-            figures[f"snapshot_{topic}"] = admin.snapshot(topic) / 1e3, "kB"
-        for name in ("web", "worker-control", "worker-jobs"):
+        for name in ("worker-control", "worker-jobs"):
             figures[f"memory_{name}"] = admin.peak_mb(name), "MB"
         figures["database"] = (
             admin.portal.ask("SELECT pg_database_size(current_database())")[0][0] / 1e6,
@@ -239,7 +174,6 @@ def sizes_rows(options: BenchOptions) -> list[Row]:
             export = Path(folder) / f"{count}.yml"
             measured[count] = _by_table(count, export) | _by_config(count, export)
     goals = {"table_import": IMPORT_GOAL_S, "config_apply": IMPORT_GOAL_S}
-    goals |= {f"page_{name}": PAGE_GOAL_S for name in PAGES}
     detail = {"quick": options.quick}
     rows = [
         Row(f"{name}_{count}", *measured[count][name], goals.get(name), detail=detail)

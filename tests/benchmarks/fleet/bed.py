@@ -1,0 +1,283 @@
+"""A whole portal with simulated branches: two WireGuard links each, local break-out, and a LAN with 50 hosts."""
+
+import http.server
+import json
+import math
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections import Counter
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
+from urllib.parse import urlsplit
+
+import psutil
+from websockets.exceptions import WebSocketException
+
+from nfvportal.supervise.check import CheckError, RoundTrip
+from nfvportal.supervise.tether import tether
+from tests.support.portal_client import PortalClient
+from tests.support.waiting import wait_until
+from tests.support.whole_portal import CHECKOUT, whole_portal
+
+PATIENCE_S = 900
+BRANCHES_PER_HUB, JOINED_AT_ONCE = 1000, 250
+IS_OPEN = "opened_at IS NOT NULL AND closed_at IS NULL"
+UNFINISHED = (
+    "events_event WHERE pending_tasks <> '{}'",
+    "inventory_devicemark",
+    "inventory_desiredstate WHERE applied_revision IS DISTINCT FROM revision",
+    "wan_linkstate WHERE state <> 'up'",
+    "alarms_alarm WHERE lasts AND kind NOT LIKE 'health.%'",
+)
+# Faster than a request each: the addresses that enrolment would report, and tokens.
+ADDRESSES = """
+    UPDATE inventory_interface SET addresses = jsonb_build_array('192.168.' || right(name, 1) || '.2/24')
+    WHERE addresses = '[]'; COMMIT; SELECT 1"""
+TOKENS = """
+import json
+from nfvportal.inventory.models import Device
+from nfvportal.inventory.services import TOKEN_PREFIX, token_hash
+tokens = {name: TOKEN_PREFIX + name for name in Device.objects.values_list("name", flat=True)}
+for name, token in tokens.items():
+    Device.objects.filter(name=name).update(token_hash=token_hash(token))
+print(json.dumps(tokens))
+"""
+
+
+class Pager(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.server.titles.append(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["title"])
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+def lan_of(number, index=0):
+    return f"10.{64 + number // 128}.{number % 128 * 2 + index}"
+
+
+class FleetBed(PortalClient):
+    JOB_WITHIN_S = PATIENCE_S
+
+    def __init__(self, stack, size):
+        self.stack, self.size, self.pairs = stack, size, [f"b{number}" for number in range(1, size + 1)]
+        self.hub_count = max(2, math.ceil(size / BRANCHES_PER_HUB))
+        self.folder = Path(stack.enter_context(TemporaryDirectory(prefix="nfvfleet-", dir="/dev/shm")))
+        with patch.dict(os.environ, WEBHOOK_NETWORKS="127.0.0.1"):
+            self.portal = stack.enter_context(whole_portal("--no-lab", "--no-demo"))
+        self.server = self.portal.process
+        trip = RoundTrip(self.portal.url, self.portal.password)
+        trip.login()
+        super().__init__(trip.browser)
+        self.pager = stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Pager))
+        self.pager.titles = []
+        threading.Thread(target=self.pager.serve_forever, daemon=True).start()
+        stack.callback(self.pager.shutdown)
+
+    def enter_branches(self):
+        numbers, hubs = range(1, self.size + 1), self.hub_count
+        for hub in range(hubs):
+            self.call("inventory/sites", name=f"hq{hub}")
+            self.call(
+                "inventory/devices",
+                name=f"hq{hub}-gw",
+                site=f"hq{hub}",
+                kind="gateway",
+                roles=["wan.gateway"],
+            )
+            self.call(
+                "inventory/interfaces",
+                device=f"hq{hub}-gw",
+                name="wan1",
+                addresses=[f"203.0.113.{hub + 1}/24"],
+            )
+        links = [
+            {"interface": "wan1", "over": f"wan{n}", "capacity_bps": 10**8 // n, "provider": f"Telco {n}"}
+            for n in (1, 2)
+        ]
+        branches = [
+            {
+                "name": f"b{n}",
+                "headquarters": f"hq{n % hubs}-gw",
+                "links": links,
+                "networks": [f"{lan_of(n, index)}.0/24" for index in (0, 1)],
+                "remote_networks": [f"10.20.{n % hubs}.0/24"],
+            }
+            for n in numbers
+        ]
+        for at in range(0, self.size, 2000):
+            self.run_job("wan/branches/import", branches[at : at + 2000])
+        self.portal.ask(ADDRESSES)
+        networks = [
+            {"gateway": f"b{n}-gw", "name": "lan", "interface": "lan0", "address": f"{lan_of(n)}.1/24"}
+            for n in numbers
+        ]
+        (file := self.folder / "lan.json").write_text(json.dumps({"wan.networks": networks}))
+        self.portal.manage("config", "apply", str(file), timeout_s=PATIENCE_S)
+        address = f"http://127.0.0.1:{self.pager.server_port}/"
+        self.call("notifications/recipients", name="noc", address=address, secret="s" * 20)
+
+    def join(self, *other_servers):
+        tokens = list(json.loads(self.portal.manage("shell", "-c", TOKENS).splitlines()[-1]).items())
+        self.gateways = self._spawn(
+            "-m", "tests.benchmarks.fleet.gateways", stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
+        self.tell("use_servers", [self.portal.url, *other_servers])
+        for at in range(0, len(tokens), JOINED_AT_ONCE):
+            self.tell("start", str(self.folder), dict(tokens[at : at + JOINED_AT_ONCE]))
+            self.wait(lambda: not self.tell("status")["away"], "the agents connect")
+        self.recover()
+
+    def tell(self, *call):
+        self.gateways.stdin.write(json.dumps(call) + "\n")
+        self.gateways.stdin.flush()
+        return json.loads(self.gateways.stdout.readline())
+
+    def wait(self, condition, what):
+        return wait_until(condition, what, every_s=1, within_s=PATIENCE_S)
+
+    def count(self, *sources):
+        return self.portal.ask("SELECT " + " + ".join(f"(SELECT count(*) FROM {each})" for each in sources))[
+            0
+        ][0]
+
+    def alarms(self, kind, subject="%"):
+        return self.count(f"alarms_alarm WHERE {IS_OPEN} AND kind LIKE '{kind}' AND subject LIKE '{subject}'")
+
+    def recover(self):
+        """Wait until the portal knows that all is well, and forget the incident."""
+
+        def is_well():
+            status = self.tell("status")
+            return not (status["away"] or status["events"] or self.count(*UNFINISHED))
+
+        self.wait(is_well, "all is up")
+        self.portal.ask(
+            "LOCK alarms_alarm; DELETE FROM alarms_alarm; COMMIT; DELETE FROM notices_notice; "
+            "UPDATE alarms_incident SET closed_at = now(); COMMIT; SELECT 1"
+        )
+        self.pager.titles.clear()
+
+    def missing_minutes(self, since_s):
+        """Return how many summaries are missing from then until the last full minute, once agents have sent them."""
+        first, end = math.ceil(since_s / 60) * 60, time.time() // 60 * 60
+        assert first < end
+        within = f"minute >= to_timestamp({first}) AND minute < to_timestamp({end})"
+        stored = f"""(
+            SELECT wan_link_id, minute FROM wan_linkminute WHERE is_summary UNION
+            SELECT wan_link_id, hour + unnest(minutes) * interval '1 minute' FROM wan_minutepack) m WHERE {within}"""
+        expected = 2 * self.size * round((end - first) / 60)
+        with suppress(AssertionError):
+            wait_until(lambda: self.count(stored) == expected, "all summaries", every_s=2, within_s=120)
+        return expected - self.count(stored)
+
+    def by_part(self, measure):
+        """Sum a measure over the processes of each part of the portal, including PostgreSQL and Valkey."""
+        sums = Counter(supervisor=measure(psutil.Process(self.server.pid)))
+        for part, pid in self.portal.instance()["pids"].items():
+            for process in (
+                (psutil.Process(pid), *psutil.Process(pid).children(recursive=True)) if pid else ()
+            ):
+                with suppress(psutil.Error):
+                    sums[part] += measure(process)
+        return sums
+
+    def cpu_s(self):
+        return self.by_part(lambda process: sum(process.cpu_times()[:4]))
+
+    def memory_mb(self):
+        return self.by_part(lambda process: process.memory_full_info().pss / 1e6)
+
+    def stop_server(self):
+        self.server.terminate()
+        self.server.wait(120)
+
+    def start_server(self):
+        self.server = self._up(urlsplit(self.portal.url).port, self.portal.environment)
+
+    def add_server(self):
+        """Start a second portal on the same PostgreSQL and Valkey; return its process and URL."""
+        (state := self.folder / "second").mkdir()
+        shutil.copy(self.portal.paths.secrets, state)
+        own = {"NFV_STATE_DIR": str(state), "NFV_RUN_DIR": str(state / "run")}
+        shared = {
+            "DATABASE_URL": self.portal.instance()["database_url"],
+            "VALKEY_URL": self.portal.paths.valkey_url,
+        }
+        process = self._up(0, self.portal.environment | own | shared)
+        return psutil.Process(process.pid), json.loads((state / "run/instance.json").read_text())["web_url"]
+
+    def _up(self, port, environment):
+        with (log := self.folder / f"up-{port}.log").open("w") as output:
+            command = ("manage.py", "up", "--no-lab", "--no-demo", "--port", str(port))
+            process = self._spawn(
+                *command, env=environment, stdout=output, stderr=output, start_new_session=True
+            )
+        self.wait(lambda: "Ready in" in log.read_text() or process.poll() is not None, "the portal starts")
+        assert process.poll() is None, log.read_text()
+        return process
+
+    def _spawn(self, *arguments, **options):
+        process = subprocess.Popen(
+            [sys.executable, *arguments],
+            cwd=CHECKOUT,
+            text=True,
+            preexec_fn=tether(signal.SIGTERM),
+            **options,
+        )
+        self.stack.enter_context(process)
+        self.stack.callback(process.terminate)
+        return process
+
+    def page_s(self, path):
+        began_s = time.monotonic()
+        if (status := self.browser.request("GET", path)[0]) != 200:
+            raise CheckError(f"{path}: {status}")
+        return time.monotonic() - began_s
+
+    @contextmanager
+    def dashboards(self, count):
+        """Keep overviews open as ``fetched_page.js`` does; yield the list of their response times."""
+        took_s, done = [], threading.Event()
+
+        def follow():
+            with self.browser.live() as stream:
+                stream.send(json.dumps({"subscribe": ["devices", "alarms"]}))
+                while not done.is_set():
+                    took_s.append(self.page_s("/"))
+                    wait_s = max(0.5, 10 * took_s[-1])
+                    due_s = time.monotonic() + max(5, wait_s)
+                    with suppress(TimeoutError):
+                        while (left_s := due_s - time.monotonic()) > 0:
+                            if '"type":"event"' in stream.recv(left_s)[:20]:
+                                due_s = min(due_s, time.monotonic() + wait_s)
+
+        def browse(delay_s):
+            while not done.wait(delay_s):
+                with suppress(OSError, WebSocketException, CheckError):
+                    follow()
+
+        for number in range(count):
+            threading.Thread(target=browse, args=[1 + number / 2], daemon=True).start()
+        try:
+            yield took_s
+        finally:
+            done.set()
+
+
+@contextmanager
+def fleet_bed(size):
+    """Yield a portal with its branches; ``join`` connects them."""
+    with ExitStack() as stack:
+        bed = FleetBed(stack, size)
+        bed.enter_branches()
+        yield bed

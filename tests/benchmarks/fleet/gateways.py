@@ -1,0 +1,300 @@
+"""A process with thousands of real agents, whose role ``wan.gateway`` invents measurements instead of probing.
+
+Session, outbox, spool and ``Reporter`` are the product's. It reads calls of ``Fleet``'s methods as lines of JSON.
+"""
+
+import asyncio
+import base64
+import contextlib
+import gc
+import json
+import math
+import random
+import resource
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+
+from websockets.asyncio.client import connect
+from websockets.exceptions import WebSocketException
+
+from apps.wan.agent.lan.part import LEASES_AGAIN_S
+from apps.wan.agent.links.site_pair import SAMPLE_EVERY_S, SAMPLE_INTERVALS
+from apps.wan.agent.telemetry.reporter import Reporter
+from apps.wan.formats.gateway_spec import parse_gateway_spec
+from nfvportal.agent import portal, roles
+from nfvportal.agent.path_watch import STALLED_CHECKS
+from nfvportal.agent.rollback import SETTLE_S
+from nfvportal.agent.runner import Agent, AgentOptions
+from nfvportal.lib import wire
+
+ROLE, HOST_COUNT = "wan.gateway", 50
+# The real part reports every 5 s. The portal gets the same sums, and this process has less to do.
+USAGE_EVERY_S = LEASES_AGAIN_S
+DESTINATIONS = [f"198.18.{100 + number // 100}.{100 + number % 100}" for number in range(300)]
+GATEWAYS = {}
+EVENTS = Counter()
+
+
+def later(delay_s, function, *arguments):
+    return asyncio.get_running_loop().call_later(delay_s, function, *arguments)
+
+
+class Gateway:
+    def __init__(self, context):
+        GATEWAYS[context.device] = self
+        self.reporter, self.is_branch = Reporter(context), context.device.startswith("b")
+        self.key = base64.b64encode(context.device.encode().ljust(32)).decode()
+        self.asked, self.pairs, self.links = (), {}, {}  # links: name -> state, direction and since
+        self.has_power, self.state_timer = True, None
+
+    async def apply(self, spec):
+        self.asked = parse_gateway_spec(spec, self.asked)
+        self.pairs = {each.name: each.spec for each in self.asked}
+        self.reporter.configure(list(self.pairs.values()), counts_usage=True)
+        if not self.links:
+            self.links = {
+                link.name: ("up", "", time.time()) for pair in self.pairs.values() for link in pair.links
+            }
+            self.sample_s = max(
+                SAMPLE_EVERY_S, SAMPLE_INTERVALS * self.asked[0].spec.probe.interval_ms / 1000
+            )
+            later(random.random() * self.sample_s, self.repeat, self.sample_s, self.sample_links)
+            if self.is_branch:
+                later(random.random() * USAGE_EVERY_S, self.repeat, USAGE_EVERY_S, self.sample_site)
+
+    async def close(self):
+        self.reporter.close()
+
+    def repeat(self, period_s, sample):
+        later(period_s, self.repeat, period_s, sample)
+        if self.has_power:
+            sample(round(time.time(), 3))
+
+    def sample(self, rows):
+        self.reporter.sample({name: [row[name] for row in rows] for name in rows[0]})
+
+    def sample_links(self, at_s):
+        rows = []
+        for link, (state, _, _) in self.links.items():
+            is_up, noise = state == "up", random.random()
+            bps = int(2e5 + 4e6 * noise) * is_up
+            rtt_ms, jitter_ms, gap_ms = (round(base + noise, 3) if is_up else None for base in (18, 0, 50))
+            rows.append({
+                "at_s": at_s, "interval_s": self.sample_s, "link": link, "state": state, "rtt_ms": rtt_ms,
+                "jitter_ms": jitter_ms, "loss_ratio": float(not is_up), "rx_bps": bps, "tx_bps": bps // 4,
+                "peer_rx_bps": bps // 2, "probe_gap_ms_max": gap_ms,
+            })  # fmt: skip
+        self.sample(rows)
+
+    def sample_site(self, at_s):
+        lan = self.asked[0].spec.virtual_subnets[0].prefix.rpartition(".")[0]
+        hosts = [f"{lan}.{130 + number}" for number in range(HOST_COUNT)]
+        top = {
+            kind: [[each, random.getrandbits(22), random.getrandbits(18)] for each in addresses]
+            for kind, addresses in (("hosts", hosts), ("destinations", random.sample(DESTINATIONS, 50)))
+        }
+        self.sample([{"at_s": at_s, "interval_s": USAGE_EVERY_S, **top}])
+        leases = [[f"02:00:00:00:01:{at:02x}", host, f"desk-{at}", 40_000] for at, host in enumerate(hosts)]
+        self.sample([{"at_s": at_s, "leases": leases}])
+
+    def map_of(self, pair):
+        riding = {str(n): 3 - n if self.links[f"{pair}-wan{n}"][0] == "down" else n for n in (1, 2)}
+        return {
+            "map": {index: f"{pair}-wan{n}" for index, n in riding.items()},
+            "epoch": self.pairs[pair].epoch,
+        }
+
+    def snapshot(self):
+        def link_state(name):
+            told = dict(zip(("state", "direction", "since_s"), self.links[name], strict=True))
+            return {
+                "name": name,
+                **told,
+                "multiplier": 3,
+                "flap_count": 0,
+                "hold_until_s": None,
+                "mtu_bytes": None,
+            }
+
+        tunnel = {"public_key": self.key, "is_up": True, "endpoint": "198.51.100.18:40000", "problem": ""}
+        state = {
+            "pairs": [
+                {"name": name, "links": [link_state(link.name) for link in pair.links], **self.map_of(name)}
+                | {"moves": [], "refused": {}, "routes_ok": True, "problem": ""}
+                for name, pair in self.pairs.items()
+            ],
+            # WireGuard repeats each handshake after two minutes.
+            "tunnels": [
+                {"link": link, **tunnel, "handshake_at_s": (time.time() - at % 120) // 120 * 120 + at % 120}
+                for at, link in enumerate(self.links)
+            ],
+            "health": {"findings": []},
+        }
+        if self.is_branch:
+            works = [link for link, told in self.links.items() if told[0] != "down"]
+            state["networks"] = [{"name": "lan", "has_carrier": True, "problem": ""}]
+            state["providers"] = [
+                {
+                    "link": link,
+                    "state": "up" if link in works else "down",
+                    "is_active": link == works[0],
+                    "has_route": True,
+                }
+                for link in self.links
+            ]
+        return state
+
+    def report_soon(self):
+        def report():
+            self.state_timer = None
+            self.reporter.emit("wan.gateway.state", self.snapshot())
+
+        self.state_timer = self.state_timer or later(SAMPLE_EVERY_S, report)
+
+    def emit(self, event, **data):
+        EVENTS[event] += 1
+        self.reporter.emit(event, data)
+
+    def set_link(self, pair, number, is_up):
+        link, other, now_s = f"{pair}-wan{number}", f"{pair}-wan{3 - number}", time.time()
+        since_s, self.links[link] = self.links[link][2], ("up", "", now_s) if is_up else ("down", "rx", now_s)
+        move = {"index": number, "from": other if is_up else link, "to": link if is_up else other}
+        facts = {"pair": pair, "link": link, "moves": [move], **self.map_of(pair)}
+        if is_up:
+            self.emit("wan.link_restored", up_at_s=now_s, down_s=now_s - since_s, hold_down_s=1.0, **facts)
+        else:
+            facts |= {"last_heard_at_s": now_s - 0.15, "detected_at_s": now_s, "acted_at_s": now_s}
+            self.emit(
+                "wan.link_failed", direction="rx", detection_ms=150, action_ms=0.2, flap_count=1, **facts
+            )
+        if self.is_branch:
+            self.report_soon()
+        if self.is_branch and not is_up:
+            bins = {"link": [link] * 220, "cut_at_s": [round(now_s - 0.15, 3)] * 220, "bytes": [5000] * 220}
+            later(
+                2.2,
+                self.reporter.sample,
+                {"at_s": [round(now_s - 2.35 + n / 50, 3) for n in range(220)], **bins},
+            )
+
+    def set_hearing(self, pair, is_heard):
+        links, now_s = [f"{pair}-wan1", f"{pair}-wan2"], time.time()
+        self.links |= dict.fromkeys(links, ("up", "", now_s) if is_heard else ("unknown", "rx", now_s))
+        if is_heard:
+            self.emit("wan.hearing_again", pair=pair, direction="rx")
+        else:
+            self.emit("wan.all_silent", pair=pair, links=links, since_s=now_s, direction="rx")
+        self.report_soon()
+
+
+class Uplink(portal.Portal):
+    """Connects to any of the servers. To the agent it is local, so that it leaves this machine's routes alone."""
+
+    def __init__(self, urls):
+        super().__init__("unix:/")
+        self.urls, self.socket, self.down_until_s = urls, None, 0.0
+
+    async def open(self, token):
+        return await connect(
+            random.choice(self.urls) + portal.PATH, proxy=None, **portal._options(token, self.spread_s)
+        )
+
+    async def connect(self, token):
+        while time.monotonic() < self.down_until_s:  # noqa: ASYNC110  # the end may be moved
+            await asyncio.sleep(1)
+        self.socket = await self.open(token)
+        return portal.Opened(self.socket)
+
+    def fail(self, duration_s):
+        """Fall silent without closing the connection."""
+        self.down_until_s = time.monotonic() + duration_s
+        if self.socket and not self.socket.transport.is_closing():
+            later(30, self.socket.transport.get_extra_info("socket").dup().close)
+            self.socket.transport.abort()
+
+
+class SimulatedAgent(Agent):
+    """Adds what an agent does over a network: it reports its interfaces, and confirms changes by a new connection."""
+
+    confirming = None
+
+    @property
+    def is_connected(self):
+        return self._connection is not None and self._welcomed_s < math.inf
+
+    def _on_welcome(self):
+        super()._on_welcome()
+        if self._options.device.startswith("b"):
+            addresses = [["192.168.1.2/24"], ["192.168.2.2/24"]]
+            columns = {"name": ["wan1", "wan2"], "mac": ["02:00:00:00:00:01"] * 2, "addresses": addresses}
+            self._connection.reply({"type": "samples", "role": wire.INTERFACES, "columns": columns})
+
+    def _save(self):
+        super()._save()
+        if self.confirming is None or self.confirming.done():
+            self.confirming = asyncio.create_task(self._confirm())
+
+    async def _confirm(self):
+        await asyncio.sleep(SETTLE_S)
+        with contextlib.suppress(OSError, WebSocketException):
+            if self.is_connected:
+                await (await self._options.portal.open(self._token())).close()
+
+
+class Fleet:
+    def __init__(self):
+        self.agents, self.tasks, self.urls = {}, [], []
+
+    def use_servers(self, urls):
+        self.urls[:] = [url.rstrip("/").replace("http:", "ws:") for url in urls]
+
+    def start(self, folder, tokens):
+        for name, token in tokens.items():
+            (file := Path(folder, f"{name}.token")).write_text(token)
+            options = AgentOptions(name, file, Uplink(self.urls), Path(folder, name), (ROLE,))
+            self.agents[name] = SimulatedAgent(options, random.Random(name))
+            self.tasks.append(asyncio.create_task(self.agents[name].run()))
+
+    def status(self):
+        agents = self.agents.values()
+        return {
+            "away": sum(
+                not agent.is_connected or name not in GATEWAYS for name, agent in self.agents.items()
+            ),
+            "events": sum(agent._outbox.pending_count for agent in agents),
+            "summaries": sum(len(agent._spool) for agent in agents),
+            "emitted": EVENTS,
+        }
+
+    def set_links(self, pairs, number, is_up):
+        """Fail or restore a provider. The connection to the portal runs over the first."""
+        wanted = set(pairs)
+        for name, gateway in GATEWAYS.items():
+            for pair in (each for each in gateway.pairs if each in wanted):
+                if gateway.is_branch and number == 1 and not is_up:
+                    self.agents[name]._options.portal.fail(STALLED_CHECKS + random.random())
+                gateway.set_link(pair, number, is_up)
+
+    def set_power(self, device, is_on):
+        own = GATEWAYS[device]
+        own.has_power = is_on
+        self.agents[device]._options.portal.fail(0 if is_on else math.inf)
+        for peer in (each for each in GATEWAYS.values() if each is not own):
+            for pair in peer.pairs.keys() & own.pairs.keys():
+                peer.set_hearing(pair, is_on)
+
+
+async def main():
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    gc.set_threshold(200_000, 20, 1000)
+    roles.ROLES[ROLE], fleet = f"{__name__}:Gateway", Fleet()
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        method, *arguments = json.loads(line)
+        sys.stdout.write(json.dumps(getattr(fleet, method)(*arguments)) + "\n")
+        sys.stdout.flush()
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

@@ -1,0 +1,205 @@
+"""Suite ``fleet``: a portal with connected branches and ten open dashboards, at rest and in large outages."""
+
+import json
+import statistics
+import threading
+import time
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+import psutil
+
+from apps.wan.agent.telemetry.links import AROUND_INCIDENT_S
+from nfvportal.bench.rows import Row
+from tests.benchmarks.fleet.bed import fleet_bed
+from tests.benchmarks.fleet.storage import storage_rows
+from tests.benchmarks.fleet.traffic import traffic_rows
+
+QUICK_SIZE, DASHBOARDS = 20, 10
+STEADY_S = 300  # usage is summarised this often
+WITHIN_S = 300
+PAGES = (
+    *("/", "/sites/", "/sites/1/", "/devices/", "/devices/1/", "/alarms/", "/events/", "/search/?q=b1"),
+    *("/wan/pairs/", "/wan/pairs/b1/", "/wan/report/", "/api/v1/wan/site-pairs/", "/metrics"),
+)
+
+
+def times_until(began_s, **conditions):
+    """Return after how many seconds each condition first held, or ``None``."""
+    found = dict.fromkeys(conditions)
+    while None in found.values() and time.monotonic() < began_s + WITHIN_S:
+        for name, condition in conditions.items():
+            if found[name] is None and condition():
+                found[name] = time.monotonic() - began_s
+        time.sleep(1)
+    return found
+
+
+def live_after_s(bed, pair):
+    """Return the time from opening a site pair's stream to its first fast sample."""
+    began_s = time.monotonic()
+    with bed.browser.live() as stream:
+        stream.send(json.dumps({"subscribe": [f"wan_pair:{pair}"]}))
+        while time.monotonic() < began_s + WITHIN_S:
+            frame = json.loads(stream.recv(WITHIN_S))
+            if "telemetry" in (frame["type"], frame.get("event")) and any(
+                row["interval_s"] < 60 for row in frame["data"].values()
+            ):
+                return time.monotonic() - began_s
+    return None
+
+
+def steady(bed, duration_s=STEADY_S):
+    since_s, before = time.time(), bed.cpu_s()
+    time.sleep(duration_s)
+    cores = {
+        part: round(used_s / (time.time() - since_s), 3) for part, used_s in (bed.cpu_s() - before).items()
+    }
+    pages_s = {path: round(statistics.median(bed.page_s(path) for _ in range(3)), 2) for path in PAGES}
+    live_s = [live_after_s(bed, pair) for pair in bed.pairs[-7:-2]]
+    return [
+        Row("cores", sum(cores.values()), "cores", 1, detail=cores),
+        Row("memory", bed.memory_mb().total(), "MB", 2000),
+        Row("slowest_page", max(pages_s.values()), "s", 1, detail=pages_s),
+        Row("live_values", statistics.median(live_s), "s", 2, n=5, spread=(min(live_s), max(live_s))),
+        Row("summaries_lost", bed.missing_minutes(since_s), "count", 0),
+        Row("false_alarms", bed.alarms("%"), "count", 0),
+    ]
+
+
+def restart(bed):
+    since_s = time.time()
+    bed.stop_server()
+    bed.start_server()
+    down_s = time.time() - since_s
+    back = times_until(time.monotonic() - down_s, all=lambda: not bed.tell("status")["away"])
+    time.sleep(65)  # until a device would be called offline
+    false_reports = (
+        f"events_event WHERE type IN ('inventory.device_offline', 'alarms.opened') AND at > to_timestamp({since_s})",
+        "inventory_device WHERE clock_offset_s <> 0",
+    )
+    return [
+        Row("restart_all_back", back["all"], "s", 120, detail={"portal_down_s": round(down_s)}),
+        Row("restart_false_reports", bed.count(*false_reports), "count", 0),
+        Row("restart_summaries_lost", bed.missing_minutes(since_s - 60), "count", 0),
+    ]
+
+
+def power_loss_s(bed, pair):
+    began_s = time.monotonic()
+    bed.tell("set_power", f"{pair}-gw", False)
+    return times_until(began_s, alarm=lambda: bed.alarms("wan.site_cut_off", pair))["alarm"]
+
+
+def provider(bed):
+    """The first provider fails at all branches but one, which loses its power 15 s later."""
+    *hit, dark = bed.pairs
+    usual_s = power_loss_s(bed, dark)
+    bed.tell("set_power", f"{dark}-gw", True)
+    bed.recover()
+    began_s, dark_s = time.monotonic(), []
+    bed.tell("set_links", hit, 1, False)
+    (timer := threading.Timer(15, lambda: dark_s.append(power_loss_s(bed, dark)))).start()
+    took = times_until(
+        began_s,
+        alarms=lambda: bed.alarms("wan.link_down") == len(hit),
+        notified=lambda: any("Telco 1" in title for title in bed.pager.titles),
+    )
+    timer.join()
+    titles, began_s = bed.pager.titles[:], time.monotonic()
+    bed.tell("set_power", f"{dark}-gw", True)
+    bed.tell("set_links", hit, 1, True)
+    bed.recover()
+    return [
+        Row("provider_all_alarms", took["alarms"], "s"),
+        Row("provider_notified", took["notified"], "s", 90, detail={"titles": titles}),
+        Row("critical_alarm_usual", usual_s, "s"),
+        Row("critical_alarm_in_storm", dark_s[0], "s", usual_s and usual_s + 10),
+        Row("provider_recovered", time.monotonic() - began_s, "s"),
+    ]
+
+
+def headquarters(bed):
+    began_s = time.monotonic()
+    bed.tell("set_power", "hq0-gw", False)
+    took = times_until(
+        began_s,
+        alarms=lambda: bed.alarms("wan.site_cut_off") == bed.size // bed.hub_count,
+        named=lambda: any(title.startswith("Headquarters hq0-gw") for title in bed.pager.titles),
+    )
+    titles = bed.pager.titles[:]
+    bed.tell("set_power", "hq0-gw", True)
+    bed.recover()
+    return [
+        Row("headquarters_all_alarms", took["alarms"], "s"),
+        Row("headquarters_notified", took["named"], "s", 90, detail={"titles": titles}),
+    ]
+
+
+def size_rows(size, options):
+    size = QUICK_SIZE if options.quick else size
+    with fleet_bed(size) as bed:
+        bed.join()
+        with bed.dashboards(DASHBOARDS):
+            time.sleep(10 if options.quick else AROUND_INCIDENT_S)  # a start counts as an incident
+            rows = [
+                *steady(bed, 120 if options.quick else STEADY_S),
+                *restart(bed),
+                *provider(bed),
+                *headquarters(bed),
+            ]
+    return [
+        replace(row, figure=f"{row.figure}_{size}", detail={**row.detail, "quick": options.quick})
+        for row in rows
+    ]
+
+
+def server_loss(bed, second):
+    """Kill a server while it takes the events of a provider's failure."""
+    doomed = [second, *second.children(recursive=True)]
+    bed.tell("set_links", bed.pairs, 2, False)
+    bed.wait(lambda: bed.count("events_event WHERE type = 'wan.link_failed'"), "events arrive")
+    for process in doomed:
+        with suppress(psutil.Error):
+            process.kill()
+    began_s, pending = time.monotonic(), bed.tell("status")["events"]
+    complete = "wan_failoverevent WHERE (SELECT count(*) FROM jsonb_object_keys(reports)) = 2"
+    took = times_until(began_s, all=lambda: bed.count(complete) == bed.size)
+    lost = bed.tell("status")["emitted"]["wan.link_failed"] - bed.count(
+        "events_event WHERE type = 'wan.link_failed'"
+    )
+    return [
+        Row("server_loss_events_lost", abs(lost), "count", 0, detail={"unacknowledged_at_the_kill": pending}),
+        Row("server_loss_all_recorded", took["all"], "s", WITHIN_S),
+    ]
+
+
+def servers_rows(options):
+    with fleet_bed(QUICK_SIZE if options.quick else 1000) as bed:
+        second, url = bed.add_server()
+        bed.join(url)
+        return server_loss(bed, second)
+
+
+def hour_rows(options):
+    """Compare the memory of the portal's Python processes after a warm-up and an hour later."""
+    with fleet_bed(QUICK_SIZE if options.quick else 200) as bed:
+        bed.join()
+        readings = []
+        with bed.dashboards(1):
+            for _ in range(7):
+                time.sleep(5 if options.quick else 600)
+                # Resident, since shares depend on other programs. PostgreSQL fills its buffers by design.
+                resident = bed.by_part(lambda process: process.memory_info().rss / 1e6)
+                readings.append(round(resident.total() - resident["postgres"]))
+    return [Row("memory_after_an_hour", readings[-1] / readings[0], "ratio", 1.05, detail={"mb": readings})]
+
+
+PARTS = {
+    **{str(size): partial(size_rows, size) for size in (200, 2000, 5000)},
+    "servers": servers_rows,
+    "storage": storage_rows,
+    "traffic": traffic_rows,
+    "hour": hour_rows,
+}
