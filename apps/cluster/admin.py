@@ -1,18 +1,51 @@
-"""``cluster`` in the admin: lists only."""
+"""``cluster`` in the admin: keys and passwords are write-only."""
+
+from typing import Any
 
 from django.contrib import admin
+from django.db.models import QuerySet
+from django.http import HttpRequest
 
+from apps.cluster.forms import ClusterForm
 from apps.cluster.models import Cluster, ClusterMember
+from apps.cluster.services.clusters import cluster_delete, cluster_save
 from nfvportal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
+from nfvportal.inventory.table_admin import AS_WORDS
 
 
 @admin.register(Cluster)
 class ClusterAdmin(MovedAdmin):
-    """Clusters."""
+    """Clusters; everything is saved by the service."""
 
     section = "cluster.clusters"
+    form = ClusterForm
+    fields = (
+        "name",
+        "kind",
+        "endpoints",
+        "ca_certificate",
+        "client_certificate",
+        "client_key",
+        "user",
+        "password",
+        "tries_writes",
+    )
+    formfield_overrides = AS_WORDS
     list_display = ("name", "kind", "endpoints", "leader", "read_at")
     search_fields = ("name",)
+
+    def save_model(self, request: HttpRequest, obj: Cluster, form: Any, change: bool) -> None:
+        """Save with an audit entry."""
+        cluster_save(cluster=obj, secrets=form.secrets(), actor=request.user)
+
+    def delete_model(self, request: HttpRequest, obj: Cluster) -> None:
+        """Delete with an audit entry."""
+        cluster_delete(cluster=obj, actor=request.user)
+
+    def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Cluster]) -> None:
+        """Delete several with an audit entry each."""
+        for cluster in queryset:
+            cluster_delete(cluster=cluster, actor=request.user)
 
 
 @admin.register(ClusterMember)

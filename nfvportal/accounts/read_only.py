@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 from django.contrib import admin
 from django.db.models import Model
-from django.http import HttpRequest, HttpResponseGone, HttpResponseRedirect
+from django.http import HttpRequest, HttpResponseRedirect
 
 from nfvportal.accounts.guarded_admin import GuardedAdmin
 
@@ -26,24 +26,6 @@ class ReadOnlyAdmin(admin.ModelAdmin[Any]):
         return False
 
 
-class MovedAdmin(ReadOnlyAdmin):
-    """A list whose forms are the portal's own pages of a configuration section."""
-
-    section: str
-
-    def changeform_view(
-        self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
-    ) -> Any:
-        """Lead to the object's form. To a script that posts, a redirect would look like success."""
-        if request.method == "POST":
-            return HttpResponseGone(
-                f"Nothing was saved. Use /config/objects/{self.section}/ or the REST API."
-            )
-        return HttpResponseRedirect(f"/config/objects/{self.section}/{quote(object_id or 'add', safe='')}/")
-
-    delete_view = changeform_view
-
-
 class WholeAdmin(GuardedAdmin):
     """An admin page of what people make and delete: the history of a thing goes with it."""
 
@@ -55,3 +37,17 @@ class WholeAdmin(GuardedAdmin):
         pages = self.admin_site._registry.items()
         history = {str(model._meta.verbose_name) for model, page in pages if isinstance(page, ReadOnlyAdmin)}
         return deleted, counts, needed - history, protected
+
+
+class MovedAdmin(WholeAdmin):
+    """A list whose forms are the portal's own pages of a configuration section. Scripts may still post here."""
+
+    section: str
+
+    def changeform_view(
+        self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
+    ) -> Any:
+        """Lead to the object's form, or take the admin's deprecated one."""
+        if request.method == "POST":
+            return super().changeform_view(request, object_id, *args, **kwargs)
+        return HttpResponseRedirect(f"/config/objects/{self.section}/{quote(object_id or 'add', safe='')}/")

@@ -5,7 +5,9 @@ from django.contrib import admin
 from django.contrib.auth.models import User
 from django.test import Client, RequestFactory
 
-from nfvportal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
+from apps.cluster.models import Cluster
+from nfvportal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.notices.models import Recipient
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HISTORY = {"events.event", "inventory.desiredstate", "jobs.job", "wan.failoverevent", "wan.mapepoch"}
@@ -30,11 +32,22 @@ def test_history_is_to_look_at_even_for_superusers(admin_client: Client, admin_u
     assert set(pages) >= HISTORY
     for label, page in pages.items():
         answer = admin_client.get(f"/admin/{label.replace('.', '/')}/add/")
-        assert answer.status_code == (302 if isinstance(page, MovedAdmin) else 403), label
+        assert answer.status_code == 403, label
         assert page.has_view_permission(request), label
         assert not page.has_change_permission(request), label
         assert not page.has_delete_permission(request), label
 
 
-def test_a_post_to_a_moved_form_does_not_look_like_success(admin_client):
-    assert admin_client.post("/admin/cluster/cluster/add/", {"name": "c"}).status_code == 410
+@pytest.mark.parametrize(
+    ("model", "fields"),
+    [
+        (Cluster, {"kind": "etcd", "endpoints": "http://127.0.0.1:9"}),
+        (Recipient, {"new_address": "json://127.0.0.1:9", "severity": "warning", "delay_s": 30}),
+    ],
+)
+def test_scripts_can_still_post_to_a_moved_form(admin_client, model, fields):
+    path = f"/admin/{model._meta.app_label}/{model._meta.model_name}/"
+    assert admin_client.get(f"{path}add/").url.startswith("/config/objects/")
+    assert admin_client.post(f"{path}add/", {"name": "one", **fields}).status_code == 302
+    admin_client.post(f"{path}{model.objects.get(name='one').pk}/delete/", {"post": "yes"})
+    assert not model.objects.exists()

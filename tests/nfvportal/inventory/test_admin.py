@@ -11,7 +11,6 @@ from django.utils.html import escape
 
 from apps.cluster.models import Cluster, ClusterMember
 from apps.wan.models import MapEpoch, SitePair
-from nfvportal.accounts.read_only import MovedAdmin
 from nfvportal.audit.models import AuditEntry
 from nfvportal.events.models import Event
 from nfvportal.inventory.desired_states import marked_reconcile
@@ -98,7 +97,7 @@ def test_forms_open_and_history_is_closed(client: Client) -> None:
             continue
         assert client.get(f"{path}{row.pk}/change/", follow=True).status_code == 200, path
         assert client.get(f"{path}{row.pk}/history/").status_code == 200, path
-        may_add = site.has_add_permission(request) or isinstance(site, MovedAdmin)
+        may_add = site.has_add_permission(request)
         assert client.get(f"{path}add/", follow=True).status_code == (200 if may_add else 403), path
     assert without_rows <= WITHOUT_ROWS
 
