@@ -2,11 +2,15 @@
 
 import gc
 import os
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from celery import Celery, signals
 from celery.contrib.django.task import DjangoTask
 from kombu.entity import Queue
+
+from nfvportal.workers.queues import PREFERRED
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
 
@@ -92,10 +96,13 @@ def celery_make(**options: Any) -> Celery:
     return made
 
 
-def _prepare_worker(**_: object) -> None:
+def _prepare_worker(sender: Any, **_: object) -> None:
     """Exempt the loaded code from garbage collection, and collect less often: tasks read thousands of rows."""
     gc.freeze()
     gc.set_threshold(20_000, 5, 5)
+    if sender.hostname.startswith(PREFERRED) and os.getsid(0) == os.getpid():
+        with suppress(OSError):  # only root may; an installed portal has a weight in its unit
+            Path("/proc/self/autogroup").write_text("-10")
 
 
 signals.worker_init.connect(_prepare_worker)

@@ -82,7 +82,7 @@ def reconcile() -> None:
         *next_turn("wan.troubled", troubled, PAIRS_PER_RUN),
     }
     if not is_storm():  # the waiting events would make it outdated
-        reactions.pairs_compare(due, {}, reason="periodic reconciliation")
+        reactions.pairs_compare(due, {}, reason="periodic reconciliation", checks_settings=True)
     limited = SitePair.objects.exclude(class_limits=[], shortfalls={})
     classes.limits_compare(
         limited.prefetch_related(Prefetch("links", WanLink.objects.select_related("link")))

@@ -3,8 +3,8 @@
 | a new alarm | belongs to |
 |---|---|
 | was there in an open incident minutes ago | that one: a link that flaps is no news |
-| began within seconds of an alarm of an open incident | that one |
 | shares a cause, or the thing it is about, with one that opened in the last minutes | that one |
+| began within seconds of an alarm of an open incident | that one |
 | else | an incident of its own |
 """
 
@@ -45,14 +45,17 @@ class Group:
         self.alarms.append(alarm)
         self.causes |= causes_of(alarm)
 
-    def is_of(self, alarm: Alarm) -> bool:
-        """Whether an alarm has the same cause, as far as one can tell."""
-        began_at, opened_at = alarm.began_at, alarm.opened_at
-        assert began_at is not None
-        assert opened_at is not None
-        is_recent = opened_at - self.incident.active_at <= JOINS_WITHIN
-        return (is_recent and not self.causes.isdisjoint(causes_of(alarm))) or any(
-            other.began_at is not None and abs(other.began_at - began_at) <= TOGETHER for other in self.alarms
+    def shares_cause(self, alarm: Alarm) -> bool:
+        """Whether it has recently got an alarm with the same cause."""
+        assert alarm.opened_at is not None
+        is_recent = alarm.opened_at - self.incident.active_at <= JOINS_WITHIN
+        return is_recent and not self.causes.isdisjoint(causes_of(alarm))
+
+    def began_with(self, alarm: Alarm) -> bool:
+        """Whether one of its alarms began at about the same time."""
+        assert alarm.began_at is not None
+        return any(
+            other.began_at and abs(other.began_at - alarm.began_at) <= TOGETHER for other in self.alarms
         )
 
 
@@ -73,7 +76,7 @@ def incidents_sweep() -> None:
         is_new = Q(incident=None) | Q(incident__closed_at__isnull=False)
         opened = Alarm.objects.filter(is_new, kind__in=KINDS, closed_at=None, opened_at__isnull=False)
         locked = opened.select_for_update(of=["self"], skip_locked=True)
-        for alarm in locked.order_by("opened_at", "id"):
+        for alarm in locked.only(*_COMPARED, "opened_at").order_by("opened_at", "id"):
             _join(alarm, groups)
         for group in groups.values():
             if group.joined:
@@ -81,13 +84,16 @@ def incidents_sweep() -> None:
                     incident=group.incident
                 )
                 group.incident.save(update_fields=["active_at"])
-                alarms_announce(group.joined)  # pages that show what belongs together look again
+                alarms_announce(
+                    [Alarm.objects.get(pk=group.joined[-1].pk)]
+                )  # pages that show what belongs together look again
             _close(group, now)
 
 
 def _join(alarm: Alarm, groups: dict[int, Group]) -> None:
     assert alarm.opened_at is not None
-    group = next((group for group in groups.values() if group.is_of(alarm)), None)
+    tests = (Group.shares_cause, Group.began_with)
+    group = next((group for test in tests for group in groups.values() if test(group, alarm)), None)
     if group is None:
         incident = Incident.objects.create(opened_at=alarm.opened_at, active_at=alarm.opened_at)
         group = groups[incident.pk] = Group(incident)

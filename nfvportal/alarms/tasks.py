@@ -4,14 +4,20 @@ from celery import shared_task
 
 from nfvportal.alarms.incidents import incidents_sweep
 from nfvportal.alarms.services import alarms_retain, alarms_sweep
+from nfvportal.bulk_sql import try_lock
+
+SWEEP_LOCK = 0x6E667661  # "nfva": slow sweeps must not pile up
 
 
 @shared_task(name="alarms.sweep")
 def sweep() -> int:
     """Open and close alarms whose time has come, then say which of them have one cause."""
-    count = alarms_sweep()
-    incidents_sweep()
-    return count
+    with try_lock(SWEEP_LOCK) as is_mine:
+        if not is_mine:
+            return 0
+        count = alarms_sweep()
+        incidents_sweep()
+        return count
 
 
 @shared_task(name="alarms.retention")

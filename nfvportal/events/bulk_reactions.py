@@ -21,7 +21,7 @@ from nfvportal.plugins.registry import registry
 
 logger = logging.getLogger(__name__)
 LOCK: Final = 0x6E667672  # "nfvr"
-BATCH_SIZE: Final = 300
+BATCH_SIZE: Final = 150
 BUDGET_S: Final = 2.0
 LOCK_TIMEOUT_S: Final = 5.0
 URGENT_FOR: Final = timedelta(minutes=1)
@@ -72,7 +72,7 @@ def _next_batch() -> list[Event]:
         types = [name for name, declared in registry().events.items() if declared.is_urgent]
         urgent = Event.objects.filter(type__in=types, at__gt=timezone.now() - URGENT_FOR).values("device_id")
         first = waiting_events().filter(device_id__in=urgent).values_list("pk", flat=True)[:BATCH_SIZE]
-        ids = list(dict.fromkeys([*first, *ids]))[:BATCH_SIZE]
+        ids = list(first) or ids
     return list(Event.objects.filter(pk__in=ids).order_by("id"))
 
 

@@ -46,9 +46,15 @@ class Batcher(Generic[Item, Result]):
     """
 
     def __init__(
-        self, function: Callable[[list[Item]], Sequence[Result] | None], pause_s: float = 0.02
+        self,
+        function: Callable[[list[Item]], Sequence[Result] | None],
+        pause_s: float = 0.02,
+        *,
+        has_own_thread: bool = False,
     ) -> None:
-        self._function, self._pause_s = function, pause_s
+        pool = ThreadPoolExecutor(1, thread_name_prefix="agent-database") if has_own_thread else _pool
+        self._function = DatabaseSyncToAsync(function, thread_sensitive=False, executor=pool)
+        self._pause_s = pause_s
         self._waiting: list[tuple[Item, asyncio.Future[Any]]] = []
         self._runner: asyncio.Task[None] | None = None
 
@@ -77,7 +83,7 @@ class Batcher(Generic[Item, Result]):
 
     async def _call(self, batch: list[tuple[Item, asyncio.Future[Any]]]) -> None:
         try:
-            results = await in_database(self._function, [item for item, _ in batch])
+            results = await self._function([item for item, _ in batch])
         except Exception as error:
             for item, future in batch:
                 if len(batch) > 1 and not isinstance(error, TEMPORARY):

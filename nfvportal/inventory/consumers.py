@@ -64,7 +64,7 @@ OFFLINE_GRACE_S: Final = 1.0
 # Few enough that whoever is let in is done long before agents give up, so that no greeting is for nothing; enough that
 # some may be slow to say hello. The others wait at the door, which costs nothing: to be sent away and come again costs
 # them and us a handshake.
-GREETED_AT_ONCE: Final = 200
+GREETED_AT_ONCE: Final = 100
 AT_DOOR_S: Final = 4.0  # older agents give up after 5
 IN_QUEUE_S: Final = 120.0
 ADMITTED_PER_S: Final = 200
@@ -84,6 +84,7 @@ _online = Batcher[tuple[int, str, GoOnline], None](sessions.devices_online)
 _applied = Batcher[tuple[int, wire.Frame], None](desired_states_applied)
 _interfaces = Batcher[tuple[int, dict[str, list[Any]]], None](interface_reports_store, pause_s=0.5)
 _events = Batcher[sessions.Delivery, None](sessions.agent_events_store)
+_hub_events = Batcher[sessions.Delivery, None](sessions.agent_events_store, has_own_thread=True)
 _summaries = Batcher[sessions.Delivery, None](summaries_queue, pause_s=0.5)
 _brake = RefusalBrake()
 # By device, so that a new connection does not begin with full buckets.
@@ -173,7 +174,10 @@ class AgentConsumer(AsyncWebsocketConsumer):
         began_s = time.monotonic()
         if wire.WAITS_HEADER.encode() in dict(self.scope.get("headers", ())):
             await self.accept()
-            is_admitted = await self._admit(IN_QUEUE_S, self._fleet.spawn(self._keep_waiting()))
+            known = await _identities.submit(self._token()) if self._fleet.door.locked() else None
+            is_admitted = (known and known.is_hub) or await self._admit(
+                IN_QUEUE_S, self._fleet.spawn(self._keep_waiting())
+            )
         else:
             is_admitted = await self._admit(AT_DOOR_S)
             await self.accept()
@@ -183,6 +187,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
         self._is_hello_old = time.monotonic() - began_s > AT_DOOR_S
         self._device = await _identities.submit(self._token())
         spread_s = self._device.fleet_size // ADMITTED_PER_S if self._device else 0
+        if self._device and self._device.is_hub:  # it waits behind no other
+            spread_s, self._events = 0, FrameQueue(partial(self._commit, _hub_events, "ack"), self._send_away)
         self._session = Session(self._device.identity if self._device else None, time.monotonic(), spread_s)
         if self._device is not None:
             self._clock = DeviceClock(self._device.clock_offset_s)

@@ -10,6 +10,7 @@ from django.utils import timezone
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import MAX_MESSAGE_LENGTH, AlarmReport, alarms_update
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
+from nfvportal.inventory.sessions import ADMITTING
 from nfvportal.lib import wire
 
 OFFLINE: Final = "inventory.device_offline"
@@ -29,7 +30,7 @@ def device_alarms_sweep() -> None:
     )
     causes = {f"device:{row.pk}": (row, f"{row.name} {advice}") for row in late.only("name", "site_id")}
     # After an outage of the portal, agents get the full time to return.
-    _reconcile(OFFLINE, causes, may_open=_running_s() >= OFFLINE_FOR_S)
+    _reconcile(OFFLINE, causes, may_open=_running_s() >= OFFLINE_FOR_S and ADMITTING not in cache)
 
     states = DesiredState.objects.filter(applied_error__startswith=wire.ROLLED_BACK, size_bytes__gt=0)
     causes = {

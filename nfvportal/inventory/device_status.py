@@ -14,6 +14,8 @@ from nfvportal.inventory.answers import Answer, AnswerWord, answers_of
 from nfvportal.inventory.models import Device, DeviceStatus, Interface, Link
 from nfvportal.inventory.selectors import links_of
 
+LINKS_SHOWN: Final = 25
+
 LATE_AFTER: Final = timedelta(minutes=2)  # the first start of a role may compile for a minute
 SPEC_SHOWN: Final = 20_000  # characters: a gateway of hundreds of site pairs has megabytes
 
@@ -169,13 +171,19 @@ class Wire:
     interface: Interface
     link: Link | None = None
     far: Interface | None = None
+    more_count: int = 0  # of links that are not shown
 
 
 def wires_of(device: Device) -> list[Wire]:
-    """Return a device's interfaces with their links. Three queries."""
+    """Return a device's interfaces with up to ``LINKS_SHOWN`` links each. Four queries."""
     interfaces = list(device.interfaces.all())
     wires: dict[int, list[Wire]] = {row.pk: [] for row in interfaces}
-    for link in links_of(device.pk):
+    links, shown = links_of(device.pk), {pk: list[int]() for pk in wires}
+    for pk, a, b in links.values_list("pk", "a", "b"):
+        shown[a if a in shown else b].append(pk)
+    for link in links.filter(pk__in=[pk for each in shown.values() for pk in each[:LINKS_SHOWN]]):
         near, far = (link.a, link.b) if link.a.device_id == device.pk else (link.b, link.a)
         wires[near.pk].append(Wire(near, link, far))
+    for row in (each for each in interfaces if len(shown[each.pk]) > LINKS_SHOWN):
+        wires[row.pk].append(Wire(row, more_count=len(shown[row.pk]) - LINKS_SHOWN))
     return [wire for row in interfaces for wire in wires[row.pk] or [Wire(row)]]

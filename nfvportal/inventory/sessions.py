@@ -17,6 +17,7 @@ from nfvportal.events.services import event_moment, events_publish
 from nfvportal.events.words import severity_of
 from nfvportal.inventory.agent_messages import agents_tell
 from nfvportal.inventory.desired_states import (
+    LARGE_SPEC_BYTES,
     RoleState,
     desired_frames,
     device_announce,
@@ -69,6 +70,7 @@ class KnownDevice:
     identity: Identity
     clock_offset_s: float
     fleet_size: int = 0
+    is_hub: bool = False  # it has a large desired state, so it reports about many others
 
 
 def device_identify(raw_token: str) -> KnownDevice | None:
@@ -84,10 +86,15 @@ def device_identify(raw_token: str) -> KnownDevice | None:
 
 
 def devices_identify(raw_tokens: Sequence[str]) -> list[KnownDevice | None]:
-    """Do the same for many tokens; the valid ones cost two queries."""
+    """Do the same for many tokens; the valid ones cost three queries."""
     rows = Device.objects.filter(token_hash__in=list(map(token_hash, raw_tokens))).only(*_IDENTITY)
+    hubs = set(
+        DesiredState.objects.filter(size_bytes__gte=LARGE_SPEC_BYTES)
+        .order_by()
+        .values_list("device", flat=True)
+    )
     size = Device.objects.exclude(status=DeviceStatus.UNKNOWN).count()
-    known = {row.token_hash: replace(_known(row), fleet_size=size) for row in rows}
+    known = {row.token_hash: replace(_known(row), fleet_size=size, is_hub=row.pk in hubs) for row in rows}
     return [known.get(token_hash(raw)) or device_identify(raw) for raw in raw_tokens]
 
 

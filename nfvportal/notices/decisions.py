@@ -69,7 +69,7 @@ def notices_write() -> int:
         ):
             alarms[alarm.incident_id].append(alarm)
         silences = Silence.objects.during(now, now)
-        places = {site.pk: str(site) for site in Site.objects.only("name", "title")} if ongoing else {}
+        places = {pk: title or name for pk, name, title in Site.objects.values_list("pk", "name", "title")}
         # In their order, so that the newest stays.
         told = Notice.objects.filter(incident__in=incidents).order_by("id")
         last = {(notice.recipient_id, notice.incident_id): notice for notice in told}

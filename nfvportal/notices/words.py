@@ -83,7 +83,9 @@ def text_of(alarms: Sequence[Alarm], places: Places, takers: Iterable[str]) -> s
 
 
 def _worst_first(alarms: Iterable[Alarm]) -> list[Alarm]:
-    return sorted(alarms, key=lambda alarm: (KINDS[alarm.kind].severity != "critical", alarm.pk))
+    return sorted(
+        alarms, key=lambda alarm: (KINDS[alarm.kind].severity != "critical", not alarm.causes, alarm.pk)
+    )
 
 
 def moment(at: datetime) -> str:

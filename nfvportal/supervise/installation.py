@@ -16,6 +16,7 @@ from pathlib import Path
 from nfvportal.conf.layout import IMPORT_ROOT, SERVER_STATE_DIR
 from nfvportal.supervise.children import ProcessSpec
 from nfvportal.supervise.processes import beat_spec, worker_specs
+from nfvportal.workers.queues import PREFERRED
 
 USER = "nfvportal"
 UNITS = Path("/etc/systemd/system")
@@ -81,7 +82,8 @@ WantedBy=multi-user.target
 def _service_of(server: Server, spec: ProcessSpec) -> str:
     # The journal keeps for weeks what a log file keeps for a start: no line per task.
     argv = [server.python, *("WARNING" if word == "INFO" else word for word in spec.argv[1:])]
-    return _service(server, f"nfvportal: {spec.name}", argv, spec.stop_within_s)
+    weight = "CPUWeight=1000\n" if spec.name == PREFERRED else ""
+    return _service(server, f"nfvportal: {spec.name}", argv, spec.stop_within_s) + weight
 
 
 def _service(server: Server, description: str, argv: list[str], stop_within_s: float) -> str:

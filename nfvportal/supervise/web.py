@@ -89,7 +89,7 @@ def _prepare_process() -> None:
     """Make room for thousands of connections. Their objects live long, so frequent collections would find nothing."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
-    sys.setswitchinterval(0.001)  # the event loop waits this long after each system call while a page renders
+    sys.setswitchinterval(0.002)  # the event loop waits this long after each system call while a page renders
     gc.freeze()
     gc.set_threshold(20_000, 5, 5)
 

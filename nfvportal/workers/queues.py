@@ -7,6 +7,8 @@ from typing import Final
 
 # Worker -> tasks at a time. Three jobs: two long ones still leave room for a fault in the lab or a short change.
 WORKERS: Final = {"worker-control": 2, "worker-engine": 2, "worker-jobs": 3, "worker-notices": 12}
+# Raises alarms, and gets a larger share of a busy processor.
+PREFERRED: Final = "worker-notices"
 # Of the last worker's threads, this many may wait for receivers. The others stay free for alarms.
 SENDING_THREADS: Final = 8
 # What only waits for others' servers does so in threads of one process.

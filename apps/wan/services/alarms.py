@@ -76,22 +76,26 @@ class Surroundings:
     headquarters_in_use: Mapping[int, SitePair]
 
 
-def alarms_compare(pairs: Iterable[SitePair]) -> None:
+def alarms_compare(pairs: Iterable[SitePair], *, checks_settings: bool = True) -> None:
     """Report what is wrong with site pairs, and clear what is no more. What is known already costs no write.
 
     Args:
         pairs: of ``described_pairs`` with the links' states and newest measurements.
+        checks_settings: whether to look for incomplete pairs too, which is a quarter of the work.
     """
     if not (rows := {f"site_pair:{pair.pk}": pair for pair in pairs}):
         return
     around = _surroundings(rows.values())
-    told = for_each(rows.values(), lambda pair: list(causes_of(pair, around)), task="wan.alarms")
+    told = for_each(
+        rows.values(), lambda pair: list(causes_of(pair, around, checks_settings)), task="wan.alarms"
+    )
     causes = {(cause.kind, cause.key): cause for cause in chain.from_iterable(told)}
     for pair, words in proxy_failures(list(filter(needs_proxy, rows.values()))):
         key = f"site_pair:{pair.pk}"
         causes.setdefault(("wan.proxy_off", key), Cause("wan.proxy_off", key, pair.name, words))
     about = Func(F("key"), Value("/"), 1, function="split_part", output_field=TextField())
     alarms = Alarm.objects.alias(about=about).filter(kind__startswith="wan.", about__in=rows, lasts=True)
+    alarms = alarms if checks_settings else alarms.exclude(kind="wan.pair_incomplete")
     reworded, cleared = [], []
     for known in (AlarmReport(**row) for row in alarms.values("kind", "key", "subject", "words", "causes")):
         pair = rows[known.key.split("/")[0]]
@@ -168,7 +172,7 @@ def _starting_devices() -> set[int | None]:
     return set(started.values_list("device_id", flat=True))
 
 
-def causes_of(pair: SitePair, around: Surroundings) -> Iterator[Cause]:
+def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> Iterator[Cause]:
     """Yield what is wrong with a pair now; one cause each, however many reports tell of it."""
     key, seen, findings = f"site_pair:{pair.pk}", pair_data(pair), around.findings
     states = {row: worst_state(row.states.all()) for row in pair.links.all()}
@@ -177,7 +181,7 @@ def causes_of(pair: SitePair, around: Surroundings) -> Iterator[Cause]:
     gateways = (pair.gateway_a, pair.gateway_b)
     if is_unprobed and any(one.status == "unknown" and one.pk not in reporting for one in gateways):
         return  # a new branch, whose gateway has not joined yet, wakes nobody
-    if problem := pair_problem(pair):
+    if checks_settings and (problem := pair_problem(pair)):
         words = f"{problem}. The gateways keep their previous configuration."
         yield Cause("wan.pair_incomplete", key, pair.name, words)
     for row, message in provider_faults(pair):

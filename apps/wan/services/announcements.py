@@ -38,7 +38,7 @@ from apps.wan.services.reports import KnownLink
 from apps.wan.specs.gateway import pairs_of_device
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import Device
-from nfvportal.live.publish import followed, followed_topics, publish, publish_latest
+from nfvportal.live.publish import followed, followed_kinds, followed_topics, publish, publish_latest
 
 LIST_TOPIC = "wan"
 PAGE_TOPIC = "wan_list"
@@ -280,6 +280,8 @@ def _announce_states(pair_ids: Collection[int], *, has_new_parts: bool = False) 
     """Tell where pairs stand. Their rows are locked from reading to publishing: who reads last tells last."""
 
     def tell() -> None:
+        if not followed_kinds() & {LIST_TOPIC, "wan_pair"} and len(pair_ids) > 1:
+            return
         with transaction.atomic():
             locked = SitePair.objects.select_for_update(no_key=True).filter(pk__in=pair_ids).order_by("pk")
             names = list(locked.values_list("name", flat=True))

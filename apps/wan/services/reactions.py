@@ -68,11 +68,15 @@ def agents_announce(events: Sequence[Event]) -> None:
     announce_agents({event.device_id for event in events if event.device_id})
 
 
-def pairs_compare(pair_ids: Collection[int], reasons: Mapping[int, str], *, reason: str) -> None:
+def pairs_compare(
+    pair_ids: Collection[int], reasons: Mapping[int, str], *, reason: str, checks_settings: bool = False
+) -> None:
     """Bring the maps and alarms of site pairs in line with what their gateways say; see ``maps_compare``."""
     ids = sorted(pair_ids)
     devices = (
-        Device.objects.select_related("site", "standby__device").defer("capabilities", "note").order_by()
+        Device.objects.select_related("site", "standby__device")
+        .defer("capabilities", "note", "roles", "inherited_roles", "site__tags")
+        .order_by()
     )
     rows = (
         described_pairs()
@@ -82,7 +86,7 @@ def pairs_compare(pair_ids: Collection[int], reasons: Mapping[int, str], *, reas
     for at in range(0, len(ids), PAIRS_AT_ONCE):
         pairs = list(rows.prefetch_related("links__latest").filter(pk__in=ids[at : at + PAIRS_AT_ONCE]))
         maps.maps_compare(pairs, reasons, reason=reason)
-        alarms.alarms_compare(pairs)
+        alarms.alarms_compare(pairs, checks_settings=checks_settings)
 
 
 def unreachable_pairs_compare() -> None:
