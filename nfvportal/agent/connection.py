@@ -12,8 +12,7 @@ from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.telemetry import Telemetry
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.parts import PartsJoiner
-from nfvportal.lib.patches import patched
+from nfvportal.lib.parts import PartsJoiner, patched
 from nfvportal.lib.wire import Frame
 
 logger = logging.getLogger(__name__)

@@ -5,7 +5,7 @@ import contextlib
 import logging
 import secrets
 import time
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Coroutine, Sequence
 from functools import lru_cache, partial
 from typing import Any, Final
 from weakref import WeakValueDictionary
@@ -323,20 +323,27 @@ class AgentConsumer(AsyncWebsocketConsumer):
         if self._is_answering and AT_DOOR_S < time.monotonic() - self._received_s < CROWD_GRACE_S:
             self._fleet.spawn(self._send_frame({"type": "ping", "at_s": time.time()}))
 
-    def resume_storing(self) -> None:
-        """Try again to store what the database did not take."""
+    def due_work(
+        self, state: sessions.DeviceState | None, *, is_known: bool
+    ) -> list[Coroutine[Any, Any, None]]:
+        """Store again what the database did not take, and make up for lost messages.
+
+        Args:
+            state: of the device; ``None`` if it is gone.
+            is_known: whether the table has this session as online.
+        """
         self._events.resume()
         self._summaries.resume()
+        before, self._state = self._state, state
+        work = [] if is_known else [self.claim()]
+        if state is None or (state != before and state != self._told()):
+            work.append(self.send_desired())
+        return work
 
     async def claim(self) -> None:
         """Say that the device is here although the table does not; give way when another session speaks for it."""
         if not await in_database(sessions.device_seen, device_id=self.device_id, session_id=self._session_id):
             await self._carry_out(self._session.replaced())
-
-    def is_outdated(self, state: sessions.DeviceState | None) -> bool:
-        """Whether the device changed since the last look without the session's knowledge; ``None``: it is gone."""
-        before, self._state = self._state, state
-        return state is None or (state != before and state != self._told())
 
     def _told(self) -> sessions.DeviceState | None:
         """Return the device as the session knows it."""

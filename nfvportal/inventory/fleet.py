@@ -5,7 +5,7 @@ import logging
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 from channels.layers import get_channel_layer
 
@@ -13,9 +13,6 @@ from nfvportal.events.bulk_reactions import storm_note
 from nfvportal.inventory import sessions
 from nfvportal.inventory.agent_messages import AGENTS_GROUP
 from nfvportal.inventory.batching import in_database
-
-if TYPE_CHECKING:
-    from nfvportal.inventory.consumers import AgentConsumer
 
 logger = logging.getLogger(__name__)
 # Messages of the channel layer may be lost with Valkey; looking into the tables every few seconds makes up for it.
@@ -31,13 +28,39 @@ async def alone(work: Coroutine[Any, Any, None]) -> None:
         logger.warning("an agent session is delayed: %s", error)
 
 
+class Member(Protocol):
+    """What the fleet needs of an ``AgentConsumer``."""
+
+    @property
+    def device_id(self) -> int:
+        """The device's number."""
+
+    @property
+    def is_welcomed(self) -> bool:
+        """Whether the session is open."""
+
+    def was_heard(self) -> bool:
+        """Whether the agent was heard since the last call."""
+
+    def reassure(self) -> None:
+        """Ping the agent if it has to wait."""
+
+    def due_work(
+        self, state: sessions.DeviceState | None, *, is_known: bool
+    ) -> list[Coroutine[Any, Any, None]]:
+        """Return what follows from a look at the tables."""
+
+    async def deliver(self, message: dict[str, Any]) -> None:
+        """Handle a message of the channel layer."""
+
+
 class Fleet:
     """Belongs to one event loop. ``door`` admits agents in their order, so many at a time."""
 
     def __init__(self, greeted_at_once: int) -> None:
         self.door = asyncio.Semaphore(greeted_at_once)
         self._arrivals_s: deque[float] = deque(maxlen=CROWD_SIZE)
-        self._consumers: dict[int, dict[str, AgentConsumer]] = {}  # by device and session
+        self._consumers: dict[int, dict[str, Member]] = {}  # by device and session
         self._tasks: set[asyncio.Task[None]] = set()
         self._starting = asyncio.Lock()
         self._is_started = False
@@ -50,7 +73,7 @@ class Fleet:
         )
         return is_recent or self.door.locked()
 
-    async def join(self, session_id: str, consumer: "AgentConsumer") -> None:
+    async def join(self, session_id: str, consumer: Member) -> None:
         """Serve one more session. Raises the errors of Valkey."""
         async with self._starting:
             if not self._is_started:
@@ -108,14 +131,11 @@ class Fleet:
             sessions.sessions_seen, [key for key, each in welcomed.items() if each.was_heard()]
         )
         states = await in_database(sessions.device_states, [each.device_id for each in welcomed.values()])
-        work = []
-        for key, consumer in welcomed.items():
-            if not consumer.is_welcomed:  # it has ended meanwhile
-                continue
-            consumer.resume_storing()
-            if key in unknown:
-                work.append(self.spawn(consumer.claim()))
-            if consumer.is_outdated(states.get(consumer.device_id)):
-                work.append(self.spawn(consumer.send_desired()))
+        work = [
+            self.spawn(step)
+            for key, each in welcomed.items()
+            if each.is_welcomed  # it may have ended meanwhile
+            for step in each.due_work(states.get(each.device_id), is_known=key not in unknown)
+        ]
         if work:
             await asyncio.wait(work, timeout=LOOK_EVERY_S)

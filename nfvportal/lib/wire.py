@@ -116,7 +116,7 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     "desired": {"role": _text(64), "revision": _count, "spec": _object_or_null},
     # A desired state that is larger than a frame: its JSON text in parts, see nfvportal.lib.parts.
     "desired_part": {"index": _count, "count": _count, "text": _text(MAX_FRAME_BYTES)},
-    # The difference from the role's previous desired state on this connection; see nfvportal.lib.patches.
+    # The difference from the role's previous desired state on this connection; see nfvportal.lib.parts.
     "desired_patch": {"role": _text(64), "revision": _count, "patch": object_of},
     "applied": {"role": _text(64), "revision": _count, "ok": flag_of, "error": _text_or_null},
     "event": {

@@ -33,8 +33,7 @@ from typing import Any, Final, Literal
 
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.parts import spec_text, split_frame
-from nfvportal.lib.patches import patch_of
+from nfvportal.lib.parts import patch_of, spec_text, split_frame
 from nfvportal.lib.wire import Frame
 
 HEARTBEAT_S: Final = 5.0

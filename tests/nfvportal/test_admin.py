@@ -7,6 +7,7 @@ from django.test import Client, RequestFactory
 
 from apps.cluster.models import Cluster
 from nfvportal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.audit.models import AuditEntry
 from nfvportal.notices.models import Recipient
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -51,3 +52,4 @@ def test_scripts_can_still_post_to_a_moved_form(admin_client, model, fields):
     assert admin_client.post(f"{path}add/", {"name": "one", **fields}).status_code == 302
     admin_client.post(f"{path}{model.objects.get(name='one').pk}/delete/", {"post": "yes"})
     assert not model.objects.exists()
+    assert AuditEntry.objects.filter(subject="one").count() == 2

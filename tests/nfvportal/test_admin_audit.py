@@ -92,7 +92,10 @@ def _last_entry(model: str) -> AuditEntry:
 def test_every_table_that_can_be_changed_has_a_case() -> None:
     pages = admin.site._registry.items()
     changed = {model._meta.label_lower for model, page in pages if not isinstance(page, ReadOnlyAdmin)}
-    assert changed == set(CASES) | ONLY_DELETED
+    assert changed == set(CASES) | ONLY_DELETED | {
+        "cluster.cluster",
+        "notices.recipient",
+    }  # see test_admin.py
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from nfvportal.agent import spool as module
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.spool import WINDOW, Spool
-from nfvportal.lib.patches import patch_of, patched
+from nfvportal.lib.parts import patch_of, patched
 from nfvportal.southbound.clocks import DeviceClock
 
 

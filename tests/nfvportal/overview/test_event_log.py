@@ -37,7 +37,7 @@ def test_every_kind_of_event_in_the_source_has_words() -> None:
     files = [path for folder in ("apps", "nfvportal") for path in (CHECKOUT / folder).rglob("*.py")]
     told = {name for path in files for found in TOLD.findall(path.read_text()) for name in found if name}
     assert len(told) > 20
-    told -= {"desired.changed", "agent.update"}  # processes of the portal tell each other
+    told -= {"desired.changed", "agent.update", "agent.lease"}  # processes of the portal tell each other
     told = {name for name in told | set(registry().reactions) if not name.endswith(".state")}
     assert told - EVENT_TYPES.keys() == set()
 
