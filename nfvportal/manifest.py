@@ -311,7 +311,7 @@ MANIFEST = AppManifest(
         ),
         Periodic("events.react", 5, "notices", "run the bulk reactions whose message was lost"),
         Periodic("inventory.check_portal", 15, "notices", "raise alarms about the portal's disk and backlog"),
-        Periodic("inventory.store_summaries", 2, "telemetry", "move the agents' summaries into history"),
+        Periodic("inventory.store_summaries", 2, "engine", "move the agents' summaries into history"),
         Periodic("jobs.retention", 3600, "telemetry", "apply the retention rules of all tables"),
         Periodic("alarms.sweep", 5, "notices", "open and close alarms that are due"),
         Periodic("notices.sweep", 5, "notices", "send notifications, and retry those that failed"),

@@ -300,7 +300,7 @@ class Agent:
         """Connect again and again: soon after a lost connection, patiently after a refusal."""
         lost = Backoff(self._rng, cap_s=RECONNECT_CAP_S)
         refused = Backoff(self._rng, first_s=1.0)
-        busy = Backoff(self._rng, BUSY_FIRST_S, BUSY_CAP_S)
+        busy = Backoff(self._rng, first_s=BUSY_FIRST_S, cap_s=BUSY_CAP_S)
         opened = None
         while True:
             self._welcomed_s = math.inf

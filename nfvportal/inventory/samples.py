@@ -33,8 +33,8 @@ UNWATCHED_GATHER_S: Final = 1.0
 # in line, and on a busy machine every page would for ever show what was measured many seconds ago.
 QUEUE_MAX: Final = 1
 # Longer than a worker needs to start again.
-KEEP_S: Final = 15.0
-EXPIRE_S: Final = 30
+KEEP_S: Final = 5.0
+EXPIRE_S: Final = 10
 # Reached only while the broker is away or slow: a quarter of a second of a thousand devices is less.
 WAITING_BYTES_MAX: Final = 8_000_000
 
