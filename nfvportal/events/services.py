@@ -145,7 +145,7 @@ def reaction_finish(*, event_id: int, task: str) -> None:
 def bulk_reactions_wake() -> None:
     """Start the bulk reactions now; their schedule makes up for a lost message."""
     try:
-        app.send_task(BULK, queue="notices", retry=False, expires=5)
+        app.send_task(BULK, queue="notices", retry=False)
     except Exception as error:  # the broker's client raises errors of several libraries
         logger.warning("reactions to events are deferred until the broker is reachable: %s", error)
 

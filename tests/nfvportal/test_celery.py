@@ -141,10 +141,8 @@ def test_counters_of_workers_reach_metrics(celery_worker_process):
 def test_a_reaction_whose_message_was_lost_is_sent_again_until_it_has_run(
     request, no_celery_worker, transactional_db
 ):
-    event = event_publish(
-        type="inventory.device_online", at_s=time.time(), severity="info", subject="gw", data={}
-    )
-    assert "wan.refresh_agents" in event.pending_tasks
+    event = event_publish(type="lab.fault_cleared", at_s=time.time(), severity="info", subject="gw", data={})
+    assert "wan.refresh_faults" in event.pending_tasks
     valkey().delete("control")  # taken by a worker whose server failed at that moment
     assert events_sweep() == 0
     Event.objects.update(dispatched_at=F("dispatched_at") - 2 * REACTION_TIMEOUT)

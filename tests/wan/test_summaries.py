@@ -12,6 +12,7 @@ from apps.wan.agent.telemetry import reporter
 from apps.wan.formats.gateway_spec import SITE_LEASE, parse_gateway_spec
 from apps.wan.models import ClassMonth, LinkState, SitePair, WanLink
 from apps.wan.models.lan import LanReport, LanSettings, UsageHour
+from apps.wan.selectors import goodput_list
 from apps.wan.selectors.capacity import capacity_of
 from apps.wan.selectors.history import link_series
 from apps.wan.selectors.summaries import wan_metrics
@@ -134,6 +135,14 @@ def test_metrics_and_queries_use_the_latest_summary(start, age_s, rtts_s):
     assert [
         row["rtt_ms"] / 1000 for row in capacity_of(SitePair.objects.all(), ())["links"] if row["rtt_ms"]
     ] == rtts_s
+
+
+def test_the_chart_has_summaries_but_nothing_before_the_start(start, pair):
+    gateway = start()
+    gateway.now_s += 45
+    gateway.run(195)
+    gateway.deliver()
+    assert [point["at_s"] - gateway.start_s for point in goodput_list(pair)] == [45, 50, 55, *range(60, 240)]
 
 
 def test_the_minutes_around_an_incident_outlast_a_dead_connection(start):

@@ -479,6 +479,11 @@ def goodput_list(pair: SitePair | None = None) -> list[GoodputPoint]:
     points = goodput_by_second(timezone.now() - GOODPUT_WINDOW, pair.pk if pair else None)
     if pair:
         summarised = _goodput_by_minute(pair)
+        # The minute in which a gateway started has fast samples from then on, and nothing before.
+        for name, minute_s in sorted({(name, second // 60 * 60) for name, second, _ in points}, reverse=True):
+            if (name, minute_s - 1) not in summarised:
+                for second in range(60):
+                    summarised.pop((name, minute_s + second), None)
         seconds = summarised | {(name, second): bps for name, second, bps in points}
         points = sorted(((name, second, bps) for (name, second), bps in seconds.items()), key=itemgetter(1))
     return [{"link": name, "at_s": second, "bps": round(bps)} for name, second, bps in points]

@@ -63,7 +63,7 @@ def test_links_sites_and_alarms_are_metrics(promtool: str, pair: SitePair, tmp_p
         state = "down" if row.link.name == "dsl" else "up"
         for device in (pair.gateway_a_id, pair.gateway_b_id):
             LinkState.objects.create(wan_link=row, device_id=device, state=state, since=now)
-        age = timedelta(minutes=1 if row.link.name == "lte" else 0)
+        age = timedelta(minutes=3 if row.link.name == "lte" else 0)
         LinkLatest.objects.create(
             wan_link=row, at=now - age, rtt_ms=12.5, loss_ratio=0.01, rx_bps=1e6, tx_bps=2e6
         )

@@ -71,3 +71,13 @@ async def test_an_agent_keeps_its_place_in_the_queue_and_learns_to_spread_out(
         door.release()
         await eventually(lambda: agent._options.portal.spread_s == 4)
         assert agent._connection is waiting
+
+
+async def test_a_large_headquarters_skips_the_queue(server, token, tmp_path, monkeypatch):
+    consumers._fleet_of(asyncio.get_running_loop()).door = asyncio.Semaphore(0)
+    monkeypatch.setattr("nfvportal.inventory.sessions.LARGE_SPEC_BYTES", 1)
+    await in_database(lambda: _want({"events": 1}))
+    async with running_agent(server, tmp_path) as agent:
+        await _applied(1)
+        await eventually(lambda: agent._outbox.pending_count == 0)
+        assert not agent._connection.is_queued
