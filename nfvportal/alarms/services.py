@@ -35,7 +35,7 @@ _WRITTEN: Final = [each.name for each in Alarm._meta.fields if each.name not in 
 
 @dataclass(frozen=True, slots=True)
 class AlarmReport:
-    """The arguments of ``alarm_report``."""
+    """The arguments of ``alarm_report``. ``seen_at``: it still held then, even if it was cleared after ``at``."""
 
     kind: str
     key: str
@@ -46,6 +46,7 @@ class AlarmReport:
     device_id: int | None = None
     site_id: int | None = None
     at: datetime | None = None
+    seen_at: datetime | None = None
 
     @property
     def texts(self) -> dict[str, Any]:
@@ -136,6 +137,8 @@ def alarms_update(
                 row.subject, row.words, row.causes = report.texts.values()
                 row.device_id, row.site_id = report.device_id, report.site_id
             _hear(writes, row, report.at or now, True, now)
+            if report.seen_at and not row.lasts:
+                _hear(writes, row, report.seen_at, True, now)
         for report in reworded:
             row = rows[report.kind, report.key]
             row.subject, row.words, row.causes = report.texts.values()

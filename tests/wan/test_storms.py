@@ -10,8 +10,9 @@ from django.test.utils import CaptureQueriesContext
 
 from apps.wan.models import FailoverEvent, LinkLatest, MapEpoch
 from apps.wan.services import reactions
-from apps.wan.tasks import check_unreachable
+from apps.wan.tasks import check_unreachable, reconcile
 from nfvportal.alarms.models import Alarm
+from nfvportal.alarms.services import alarm_clear
 from nfvportal.events import bulk_reactions
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, Site
@@ -131,3 +132,20 @@ def test_a_headquarters_is_named_once_no_branch_reaches_it():
     assert (
         Alarm.objects.filter(kind="wan.site_cut_off", causes=["headquarters hq-gw unreachable"]).count() == 12
     )
+
+
+def test_a_periodic_check_that_read_before_a_failure_does_not_end_its_alarm(monkeypatch):
+    def fail_meanwhile(*_, **__):
+        monkeypatch.undo()
+        process([failure(1)])
+
+    monkeypatch.setattr(reactions.maps, "maps_compare", fail_meanwhile)
+    reconcile()
+    assert Alarm.objects.get(kind="wan.link_down").lasts
+
+
+def test_an_alarm_that_was_cleared_by_mistake_returns():
+    process([failure(1)])
+    alarm_clear(kind="wan.link_down", key=Alarm.objects.get(kind="wan.link_down").key)
+    reconcile()
+    assert Alarm.objects.get(kind="wan.link_down").lasts

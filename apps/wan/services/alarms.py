@@ -76,11 +76,12 @@ class Surroundings:
     headquarters_in_use: Mapping[int, SitePair]
 
 
-def alarms_compare(pairs: Iterable[SitePair], *, checks_settings: bool = True) -> None:
+def alarms_compare(pairs: Iterable[SitePair], *, read_at: datetime, checks_settings: bool) -> None:
     """Report what is wrong with site pairs, and clear what is no more. What is known already costs no write.
 
     Args:
         pairs: of ``described_pairs`` with the links' states and newest measurements.
+        read_at: when they were read. An alarm that has changed since may rest on newer states, and is not cleared.
         checks_settings: whether to look for incomplete pairs too, which is a quarter of the work.
     """
     if not (rows := {f"site_pair:{pair.pk}": pair for pair in pairs}):
@@ -96,11 +97,14 @@ def alarms_compare(pairs: Iterable[SitePair], *, checks_settings: bool = True) -
     about = Func(F("key"), Value("/"), 1, function="split_part", output_field=TextField())
     alarms = Alarm.objects.alias(about=about).filter(kind__startswith="wan.", about__in=rows, lasts=True)
     alarms = alarms if checks_settings else alarms.exclude(kind="wan.pair_incomplete")
+    stored = list(alarms.values_list("changed_at", "kind", "key", "subject", "words", "data", "causes"))
     reworded, cleared = [], []
-    for known in (AlarmReport(**row) for row in alarms.values("kind", "key", "subject", "words", "causes")):
+    for changed_at, known in ((row[0], AlarmReport(*row[1:])) for row in stored):
         pair = rows[known.key.split("/")[0]]
         if cause := causes.pop((known.kind, known.key), None):
             now = _report_of(cause, pair)
+        elif read_at < changed_at <= timezone.now():
+            continue
         elif cause := _unrecovered(pair, known.kind, known.key):
             now = replace(known, subject=cause.subject, words=cause.words)
         else:
@@ -114,7 +118,7 @@ def alarms_compare(pairs: Iterable[SitePair], *, checks_settings: bool = True) -
             reworded.append(now)
     starting = _starting_devices() if any(cause.is_unconfirmed for cause in causes.values()) else set()
     reported = [
-        _report_of(cause, pair)
+        replace(_report_of(cause, pair), seen_at=read_at)
         for cause in causes.values()
         for pair in [rows[cause.key.split("/")[0]]]
         if not (cause.is_unconfirmed and starting & {pair.gateway_a_id, pair.gateway_b_id})

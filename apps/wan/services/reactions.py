@@ -5,6 +5,7 @@ from copy import copy
 from typing import Final
 
 from django.db.models import Prefetch
+from django.utils import timezone
 
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.models import LinkState, SitePair, WanLink
@@ -84,9 +85,10 @@ def pairs_compare(
         .prefetch_related(Prefetch("gateway_a", devices), Prefetch("gateway_b", devices), "links__states")
     )
     for at in range(0, len(ids), PAIRS_AT_ONCE):
+        read_at = timezone.now()
         pairs = list(rows.prefetch_related("links__latest").filter(pk__in=ids[at : at + PAIRS_AT_ONCE]))
         maps.maps_compare(pairs, reasons, reason=reason)
-        alarms.alarms_compare(pairs, checks_settings=checks_settings)
+        alarms.alarms_compare(pairs, read_at=read_at, checks_settings=checks_settings)
 
 
 def unreachable_pairs_compare() -> None:
