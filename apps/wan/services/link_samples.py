@@ -15,7 +15,7 @@ from apps.wan.services.reports import KnownLink, known_links, moment_of
 from apps.wan.services.rows import GATEWAY, MINUTES, STATES, DeviceBatches, DeviceRows, device_rows
 from apps.wan.services.samples import LATE_AT_MOST, LINK_COLUMNS, is_storable, latest_set, samples_copy
 
-# An event tells a change of state at once; samples only mend what an event failed to tell.
+# Events report state changes. A sample corrects the state only if no event has done so within this time.
 STATE_PATIENCE: Final = timedelta(seconds=3)
 # Samples that are older were held back by the gateway, and an open chart lacks them.
 HELD_BACK_S: Final = 15.0

@@ -42,7 +42,7 @@ def map_follow(*, pair: SitePair, reason: str) -> None:
 
 
 def maps_compare(pairs: Iterable[SitePair], reasons: Mapping[int, str], *, reason: str) -> None:
-    """Plan pairs anew, in a constant number of queries. The rows get their new maps.
+    """Recompute the subnet maps of pairs, in a constant number of queries. The rows get their new maps.
 
     Args:
         pairs: of ``described_pairs`` with the links' states.

@@ -79,7 +79,7 @@ def proxy_samples_ingest(*, device_id: int, columns: Columns) -> None:
 
 
 def class_samples_ingest(batches: DeviceBatches) -> None:
-    """Take what the classes of traffic send, or have sent in a minute; tell whoever looks at one of them."""
+    """Store the rates and per-minute volumes of traffic classes, and publish the rates to subscribers."""
     now = timezone.now()
     volumes = device_rows(VOLUMES, [each for each in batches if "dropped_count" not in each[1]])
     rates: dict[int, ClassRates] = {}
