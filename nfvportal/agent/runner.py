@@ -240,7 +240,7 @@ class Agent:
                 _report_kernel(self._outbox)
 
     def _save_events(self) -> None:
-        self._spool.save()
+        self._spool.flush()
         events = self._outbox.pending()
         ids = [frame["id"] for frame in events]
         if ids == self._kept_ids:

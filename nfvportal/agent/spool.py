@@ -105,7 +105,7 @@ class Spool:
                     logger.error("skipped a damaged summary in %s: %s", path, error)
             self._files[path] = self._saved_id = self._last_id
 
-    def save(self) -> None:
+    def flush(self) -> None:
         """Write the frames that are still pending, and delete the files that are done with."""
         with self._lock:
             unsaved = [entry for entry in self._entries if entry.id > self._saved_id]

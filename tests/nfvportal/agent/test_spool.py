@@ -17,7 +17,7 @@ def filled(folder, count, boot_id="first"):
     spool.restore()
     for number in range(count):
         spool.add("role", [{"n": [number]}])
-        spool.save()
+        spool.flush()
     return spool
 
 
@@ -39,7 +39,7 @@ def test_summaries_outlive_a_power_cut_in_the_middle_of_a_line(tmp_path):
     filled(tmp_path, 2, "second")
     spool = filled(tmp_path, 0, "third")
     assert (drained(spool), spool.dropped_count) == ([*range(19), 0, 1], 1)
-    spool.save()
+    spool.flush()
     assert not list(tmp_path.iterdir())
 
 

@@ -29,7 +29,7 @@ async def test_summaries_on_disk_arrive_once_and_in_order(server, token, tmp_pat
         spool = Spool("earlier", tmp_path / "agent/summaries")
         for number in range(count):
             spool.add("test.echo", [{"n": [number]}])
-        spool.save()
+        spool.flush()
         async with running_agent(server, tmp_path) as agent:
             await eventually(lambda: agent._connection and not len(agent._spool))
     rows = await in_database(lambda: list(QueuedSummary.objects.order_by("pk")))
