@@ -101,6 +101,11 @@ class Bed:
     def last(self, kind):
         return next((frame for frame in reversed(self.frames) if frame["type"] == kind), {})
 
+    def addresses(self):
+        """Return those of the last interface report. The kernel's capabilities arrive as samples too, at any time."""
+        reports = [frame for frame in self.frames if frame.get("role") == wire.INTERFACES]
+        return reports[-1]["columns"]["addresses"] if reports else []
+
     async def uses(self, number, *, is_fallback):
         facts = {"interface": f"wan{number}", "address": f"192.168.{number}.2", "is_fallback": is_fallback}
         await eventually(lambda: self.last("hello").get("capabilities", {}).get("uplink") == facts)
@@ -156,7 +161,7 @@ def test_failover_restart_without_dns_and_failback(tmp_path, names):
                 await eventually(lambda: bed.frames[-1]["type"] == "ping")
                 ip("address flush dev wan2")
                 ip("address add 192.168.2.9/24 dev wan2")
-                await eventually(lambda: ["192.168.2.9/24"] in bed.last("samples")["columns"]["addresses"])
+                await eventually(lambda: ["192.168.2.9/24"] in bed.addresses())
 
     asyncio.run(scenario(Bed(tmp_path)))
 
