@@ -13,7 +13,7 @@ from apps.wan.selectors import pair_list, pair_parts
 from apps.wan.services.branches import Uplink, branch_add
 from apps.wan.services.pairs import pair_fields_save
 from apps.wan.specs.gateway import gateway_spec
-from apps.wan.tasks import reconcile_state
+from apps.wan.tasks import reconcile, reconcile_state
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import DesiredState, Device, Interface, Link
@@ -142,6 +142,19 @@ def test_provider_failure_is_shown_and_raises_an_alarm_until_it_ends(branch: Sit
     assert alarms.get().words.endswith("Local break-out uses lyon-eth2.")
     report(branch.gateway_a, "up")
     assert not alarms.exists()
+
+
+def test_a_provider_is_not_blamed_while_the_report_of_its_return_may_be_waiting(branch, monkeypatch):
+    Device.objects.update(status="online")
+    alarms = Alarm.objects.filter(kind="wan.provider_down", lasts=True)
+    link = branch.links.get(link__name="lyon-eth1")
+    link.states.create(device=branch.gateway_a, state="up", since=timezone.now())
+    with monkeypatch.context() as storm:
+        storm.setattr("apps.wan.services.alarms.is_storm", lambda: True)
+        report(branch.gateway_a, "down", age_s=60)
+    assert not alarms.exists()
+    reconcile()
+    assert alarms.exists()
 
 
 def test_only_a_branch_with_internet_links_gets_the_longer_probe_interval(branch: SitePair) -> None:

@@ -28,6 +28,7 @@ from apps.wan.specs.gateway import interfaces_of, pair_problem, proxy_problem
 from apps.wan.specs.internet import needs_proxy
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import AlarmReport, alarms_update
+from nfvportal.events.bulk_reactions import is_storm
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Interface
 from nfvportal.jobs.each import for_each
@@ -52,6 +53,7 @@ class Cause:
     """A cause of alarm; ``at`` is when a gateway says that it began, ``providers`` those of the links that failed.
 
     ``is_unconfirmed``: no link is known to have failed; the gateways only receive no probes from each other.
+    ``may_be_over``: the report that ends it may be among the waiting events.
     ``origins``: what else it may share with the alarms of other pairs, which are then notified together.
     """
 
@@ -63,6 +65,7 @@ class Cause:
     providers: tuple[str, ...] = ()
     is_unconfirmed: bool = False
     origins: tuple[str, ...] = ()
+    may_be_over: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,11 +120,14 @@ def alarms_compare(pairs: Iterable[SitePair], *, read_at: datetime, checks_setti
         if now.texts != known.texts:
             reworded.append(now)
     starting = _starting_devices() if any(cause.is_unconfirmed for cause in causes.values()) else set()
+    # The periodic check after the storm reports what has lasted.
+    is_behind = any(cause.may_be_over for cause in causes.values()) and is_storm()
     reported = [
         replace(_report_of(cause, pair), seen_at=read_at)
         for cause in causes.values()
         for pair in [rows[cause.key.split("/")[0]]]
         if not (cause.is_unconfirmed and starting & {pair.gateway_a_id, pair.gateway_b_id})
+        if not (cause.may_be_over and is_behind)
     ]
     alarms_update(reported=reported, reworded=reworded, cleared=cleared)
 
@@ -189,9 +195,10 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
         words = f"{problem}. The gateways keep their previous configuration."
         yield Cause("wan.pair_incomplete", key, pair.name, words)
     for row, message in provider_faults(pair):
-        yield Cause(
-            "wan.provider_down", f"{key}/{row.pk}", row.link.name, message, providers=_providers([row])
-        )
+        state = states[row]
+        has_returned = state is not None and state.since.timestamp() > row.provider_report["since_s"]
+        fault = Cause("wan.provider_down", f"{key}/{row.pk}", row.link.name, message)
+        yield replace(fault, providers=_providers([row]), may_be_over=has_returned)
     if problem := proxy_problem(pair, around.interfaces):
         words = f"The TCP proxy {problem}. Until then, new TCP connections use one link at a time."
         yield Cause("wan.proxy_off", key, pair.name, words)
