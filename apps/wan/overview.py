@@ -39,6 +39,7 @@ class LinkSummary(NamedTuple):
     capacity_bps: int
     throughput_bps: float | None
     rtt_ms: float | None
+    is_reported_failed: bool  # a gateway receives no probes; ``unknown`` alone may be an old measurement
 
 
 def _summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
@@ -52,6 +53,7 @@ def _summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
     summaries = []
     for row in rows.order_by("link__name"):
         state = worst_state_name(filter(None, row["reported"]))
+        is_reported_failed = any(row["reported"]) and state not in WORKING
         if state != "down" and (row["latest__at"] is None or row["latest__at"] < fresh_after):
             state = "unknown"
         is_working, capacity_bps = state in WORKING, row["link__capacity_bps"]
@@ -67,6 +69,7 @@ def _summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
                 # Interface counters include what the provider's queue drops.
                 throughput_bps=None if bps is None else min(bps, capacity_bps),
                 rtt_ms=row["latest__rtt_ms"] if is_working else None,
+                is_reported_failed=is_reported_failed,
             )
         )
     return summaries
@@ -95,6 +98,8 @@ def _status(links: list[LinkSummary]) -> tuple[State, str]:
     cut_off = {link.pair for link in links} - {link.pair for link in links if link.state != "down"}
     if cut_off:
         return "down", f"{_count(len(cut_off), 'site pair')} down"
+    if silent := {link.pair for link in links} - {link.pair for link in links if not link.is_reported_failed}:
+        return "degraded", f"{_count(len(silent), 'site pair')} without a working link"
     counts = Counter(link.state for link in links)
     for name, (state, label) in BADGES.items():
         if counts[name] and name != "up":
@@ -126,7 +131,8 @@ def map_links() -> list[MapLink]:
 def site_links(site: Site, user: AnyUser) -> SiteSection:
     """Return the WAN links that end at a site, worst first."""
     site_lease(site)
-    at_site = links_of_user(user).filter(Q(pair__gateway_a__site=site) | Q(pair__gateway_b__site=site))
+    here = list(site.devices.values_list("pk", flat=True))
+    at_site = links_of_user(user).filter(Q(pair__gateway_a__in=here) | Q(pair__gateway_b__in=here))
     links = sorted(_summaries(at_site), key=lambda link: list(BADGES).index(link.state))
     rows = [
         [

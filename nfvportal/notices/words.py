@@ -38,18 +38,22 @@ def names_line(names: Sequence[str]) -> str:
     return f"{', '.join(shown[:-1])} and {shown[-1]}" if shown[1:] else "".join(shown)
 
 
+def shared_causes(alarms: Iterable[Alarm], places: Places) -> list[str]:
+    """Return the causes that affect the most sites, if several share one."""
+    felt = sorted({(cause, felt_by(alarm, places)) for alarm in alarms for cause in alarm.causes})
+    counts = Counter(cause for cause, _ in felt)
+    most = max([SHARED_FROM_SITES, *counts.values()])
+    return [cause for cause, count in counts.items() if count == most]
+
+
 def sentence_of(alarms: Iterable[Alarm], places: Places) -> str:
     """Return an incident's title. It begins with the cause that several sites share, unless others are worse off."""
     rows = _worst_first(alarms)
-    felt = sorted({(cause, felt_by(alarm, places)) for alarm in rows for cause in alarm.causes})
-    counts = Counter(cause for cause, _ in felt)
-    most = max(counts.values(), default=0)
-    if most < SHARED_FROM_SITES:
+    if not (leading := shared_causes(rows, places)):
         causes = [set(alarm.causes) for alarm in rows if alarm.causes]
         common = sorted(set.intersection(*causes)) if causes else []
         return _impacts(rows, places) + (f" ({', '.join(common)})" if common else "")
-    leading = [cause for cause, count in counts.items() if count == most]
-    names = {name for cause, name in felt if cause in leading}
+    names = {felt_by(alarm, places) for alarm in rows if any(cause in leading for cause in alarm.causes)}
     hit = [alarm for alarm in rows if felt_by(alarm, places) in names]
     others = [alarm for alarm in rows if felt_by(alarm, places) not in names]
     parts = [f"{capfirst(names_line(leading))}: {_impacts(hit, places)}", _impacts(others, places)]

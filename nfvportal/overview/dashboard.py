@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 from django.db.models import Count, Max, Q
 from django.template.defaultfilters import pluralize
 from django.utils import timezone
+from django.utils.text import capfirst
 
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
@@ -15,6 +16,7 @@ from nfvportal.audit.models import AuditEntry
 from nfvportal.health.selectors import PartData, part_health
 from nfvportal.inventory.models import Site
 from nfvportal.lib.time_axis import SHORTEST, on_axis
+from nfvportal.notices.words import names_line, shared_causes
 from nfvportal.overview.past import moments, together
 from nfvportal.overview.problems import incidents, problem_of
 from nfvportal.overview.shared_result import SharedResult
@@ -97,7 +99,9 @@ def _for_all_users(layout: str) -> dict[str, Any]:
 def _summary(
     sites: Sequence[SiteStatus], alarms: Sequence[Alarm], tiles: Sequence[AppTile], faulty: Sequence[PartData]
 ) -> Summary:
-    sentences = [sites_summary(sites)]
+    critical = (alarm for alarm in alarms if KINDS[alarm.kind].severity == "critical")
+    causes = shared_causes(critical, {site.pk: site.label for site in sites})
+    sentences = [f"{capfirst(names_line(causes))}: " * bool(causes) + sites_summary(sites)]
     states = {site.badge for site in sites}
     for each in tiles:
         states.add(each.tile.state if each.tile else "degraded")

@@ -38,7 +38,8 @@ def test_tile_is_idle_without_site_pairs():
         ("down", ["b001-lte", "b002-lte"], ("degraded", "2 links down")),
         ("down", ["b001-lte", "b001-fibre"], ("down", "1 site pair down")),
         ("pausing", ["b001-lte"], ("degraded", "1 link stalling")),
-        ("unknown", ["b001-lte", "b001-fibre"], ("unknown", "2 links unknown")),
+        ("unknown", ["b001-lte"], ("unknown", "1 link unknown")),
+        ("unknown", ["b001-lte", "b001-fibre"], ("degraded", "1 site pair without a working link")),
     ],
 )
 def test_tile_shows_the_worst_state(state, links, expected):

@@ -14,6 +14,7 @@ from django.test.utils import CaptureQueriesContext
 from django.utils.html import escape
 
 from nfvportal.alarms.models import Alarm
+from nfvportal.audit.services import audit_record
 from nfvportal.health import heartbeats
 from nfvportal.health.heartbeats import valkey
 from nfvportal.health.selectors import STALE_S
@@ -91,6 +92,26 @@ def test_an_outage_names_sites_and_causes() -> None:
     }
     assert rows <= set(shown["axis"].rows)
     assert "otto: site update lyon" in text_of(session_client("viewer"))
+
+
+def test_the_banner_begins_with_a_cause_that_took_several_sites_down() -> None:
+    for site in sites_make()[:2]:
+        alarm_make(
+            f"link:{site.pk}", "wan.site_cut_off", site_id=site.pk, causes=["headquarters hq unreachable"]
+        )
+    assert dashboard("otto")["summary"].text.startswith("Headquarters hq unreachable: Lyon and ")
+
+
+def test_dashboards_of_a_large_network_share_a_result_until_a_user_acts(monkeypatch) -> None:
+    monkeypatch.setattr("nfvportal.overview.dashboard.SHARED_FROM_SITES", 2)
+    monkeypatch.setattr("nfvportal.overview.shared_result.REUSE_FACTOR", 1e9)
+    monkeypatch.setattr("nfvportal.overview.shared_result.MAX_AGE_S", 1e9)
+    alarm = alarm_make(site_id=sites_make()[0].pk, taken_by="olga")
+    assert dashboard("olga")["problems"][0].button.label == "Unacknowledge"
+    Alarm.objects.filter(pk=alarm.pk).delete()
+    assert dashboard("otto")["problems"][0].button.label == "Take over from olga"
+    audit_record(actor="otto", action="inventory.site_update", subject="lyon", before=None, after=None)
+    assert dashboard("otto")["problems"] == []
 
 
 def press(client: Client, username: str, label: str) -> None:
