@@ -11,7 +11,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, generate_l
 
 from nfvportal.accounts.access import Role, has_role
 from nfvportal.accounts.services import user_for_token
-from nfvportal.health.metrics import NetworkCollector
+from nfvportal.health.metrics import network_metrics
 from nfvportal.health.selectors import readiness
 from nfvportal.health.shared_metrics import SharedCollector, metrics_push
 from nfvportal.rest.outages import full_disk_words, trouble_words
@@ -59,5 +59,4 @@ def metrics(request: HttpRequest) -> HttpResponse:
     metrics_push()
     collectors = CollectorRegistry()
     collectors.register(SharedCollector())
-    collectors.register(NetworkCollector())
-    return HttpResponse(generate_latest(collectors), content_type=CONTENT_TYPE_LATEST)
+    return HttpResponse([generate_latest(collectors), *network_metrics()], content_type=CONTENT_TYPE_LATEST)

@@ -8,7 +8,7 @@ from unittest import mock
 from django.core.exceptions import EmptyResultSet
 from django.db.models.sql.compiler import SQLCompiler
 
-from nfvportal.health.metrics import NetworkCollector
+from nfvportal.health.metrics import network_families
 from tools.reference.markdown import codes, sentence, table
 from tools.reference.sources import modules_matching
 
@@ -58,7 +58,7 @@ def _network_rows() -> list[Sequence[str]]:
         raise EmptyResultSet
 
     with mock.patch.object(SQLCompiler, "as_sql", no_rows):
-        families = list(NetworkCollector().collect())
+        families = list(network_families())
     return [_row(one.name, one.type, one.documentation, getattr(one, "_labelnames", ())) for one in families]
 
 

@@ -4,11 +4,15 @@ import shutil
 import subprocess
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from django.utils import timezone
+from prometheus_client import generate_latest
 
 from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
+from nfvportal.health.metrics import network_families, network_metrics
+from nfvportal.inventory.models import Link
 from tests.support.alarms import alarm_make
 from tests.support.people import token_client
 
@@ -16,6 +20,14 @@ pytestmark = pytest.mark.slow
 
 RULES = Path(__file__).parents[3] / "nfvportal/health/prometheus_rules.yml"
 TESTS = Path(__file__).with_name("prometheus_rules_test.yml")
+
+
+def test_the_network_is_written_as_the_library_would(pair: SitePair) -> None:
+    Link.objects.update(provider='a "b" \\ c\nd')
+    alarm_make()
+    expected = generate_latest(SimpleNamespace(collect=network_families))
+    assert rb'provider="a \"b\" \\ c\nd"' in expected
+    assert b"".join(network_metrics()) == expected
 
 
 @pytest.fixture(scope="session")
