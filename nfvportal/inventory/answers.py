@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
 
-from nfvportal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus
+from nfvportal.inventory.models import DesiredState, DeviceMark, DeviceStatus
 from nfvportal.lib import wire
 
 
@@ -76,6 +76,27 @@ class Answer:
         return self.word == AnswerWord.APPLIED
 
 
+class _State(NamedTuple):
+    """A desired state and its device. Thousands of model instances would take several times as long."""
+
+    device_id: int
+    role: str
+    revision: int
+    size_bytes: int
+    problem: str
+    changed_at: datetime | None
+    applied_revision: int | None
+    applied_ok: bool | None
+    applied_error: str
+    applied_at: datetime | None
+    device: str
+    status: str
+    status_since: datetime | None
+
+
+_OF_DEVICE: Final = ("device__name", "device__status", "device__status_since")
+
+
 def answers_of(device_ids: Iterable[int], roles: Iterable[str] = ()) -> list[Answer]:
     """Return the answers of some devices, by name and role. Two queries.
 
@@ -85,23 +106,21 @@ def answers_of(device_ids: Iterable[int], roles: Iterable[str] = ()) -> list[Ans
         roles: only these; all when empty.
     """
     wanted = list(device_ids)
-    states = (
-        DesiredState.objects.filter(device__in=wanted)
-        .select_related("device")
-        .defer("spec", "device__capabilities", "device__note")
-    )
+    states = DesiredState.objects.filter(device__in=wanted).order_by("device__name", "role")
     if roles := list(roles):
         states = states.filter(role__in=roles)
     marked = set(DeviceMark.objects.filter(device_id__in=wanted).values_list("device_id", flat=True))
-    answers = [_answer(state, state.device_id in marked) for state in states.order_by("device__name", "role")]
+    rows = map(_State._make, states.values_list(*_State._fields[:-3], *_OF_DEVICE))
+    answers = [_answer(state, state.device_id in marked) for state in rows]
     return [answer for answer in answers if not (answer.is_withdrawn and answer.is_applied)]
 
 
-def _answer(state: DesiredState, is_marked: bool) -> Answer:
-    word, reason, since = _word(state, state.device, is_marked)
+def _answer(state: _State, is_marked: bool) -> Answer:
+    word, reason, since = _word(state, is_marked)
     is_withdrawn = state.revision > 0 and not state.size_bytes
+    is_in_force = state.applied_revision == state.revision and bool(state.applied_ok)
     return Answer(
-        state.device.name,
+        state.device,
         state.role,
         word,
         reason,
@@ -112,20 +131,20 @@ def _answer(state: DesiredState, is_marked: bool) -> Answer:
         applied_ok=state.applied_ok,
         applied_error=state.applied_error,
         applied_at=state.applied_at,
-        is_converged=state.is_converged and not is_marked and not state.problem,
+        is_converged=is_in_force and not is_marked and not state.problem,
     )
 
 
-def _word(state: DesiredState, device: Device, is_marked: bool) -> tuple[AnswerWord, str, datetime | None]:
+def _word(state: _State, is_marked: bool) -> tuple[AnswerWord, str, datetime | None]:
     if state.problem:
         return AnswerWord.INCOMPLETE, state.problem, state.changed_at
     is_answered = state.applied_revision == state.revision and not is_marked
     if is_answered and state.applied_ok is False:
         return AnswerWord.REFUSED, state.applied_error, state.applied_at
-    if device.status != DeviceStatus.ONLINE:
-        was_seen = device.status == DeviceStatus.OFFLINE
+    if state.status != DeviceStatus.ONLINE:
+        was_seen = state.status == DeviceStatus.OFFLINE
         reason = "its agent is offline" if was_seen else "its agent never connected"
-        return AnswerWord.SILENT, reason, device.status_since if was_seen else None
+        return AnswerWord.SILENT, reason, state.status_since if was_seen else None
     if is_answered and state.applied_ok:
         return AnswerWord.APPLIED, "", state.applied_at
     return AnswerWord.WAITING, "", state.changed_at

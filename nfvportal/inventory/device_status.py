@@ -4,20 +4,22 @@ import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+from django.db.models import Q
 from django.utils import timezone
 
 from nfvportal.accounts.sealing import without_secrets
 from nfvportal.desired import Spec, Words, spec_summary
 from nfvportal.inventory.answers import Answer, AnswerWord, answers_of
 from nfvportal.inventory.models import Device, DeviceStatus, Interface, Link
-from nfvportal.inventory.selectors import links_of
+from nfvportal.inventory.selectors import link_list
 
 LINKS_SHOWN: Final = 25
 
 LATE_AFTER: Final = timedelta(minutes=2)  # the first start of a role may compile for a minute
 SPEC_SHOWN: Final = 20_000  # characters: a gateway of hundreds of site pairs has megabytes
+ITEMS_SHOWN: Final = 50
 
 
 class Condition(NamedTuple):
@@ -54,14 +56,14 @@ ANSWERS: dict[AnswerWord, str] = {
 class DeviceLine:
     """A device in one line; ``name`` is that of its condition."""
 
-    device: Device
+    device: Any  # a ``Device``, or a row with its key, name, status and roles
     name: str
     chip: str
     needs_attention: bool
     detail: str
 
 
-def device_lines(devices: Iterable[Device]) -> list[DeviceLine]:
+def device_lines(devices: Iterable[Any]) -> list[DeviceLine]:
     """Return the state of each device, worst first. Two queries."""
     rows, now = list(devices), timezone.now()
     answers: dict[str, list[Answer]] = {}
@@ -135,6 +137,11 @@ class RoleLine:
     status: RoleStatus | None
     spec: str
 
+    @property
+    def pages(self) -> list[tuple[str, str]]:
+        """The first of the objects that it serves, each with its page."""
+        return list(self.words.pages.items())[:ITEMS_SHOWN]
+
 
 def role_lines(device: Device) -> list[RoleLine]:
     """Return each role's desired state and status. Three queries, plus those of the roles' summaries."""
@@ -156,12 +163,21 @@ def _role_line(device: Device, role: str, spec: Spec | None, answer: Answer | No
         if principal != device:
             capacity = "Active in place of" if device.has_taken_over else "As the standby of"
             words = Words(f"{capacity} {principal}: {words.text}", words.pages)
-    text = "" if spec is None else json.dumps(without_secrets(spec), indent=2, ensure_ascii=False)
-    if len(text) > SPEC_SHOWN:
-        text = f"{text[:SPEC_SHOWN]}\n… and {len(text) - SPEC_SHOWN} more characters"
+    text = "" if spec is None else _spec_text(spec)
     if answer and answer.is_rolled_back:
         return RoleLine(role, words, answer, ROLLED_BACK, text)
     return RoleLine(role, words, answer, ROLE_STATUSES[answer.word] if answer else None, text)
+
+
+def _spec_text(spec: Spec) -> str:
+    short = {
+        name: [*value[:ITEMS_SHOWN], f"… and {len(value) - ITEMS_SHOWN} more"]
+        if isinstance(value, list) and len(value) > ITEMS_SHOWN
+        else value
+        for name, value in spec.items()
+    }
+    text = json.dumps(without_secrets(short), indent=2, ensure_ascii=False)
+    return f"{text[:SPEC_SHOWN]}\n… and more" if len(text) > SPEC_SHOWN else text
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,10 +191,11 @@ class Wire:
 
 
 def wires_of(device: Device) -> list[Wire]:
-    """Return a device's interfaces with up to ``LINKS_SHOWN`` links each. Four queries."""
+    """Return a device's interfaces with up to ``LINKS_SHOWN`` links each. Three queries."""
     interfaces = list(device.interfaces.all())
     wires: dict[int, list[Wire]] = {row.pk: [] for row in interfaces}
-    links, shown = links_of(device.pk), {pk: list[int]() for pk in wires}
+    links = link_list().filter(Q(a__in=list(wires)) | Q(b__in=list(wires)))
+    shown = {pk: list[int]() for pk in wires}
     for pk, a, b in links.values_list("pk", "a", "b"):
         shown[a if a in shown else b].append(pk)
     for link in links.filter(pk__in=[pk for each in shown.values() for pk in each[:LINKS_SHOWN]]):

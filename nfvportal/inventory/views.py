@@ -2,6 +2,7 @@
 
 import shlex
 from collections import Counter
+from dataclasses import replace
 from operator import attrgetter
 from typing import Final
 
@@ -35,10 +36,11 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.listing import Choice, Column, listing_of
 from nfvportal.rest.table_export import table_response
 
+LISTED: Final = ("pk", "name", "status", "kind", "roles", "site__name", "site__title")
 COLUMNS: Final = (
     Column("Device", "name", attrgetter("device.name")),
     Column("State", "state", lambda line: list(CONDITIONS).index(line.name)),
-    Column("Site", "site", lambda line: str(line.device.site)),
+    Column("Site", "site", lambda line: line.device.site__title or line.device.site__name),
     Column("Kind", "kind", attrgetter("device.kind")),
     Column("Roles"),
     Column("Details"),
@@ -53,8 +55,8 @@ FIND_IN: Final = tuple(
     for path in (
         "name",
         "device.name",
-        "device.site.name",
-        "device.site.title",
+        "device.site__name",
+        "device.site__title",
         "device.kind",
         "device.roles",
     )
@@ -64,10 +66,17 @@ FIND_IN: Final = tuple(
 @role_required(Role.VIEWER, by_site=True)
 def index(request: HttpRequest) -> HttpResponse:
     """Show the number of devices in each state and one page of devices, worst first."""
-    lines = device_lines(within_sites(device_list(), request.user, "site").defer("capabilities", "note"))
+    devices = within_sites(device_list(), request.user, "site")
+    lines = device_lines(devices.values_list(*LISTED, named=True))
+    listing = listing_of(request, lines, COLUMNS, find_in=FIND_IN, choices=CHOICES)
+    # Only the rows of this page become model instances.
+    whole = devices.defer("capabilities", "note").in_bulk([line.device.pk for line in listing.page])
     counts = Counter(line.name for line in lines)
     shown = {
-        "listing": listing_of(request, lines, COLUMNS, find_in=FIND_IN, choices=CHOICES),
+        "listing": listing,
+        "lines": [
+            replace(line, device=whole[line.device.pk]) for line in listing.page if line.device.pk in whole
+        ],
         "counts": [(name, CONDITIONS[name].chip, count) for name, count in counts.items()],
         "total": len(lines),
         "attention_count": sum(line.needs_attention for line in lines),

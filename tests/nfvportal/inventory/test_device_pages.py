@@ -171,6 +171,7 @@ def test_four_hundred_devices_take_as_few_queries_as_one(
     with django_assert_max_num_queries(14):
         page = page_of(viewer, Device.objects.get(name="hq-gw"))
     assert page.count("b001-") == 4
+    assert page.count('#links">375 more</a>') == 2
 
 
 def test_agents_of_another_version_are_told_and_can_be_updated(pair: SitePair) -> None:
