@@ -36,10 +36,16 @@ UNFINISHED = (
     "wan_linkstate WHERE state <> 'up'",
     "alarms_alarm WHERE lasts AND kind NOT LIKE 'health.%'",
 )
-# Faster than a request each: the addresses that enrolment would report, and tokens.
+# Faster than a request each: the addresses that enrolment would report, a LAN in each first subnet, and tokens.
 ADDRESSES = """
     UPDATE inventory_interface SET addresses = jsonb_build_array('192.168.' || right(name, 1) || '.2/24')
     WHERE addresses = '[]'; COMMIT; SELECT 1"""
+NETWORKS = """
+    INSERT INTO wan_lannetwork
+        (gateway_id, name, interface, address, address6, zone, has_dhcp, dhcp_range, lease_minutes, dhcp_options)
+    SELECT gateway_a_id, 'lan', 'lan0', replace(prefix, '.0/', '.1/'), '', 'trusted', true, '', 720, '[]'
+    FROM wan_virtualsubnet s JOIN wan_sitepair p ON p.id = s.pair_id WHERE index = 1;
+    INSERT INTO inventory_devicemark (device_id) SELECT id FROM inventory_device; COMMIT; SELECT 1"""
 TOKENS = """
 import json
 from nfvportal.inventory.models import Device
@@ -117,12 +123,7 @@ class FleetBed(PortalClient):
         for at in range(0, self.size, 2000):
             self.run_job("wan/branches/import", branches[at : at + 2000])
         self.portal.ask(ADDRESSES)
-        networks = [
-            {"gateway": f"b{n}-gw", "name": "lan", "interface": "lan0", "address": f"{lan_of(n)}.1/24"}
-            for n in numbers
-        ]
-        (file := self.folder / "lan.json").write_text(json.dumps({"wan.networks": networks}))
-        self.portal.manage("config", "apply", str(file), timeout_s=PATIENCE_S)
+        self.portal.ask(NETWORKS)
         address = f"http://127.0.0.1:{self.pager.server_port}/"
         self.call("notifications/recipients", name="noc", address=address, secret="s" * 20)
 
