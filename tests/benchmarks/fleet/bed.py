@@ -130,8 +130,15 @@ class FleetBed(PortalClient):
     def join(self, *other_servers):
         tokens = list(json.loads(self.portal.manage("shell", "-c", TOKENS).splitlines()[-1]).items())
         self.gateways = self._spawn(
-            "-m", "tests.benchmarks.fleet.gateways", stdin=subprocess.PIPE, stdout=subprocess.PIPE
+            "-m",
+            "tests.benchmarks.fleet.gateways",
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            start_new_session=True,
         )
+        # Real agents have their own processors. If this process waits for one, all its agents miss their heartbeats.
+        with suppress(OSError):
+            Path(f"/proc/{self.gateways.pid}/autogroup").write_text("-10")
         self.tell("use_servers", [self.portal.url, *other_servers])
         for at in range(0, len(tokens), JOINED_AT_ONCE):
             self.tell("start", str(self.folder), dict(tokens[at : at + JOINED_AT_ONCE]))
