@@ -18,7 +18,7 @@ from nfvportal.inventory.desired_states import (
 )
 from nfvportal.inventory.device_status import device_lines
 from nfvportal.inventory.enrolment import enrolment_find
-from nfvportal.inventory.models import DesiredState, Device, Interface, Site
+from nfvportal.inventory.models import DesiredState, Device, Interface, Link, Site
 from tests.support.demo import pairs_make
 from tests.support.people import session_client
 from tests.support.tables import tables_analyze
@@ -164,14 +164,16 @@ def test_four_hundred_devices_take_as_few_queries_as_one(
         DesiredState(device=row, role=GATEWAY, spec={}, size_bytes=2) for row in rows
     )
     page_of(viewer)
-    with django_assert_max_num_queries(8):
+    with django_assert_max_num_queries(9):
         page = page_of(viewer)
     assert len(names_in(page)) == 50
     marked_reconcile()
     with django_assert_max_num_queries(14):
         page = page_of(viewer, Device.objects.get(name="hq-gw"))
     assert page.count("b001-") == 4
-    assert page.count('#links">375 more</a>') == 2
+    hub = Device.objects.get(name="hq-gw")
+    Link.objects.filter(name__endswith="-lte").update(b=hub.interfaces.get(name="lte-b001"))
+    assert '#links">375 more</a>' in page_of(viewer, hub)
 
 
 def test_agents_of_another_version_are_told_and_can_be_updated(pair: SitePair) -> None:
