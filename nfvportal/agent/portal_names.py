@@ -3,9 +3,7 @@
 import asyncio
 import contextlib
 import logging
-import secrets
 import socket
-import struct
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
@@ -13,14 +11,12 @@ from typing import Final
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.portal_routes import NetworkPath, PortalRoutes
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.dns import DNS_PORT, address_query, answered_addresses
 from nfvportal.linux.uplinks import INTERNET, all_uplinks
 
 logger = logging.getLogger(__name__)
 RESOLVE_WITHIN_S: Final = 2.0
 RESOLVER_FILES: Final = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
-DNS_PORT: Final = 53
-RECORD_TYPES: Final = {4: 1, 6: 28}
-_RECORD: Final = struct.Struct("!H6xH")
 
 
 class PortalNames:
@@ -80,34 +76,17 @@ class PortalNames:
         return list(dict.fromkeys(str(row[4][0]) for row in rows))
 
     async def _query(self, path: NetworkPath) -> list[str]:
-        """Send one recursive query (RFC 1035, section 4) for addresses of the path's IP version."""
-        kind = RECORD_TYPES[ip_address(path.server).version]
-        labels = self._name.rstrip(".").encode("idna").split(b".")
-        query = secrets.token_bytes(2) + struct.pack("!HH6x", 0x0100, 1)
-        query += b"".join(bytes([len(label)]) + label for label in labels) + struct.pack("!xHH", kind, 1)
+        """Send one recursive query for addresses of the path's IP version."""
+        query = address_query(self._name, ip_address(path.server).version)
         try:
             with self._routes.socket_for(path, socket.SOCK_DGRAM) as client:
                 client.connect((path.server, DNS_PORT))
                 client.send(query)
                 async with asyncio.timeout(RESOLVE_WITHIN_S):
                     response = await asyncio.get_running_loop().sock_recv(client, 4096)
-            return _addresses(response, len(query), kind) if response[:2] == query[:2] else []
-        except (OSError, IndexError, ValueError, struct.error):
+            return answered_addresses(query, response) if response[:2] == query[:2] else []
+        except (OSError, ValueError):
             return []
-
-
-def _addresses(response: bytes, at: int, wanted: int) -> list[str]:
-    """Return the addresses in the answer section, which begins at ``at``."""
-    found = []
-    for _ in range(int.from_bytes(response[6:8])):
-        while 0 < response[at] < 0xC0:  # labels, up to the root or a pointer
-            at += 1 + response[at]
-        at += 2 if response[at] else 1
-        kind, size = _RECORD.unpack_from(response, at)
-        at += _RECORD.size + size
-        if kind == wanted:
-            found.append(str(ip_address(response[at - size : at])))
-    return found
 
 
 def system_name_servers() -> list[str]:

@@ -1,15 +1,49 @@
-"""ARP and NDP tables: the size of the kernel's, and updates for those of neighbours."""
+"""ARP and NDP tables: the entries and size of the kernel's, and updates for those of neighbours."""
 
 import contextlib
+import os
 import socket
 import struct
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, NamedTuple
 
+from nfvportal.linux.netlink import Netlink, iter_attributes
 from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
 
 # By default the kernel evicts entries early above the first number, and refuses new ones above the second.
 DEFAULT_LIMITS: Final = {"gc_thresh2": 512, "gc_thresh3": 1024}
 STEP_COUNT: Final = 256
+# From linux/neighbour.h. The states are REACHABLE, STALE, DELAY and PROBE: the neighbour has responded.
+RTM_NEWNEIGH, RTM_GETNEIGH, NDA_DST, NDA_LLADDR, NDA_CACHEINFO = 28, 30, 1, 2, 3
+_RESOLVED: Final = 0x02 | 0x04 | 0x08 | 0x10
+_NEIGHBOUR: Final = struct.Struct("=B3xiHBB")
+
+
+class Neighbour(NamedTuple):
+    """An Ethernet neighbour. ``age_s`` is the time since its last sign of life, to about a minute."""
+
+    interface: str
+    address: str
+    mac: str
+    age_s: float
+
+
+class NeighbourTables(Netlink):
+    """An rtnetlink socket that also reads the ARP and NDP tables."""
+
+    def neighbours(self) -> Iterator[Neighbour]:
+        """Yield the resolved entries."""
+        names = dict(socket.if_nameindex())
+        for payload in self._dump(RTM_GETNEIGH, RTM_NEWNEIGH, bytes(_NEIGHBOUR.size)):
+            family, index, state, _, _ = _NEIGHBOUR.unpack_from(payload)
+            if family in (socket.AF_INET, socket.AF_INET6) and state & _RESOLVED and index in names:
+                found = dict(iter_attributes(payload[_NEIGHBOUR.size :]))
+                if len(mac := found.get(NDA_LLADDR, b"")) == 6:
+                    confirmed, _, updated = struct.unpack_from("=III", found[NDA_CACHEINFO])
+                    age_s = min(confirmed, updated) / os.sysconf("SC_CLK_TCK")
+                    yield Neighbour(
+                        names[index], socket.inet_ntop(family, found[NDA_DST]), mac.hex(":"), age_s
+                    )
 
 
 def make_room_for_neighbours(count: int) -> None:

@@ -5,6 +5,7 @@ Source: linux/netfilter/nf_tables.h.
 
 import contextlib
 import socket
+from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final
 
@@ -32,7 +33,8 @@ GENERATION_ID, TABLE_FLAGS, CHAIN_NAME, CHAIN_HOOK, CHAIN_POLICY = 1, 2, 3, 4, 5
 RULE_CHAIN, RULE_EXPRESSIONS, EXPRESSION_NAME, SET_FLAGS = 2, 4, 1, 3
 SET_ANONYMOUS, SET_TIMEOUT, SET_DYNAMIC = 0x1, 0x10, 0x20
 TABLE_DORMANT: Final = 0x1
-ELEMENT_KEY, ELEMENT_EXPRESSION, EXPRESSION_DATA, COUNTER_BYTES = 1, 7, 2, 1
+ELEMENT_KEY, ELEMENT_EXPRESSION, EXPRESSION_DATA, COUNTER_BYTES, COUNTER_PACKETS = 1, 7, 2, 1, 2
+GET_OBJECT, OBJECT_NAME, OBJECT_TYPE, OBJECT_DATA, OBJECT_COUNTER = 0xA13, 2, 3, 4, 1
 STATEFUL: Final = (b"counter\0", b"quota\0", b"last\0")
 FAMILY_NAMES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 
@@ -90,16 +92,34 @@ def element_count(table: str, name: str) -> int:
 
 def counted_bytes(table: str, name: str) -> dict[str, int]:
     """Return address -> byte counter, of the IPv4 and IPv6 sets of this name."""
-    counted = {}
+    counters = _element_counters(table, name, COUNTER_BYTES)
+    return {socket.inet_ntop(family, key): value for family, key, value in counters}
+
+
+def counted_packets(table: str, name: str) -> dict[bytes, int]:
+    """Return key -> packet counter, of the same sets. Each field of a key is padded to a multiple of four bytes."""
+    return {key: value for _, key, value in _element_counters(table, name, COUNTER_PACKETS)}
+
+
+def named_counters(table: str) -> Counter[str]:
+    """Return name -> packets, summed over the tables of this name."""
+    packets = Counter[str]()
+    with netfilter_socket() as opened:
+        for _, found in dump_objects(opened, GET_OBJECT, socket.AF_UNSPEC, table):
+            if int.from_bytes(found[OBJECT_TYPE]) == OBJECT_COUNTER:
+                value = dict(iter_attributes(found[OBJECT_DATA]))[COUNTER_PACKETS]
+                packets[found[OBJECT_NAME].rstrip(b"\0").decode()] += int.from_bytes(value)
+    return packets
+
+
+def _element_counters(table: str, name: str, unit: int) -> Iterator[tuple[int, bytes, int]]:
     with netfilter_socket() as opened:
         for family in (socket.AF_INET, socket.AF_INET6):
             for element in dump_elements(opened, family, table, name):
                 found = dict(iter_attributes(element))
                 ((_, key),) = iter_attributes(found[ELEMENT_KEY])
                 counter = dict(iter_attributes(found[ELEMENT_EXPRESSION]))[EXPRESSION_DATA]
-                size_bytes = int.from_bytes(dict(iter_attributes(counter))[COUNTER_BYTES])
-                counted[socket.inet_ntop(family, key)] = size_bytes
-    return counted
+                yield family, key, int.from_bytes(dict(iter_attributes(counter))[unit])
 
 
 def _contents(opened: socket.socket, family: int, table: str, volatile: Collection[str]) -> Iterator[object]:
