@@ -12,6 +12,7 @@ from random import Random
 
 from nfvportal.agent.packages import switch_python
 from nfvportal.agent.portal import Portal
+from nfvportal.agent.recent_log import RecentLog
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.agent.service import service_prepare
@@ -64,6 +65,7 @@ if __name__ == "__main__":
     logging.basicConfig(
         level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s", stream=sys.stderr
     )
+    logging.getLogger().addHandler(RecentLog())
     logging.getLogger("websockets").setLevel(logging.WARNING)
     given = _options(sys.argv[1:])
     with suppress(OSError):  # a first start has no directory yet

@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 from nfvportal.agent import packages
+from nfvportal.agent.capture_permission import captures_set
 from nfvportal.agent.desired import DesiredStore
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import uninstall
@@ -31,6 +32,8 @@ def main() -> None:
         "automatic-packages", help="allow or forbid the agent to install packages by itself"
     )
     permission.add_argument("state", choices=("on", "off"), help="whether it may")
+    captures = commands.add_parser("captures", help="allow or forbid packet captures from the portal")
+    captures.add_argument("state", choices=("on", "off"), help="whether they are allowed")
     given = parser.parse_args()
     if os.geteuid():
         raise SystemExit("Run this command as root.")
@@ -43,6 +46,9 @@ def main() -> None:
     elif given.command == "automatic-packages":
         packages.permission_set(service.folder, is_allowed=given.state == "on")
         print(f"Automatic installation of packages is {given.state}.")
+    elif given.command == "captures":
+        captures_set(service.state_dir, is_allowed=given.state == "on")
+        print(f"Packet captures are {given.state}.")
     else:
         try:
             _packages_install(service)

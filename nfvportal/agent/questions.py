@@ -1,9 +1,10 @@
-"""Answers the portal's ``ask`` frames. Questions only read the device's state."""
+"""Answers the portal's ``ask`` frames. Questions change nothing on the device."""
 
 import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from dataclasses import asdict
 from typing import Any, Final
 
@@ -24,14 +25,16 @@ class Questions:
     Args:
         facts_of: returns what each running role says about a trace.
         preview: returns what a role expects of a change.
+        run_tool: returns the result of a role's tool. Tools take long, so the role limits them and they need no turn.
     """
 
     def __init__(
         self,
         facts_of: Callable[[Trace], Mapping[str, object]],
         preview: Callable[[str, Any], Awaitable[Mapping[str, object]]],
+        run_tool: Callable[[str, str, Any], Awaitable[Mapping[str, object]]],
     ) -> None:
-        self._facts_of, self._preview = facts_of, preview
+        self._facts_of, self._preview, self._run_tool = facts_of, preview, run_tool
         self._turn = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -46,7 +49,7 @@ class Questions:
 
     async def _reply(self, frame: Frame, reply: Callable[[Frame], None]) -> None:
         try:
-            async with self._turn:
+            async with nullcontext() if frame["question"] == wire.RUN_TOOL else self._turn:
                 data = await self._data(frame["question"], frame["data"])
             answer = json.loads(wire.encode(_answer(frame, data)))
         except Exception as error:
@@ -55,10 +58,14 @@ class Questions:
         reply(answer)
 
     async def _data(self, question: str, data: Any) -> Mapping[str, object]:
+        if question == wire.RUN_TOOL:
+            return await self._run_tool(data["role"], data["tool"], data["arguments"])
         if question == wire.PREVIEW_CHANGE:
             return await self._preview(data["role"], data["spec"])
         if question != wire.EXPLAIN_PACKET:
-            raise InvalidInputError("question", f"must be {wire.EXPLAIN_PACKET} or {wire.PREVIEW_CHANGE}")
+            raise InvalidInputError(
+                "question", f"must be {wire.EXPLAIN_PACKET}, {wire.PREVIEW_CHANGE} or {wire.RUN_TOOL}"
+            )
         trace = await asyncio.to_thread(trace_packet, record(Packet)("packet", data))
         return {"trace": asdict(trace), "facts": self._facts_of(trace)}
 

@@ -84,6 +84,14 @@ class PreviewingRole(Role, Protocol):
 
 
 @runtime_checkable
+class ToolRole(Role, Protocol):
+    """A role with diagnostic tools: fixed, bounded operations that change no setting."""
+
+    async def run_tool(self, tool: str, arguments: Mapping[str, Any]) -> Mapping[str, object]:
+        """Return a tool's JSON result. Raises ``InvalidInputError`` or ``OSError`` with the cause."""
+
+
+@runtime_checkable
 class ExplainingRole(Role, Protocol):
     """A role that takes part in "Explain a packet"."""
 

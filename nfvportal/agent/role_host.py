@@ -15,7 +15,15 @@ from typing import Any, TextIO
 from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.desired import Desired
 from nfvportal.agent.outbox import Outbox
-from nfvportal.agent.role import ExplainingRole, LastingRole, PreviewingRole, Role, RoleContext, VerifyingRole
+from nfvportal.agent.role import (
+    ExplainingRole,
+    LastingRole,
+    PreviewingRole,
+    Role,
+    RoleContext,
+    ToolRole,
+    VerifyingRole,
+)
 from nfvportal.agent.roles import load_role
 from nfvportal.agent.telemetry import Telemetry
 from nfvportal.lib.errors import InvalidInputError
@@ -134,6 +142,12 @@ class RoleHost:
         if not isinstance(role := self._roles.get(name), PreviewingRole):
             raise InvalidInputError("", f"it does not run {name} yet")
         return await role.preview(spec)
+
+    async def run_tool(self, name: str, tool: str, arguments: Mapping[str, Any]) -> Mapping[str, object]:
+        """Return the result of a running role's tool."""
+        if not isinstance(role := self._roles.get(name), ToolRole):
+            raise InvalidInputError("", f"it does not run {name} yet")
+        return await role.run_tool(tool, arguments)
 
     async def close(self) -> None:
         """Stop all roles; what they made on the device stays."""

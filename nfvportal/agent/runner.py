@@ -42,6 +42,7 @@ BUSY_FIRST_S, BUSY_CAP_S = 4.0, 20.0
 KEEP_EVENTS_EVERY_S = 5.0
 GUARD_EVERY_S = 2.0
 RETRY_MPTCP_EVERY_S = 5.0
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +74,7 @@ class Agent:
         self._journal: TextIO | None = None
         self._path: NetworkPath | None = None
         self._host = RoleHost(self._context_for, self._on_applied, rng)
-        self._questions = Questions(self._host.facts_of, self._host.preview)
+        self._questions = Questions(self._host.facts_of, self._host.preview, self._host.run_tool)
         guarded = ROLLING_BACK if options.portal and not options.portal.is_local else ()
         self._guard = ChangeGuard(options.state_dir / "rollback.json", guarded, self._host.want, self._report)
         self._stop = asyncio.Event()
@@ -427,7 +428,9 @@ def _capabilities(outbox: Outbox) -> dict[str, Any]:
         "needs_signature": updates.pinned_keys_file() is not None,
         wire.EXPLAIN_PACKET: True,
         wire.PREVIEW_CHANGE: True,
+        wire.RUN_TOOL: True,
         wire.SUMMARIES: True,
+        wire.KERNEL_BOOT_ID: BOOT_ID.read_text().strip() if BOOT_ID.exists() else "",
         "cores": len(os.sched_getaffinity(0)),
         "dropped_event_count": drops.event_count,
         "dropped_sample_count": drops.sample_count,

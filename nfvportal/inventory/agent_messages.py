@@ -14,7 +14,7 @@ from django.conf import settings
 
 from nfvportal.health.heartbeats import valkey
 from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.lib.wire import Frame
+from nfvportal.lib.wire import RUN_TOOL, Frame
 
 logger = logging.getLogger(__name__)
 ANSWER_WITHIN_S: Final = 10
@@ -45,12 +45,13 @@ class Question:
 
     Args:
         question: also the capability that the agent must have announced.
+        takes_s: the time that the agent needs, in addition to ``ANSWER_WITHIN_S``.
     """
 
-    def __init__(self, device: Device, question: str, data: Mapping[str, object]) -> None:
-        self.device = device
-        self._id, self._deadline_s = secrets.token_hex(16), time.monotonic() + ANSWER_WITHIN_S
-        self._obstacle = ""
+    def __init__(self, device: Device, question: str, data: Mapping[str, object], takes_s: int = 0) -> None:
+        self.device, self._within_s = device, ANSWER_WITHIN_S + takes_s
+        self._id, self._deadline_s = secrets.token_hex(16), time.monotonic() + self._within_s
+        self._obstacle, self._verb = "", "run the tool" if question == RUN_TOOL else "answer"
         if device.status != DeviceStatus.ONLINE:
             self._obstacle = f"The agent of {device.name} is offline."
         elif device.capabilities.get(question) is not True:
@@ -73,10 +74,10 @@ class Question:
         ) as client:
             found: Any = client.blpop([_answer_key(self._id)], wait_s)
         if found is None:
-            raise NoAnswerError(f"The agent of {self.device.name} did not answer within {ANSWER_WITHIN_S} s.")
+            raise NoAnswerError(f"The agent of {self.device.name} did not answer within {self._within_s} s.")
         frame = json.loads(found[1])
         if frame["data"] is None:
-            raise NoAnswerError(f"The agent of {self.device.name} could not answer: {frame['error']}.")
+            raise NoAnswerError(f"The agent of {self.device.name} could not {self._verb}: {frame['error']}.")
         return dict(frame["data"])
 
 

@@ -27,6 +27,7 @@ from nfvportal.inventory.desired_states import (
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
 from nfvportal.inventory.ownership import event_claims_confirm, event_problem, event_subject, rejection_record
 from nfvportal.inventory.services import device_authenticate, token_hash
+from nfvportal.lib.wire import KERNEL_BOOT_ID
 from nfvportal.southbound.clocks import in_portal_time
 from nfvportal.southbound.session import HEARTBEAT_S, SILENT_BEATS, GoOnline, Identity
 
@@ -132,6 +133,9 @@ def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> None:
             device.former_boot_id = device.boot_id
         if is_new_boot or device.status != DeviceStatus.ONLINE:
             data = {"version": hello.version, "boot_id": hello.boot_id, "is_new_boot": is_new_boot}
+            before, booted = (each.capabilities.get(KERNEL_BOOT_ID) for each in (device, hello))
+            if before and booted and before != booted:
+                data["is_reboot"] = True
             events.append(_event_about(device.name, "inventory.device_online", data, device_id))
         if device.status != DeviceStatus.ONLINE:
             device.status, device.status_since = DeviceStatus.ONLINE, now

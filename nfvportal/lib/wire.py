@@ -32,6 +32,9 @@ ROLLED_BACK: Final = (
 # The question of an ``ask`` frame. An agent that answers it has a capability of the same name.
 EXPLAIN_PACKET: Final = "explain_packet"
 PREVIEW_CHANGE: Final = "preview_change"
+RUN_TOOL: Final = "run_tool"
+# In the hello's capabilities: it changes when the machine boots.
+KERNEL_BOOT_ID: Final = "kernel_boot_id"
 # A capability in the hello, which the welcome repeats. Only then do both ends use summaries, leases and patches.
 SUMMARIES: Final = "summaries"
 # An agent that connects with this header waits for its welcome as long as the portal sends pings.
@@ -132,7 +135,7 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     "update": {"sha256": _text(64)},
     # Apply the changes again that were rolled back.
     "retry": {},
-    # A question that only reads. Its answer repeats the ID, and has either data or an error.
+    # A question, which changes nothing on the device. Its answer repeats the ID, and has either data or an error.
     "ask": {"id": _text(64), "question": _text(64), "data": object_of},
     "answer": {"id": _text(64), "data": _object_or_null, "error": _text_or_null},
     "samples": {"role": _text(64), "columns": _columns},
