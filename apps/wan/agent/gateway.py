@@ -29,6 +29,7 @@ from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.standby.part import ConnectionSyncPart, StandbyPart
 from apps.wan.agent.subflows.part import SubflowsPart
 from apps.wan.agent.telemetry.reporter import Reporter
+from apps.wan.agent.tools.runner import Tools
 from apps.wan.agent.tunnels.part import TunnelsPart
 from apps.wan.agent.usage.part import UsagePart
 from apps.wan.agent.zones.part import ZonesPart
@@ -56,9 +57,10 @@ class Gateway:
     """The role; see nfvportal.agent.role.Role."""
 
     def __init__(self, context: RoleContext) -> None:
-        self._context = Reporter(context)
-        context = self._context
         self._state = state = GatewayState()
+        self._context = Reporter(context, lambda: state.is_active)
+        context = self._context
+        self._tools = Tools(state, context.state_dir)
         self._headquarters = HeadquartersPart(context, state)
         self._links = links = LinksPart(context, state, self._report_state)
         self._routes = SiteRoutesPart(links)
@@ -149,6 +151,10 @@ class Gateway:
     async def preview(self, spec: Mapping[str, Any]) -> Mapping[str, object]:
         """Return the open connections that another ``lan`` would end."""
         return asdict(await self._zones.preview(record(LanSpec)("lan", spec["lan"])))
+
+    async def run_tool(self, tool: str, arguments: Mapping[str, Any]) -> Mapping[str, object]:
+        """Return the result of a diagnostic tool."""
+        return await self._tools.run(tool, arguments)
 
     async def withdraw(self) -> None:
         """Stop, and remove everything that the parts ever installed.

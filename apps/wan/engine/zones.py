@@ -2,8 +2,9 @@
 
 import contextlib
 import re
+import zlib
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_network
 from typing import Final, NamedTuple
 
@@ -14,6 +15,13 @@ from nfvportal.lib.errors import InvalidInputError
 TRUSTED, INTERNET_ONLY, ISOLATED = "trusted", "internet_only", "isolated"
 ZONES: Final = {TRUSTED: "trusted", INTERNET_ONLY: "Internet only", ISOLATED: "isolated"}
 MAX_RULES, MAX_SERVICES = 128, 16
+# The denials of the zones' presets, by the name of their chain.
+PRESET_DENIALS: Final = {
+    "isolated": "an isolated network opens no connections",
+    "guest": "this network reaches only the Internet",
+    "closed": "only trusted networks of the site reach this network",
+    "gateway": "this network may use only DHCP, DNS and ping of the gateway",
+}
 _WORDS: Final = ("any", "internet", "sites", "gateway")
 _NAMED: Final = re.compile(r"(zone|network|site):([a-z0-9][a-z0-9._-]{0,63})")
 _RULE: Final = re.compile(r"(allow|deny)\s+(?:from\s+)?(\S+)\s+to\s+(\S+)(.*)")
@@ -58,6 +66,11 @@ class ZoneRule:
 
     to_json = __str__
 
+    @property
+    def text(self) -> str:
+        """The rule without its comment. Hits and log entries belong to this, wherever the rule moves."""
+        return str(replace(self, comment=""))
+
     def names(self, kind: str) -> set[str]:
         """Return the networks or the sites that it refers to."""
         return {each.value for each in (self.source, self.destination) if each.kind == kind}
@@ -84,6 +97,11 @@ def parse_rule(field: str, value: object) -> ZoneRule:
     if len(comment := " ".join(comment.split())) > 200 or not comment.isprintable():
         raise InvalidInputError(field, "a comment must have at most 200 printable characters")
     return ZoneRule(found[1], source, destination, services, comment)
+
+
+def rule_key(text: str) -> str:
+    """Return the short name under which the hits of a rule or a preset's denial are reported."""
+    return f"{zlib.crc32(text.encode()):08x}"
 
 
 def is_comment(line: object) -> bool:

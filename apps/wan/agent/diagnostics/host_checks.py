@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.shared.echo import HEADER_BYTES, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE
-from apps.wan.engine.addresses import is_within, of_version, version_of
+from apps.wan.agent.shared.sources import lan_source
+from apps.wan.engine.addresses import version_of
 from apps.wan.engine.diagnosis import Result
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.icmp import echo_request
@@ -70,7 +71,7 @@ def check_ping(pair: PairSpec, host: str, lan_prefixes: Sequence[str]) -> Iterat
         fix = "Check the spelling, and the DNS results."
         yield Result("ping", "failed", f"{host} cannot be resolved: {error.strerror}.", fix)
         return
-    source = _source(pair, address, lan_prefixes)
+    source = lan_source(pair, address, lan_prefixes)
     target = host if host == address else f"{host} ({address})"
     try:
         rtts_ms = ping(address, source=source)
@@ -99,7 +100,7 @@ def check_dns(pair: PairSpec, lan_prefixes: Sequence[str], cut_off: Sequence[str
         yield Result("dns", "warning", "The gateway has no name server.", f"Add one to {RESOLV_CONF}.")
     servers = [(server, "", str(RESOLV_CONF)) for server in own[:MAX_RESOLVERS]]
     servers += [
-        (each, _source(pair, each, lan_prefixes), "the DHCP name servers") for each in pair.name_servers
+        (each, lan_source(pair, each, lan_prefixes), "the DHCP name servers") for each in pair.name_servers
     ]
     for server, source, origin in servers:
         code = _response_code(server, source)
@@ -151,15 +152,3 @@ def _response_code(server: str, source: str) -> int | None:
             if len(response) >= 12 and response[:2] == query[:2]:
                 return response[3] & 0xF
     return None
-
-
-def _source(pair: PairSpec, target: str, lan_prefixes: Sequence[str]) -> str:
-    """Return the gateway's LAN address if the target is at the other site: site routes depend on the source."""
-    remote = pair.remote_prefixes if pair.side == "a" else (*pair.subnets.values(), *pair.lan_prefixes)
-    if not any(is_within(target, prefix) for prefix in remote):
-        return ""
-    wan = {link.tunnel.underlay if link.tunnel else link.interface for link in pair.links}
-    interfaces = sorted(interface_addresses().items(), key=lambda item: item[0] in wan)
-    held = [each.partition("/")[0] for _, addresses in interfaces for each in addresses]
-    prefixes = of_version(version_of(target), lan_prefixes)
-    return next((address for prefix in prefixes for address in held if is_within(address, prefix)), "")

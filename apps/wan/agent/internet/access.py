@@ -8,7 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from apps.wan.agent.internet.providers import ProviderPath, Providers, provider_tunnels
-from apps.wan.agent.internet.resolvers import ProviderResolvers
 from apps.wan.agent.internet.rules import (
     FROM_TUNNEL_MARKS,
     HEADQUARTERS_MARK,
@@ -23,6 +22,7 @@ from apps.wan.agent.internet.rules import (
 from apps.wan.agent.shared.learned_names import LearnedNames
 from apps.wan.agent.shared.marks import id_of, provider_mark
 from apps.wan.agent.shared.part import GatewayState
+from apps.wan.agent.shared.resolvers import ProviderResolvers
 from apps.wan.agent.shared.uplinks import Uplinks, look_around
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import LOCAL, OFF

@@ -5,11 +5,11 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from statistics import fmean, median
-from typing import Any, Final
+from typing import Final
 
+from apps.wan.agent.shared.rows import Row
 from apps.wan.engine.class_limits import JUDGED_OVER_S, RETURN_SHARE
 
-Row = dict[str, Any]
 AROUND_INCIDENT_S: Final = 120.0
 # A link that flaps all day must not use up a metered uplink: fast samples for 20 minutes, and an hour a day.
 INCIDENT_BURST_S, INCIDENT_SHARE = 1200.0, 1 / 24

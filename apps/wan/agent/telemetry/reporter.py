@@ -7,21 +7,30 @@
 | the TCP proxy | all | none |
 | usage | all | a sum every five minutes |
 | DHCP leases | changes | changes |
+| hosts | new ones, and the others hourly | the same |
+| hits of zone rules | all | a sum every five minutes |
+| denied connections | at a limited rate | the same, once a minute |
 | anything else | all | all |
 
 A site pair is watched under a lease, or by its setting. Its links are also watched while it has a reservation.
+The gateway's load is summarised once a minute.
 """
 
 import asyncio
+import math
 import random
 import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
-from apps.wan.agent.telemetry.links import LinkRecorder, Row, StateReports, minute_of
-from apps.wan.agent.telemetry.site import DhcpReports, UsageRecorder
+from apps.wan.agent.shared.rows import Row, batches_of
+from apps.wan.agent.telemetry.firewall import FirewallRecorder
+from apps.wan.agent.telemetry.links import LinkRecorder, StateReports, minute_of
+from apps.wan.agent.telemetry.load import LoadRecorder
+from apps.wan.agent.telemetry.site import DhcpReports, HostReports, UsageRecorder
 from apps.wan.formats.gateway_spec import SITE_LEASE
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext, SummarisingContext
@@ -29,13 +38,19 @@ from nfvportal.agent.role import RoleContext, SummarisingContext
 # Gateways send their summaries within this time after the full minute, each at its own moment.
 SPREAD_S: Final = 20.0
 INCIDENT_EVERY_S: Final = 2.0
-ROWS_PER_BATCH: Final = 1000
+# Columns of the batches that a portal without summaries does not know.
+SUMMARIES_ONLY: Final = frozenset({"host_mac", "rule_key", "denied_by"})
 
 
 class Reporter:
-    """A ``RoleContext``. Any thread may call ``sample``."""
+    """A ``RoleContext``. Any thread may call ``sample``.
 
-    def __init__(self, context: RoleContext) -> None:
+    Args:
+        is_active: false while the gateway is a standby, whose load is not the site's.
+    """
+
+    def __init__(self, context: RoleContext, is_active: Callable[[], bool] = lambda: True) -> None:
+        self._is_active = is_active
         self.device, self.role, self.state_dir = context.device, context.role, context.state_dir
         self._context = context
         self._telemetry = context.telemetry if isinstance(context, SummarisingContext) else None
@@ -45,6 +60,8 @@ class Reporter:
         self._links: defaultdict[str, LinkRecorder] = defaultdict(LinkRecorder)
         self._states: defaultdict[str, StateReports] = defaultdict(StateReports)
         self._usage, self._dhcp = UsageRecorder(), DhcpReports()
+        self._hosts, self._firewall, self._load = HostReports(), FirewallRecorder(), LoadRecorder()
+        self._slowest_bps = math.inf
         self._volumes: Counter[tuple[str, str]] = Counter()  # by link and class
         self._newest: dict[str, list[Row]] = {}  # what a page that opens needs first
         self._incident_due_s = 0.0
@@ -57,6 +74,9 @@ class Reporter:
             "connection_count": self._take_proxy,
             "destinations": self._take_usage,
             "leases": self._take_dhcp,
+            "host_mac": self._take_hosts,
+            "rule_key": partial(self._take_firewall, self._firewall.add_hits),
+            "denied_by": partial(self._take_firewall, self._firewall.add_denied),
         }
 
     def configure(self, pairs: Sequence[PairSpec], *, counts_usage: bool) -> None:
@@ -70,8 +90,11 @@ class Reporter:
             for name in self._states.keys() - self._pair_of.keys():
                 del self._states[name]
                 self._links.pop(name, None)
+            own = (link.rate_from("a") for pair in pairs if pair.side == "a" for link in pair.links)
+            self._slowest_bps = min(own, default=math.inf)
             if not counts_usage:
-                self._usage = UsageRecorder()
+                self._usage, self._hosts = UsageRecorder(), HostReports()
+                self._firewall.forget_denied()
         if self._telemetry and self._timer is None:
             self._telemetry.on_lease[self.role] = self._catch_up
             self._each_minute()
@@ -90,8 +113,9 @@ class Reporter:
     def sample(self, columns: Mapping[str, Sequence[object]]) -> None:
         """Take a batch of samples."""
         take = next((take for column, take in self._kinds.items() if column in columns), None)
-        if take is None or not (self._telemetry and self._telemetry.has_summaries):
-            self._context.sample(columns)
+        if take is None or not self._is_summarising:
+            if SUMMARIES_ONLY.isdisjoint(columns):
+                self._context.sample(columns)
             return
         with self._lock:
             take([dict(zip(columns, values, strict=True)) for values in zip(*columns.values(), strict=True)])
@@ -109,7 +133,24 @@ class Reporter:
             self._volumes.clear()
             is_usage_due = is_last or self._usage.is_due
             usage = self._usage.take(keep_count=0 if is_last else 1) if is_usage_due else []
-        self._keep(minutes, volumes, usage)
+            load = self._load.take_load(minute_of(at_s))
+            busiest = self._load.take_busiest(minute_of(at_s), self._slowest_bps)
+            self._keep(
+                minutes,
+                volumes,
+                usage,
+                load if self._is_summarising and self._is_active() else [],
+                busiest,
+                *self._firewall_rows(is_last),
+            )
+
+    def _firewall_rows(self, is_urgent: bool) -> tuple[list[Row], list[Row]]:
+        now_s = time.monotonic()
+        return self._firewall.take_hits(now_s, is_urgent=is_urgent), self._firewall.take_denied(now_s)
+
+    @property
+    def _is_summarising(self) -> bool:
+        return self._telemetry is not None and self._telemetry.has_summaries
 
     def _each_minute(self) -> None:
         wait_s = 1 + (self._delay_s - time.time() - 1) % 60
@@ -131,6 +172,7 @@ class Reporter:
             for rows in self._newest.values():
                 self._send(row for row in rows if row["pair"] in watched)
             self._take_usage([])
+            self._take_firewall(self._firewall.add_hits, [])
 
     def _take_links(self, rows: list[Row]) -> None:
         now_s, watched = time.monotonic(), self._watched()
@@ -156,6 +198,7 @@ class Reporter:
         self._send(row for row in rows if row["pair"] in watched)
         self._newest["classes"] = [row | {"sent_bytes": 0} for row in rows]
         for row in rows:
+            self._load.add_drops(row)
             if row["pair"] not in watched:
                 self._volumes[row["link"], row["name"]] += row["sent_bytes"]
 
@@ -165,6 +208,8 @@ class Reporter:
 
     def _take_usage(self, rows: list[Row]) -> None:
         self._usage.rows += rows
+        for row in rows:
+            self._load.add_usage(row)
         if SITE_LEASE in self._watched():
             self._keep(self._usage.take(keep_count=1))
             self._send(self._usage.take())
@@ -172,15 +217,18 @@ class Reporter:
     def _take_dhcp(self, rows: list[Row]) -> None:
         self._keep([row for row in rows if self._dhcp.is_due(row)])
 
+    def _take_hosts(self, rows: list[Row]) -> None:
+        self._keep(self._hosts.due(rows, time.time()))
+
+    def _take_firewall(self, add: Callable[[list[Row]], None], rows: list[Row]) -> None:
+        add(rows)
+        if SITE_LEASE in self._watched():
+            self._keep(*self._firewall_rows(is_urgent=True))
+
     def _send(self, rows: Iterable[Row]) -> None:
-        for columns in _batches(list(rows)):
+        for columns in batches_of(list(rows)):
             self._context.sample(columns)
 
     def _keep(self, *kinds: Sequence[Row]) -> None:
-        if self._telemetry and (batches := [columns for rows in kinds for columns in _batches(rows)]):
+        if self._telemetry and (batches := [columns for rows in kinds for columns in batches_of(rows)]):
             self._telemetry.spool.add(self.role, batches)
-
-
-def _batches(rows: Sequence[Row]) -> list[dict[str, list[object]]]:
-    shares = (rows[at : at + ROWS_PER_BATCH] for at in range(0, len(rows), ROWS_PER_BATCH))
-    return [{name: [row[name] for row in share] for name in share[0]} for share in shares]

@@ -1,14 +1,17 @@
-"""Counts the bytes that cross the WAN by host and by destination, in nftables sets, and reports the largest."""
+"""Counts the bytes that cross the WAN by host and by destination, in nftables sets. Reports them and the hosts."""
 
 import asyncio
 import logging
 import time
 from collections.abc import Collection, Iterator, Mapping
 from heapq import nlargest
-from typing import Final
+from typing import Any, Final
 
+from apps.wan.agent.shared.counters import growth
 from apps.wan.agent.shared.nft import interface_set
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.agent.shared.rows import batches_of
+from apps.wan.agent.usage.hosts import seen_hosts
 from apps.wan.formats.lan_spec import MAX_TALKERS
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.linux.nft_state import counted_bytes
@@ -63,6 +66,8 @@ class UsagePart(Part):
             await asyncio.sleep(REPORT_EVERY_S)
             try:
                 columns = {kind: [await asyncio.to_thread(self._largest, kind)] for kind in SIZES}
+                active = {address for address, down, up in columns["hosts"][0] if down and up}
+                hosts = await asyncio.to_thread(seen_hosts, self.state, active)
             except OSError as error:
                 logger.warning("could not read the usage counters: %s", error)
                 continue
@@ -70,8 +75,10 @@ class UsagePart(Part):
             self.context.sample(
                 {"at_s": [round(time.time(), 3)], "interval_s": [round(interval_s, 3)], **columns}
             )
+            for batch in batches_of(hosts):
+                self.context.sample(batch)
 
-    def _largest(self, kind: str) -> list[list[object]]:
+    def _largest(self, kind: str) -> list[list[Any]]:
         """Return address, bytes down and bytes up since the last call, of the largest."""
         down, up = (self._growth(f"{kind}_{direction}") for direction in DIRECTIONS)
         top = nlargest(
@@ -80,14 +87,8 @@ class UsagePart(Part):
         return [[each, down.get(each, 0), up.get(each, 0)] for each in top]
 
     def _growth(self, name: str) -> dict[str, int]:
-        before, now = self._counted.get(name, {}), counted_bytes(TABLE, name)
-        self._counted[name] = now
-        # A counter that has shrunk is that of an address that left and returned.
-        grown = {
-            key: size - before[key] if size >= before.get(key, size + 1) else size
-            for key, size in now.items()
-        }
-        return {key: size for key, size in grown.items() if size}
+        before, self._counted[name] = self._counted.get(name, {}), counted_bytes(TABLE, name)
+        return growth(before, self._counted[name])
 
 
 def _tables(uplinks: Collection[str], links: Collection[str]) -> Iterator[str]:

@@ -1,8 +1,11 @@
 """Zones as a part of a gateway."""
 
 import asyncio
+import contextlib
 
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.agent.shared.rows import batches_of
+from apps.wan.agent.zones.firewall_log import FirewallLog
 from apps.wan.agent.zones.preview import ended_connections
 from apps.wan.agent.zones.rules import TABLE, Site, zone_tables
 from apps.wan.formats.lan_spec import EndedConnections, LanSpec
@@ -21,10 +24,13 @@ class ZonesPart(Part):
         super().__init__(context, state)
         self._table, self._guard = NftTable(TABLE), Guard(context.state_dir, "zones")
         self._texts = "", ""
+        self._log: FirewallLog | None = None
 
     async def reconcile(self) -> None:
         """Install the rules before the networks get their addresses."""
         state = self.state
+        if self._log:  # first: new rules start with empty counters
+            await asyncio.to_thread(self._report, self._log)
         if state.is_new:
             site = self._site()
             self._texts = zone_tables(site), zone_tables(site, self._guard.table)
@@ -47,5 +53,12 @@ class ZonesPart(Part):
         return Site(state.settings.lan, state.specs_of(state.described), neighbours, peer)
 
     def _install(self) -> None:
-        self._table.ensure(self._texts[0])
+        if self._table.ensure(self._texts[0]):
+            self._log = FirewallLog(self.state.settings.lan.rules) if self._texts[0] else None
         self._guard.ensure(self._texts[1])
+
+    def _report(self, log: FirewallLog) -> None:
+        with contextlib.suppress(OSError):  # the rules matter more than their counters
+            for rows in log.read(with_connections=self.state.settings.lan.counts_usage):
+                for columns in batches_of(rows):
+                    self.context.sample(columns)

@@ -14,12 +14,29 @@ from apps.wan.agent.shared.nft import interface_set, prefix_set
 from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.engine.internet_policy import PRIVATE
 from apps.wan.engine.site_prefixes import is_default_route
-from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED, TRUSTED, ZONES, Endpoint, Service, ZoneRule
+from apps.wan.engine.zones import (
+    INTERNET_ONLY,
+    ISOLATED,
+    PRESET_DENIALS,
+    TRUSTED,
+    ZONES,
+    Endpoint,
+    Service,
+    ZoneRule,
+)
 from apps.wan.formats.gateway_spec import SYNC_PORT
 from apps.wan.formats.lan_spec import PROTOCOLS, LanSpec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.nftables import FAMILIES, chain, listed, named_set
-from nfvportal.linux.numbers import PROXY_MARK, ZONES_FORWARD, ZONES_INPUT, ZONES_OUTPUT
+from nfvportal.linux.numbers import (
+    GUARD_ZONES_FORWARD,
+    GUARD_ZONES_INPUT,
+    GUARD_ZONES_OUTPUT,
+    PROXY_MARK,
+    ZONES_FORWARD,
+    ZONES_INPUT,
+    ZONES_OUTPUT,
+)
 
 TABLE: Final = "nfvportal_wan_zones"
 _ICMP: Final = {4: "icmp", 6: "ipv6-icmp"}
@@ -29,12 +46,8 @@ _LINK_PROTOCOLS: Final = {
     4: ("udp dport { 67, 68 }", "meta l4proto { 2, 112 }"),
     6: ("udp dport { 546, 547 }", "icmpv6 type { 130-136, 143 }", "meta l4proto 112"),
 }
-_REASONS: Final = {
-    "isolated": "an isolated network opens no connections",
-    "guest": "this network reaches only the Internet",
-    "closed": "only trusted networks of the site reach this network",
-    "gateway": "this network may use only DHCP, DNS and ping of the gateway",
-}
+# The set of a denial's chain, with room for this many connections. The agent reads it more often than entries expire.
+LOG_SET, LOG_SIZE, LOG_TIMEOUT_S = "{}_log", 256, 20
 
 
 class _End(NamedTuple):
@@ -67,11 +80,13 @@ class Site:
 
 
 def zone_tables(site: Site, table: str = TABLE) -> str:
-    """Return the tables; empty if nothing is restricted."""
+    """Return the tables; empty if nothing is restricted. Under another name they are the guard's, and count nothing."""
     if not (site.lan.rules or site.lan.devices(INTERNET_ONLY, ISOLATED)):
         return ""
     return "".join(
-        "\n".join([f"table {family} {table} {{", *_Table(site, version).parts(), "}\n"])
+        "\n".join(
+            [f"table {family} {table} {{", *_Table(site, version, counts=table == TABLE).parts(), "}\n"]
+        )
         for version, family in FAMILIES.items()
     )
 
@@ -79,19 +94,20 @@ def zone_tables(site: Site, table: str = TABLE) -> str:
 class _Table:
     """The table of one IP version."""
 
-    def __init__(self, site: Site, version: int) -> None:
+    def __init__(self, site: Site, version: int, *, counts: bool) -> None:
+        self._counts = counts
         self._site, self._lan, self._version, self._ip = site, site.lan, version, FAMILIES[version]
         self._sites = {name: f"site{at}" for at, name in enumerate(sorted(site.lan.sites or ()))}
 
     def parts(self) -> Iterator[str]:
         """Yield its sets and chains."""
         yield from self._sets()
-        denials = {
-            f"rule{at}": f"zone rule {at}"
-            for at, rule in enumerate(self._lan.rules, 1)
-            if rule.action == "deny"
-        }
-        yield from (self._denial(name, reason) for name, reason in (_REASONS | denials).items())
+        for name, reason in PRESET_DENIALS.items():
+            yield from self._denial(name, reason)
+        for at, rule in enumerate(self._lan.rules, 1):
+            yield from (self._denial if rule.action == "deny" else self._permit)(
+                f"rule{at}", f"zone rule {at}"
+            )
         yield chain("original", "", *self._policy(_SENDER, _RECEIVER))
         yield chain("reply", "", *self._policy(_RECEIVER, _SENDER))
         yield chain(
@@ -103,15 +119,19 @@ class _Table:
             "ct direction reply goto reply",
             "goto original",
         )
-        yield chain("forward", ZONES_FORWARD, "goto transit")
+        yield chain("forward", ZONES_FORWARD if self._counts else GUARD_ZONES_FORWARD, "goto transit")
         yield chain(
             "input",
-            ZONES_INPUT,
+            ZONES_INPUT if self._counts else GUARD_ZONES_INPUT,
             'iifname "lo" accept',
             f"meta mark {PROXY_MARK:#x} fib daddr type != local goto transit",
             *self._gateway(),
         )
-        yield chain("output", ZONES_OUTPUT, "meta l4proto tcp fib saddr type != local goto transit")
+        yield chain(
+            "output",
+            ZONES_OUTPUT if self._counts else GUARD_ZONES_OUTPUT,
+            "meta l4proto tcp fib saddr type != local goto transit",
+        )
 
     def _sets(self) -> Iterator[str]:
         lan, pairs, version = self._lan, self._site.pairs, self._version
@@ -131,13 +151,31 @@ class _Table:
         yield prefix_set("neighbours", version, self._site.neighbours)
         yield from (prefix_set(self._sites[name], version, each) for name, each in (lan.sites or {}).items())
 
-    def _denial(self, name: str, reason: str) -> str:
+    def _permit(self, name: str, reason: str) -> Iterator[str]:
+        if self._counts:
+            yield f"counter {name} {{\n}}"
+        yield chain(
+            name, "", f'ct state new counter name "{name}"' * self._counts, f'accept comment "{reason}"'
+        )
+
+    def _denial(self, name: str, reason: str) -> Iterator[str]:
         """Local hosts and other sites learn of it at once. An ICMP error to another site would miss the tunnels."""
         comment, icmp = f'comment "{reason}"', "icmp" if self._version == 4 else "icmpv6"
-        return chain(
+        log, address = LOG_SET.format(name), f"ipv{self._version}_addr"
+        connection = f"{self._ip} saddr . {self._ip} daddr . meta l4proto . th dport"
+        counting = (
+            f'counter name "{name}"',
+            f"ct direction original update @{log} {{ {connection} counter }}",
+        )
+        if self._counts:
+            yield f"counter {name} {{\n}}"
+            limits = f"size {LOG_SIZE}; flags dynamic, timeout; timeout {LOG_TIMEOUT_S}s"
+            yield named_set(log, f"{address} . {address} . inet_proto . inet_service; {limits}", ())
+        yield chain(
             name,
             "",
             "ct state invalid drop",
+            *(counting if self._counts else ()),
             f"iifname @networks meta l4proto tcp reject with tcp reset {comment}",
             f"iifname @networks reject with {icmp} type admin-prohibited {comment}",
             f"iifname @links {self._ip} saddr @inside meta l4proto tcp reject with tcp reset {comment}",
@@ -198,7 +236,6 @@ class _Table:
         )
 
     def _rule(self, number: int, rule: ZoneRule, client: _End, server: _End) -> Iterator[str]:
-        verdict = f'accept comment "zone rule {number}"' if rule.action == "allow" else f"goto rule{number}"
         # A site that was renamed must not escape a denial.
         ends = [
             Endpoint("sites")
@@ -211,7 +248,9 @@ class _Table:
             self._matches(ends[1], server),
             self._services(rule.services, server),
         )
-        yield from (" ".join(filter(None, (*matches, verdict))) for matches in product(*alternatives))
+        yield from (
+            " ".join(filter(None, (*matches, f"goto rule{number}"))) for matches in product(*alternatives)
+        )
 
     def _services(self, services: Iterable[Service], server: _End) -> list[str]:
         found = [

@@ -1,0 +1,1 @@
+"""Diagnostic tools that a user runs on the gateway: fixed, bounded operations."""
