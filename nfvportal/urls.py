@@ -1,15 +1,17 @@
 """URLs of pages, REST and health."""
 
 from django.contrib import admin
-from django.urls import include, path, re_path
+from django.urls import URLPattern, URLResolver, include, path, re_path
 from django.views.generic import RedirectView
 
 from nfvportal.accounts.views import admin_login
 from nfvportal.inventory.views import agent_archive_file, agent_signature_file, join_script
+from nfvportal.overview.search_api import SearchView
+from nfvportal.overview.timeline_views import TimelineView
 from nfvportal.plugins.registry import registry
 from nfvportal.rest.problems import not_found
 
-api_v1 = [
+api_v1: list[URLPattern | URLResolver] = [
     path("", include("nfvportal.accounts.api.urls")),
     path("alarms/", include("nfvportal.alarms.api.urls")),
     path("audit/", include("nfvportal.audit.api.urls")),
@@ -20,6 +22,8 @@ api_v1 = [
     path("jobs/", include("nfvportal.jobs.api.urls")),
     path("interfaces/", include("nfvportal.interfaces.api.urls")),
     path("inventory/", include("nfvportal.inventory.api.urls")),
+    path("inventory/sites/<int:pk>/timeline/", TimelineView.as_view(), name="site-timeline-api"),
+    path("search/", SearchView.as_view(), name="search-api"),
     path("netbox/", include("nfvportal.netbox.api.urls")),
     path("notifications/", include("nfvportal.notices.api.urls")),
     path("notices/", include("nfvportal.notices.api.deprecated")),

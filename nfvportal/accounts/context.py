@@ -7,6 +7,7 @@ from django.http import HttpRequest
 
 from nfvportal import __version__
 from nfvportal.accounts.access import Role, has_role, role_of, sites_of
+from nfvportal.pages.time_range import PRESETS
 from nfvportal.plugins.registry import registry
 
 
@@ -23,6 +24,7 @@ def portal(request: HttpRequest) -> dict[str, Any]:
             "can_operate": has_role(user, Role.OPERATOR, by_site=True),
             "is_limited": sites_of(user) is not None,
             "can_administer": has_role(user, Role.ADMIN),
+            "time_presets": list(PRESETS),
             "sso_name": sso_name,
             "lab_enabled": settings.LAB_ENABLED,
             "apps": list(registry().apps.values()),

@@ -56,7 +56,9 @@ def explain(request: HttpRequest, pk: int) -> HttpResponse:
     """Show the form and, for the packet in the query string, each device's verdict and steps."""
     site = get_object_or_404(within_sites(Site.objects.all(), request.user, "pk"), pk=pk)
     devices = {device.name: device for device in devices_of(site)}
-    form, results = PacketForm(request.GET or None, list(devices.values())), []
+    is_start = request.GET.keys() <= {"source"}  # a host's page links here
+    form, results = PacketForm(None if is_start else request.GET, list(devices.values())), []
+    form.initial = request.GET.dict()
     if devices and form.is_valid():
         caller = Caller(cast(User, request.user), request=request)
         try:

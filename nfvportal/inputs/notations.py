@@ -3,11 +3,12 @@
 import re
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from ipaddress import IPv4Interface, ip_interface
+from ipaddress import IPv4Interface, ip_address, ip_interface
 from itertools import product
 from typing import Any, Final
 
-from nfvportal.inputs.values import parse_port_ranges, split_list
+from nfvportal.inputs.values import parse_mac, parse_port_ranges, split_list
+from nfvportal.lib.errors import InvalidInputError
 
 _NETMASK: Final = re.compile(r"\s*([0-9.]{7,15})(?:\s+(?:(?:net)?mask\s+)?|/)(255\.[0-9.]{5,11})\s*")
 _SERVICE: Final = re.compile(r"((?:\w+=)?(?:tcp|udp|dscp):)[0-9:-]+", re.IGNORECASE)
@@ -41,6 +42,20 @@ def list_items(text: str) -> list[str]:
         else:
             items.append(with_prefix_length(item))
     return items
+
+
+def canonical_address(text: str) -> str:
+    """Return a MAC or IP address in the notation in which it is stored.
+
+    >>> [canonical_address(each) for each in ("0200.5E10.0001", "[FD00:0::07]", "010.001.001.007", "till")]
+    ['02:00:5e:10:00:01', 'fd00::7', '10.1.1.7', 'till']
+    """
+    with suppress(ValueError):
+        bare = text.strip("[]").partition("%")[0]
+        return str(ip_address(bare if ":" in bare else re.sub(r"\b0+(?=\d)", "", bare)))
+    with suppress(InvalidInputError):
+        return parse_mac("", text)
+    return text
 
 
 def is_address(text: str) -> bool:

@@ -12,6 +12,7 @@ from django.urls import reverse
 from nfvportal.accounts.access import AnyUser, sites_of, within_sites
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.selectors import alarm_data, alarm_list
+from nfvportal.inputs.notations import canonical_address
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.manual.pages import manual_search
 from nfvportal.overview.contributions import contribution, expect
@@ -90,6 +91,7 @@ def search_devices(user: AnyUser, text: str, limit: int) -> list[SearchHit]:
 def search_interfaces(user: AnyUser, text: str, limit: int) -> list[SearchHit]:
     """Find interfaces by name, ``device:name``, MAC address or IP address."""
     device, _, name = text.partition(":")
+    text = canonical_address(text)
     matches = _contains(text, "name", "mac", "addresses")
     if name:
         matches |= Q(device__name__iexact=device, name__istartswith=name)

@@ -92,6 +92,17 @@ def _app_parts(site: Site, user: AnyUser) -> tuple[list[dict[str, Any]], list[di
     return sections, tabs, failed
 
 
+def host_panels(site: Site, user: AnyUser, addresses: Sequence[str]) -> tuple[list[Any], list[str]]:
+    """Return the apps' panels about a host, as ``labelled_panels``, and the titles of the apps that failed."""
+    results = {
+        app.title: contribution(app.host_panels, site, user, addresses, read=labelled_panels)
+        for app in registry().apps.values()
+        if app.host_panels
+    }
+    failed = [title for title, own in results.items() if own is None]
+    return [each for own in results.values() for each in own or ()], failed
+
+
 def _section(result: object) -> dict[str, Any]:
     section = expect(SiteSection, result)
     return {"section": section, "rows": _labelled(section.columns, section.rows[:ROWS_SHOWN])}
@@ -101,12 +112,15 @@ def _tabs(result: Any) -> list[dict[str, Any]]:
     return [
         {
             "tab": expect(SiteTab, tab),
-            "panels": [
-                (expect(SitePanel, panel), _labelled(panel.columns, panel.rows)) for panel in tab.panels
-            ],
+            "panels": labelled_panels(tab.panels),
         }
         for tab in result
     ]
+
+
+def labelled_panels(panels: Iterable[Any]) -> list[tuple[SitePanel, list[list[tuple[str, Cell]]]]]:
+    """Return panels as ``overview/parts/site_tab.html`` reads them. Raises ``TypeError`` for anything else."""
+    return [(expect(SitePanel, panel), _labelled(panel.columns, panel.rows)) for panel in panels]
 
 
 def _labelled(columns: Sequence[str], rows: Iterable[Iterable[object]]) -> list[list[tuple[str, Cell]]]:

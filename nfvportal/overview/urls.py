@@ -2,12 +2,13 @@
 
 from django.urls import path
 
-from nfvportal.overview import site_removal, views
+from nfvportal.overview import site_removal, timeline_views, views
 
 urlpatterns = [
     path("", views.index, name="overview"),
     path("sites/", views.sites, name="sites"),
     path("sites/<int:pk>/", views.site, name="site"),
+    path("sites/<int:pk>/timeline/", timeline_views.timeline, name="site-timeline"),
     path("sites/<int:pk>/edit/", views.site_edit, name="site-edit"),
     path("sites/<int:pk>/remove/", site_removal.remove, name="site-remove"),
     path("search/", views.search, name="search"),

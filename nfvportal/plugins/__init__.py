@@ -43,6 +43,7 @@ from nfvportal.plugins.overview import (
 )
 from nfvportal.plugins.schema import FLOW, Field
 from nfvportal.plugins.site_removal import Blocker, Consequence, Deletion, RemovalStep
+from nfvportal.plugins.timeline import Finding, Mark, Period, Series, SiteHistory, Track
 
 __all__ = [
     "FLOW",
@@ -62,21 +63,26 @@ __all__ = [
     "EventType",
     "Explanation",
     "Field",
+    "Finding",
     "Inspection",
     "JobKind",
     "KernelNeed",
     "KernelNumbers",
     "MapLink",
+    "Mark",
     "Metric",
     "NavItem",
     "OnStandby",
     "Owner",
+    "Period",
     "Periodic",
     "Query",
     "RemovalStep",
     "Retention",
     "SearchHit",
+    "Series",
     "Setting",
+    "SiteHistory",
     "SitePanel",
     "SiteSection",
     "SiteTab",
@@ -85,6 +91,7 @@ __all__ = [
     "TakeoverEffects",
     "Tile",
     "Topic",
+    "Track",
     "UserRole",
     "numbers_of",
 ]

@@ -456,6 +456,8 @@ class AppManifest:
     routed_networks: str = ""
     bulk_reactions: Mapping[str, str] = field(default_factory=dict)
     bulk_owners: Mapping[str, str] = field(default_factory=dict)
+    site_history: str = ""
+    host_panels: str = ""
 
     @property
     def unchecked(self) -> list[str]:
