@@ -361,3 +361,24 @@ class LinkReport(LinkPlace):
     tx_bytes: float | None
     busiest_bps: float | None
     classes: list[ClassVolume]
+    maintenance_s: float
+
+
+class SiteFailure(Failure):
+    """A time in which no headquarters reached a site. ``cause`` is one of ``engine.outages.Cause``."""
+
+    cause: str
+
+
+class SiteReport(TypedDict):
+    """The availability of a branch site. ``maintenance_s`` is the downtime within maintenance windows."""
+
+    site: str
+    site_id: int
+    availability: float | None
+    known_s: float
+    down_s: float
+    maintenance_s: float
+    longest_s: float
+    failure_count: int
+    failures: list[SiteFailure]

@@ -3,6 +3,8 @@
 from django.utils import timezone
 
 from apps.wan.models import SitePair
+from apps.wan.models.lan import LanSettings
+from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, pair_save
 from apps.wan.services.samples import partitions_make
 from nfvportal.inventory.models import Device, Link
@@ -20,6 +22,9 @@ def seed_demo() -> None:
     partitions_make(timezone.now().date())
     gateways = {device.name: device for device in Device.objects.filter(name__in=("gw-a", "gw-b"))}
     links = list(Link.objects.filter(name__in=LINKS))
+    branch = gateways.get("gw-a")
+    if branch and seed_once("wan.usage:gw-a") and not LanSettings.objects.filter(gateway=branch).exists():
+        lan_save(row=LanSettings(), fields={"gateway": branch}, actor=None)  # so that it reports its hosts
     if len(gateways) < 2 or not links or not seed_once(f"wan.pair:{PAIR}"):
         return
     if SitePair.objects.filter(name=PAIR).exists() or SitePair.objects.filter(links__link__in=links).exists():

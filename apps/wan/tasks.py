@@ -14,13 +14,16 @@ from apps.wan.services import (
     classes,
     drills,
     failover_costs,
+    lan_hosts,
     leases,
+    peer_losses,
     reactions,
     repairs,
     reservations,
     site_routes,
     standbys,
     telemetry,
+    tools,
 )
 from apps.wan.services.announcements import announce_fault
 from apps.wan.services.minutes import hours_drop, hours_roll_up, minutes_pack, minutes_roll_up
@@ -44,6 +47,12 @@ def record_failover(event_id: int) -> None:
 @shared_task(name="wan.record_restore")
 def record_restore(event_id: int) -> None:
     """A gateway trusts a link again: write that down, then plan with it."""
+    reactions.gateway_events_record([Event.objects.get(pk=event_id)])
+
+
+@shared_task(name="wan.record_reachability")
+def record_reachability(event_id: int) -> None:
+    """A gateway has lost all links of a site pair, or has one again."""
     reactions.gateway_events_record([Event.objects.get(pk=event_id)])
 
 
@@ -83,6 +92,7 @@ def reconcile() -> None:
     }
     if not is_storm():  # the waiting events would make it outdated
         reactions.pairs_compare(due, {}, reason="periodic reconciliation", checks_settings=True)
+        peer_losses.losses_settle()
     limited = SitePair.objects.exclude(class_limits=[], shortfalls={})
     classes.limits_compare(
         limited.prefetch_related(Prefetch("links", WanLink.objects.select_related("link")))
@@ -157,6 +167,18 @@ def rollup() -> None:
     hours_roll_up(since)
     if not is_storm():
         minutes_pack(since - timedelta(minutes=1))
+
+
+@shared_task(name="wan.prune_hosts")
+def prune_hosts() -> None:
+    """Delete old records of hosts."""
+    lan_hosts.host_records_prune()
+
+
+@shared_task(name="wan.run_tool")
+def run_tool(run_id: int) -> None:
+    """Run a diagnostic tool on its gateway."""
+    tools.tool_run(run_id)
 
 
 @shared_task(name="wan.partitions")

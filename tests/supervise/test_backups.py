@@ -39,7 +39,7 @@ def test_raw_samples_stay_out_and_their_tables_do_not(tmp_path: Path) -> None:
         assert {name for (name,) in cursor.fetchall()} == PARTITIONED.keys(), "days of raw samples"
     for table in PARTITIONED:
         assert f"CREATE TABLE public.{table} " in sql
-        assert (f"COPY public.{table}" in sql) == (table == "wan_minutepack")
+        assert (f"COPY public.{table}" in sql) == (table in ("wan_minutepack", "wan_gatewayload"))
 
 
 def test_inserts_do_not_queue_behind_partitions_that_wait_for_a_backup() -> None:

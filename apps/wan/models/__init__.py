@@ -13,6 +13,7 @@ from django.db.models.functions import Cast, Now
 from apps.wan.engine.traffic_classes import SWITCHES
 from apps.wan.formats.pair_spec import MAX_RANK
 from apps.wan.models.diagnoses import Diagnosis as Diagnosis
+from apps.wan.models.history import PeerLoss as PeerLoss
 from apps.wan.models.internet import InternetSettings
 from apps.wan.models.lan import LanNetwork as LanNetwork
 from apps.wan.models.reservations import Reservation as Reservation

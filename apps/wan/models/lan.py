@@ -194,7 +194,7 @@ class LanSettings(models.Model):
     counts_usage = models.BooleanField(
         "count usage",
         default=True,
-        help_text="Record the top hosts and destinations. Turning it off deletes the records.",
+        help_text="Record hosts, their usage and their denied connections. Turning it off deletes the records.",
     )
     connection_helpers = models.JSONField(
         default=list,
@@ -227,6 +227,8 @@ class LanReport(models.Model):
     leases_at = models.DateTimeField(null=True, blank=True)
     usage = models.JSONField(default=dict)
     usage_at = models.DateTimeField(null=True, blank=True)
+    # ``rule_key`` -> the count, and the time of the last hit.
+    rule_hits = models.JSONField(default=dict, db_default={})
 
     def __str__(self) -> str:
         return f"LAN report of {self.gateway}"

@@ -11,7 +11,7 @@ from django.utils import timezone
 
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import worst_state
-from apps.wan.models import Drill, LinkLatest, SitePair, WanLink
+from apps.wan.models import Drill, LinkLatest, LinkState, SitePair, WanLink
 from apps.wan.selectors import FRESH, SAMPLE_FRESH, is_drilled, pair_data
 from apps.wan.selectors.diagnoses import Findings, findings_of
 from apps.wan.selectors.faults import (
@@ -24,6 +24,7 @@ from apps.wan.selectors.faults import (
 )
 from apps.wan.selectors.headquarters import headquarters_in_use, lost_headquarters, lost_origin
 from apps.wan.selectors.internet import provider_data, provider_faults
+from apps.wan.selectors.quality import POOR_MINUTES, poor_links
 from apps.wan.specs.gateway import interfaces_of, pair_problem, proxy_problem
 from apps.wan.specs.internet import needs_proxy
 from nfvportal.alarms.models import Alarm
@@ -41,6 +42,7 @@ STARTUP_GRACE = timedelta(seconds=30)
 ENDED = {
     "wan.link_down": "{} was down.",
     "wan.link_lossy": "{} was losing packets.",
+    "wan.poor_quality": "{} was losing packets.",
     "wan.provider_down": "The provider of {} did not reach the Internet.",
     "wan.site_cut_off": "The gateways of {} could not reach each other.",
     "wan.headquarters_lost": "The gateways of {} could not reach each other.",
@@ -77,6 +79,7 @@ class Surroundings:
     tested_links: Collection[int]
     lost_headquarters: Collection[int]
     headquarters_in_use: Mapping[int, SitePair]
+    poor_links: Mapping[int, float]
 
 
 def alarms_compare(pairs: Iterable[SitePair], *, read_at: datetime, checks_settings: bool) -> None:
@@ -148,6 +151,7 @@ def _surroundings(pairs: Collection[SitePair]) -> Surroundings:
         set(tested),
         lost_headquarters(troubled),
         headquarters_in_use(pairs),
+        poor_links([row.pk for pair in pairs for row in pair.links.all()]),
     )
 
 
@@ -197,8 +201,8 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
     for row, message in provider_faults(pair):
         state = states[row]
         has_returned = state is not None and state.since.timestamp() > row.provider_report["since_s"]
-        fault = Cause("wan.provider_down", f"{key}/{row.pk}", row.link.name, message)
-        yield replace(fault, providers=_providers([row]), may_be_over=has_returned)
+        cause = Cause("wan.provider_down", f"{key}/{row.pk}", row.link.name, message)
+        yield replace(cause, providers=_providers([row]), may_be_over=has_returned)
     if problem := proxy_problem(pair, around.interfaces):
         words = f"The TCP proxy {problem}. Until then, new TCP connections use one link at a time."
         yield Cause("wan.proxy_off", key, pair.name, words)
@@ -226,6 +230,7 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
         kind, providers = f"wan.link_{state.state}", _providers([row])
         words = f"{seen['message']} {faults.get(row, '')}".strip()
         yield Cause(kind, f"{key}/{row.pk}", row.link.name, words, state.since, providers)
+    yield from _poor_quality(key, states, around.poor_links)
     down = [row for row, state in bad.items() if state.state == "down"]
     up_count = sum(link["state"] in WORKING for link in seen["links"])
     is_unknown = seen["state"] == "unknown"
@@ -244,6 +249,17 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
         up_count + len(drilled) == 1 and len(states) > 2
     ):  # of two, the one that is down says it
         yield cause("wan.failover_off")
+
+
+def _poor_quality(
+    key: str, states: Mapping[WanLink, LinkState | None], losses: Mapping[int, float]
+) -> Iterator[Cause]:
+    """Gateways call a link lossy only when they leave it, and they never leave the last one."""
+    used = [row for row, state in states.items() if state and state.state in ("up", "pausing")]
+    for row in used if all(row.pk in losses for row in used) else ():
+        loss = f"{100 * losses[row.pk]:.1f} % of its packets for {POOR_MINUTES} minutes"
+        words = f"{row.link.name} has lost {loss}, and there is no better link. See the site's timeline."
+        yield Cause("wan.poor_quality", f"{key}/{row.pk}", row.link.name, words, providers=_providers([row]))
 
 
 def _providers(rows: Iterable[WanLink]) -> tuple[str, ...]:

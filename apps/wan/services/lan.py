@@ -9,13 +9,12 @@ from apps.wan.formats.lan_spec import HEADQUARTERS
 from apps.wan.models.lan import (
     DhcpReservation,
     LanNetwork,
-    LanReport,
     LanSettings,
     PortForward,
-    UsageHour,
     ZonePolicy,
 )
 from apps.wan.services import lan_checks
+from apps.wan.services.lan_hosts import host_records_delete
 from apps.wan.services.pairs import pair_save
 from apps.wan.services.port_forwards import forwards_check
 from apps.wan.services.routing import gateway_check
@@ -174,8 +173,7 @@ def _publish(row: LanRow, before: dict[str, Any] | None, after: dict[str, Any] |
     ):
         defer(with_peers_mark, [row.gateway_id])
     if isinstance(row, LanSettings) and not row.counts_usage:
-        LanReport.objects.filter(gateway=row.gateway_id).update(usage={}, usage_at=None)
-        UsageHour.objects.filter(gateway=row.gateway_id).delete()
+        host_records_delete(row.gateway_id)
 
 
 def _subnets_update(gateway: Device, actor: Actor, *, is_deleted: bool) -> None:

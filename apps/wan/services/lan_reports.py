@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import lru_cache
@@ -11,15 +12,16 @@ from typing import Any, Final
 from django.db import transaction
 from django.utils import timezone
 
+from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.lan_spec import MAX_FORWARDS, MAX_HOSTS, MAX_NETWORKS, MAX_TALKERS, Host
 from apps.wan.models import Standby
-from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, UsageHour
+from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, UsageHour
 from apps.wan.selectors.lan import LIVE_WITHIN, talkers_sum
+from apps.wan.services.lan_hosts import Sighting, counting_gateways, hosts_store
 from apps.wan.services.reports import moment_of
 from apps.wan.services.rows import NAME, DeviceBatches, DeviceRows, rows_of
 from apps.wan.services.samples import LATE_AT_MOST, is_storable
 from apps.wan.services.standbys import with_standbys_mark
-from apps.wan.specs.lan import counts_usage
 from nfvportal.bulk_sql import rows_lock, rows_update
 from nfvportal.events.models import Event
 from nfvportal.inputs.records import address, read_record, write_record
@@ -29,6 +31,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.southbound.sample_rows import Batch, keeps_limits, number, text
 
 KEPT_PER_HOUR: Final = 200
+USUAL_LEASE_MINUTES: Final = 720
 KINDS: Final = ("hosts", "destinations")
 _PROBLEM: Final = text(re.compile(".{0,1000}", re.DOTALL))
 
@@ -93,9 +96,28 @@ def _by_name(batch: Batch, value: object, most: int) -> dict[str, dict[str, Any]
 def site_reports_ingest(batches: DeviceBatches) -> None:
     """Take the DHCP leases and the usage of existing gateways, in a constant number of queries."""
     reports = rows_lock(LanReport.objects.only("leases", "leases_at", "usage_at"), {pk for pk, _ in batches})
-    _leases_store(reports, _recent(LEASES, [each for each in batches if "leases" in each[1]]))
-    if usage := _recent(USAGE, [each for each in batches if "leases" not in each[1]]):
+    counting = counting_gateways(reports.keys())
+    if leases := _recent(LEASES, [each for each in batches if "leases" in each[1]]):
+        _leases_store(reports, leases)
+        hosts_store(
+            list(_leased_hosts([reports[pk] for pk in counting.intersection(pk for pk, _ in leases)]))
+        )
+    if usage := _recent(USAGE, [each for each in batches if "leases" not in each[1] and each[0] in counting]):
         _usage_store(reports, usage)
+
+
+def _leased_hosts(reports: Sequence[LanReport]) -> Iterator[Sighting]:
+    """A host was seen when its lease was last renewed. Older agents report hosts in no other way."""
+    networks = defaultdict[int, dict[str, int]](dict)
+    for each in LanNetwork.objects.filter(gateway__in=[report.pk for report in reports]):
+        networks[each.gateway_id][each.prefixes[0]] = each.lease_minutes
+    for report in reports:
+        for lease in report.leases:
+            minutes = networks[report.pk].get(
+                containing(lease["address"], networks[report.pk]), USUAL_LEASE_MINUTES
+            )
+            at = moment_of(max(0, lease["expires_at_s"] // 60 - minutes) * 60)
+            yield Sighting(report.pk, lease["mac"], lease["address"], at, lease["name"])
 
 
 def _leases_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
@@ -123,9 +145,6 @@ def _leases(row: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
 
 def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
     """Take the largest hosts and destinations of some time, and add them to their hour."""
-    # Read after the lock, so that nothing is stored once counting has been turned off.
-    settings = {each.gateway_id: each for each in LanSettings.objects.filter(gateway__in=reports)}
-    with_networks = set(LanNetwork.objects.filter(gateway__in=reports).values_list("gateway", flat=True))
     names = {pk: {each["address"]: each["name"] for each in report.leases} for pk, report in reports.items()}
     reserved = DhcpReservation.objects.filter(gateway__in=reports).exclude(name="")
     for gateway_id, own, name in reserved.values_list("gateway", "address", "name"):
@@ -134,8 +153,6 @@ def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
     hours = {(each.gateway_id, each.hour): each for each in stored}
     newer = set()
     for device_id, row in rows:
-        if not counts_usage(settings.get(device_id), has_networks=device_id in with_networks):
-            continue
         report, at = reports[device_id], moment_of(row["at_s"])
         talkers = {kind: dict(_talkers(row[kind], names[device_id])) for kind in KINDS}
         if report.usage_at is None or at > report.usage_at:

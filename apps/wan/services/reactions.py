@@ -20,6 +20,7 @@ from apps.wan.services import (
     internet,
     lan_reports,
     maps,
+    peer_losses,
     standbys,
     tunnels,
 )
@@ -34,7 +35,7 @@ PAIRS_AT_ONCE: Final = 400
 
 
 def gateway_events_record(events: Sequence[Event]) -> None:
-    """Take failures, restorations and whole states, oldest first. Safe to repeat."""
+    """Take failures, restorations, lost peers and whole states, oldest first. Safe to repeat."""
     gateway_of = gateway_ids({event.device_id or 0 for event in events})
     events = [copy(event) for event in events if event.device_id in gateway_of]
     states = [event for event in events if event.type == "wan.gateway.state"]
@@ -54,6 +55,8 @@ def gateway_events_record(events: Sequence[Event]) -> None:
                 "pk", flat=True
             )
         )
+    if silences := [event for event in events if event.type in (peer_losses.SILENT, peer_losses.HEARING)]:
+        peer_losses.losses_record(silences)
     reports = failovers.link_reports(events)
     changed |= failovers.link_reports_record(reports)
     reasons = {each.link.pair_id: f"{each.data['link']} {each.kind}" for each in reports if each.kind}

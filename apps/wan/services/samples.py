@@ -26,7 +26,7 @@ LINK_COLUMNS = (
 )
 BIN_COLUMNS = ("at", "device_id", "flow", "bytes")
 # Table -> days kept.
-PARTITIONED = {"wan_linksample": 7, "wan_trafficbin": 1, "wan_minutepack": 32}
+PARTITIONED = {"wan_linksample": 7, "wan_trafficbin": 1, "wan_minutepack": 32, "wan_gatewayload": 32}
 # Table -> the index of each new partition. One on the table would have to be built for gigabytes at an upgrade.
 INDEXES = {
     "wan_linksample": "wan_link_id, at",
@@ -89,15 +89,18 @@ def partitions_make(today: date) -> None:
 
 def days_make(table: str, days: Iterable[date]) -> None:
     """Make the missing ones of some partitions. Raises like ``partitions_make``."""
-    with _altering() as cursor:
-        for day in days:
+    for day in days:
+        with connection.cursor() as cursor:
             cursor.execute("SELECT to_regclass(%s) IS NULL", [name := f"{table}_{day:%Y%m%d}"])
-            if cursor.fetchone() == (True,):
+            is_missing = cursor.fetchone() == (True,)
+        if is_missing:
+            with _altering() as cursor:
                 cursor.execute(
                     f"CREATE TABLE IF NOT EXISTS {name} PARTITION OF {table} "
-                    f"FOR VALUES FROM ('{day}') TO ('{day + timedelta(days=1)}'); "
-                    f"CREATE INDEX IF NOT EXISTS {name}_key ON {name} ({INDEXES[table]})"
+                    f"FOR VALUES FROM ('{day}') TO ('{day + timedelta(days=1)}')"
                 )
+                if table in INDEXES:
+                    cursor.execute(f"CREATE INDEX IF NOT EXISTS {name}_key ON {name} ({INDEXES[table]})")
 
 
 def partitions_drop(today: date) -> list[str]:

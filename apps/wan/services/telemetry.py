@@ -17,6 +17,8 @@ from apps.wan.services.announcements import (
     announce_subflows,
 )
 from apps.wan.services.classes import volumes_add
+from apps.wan.services.gateway_load import load_ingest
+from apps.wan.services.lan_hosts import host_reports_ingest
 from apps.wan.services.lan_reports import site_reports_ingest
 from apps.wan.services.link_samples import link_batches_ingest
 from apps.wan.services.reports import known_links, moment_of
@@ -171,4 +173,6 @@ _BY_COLUMN: dict[str, _Ingest] = {
     "wan_link": partial(_one_by_one, subflow_links_ingest),
     "leases": site_reports_ingest,
     "destinations": site_reports_ingest,
+    **dict.fromkeys(("host_mac", "busy_host", "rule_key", "denied_by"), host_reports_ingest),
+    "cpu_percent": load_ingest,
 }
