@@ -2,6 +2,7 @@
 
 from apps.wan.declarations.links import ACTIONS, EVENTS, GATEWAY_SAMPLES, KERNEL_NEEDS, QUERIES, RULES
 from apps.wan.declarations.reservations import RESERVATION_ACTIONS, RESERVATION_QUERIES
+from apps.wan.formats.settings import MAX_HISTORY_DAYS
 from nfvportal.plugins import (
     AgentRole,
     AlarmKind,
@@ -48,8 +49,14 @@ MANIFEST = AppManifest(
     explain_steps="apps.wan.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
     site_tabs="apps.wan.views.site_tabs:site_tabs",
+    site_history="apps.wan.selectors.timeline:site_history",
     site_removal=["apps.wan.services.site_removal:removal_steps"],
     search={
+        "Hosts": "apps.wan.selectors.search:search_hosts",
+        "Networks": "apps.wan.selectors.search:search_networks",
+        "Public addresses": "apps.wan.selectors.search:search_public_addresses",
+        "DHCP reservations": "apps.wan.selectors.search:search_reservations",
+        "Port forwards": "apps.wan.selectors.search:search_forwards",
         "Site pairs": "apps.wan.overview:search_pairs",
         "WAN links": "apps.wan.overview:search_links",
         "Virtual subnets": "apps.wan.overview:search_subnets",
@@ -165,6 +172,16 @@ MANIFEST = AppManifest(
             PAIR_PAGE,
             impact="had a lossy link and failed over",
             description="A link loses so many probes that the gateways avoid it. Check the line quality.",
+        ),
+        "wan.poor_quality": AlarmKind(
+            "Poor link quality",
+            "warning",
+            0,
+            120,
+            PAIR_PAGE,
+            impact="lost packets, with no better link",
+            description="A link has lost at least 3 % of its probes in each of the last three minutes, and no other "
+            "link of the site pair is better. Check the site's timeline for a host that fills it, then the line.",
         ),
         "wan.failover_off": AlarmKind(
             "Failover unavailable",
@@ -283,6 +300,8 @@ MANIFEST = AppManifest(
     reactions={
         "wan.link_failed": ["wan.record_failover"],
         "wan.link_restored": ["wan.record_restore"],
+        "wan.all_silent": ["wan.record_reachability"],
+        "wan.hearing_again": ["wan.record_reachability"],
         "wan.state_repaired": ["wan.record_repair"],
         "wan.gateway.state": ["wan.reconcile_state"],
         "inventory.device_online": ["wan.refresh_agents"],
@@ -292,7 +311,7 @@ MANIFEST = AppManifest(
     },
     bulk_reactions={
         **dict.fromkeys(
-            ["wan.record_failover", "wan.record_restore", "wan.reconcile_state"],
+            ["wan.record_failover", "wan.record_restore", "wan.record_reachability", "wan.reconcile_state"],
             "apps.wan.services.reactions:gateway_events_record",
         ),
         "wan.refresh_agents": "apps.wan.services.reactions:agents_announce",
@@ -322,6 +341,7 @@ MANIFEST = AppManifest(
         ),
         Periodic("wan.renew_leases", 5, "control", "keep fast samples coming for open pages"),
         Periodic("wan.measure_costs", 2, "engine", "work out what recent failovers cost"),
+        Periodic("wan.prune_hosts", 3600, "telemetry", "delete records of hosts after HOST_HISTORY_DAYS"),
         Periodic("wan.rollup", 60, "telemetry", "aggregate link samples by minute and hour"),
         Periodic(
             "wan.partitions", 3600, "telemetry", "create upcoming sample partitions and drop expired ones"
@@ -329,11 +349,19 @@ MANIFEST = AppManifest(
     ],
     retention={
         "wan.SubflowLink": Retention(at="at", days=1, per="pair", rows_per=20_000, order="at"),
-        "wan.UsageHour": Retention(at="hour", days=1, per="gateway", rows_per=25, order="hour"),
+        # The task wan.prune_hosts limits the age of these four.
+        "wan.UsageHour": Retention(per="gateway", rows_per=24 * MAX_HISTORY_DAYS, order="hour"),
+        "wan.LanHost": Retention(per="gateway", rows_per=4_000, order="seen_at"),
+        "wan.BusiestHost": Retention(per="gateway", rows_per=5_000, order="minute"),
+        "wan.DeniedConnection": Retention(per="gateway", rows_per=5_000),
+        "wan.ToolRun": Retention(at="created_at", days=1, rows=500),
         "wan.MapEpoch": Retention(per="pair", rows_per=1_000),
         # As long as the hourly link data: a monthly report without its failures would call every link available.
         "wan.Drill": Retention(at="starts_at", days=397),
         "wan.ClassMonth": Retention(at="month", days=397),
+        "wan.PeerLoss": Retention(
+            at="ended_at", days=397, per="site", rows_per=10_000, only={"ended_at__isnull": False}
+        ),
         "wan.FormerLink": Retention(at="left_at", days=397),
         "wan.FailoverEvent": Retention(
             at="detected_at", days=397, per="wan_link", rows_per=5_000, only={"restored_at__isnull": False}
@@ -352,6 +380,7 @@ MANIFEST = AppManifest(
     },
     config_exempt={
         "wan.Drill": "a failover test runs once",
+        "wan.ToolRun": "a tool runs once",
         "wan.Reservation": "the app or script that made a reservation manages it",
     },
     bounded_tables={
@@ -389,7 +418,8 @@ MANIFEST = AppManifest(
         ),
     },
     # Raw samples: kept for days only, and larger than all other tables together.
-    backup_excludes=["wan_linksample*", "wan_trafficbin*"],
+    # Captures must not outlive their day in a backup.
+    backup_excludes=["wan_linksample*", "wan_trafficbin*", "wan_toolrun"],
     demo_seeds=["apps.wan.seeds:seed_demo"],
     demo=Demo("apps.wan.seeds:demo_setup", traffic_roles=["lab.traffic"]),
     settings={
@@ -398,7 +428,12 @@ MANIFEST = AppManifest(
             "health check targets of every site pair that has none of its own: one to four IPv4 addresses, which "
             "branch gateways ping through each provider",
             check="apps.wan.formats.settings:check_targets",
-        )
+        ),
+        "HOST_HISTORY_DAYS": Setting(
+            "7",
+            f"days for which hosts, their usage and the firewall log are kept, from 1 to {MAX_HISTORY_DAYS}",
+            check="apps.wan.formats.settings:check_history_days",
+        ),
     },
     checks=["apps.wan.checks:steps"],
     benchmarks={

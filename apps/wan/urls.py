@@ -2,13 +2,18 @@
 
 from django.urls import path
 
-from apps.wan.views import lan, pairs, routing
+from apps.wan.views import lan, lan_hosts, pairs, routing, tools
 
 urlpatterns = [
     path("", pairs.index, name="wan"),
     path("sites/add/", pairs.site_add, name="wan-site-add"),
     path("report/", pairs.report, name="wan-report-page"),
     path("hosts/<str:name>/", pairs.host_settings_page, name="wan-host-settings"),
+    path("lan-hosts/", lan_hosts.host_list, name="wan-lan-hosts"),
+    path("lan-hosts/<int:pk>/", lan_hosts.host, name="wan-lan-host"),
+    path("lan-hosts/<int:pk>/block/", lan_hosts.host_block, name="wan-lan-host-block"),
+    path("tool-runs/<int:pk>/bandwidth/", tools.bandwidth, name="wan-tool-bandwidth"),
+    path("gateways/<str:name>/tools/", tools.tools, name="wan-tools"),
     path("gateways/<str:name>/", pairs.gateways, name="wan-gateways"),
     path("gateways/<str:name>/change/", pairs.gateways_change, name="wan-gateways-change"),
     path("gateways/<str:name>/routing/", routing.routing, name="wan-routing"),

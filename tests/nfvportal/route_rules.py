@@ -58,6 +58,15 @@ NOTIFICATIONS = {
     "/api/v1/notifications/messages/": READ,
     "/api/v1/notifications/messages/{pk}/": READ,
 }
+HISTORY = {
+    **{f"/api/v1/wan/lan-hosts/{path}": READ for path in ("", "export/", "{pk}/", "{pk}/records/")},
+    **{f"/api/v1/wan/firewall-log/{one}": READ for one in ("", "{pk}/")},
+    "/api/v1/wan/tool-runs/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
+    "/api/v1/wan/tool-runs/{pk}/": READ,
+    "/api/v1/wan/tool-runs/{pk}/file/": {"GET": Rule(VIEWER, 404)},  # it is a speed test
+    "/api/v1/inventory/sites/{pk}/timeline/": READ,
+    "/api/v1/search/": READ,
+}
 
 
 def deprecated_notices_path(path: str) -> str:
@@ -235,6 +244,7 @@ REST: dict[str, dict[str, Rule]] = {
     **{f"/api/v1/wan/{table}/": LISTED for table in (*LAN_TABLES, "zone-policies")},
     **{f"/api/v1/wan/{table}/{{pk}}/": EDITED for table in (*LAN_TABLES, "zone-policies")},
     "/api/v1/wan/lan-status/": {"GET": Rule(VIEWER, 404)},
+    **HISTORY,
     "/api/v1/wan/standbys/": LISTED,
     "/api/v1/wan/standbys/{pk}/": EDITED,
     "/api/v1/wan/failover-tests/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
@@ -345,6 +355,11 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/": READ,
     "/wan/sites/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/report/": READ,
+    "/sites/{pk}/timeline/": READ,
+    **{f"/wan/lan-hosts/{one}": READ for one in ("", "{pk}/")},
+    "/wan/lan-hosts/{pk}/block/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    "/wan/tool-runs/{pk}/bandwidth/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    "/wan/gateways/{name}/tools/": {"GET": Rule(VIEWER, 404), "POST": Rule(VIEWER, 404)},
     "/wan/hosts/{name}/": {"GET": Rule(VIEWER, 404)},
     "/wan/gateways/{name}/": {"GET": Rule(VIEWER, 404)},
     "/wan/gateways/{name}/change/": {"POST": Rule(ADMIN, 404)},
@@ -422,6 +437,9 @@ DOORS = {
 
 # What people may who are limited to some sites, as far as their role allows; all else is closed to them.
 BY_SITE = {
+    *(f"{method} {path}" for path, rules in HISTORY.items() for method in rules),
+    *("GET /sites/{pk}/timeline/", "GET /wan/lan-hosts/", "GET /wan/lan-hosts/{pk}/"),
+    *(f"{method} /wan/gateways/{{name}}/tools/" for method in ("GET", "POST")),
     *(f"{method} {path}" for path, rules in CHANGES.items() for method in rules),
     *(f"{method} {path}" for path, rules in REST.items() if "/config/changes/" in path for method in rules),
     *(f"GET /api/v1/interfaces/{path}" for path in ("", "events/", "runs/", "runs/{pk}/")),

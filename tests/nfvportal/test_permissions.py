@@ -35,6 +35,7 @@ from apps.wan.models import (
     Standby,
     VirtualSubnet,
     WanLink,
+    history,
     lan,
 )
 from nfvportal.accounts.access import RANK, Role
@@ -209,7 +210,19 @@ def _lan_things(gateway: Device) -> dict[str, Any]:
     network = lan.LanNetwork.objects.create(
         gateway=gateway, name="n", interface="lan9", address="10.9.0.1/24"
     )
+    now, rates = timezone.now(), {"download_bps": 9e6, "upload_bps": 9e6}
+    host = history.LanHost.objects.create(
+        gateway=gateway, key="10.9.0.8", addresses=["10.9.0.8"], seen_at=now
+    )
+    run = history.ToolRun.objects.create(
+        gateway=gateway, tool="speed", arguments={"link": "fiber"}, state="done", result=rates
+    )
     return {
+        **dict.fromkeys(("/wan/lan-hosts/", "/api/v1/wan/lan-hosts/"), host),
+        **dict.fromkeys(("/wan/tool-runs/", "/api/v1/wan/tool-runs/"), run),
+        "/api/v1/wan/firewall-log/": history.DeniedConnection.objects.create(
+            gateway=gateway, first_at=now, at=now, packet_count=1
+        ),
         "/wan/gateways/": network,
         "/api/v1/wan/networks/": network,
         "/api/v1/wan/dhcp-reservations/": gateway.dhcp_reservations.create(

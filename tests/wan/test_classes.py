@@ -8,7 +8,7 @@ from django.contrib.auth.models import User
 
 from apps.wan.models import SitePair
 from apps.wan.selectors import class_list, pair_list
-from apps.wan.selectors.history import link_report
+from apps.wan.selectors.report import month_report
 from apps.wan.services.pairs import pair_fields_save
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile
@@ -49,10 +49,10 @@ def test_a_volume_counts_both_ways_on_metered_links_and_stands_in_the_report(pai
     sent(pair.gateway_b_id, "lte", 7)
     assert avoided(pair) == {"backup": ["lte"]}
     now = datetime.now(UTC)
-    report = link_report(
+    report = month_report(
         User.objects.create(is_superuser=True), datetime(now.year, now.month, 1, tzinfo=UTC), now
     )
-    volumes = {row["link"]: row["classes"] for row in report}
+    volumes = {row["link"]: row["classes"] for row in report.links}
     assert volumes["lte"] == [{"name": "backup", "rx_bytes": 7, "tx_bytes": 2 * 10**9}]
 
 

@@ -330,7 +330,7 @@ def test_a_nearly_full_connection_table_raises_an_alarm(admin, monkeypatch):
 def test_only_administrators_get_the_forms(admin):
     viewer, site = session_client("viewer"), Site.objects.get(name="shop")
     links = set(re.findall(r'href="(/wan/gateways/[^"]+|/sites/\d+/edit/)"', page_of(admin)))
-    links = {link for link in links if not link.endswith(("/routing/", "/shop-gw/"))}
+    links = {link for link in links if not link.endswith(("/routing/", "/tools/", "/shop-gw/"))}
     assert len(links) > 9
     for link in links:
         assert (admin.get(link).status_code, viewer.get(link).status_code) == (200, 403), link

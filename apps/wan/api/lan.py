@@ -12,6 +12,7 @@ from rest_framework.views import APIView
 
 from apps.wan.api.routing import GatewayRowViewSet
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
+from apps.wan.selectors.firewall import rule_hits
 from apps.wan.selectors.lan import LanStatus, Status
 from apps.wan.services.lan import TABLES, lan_delete, lan_save
 from apps.wan.services.leases import site_lease
@@ -151,6 +152,15 @@ class TalkerSerializer(serializers.Serializer[Any]):
     up_bytes = serializers.IntegerField(required=False)
 
 
+class RuleHitsSerializer(serializers.Serializer[Any]):
+    """The connections that a rule has allowed, or the packets that it has denied."""
+
+    number = serializers.IntegerField(allow_null=True, help_text="Null for a denial of the zones' presets.")
+    rule = serializers.CharField()
+    hit_count = serializers.IntegerField()
+    last_hit_at_s = serializers.IntegerField(allow_null=True)
+
+
 class LanStatusSerializer(serializers.Serializer[Any]):
     """What a site's gateway has reported."""
 
@@ -166,6 +176,7 @@ class LanStatusSerializer(serializers.Serializer[Any]):
         help_text="Whether Internet traffic breaks out for lack of a headquarters."
     )
     leases = LeaseSerializer(many=True)
+    rule_hits = RuleHitsSerializer(many=True)
     live_hosts = TalkerSerializer(many=True, allow_null=True)
     live_destinations = TalkerSerializer(many=True, allow_null=True)
     day_hosts = TalkerSerializer(many=True)
@@ -196,6 +207,7 @@ class LanStatusView(APIView):
             "active_pair": status.report.headquarters.get("pair"),
             "is_fallback": status.report.headquarters.get("is_fallback", False),
             "leases": status.leases(),
+            "rule_hits": rule_hits(status),
         }
         for kind in ("hosts", "destinations"):
             data |= {f"live_{kind}": status.live_usage(kind), f"day_{kind}": status.day_usage(kind)}

@@ -3,7 +3,7 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from apps.wan.api import lan, routing, views
+from apps.wan.api import history, lan, routing, views
 from apps.wan.api.troubleshoot import TroubleshootView
 
 router = SimpleRouter()
@@ -20,6 +20,9 @@ router.register("dhcp-reservations", lan.DhcpReservationViewSet, basename="dhcp-
 router.register("port-forwards", lan.PortForwardViewSet, basename="port-forward")
 router.register("zone-policies", lan.ZonePolicyViewSet, basename="zone-policy")
 router.register("lan-settings", lan.LanSettingsViewSet, basename="lan-settings")
+router.register("lan-hosts", history.LanHostViewSet, basename="lan-host")
+router.register("firewall-log", history.FirewallLogViewSet, basename="firewall-log")
+router.register("tool-runs", history.ToolRunViewSet, basename="tool-run")
 router.register("failover-tests", views.FailoverTestViewSet, basename="failover-test")
 router.register("drills", views.DrillViewSet, basename="drill")
 urlpatterns = [

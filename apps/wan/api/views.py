@@ -29,9 +29,10 @@ from apps.wan.api.serializers import (
     WanLinkSerializer,
 )
 from apps.wan.charts import failover_figure, goodput_figure
-from apps.wan.events import LinkReport
+from apps.wan.events import LinkReport, SiteReport
 from apps.wan.models import Drill, FailoverEvent, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.selectors import former_links_of, history, links_of_user, pairs_of
+from apps.wan.selectors.report import Report, month_report
 from apps.wan.services.branch_import import branch_import_start
 from apps.wan.services.branch_table import BranchSerializer, branch_rows
 from apps.wan.services.branches import branches_add
@@ -346,12 +347,12 @@ class ReportView(APIView):
 
     @extend_schema(responses=OpenApiTypes.OBJECT, parameters=parameters)
     def get(self, request: Request) -> Response:
-        """Return the month's links, the least available first, each with its failures."""
-        since, until, links = self.month(request)
-        return Response({"since_s": since.timestamp(), "until_s": until.timestamp(), "links": links})
+        """Return the month's sites and links, the least available first, each with its failures."""
+        since, until, report = self.month(request)
+        return Response({"since_s": since.timestamp(), "until_s": until.timestamp(), **report._asdict()})
 
-    def month(self, request: Request) -> tuple[datetime, datetime, list[LinkReport]]:
-        """Return the month that is asked for, as far as it has passed, and its links."""
+    def month(self, request: Request) -> tuple[datetime, datetime, Report]:
+        """Return the month that is asked for, as far as it has passed, and its report."""
         check_filters(request, self.filters, paged=False)
         now = datetime.now(UTC)
         text = text_filter(request, "month") or f"{now:%Y-%m}"
@@ -362,7 +363,7 @@ class ReportView(APIView):
             raise InvalidInputError("month", "must be a month like 2026-12") from error
         if since > now:
             raise InvalidInputError("month", f"must be {now:%Y-%m} or earlier")
-        return since, until, history.link_report(request.user, since, until)
+        return since, until, month_report(request.user, since, until)
 
 
 class HostSettingsView(APIView):
@@ -387,13 +388,23 @@ class HostSettingsView(APIView):
 class ReportExportView(ReportView):
     """The availability report as a table."""
 
-    filters = ("month", "format")
+    filters = ("month", "format", "table")
     content_negotiation_class = FileNegotiation
 
-    @extend_schema(responses=EXPORT_RESPONSES, parameters=[*ReportView.parameters, FORMAT_PARAMETER])
+    @extend_schema(
+        responses=EXPORT_RESPONSES,
+        parameters=[
+            *ReportView.parameters,
+            FORMAT_PARAMETER,
+            OpenApiParameter("table", enum=["links", "sites"]),
+        ],
+    )
     def get(self, request: Request) -> HttpResponse:  # type: ignore[override]  # a file
-        """Return the month's links as CSV or as an Excel workbook."""
-        since, _, links = self.month(request)
+        """Return the month's links, or its sites, as CSV or as an Excel workbook."""
+        since, _, (sites, links) = self.month(request)
+        if choice_filter(request, "table", ("links", "sites")) == "sites":
+            columns = [name for name in SiteReport.__annotations__ if name not in ("failures", "site_id")]
+            return table_response(f"wan-sites-{since:%Y-%m}", columns, sites, export_format(request))
         columns = [name for name in LinkReport.__annotations__ if name not in ("failures", "classes")]
         return table_response(f"wan-{since:%Y-%m}", columns, links, export_format(request))
 

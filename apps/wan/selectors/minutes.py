@@ -25,3 +25,16 @@ def minutes_sql(link: str, since: str, until: str = "'infinity'") -> str:
             WHERE wan_link_id = {link} AND hour >= date_trunc('hour', {since}) AND hour < {until}
         ) stored WHERE minute >= {since} ORDER BY minute, sample_count DESC
     """
+
+
+# The minutes that overlap the range from %(since)s to %(until)s: of the link %(link)s, and of the gateway %(gateway)s.
+_ENDS: Final = ("date_trunc('minute', %(since)s)", "date_trunc('hour', %(until)s) + interval '1 hour'")
+PERIOD_MINUTES: Final = f"SELECT * FROM ({minutes_sql('%(link)s', *_ENDS)}) m WHERE minute < %(until)s"
+GATEWAY_MINUTES: Final = """
+    SELECT * FROM (
+        SELECT hour + unnest(minutes) * interval '1 minute' AS minute, unnest(cpu_percent) AS cpu_percent,
+               unnest(memory_percent) AS memory_percent, unnest(queue_drop_count) AS queue_drop_count
+        FROM wan_gatewayload
+        WHERE gateway_id = %(gateway)s AND hour >= date_trunc('hour', %(since)s) AND hour < %(until)s
+    ) m WHERE minute >= date_trunc('minute', %(since)s) AND minute < %(until)s
+"""

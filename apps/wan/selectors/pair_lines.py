@@ -172,3 +172,11 @@ def rate_text(bps: float | None) -> str:
     if bps >= 1e9:
         return f"{bps / 1e9:.2f} Gbit/s"
     return f"{bps / 1e6:.1f} Mbit/s" if bps >= 1e5 or bps == 0 else f"{bps / 1e3:.1f} kbit/s"
+
+
+def size_text(size_bytes: int) -> str:
+    """Return a volume with its unit."""
+    factor, unit = next(
+        (each for each in ((1e12, "TB"), (1e9, "GB"), (1e6, "MB")) if size_bytes >= each[0]), (1e3, "kB")
+    )
+    return f"{size_bytes / factor:.1f} {unit}"

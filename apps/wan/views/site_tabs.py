@@ -14,8 +14,10 @@ from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import TRUSTED, ZoneRule, rules_of
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.models import GatewayRouting, SitePair
+from apps.wan.models.history import DeniedConnection
+from apps.wan.selectors.firewall import age_text, log_panel, rule_hits
 from apps.wan.selectors.lan import LanStatus, Status
-from apps.wan.selectors.pair_lines import rate_text
+from apps.wan.selectors.pair_lines import rate_text, size_text
 from apps.wan.specs.internet import effective_mode, uses_mode
 from apps.wan.views.wan_tab import gateway_panel, settings_panel, uplinks_panel
 from nfvportal.accounts.access import AnyUser, Role, has_role
@@ -64,7 +66,9 @@ class _Panels:
         """Yield each panel with its tab."""
         yield "networks", self._networks()
         yield from (("dhcp", each) for each in (self._leases(), self._reserved(), self._dns()))
-        yield from (("firewall", each) for each in (self._rules(), self._forwards(), self._helpers()))
+        yield from (
+            ("firewall", each) for each in (self._rules(), self._forwards(), self._helpers(), self._log())
+        )
         if pairs := list(
             self._gateway.pairs_a.select_related("gateway_b__site").order_by("headquarters_rank", "pk")
         ):
@@ -176,35 +180,36 @@ class _Panels:
         rules = rules_of(policy.rules if policy else ())
         named = {name for rule in rules for name in rule.names("site")}
         sites = set(Site.objects.filter(name__in=named).values_list("name", flat=True))
-        rows = [
-            list(
-                map(
-                    Cell,
-                    (
-                        str(number),
-                        rule.action,
-                        str(rule.source),
-                        str(rule.destination),
-                        " ".join(map(str, rule.services)) or "all",
-                        self._remark(rule, sites),
-                    ),
-                )
+        rows = []
+        for rule, hits in zip(rules, rule_hits(status), strict=False):
+            ends = rule.source, rule.destination, " ".join(map(str, rule.services)) or "all"
+            last = age_text(hits["last_hit_at_s"]) if hits["last_hit_at_s"] else ""
+            texts = (
+                hits["number"],
+                rule.action,
+                *ends,
+                f"{hits['hit_count']:,}",
+                last,
+                self._remark(rule, sites),
             )
-            for number, rule in enumerate(rules, 1)
-        ]
+            rows.append([Cell(str(each)) for each in texts])
         edit = ("Edit rules", f"policies/{policy.pk}/") if policy else ("Add rules", "policies/add/")
         doubt = status.unconfirmed.message if status.unconfirmed else status.error
         if not doubt and status.report.networks is None:
             doubt = "The gateway has not confirmed these rules. If this lasts, update its agent."
         return SitePanel(
             f"Zone policy {policy}" if policy else "Zone policy",
-            ("Rule", "Action", "Source", "Destination", "Services", "Comment"),
+            ("Rule", "Action", "Source", "Destination", "Services", "Hits", "Last hit", "Comment"),
             rows,
             empty="No rules.",
             note=PRESETS,
             warning=doubt if rules else "",
             actions=self._actions(edit, ("Select a policy", "settings/policy/")),
         )
+
+    def _log(self) -> SitePanel:
+        entries = DeniedConnection.objects.filter(gateway=self._gateway)
+        return log_panel("Firewall log", entries, is_recorded=self._status.counts_usage)
 
     def _remark(self, rule: ZoneRule, sites: set[str]) -> str:
         if missing := rule.names("network").difference(row.name for row in self._status.networks):
@@ -284,6 +289,7 @@ class _Panels:
         if not status.counts_usage:
             yield SitePanel("Usage", (), [], "Usage is not recorded at this site.", actions=actions)
             return
+        actions.insert(0, Cell("All hosts", f"/wan/lan-hosts/?site={self._gateway.site.name}"))
         for kind in ("hosts", "destinations"):
             live = status.live_usage(kind)
             rates = {each["address"]: each for each in live or ()}
@@ -336,15 +342,13 @@ def _headquarters_warning(pairs: Sequence[SitePair], report: dict[str, Any]) -> 
 def _talker(rate: dict[str, Any] | None, volume: dict[str, Any] | None, kind: str) -> list[Cell]:
     known = rate or volume or {}
     rates = (rate_text(rate[key]) if rate else "" for key in ("down_bps", "up_bps"))
-    sizes = (_size(volume[key]) if volume else "" for key in ("down_bytes", "up_bytes"))
-    return list(map(Cell, (known["address"], *([known["name"]] if kind == "hosts" else []), *rates, *sizes)))
+    sizes = (size_text(volume[key]) if volume else "" for key in ("down_bytes", "up_bytes"))
+    address = Cell(known["address"], _host_url(known["address"]) if kind == "hosts" else "")
+    return [address, *map(Cell, (*([known["name"]] if kind == "hosts" else []), *rates, *sizes))]
 
 
-def _size(size_bytes: int) -> str:
-    factor, unit = next(
-        (each for each in ((1e12, "TB"), (1e9, "GB"), (1e6, "MB")) if size_bytes >= each[0]), (1e3, "kB")
-    )
-    return f"{size_bytes / factor:.1f} {unit}"
+def _host_url(address: str) -> str:
+    return f"/search/?{urlencode({'q': address, 'in': 'Hosts'})}"
 
 
 def _duration(left_s: float) -> str:

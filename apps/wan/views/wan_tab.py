@@ -84,5 +84,9 @@ def gateway_panel(gateway: Device, *, can_edit: bool) -> SitePanel:
         "Gateway",
         columns,
         rows,
-        actions=[Cell("High availability", page), Cell("Routing and BGP", f"{page}routing/")],
+        actions=[
+            Cell("High availability", page),
+            Cell("Routing and BGP", f"{page}routing/"),
+            Cell("Tools", f"{page}tools/"),
+        ],
     )

@@ -7,9 +7,12 @@ import { iso, milliseconds, moment, percent, rate, span, volume } from "../forma
 import { openLive } from "../live_status.js";
 import { baseLayout, draw, localStamp, token } from "../plotting.js";
 import { call, failureWords } from "../rest.js";
+import { zoomInto } from "../time_range.js";
 import { CLASS_LABELS, throughput } from "./words.js";
 
 const HOUR_S = 3600;
+const SITES_SHOWN = 20;
+const CAUSES = { providers: "providers", headquarters: "headquarters", gateway: "gateway off", unknown: "not known yet" };
 const asked = new URLSearchParams(location.search);
 const month = find("#month");
 const filter = new Filter(showLinks);
@@ -21,8 +24,17 @@ const available = (ratio) => (typeof ratio === "number" ? `${(Math.floor(ratio *
 /** The same, and of how much time it speaks when that is not nearly all: an hour is missing while it is rolled up. */
 const availableOf = (link) => available(link.availability) + (link.known_s && link.known_s < report.until_s - report.since_s - HOUR_S ? ` of ${span(link.known_s)}` : "");
 const figure = (label, text) => makeCell(label, "figure", text);
+const maintenance = (row) => figure("Maintenance", row.maintenance_s ? span(row.maintenance_s) : "–");
 const addressOf = (link) => `?${new URLSearchParams({ ...Object.fromEntries(new URLSearchParams(location.search)), month: month.value, ...(link && { link }) })}`;
 const sum = (rows, key) => rows.reduce((total, row) => total + (row[key] ?? 0), 0);
+
+function siteRow(site) {
+  const causes = [...new Set(site.failures.map((failure) => CAUSES[failure.cause]))].join(", ");
+  return make("tr", { role: "row" },
+    make("th", { role: "rowheader", scope: "row" }, make("a", { href: `/sites/${site.site_id}/timeline/?since=${report.since_s}&until=${Math.ceil(report.until_s)}` }, site.site)),
+    figure("Availability", availableOf(site)), figure("Outages", site.failure_count), figure("Downtime", span(site.down_s)),
+    figure("Longest", site.failure_count ? span(site.longest_s) : "–"), maintenance(site), makeCell("Causes", null, causes || "–"));
+}
 
 function providerRow(name, links) {
   const knownS = sum(links, "known_s");
@@ -37,7 +49,7 @@ function linkRow(link) {
   return make("tr", { role: "row" },
     make("th", { role: "rowheader", scope: "row" }, make("a", { href: addressOf(link.link) }, link.link)),
     makeCell("Site", null, link.site), makeCell("Provider", null, link.provider || "–"), figure("Availability", availableOf(link)), figure("Failures", link.failure_count),
-    figure("Downtime", span(link.down_s)), figure("Longest", link.failure_count ? span(link.longest_s) : "–"), figure("RTT", milliseconds(link.rtt_ms_avg)),
+    figure("Downtime", span(link.down_s)), figure("Longest", link.failure_count ? span(link.longest_s) : "–"), maintenance(link), figure("RTT", milliseconds(link.rtt_ms_avg)),
     figure("Loss", percent(link.loss_ratio)), figure("Received", volume(link.rx_bytes)), figure("Sent", volume(link.tx_bytes)), figure("Peak", busiest));
 }
 
@@ -50,6 +62,8 @@ function showLinks() {
 }
 
 function showTables() {
+  find("#sites").replaceChildren(...report.sites.slice(0, SITES_SHOWN).map(siteRow));
+  if (report.sites.length > SITES_SHOWN) setText(find("#sites-note"), `The ${SITES_SHOWN} least available of ${report.sites.length}; the export has all`);
   const byProvider = Map.groupBy(report.links, (link) => link.provider);
   find("#providers").replaceChildren(...[...byProvider].map(([name, links]) => providerRow(name, links)));
   showLinks();
@@ -70,7 +84,8 @@ function paint() {
   const layout = baseLayout();
   const axis = (title, from, to) => ({ ...layout.yaxis, title: { text: title }, domain: [from, to], rangemode: "tozero", nticks: 4 });
   Object.assign(layout, { yaxis: axis("Mbit/s", 0.7, 1), yaxis2: axis("RTT, ms", 0.36, 0.64), yaxis3: axis("Loss, %", 0, 0.3), hovermode: "x unified" });
-  Object.assign(layout.xaxis, { type: "date", anchor: "y3", range: [localStamp(report.since_s), localStamp(report.until_s)], showgrid: false });
+  Object.assign(layout.xaxis, { type: "date", anchor: "y3", range: [localStamp(report.since_s), localStamp(report.until_s)], showgrid: false, fixedrange: false });
+  layout.dragmode = "zoom";
   layout.shapes = link.failures.map((failure) => ({
     type: "rect", xref: "x", yref: "paper", y0: 0, y1: 1, x0: localStamp(failure.began_s), x1: localStamp(failure.ended_s), fillcolor: token("--bad"), opacity: 0.25, line: { color: token("--bad"), width: 1 },
   }));
@@ -80,10 +95,13 @@ function paint() {
     line("RTT", "y2", "--series-2", (row) => row.rtt_ms, "ms"),
     line("Loss", "y3", "--series-3", (row) => scaled(row.loss_ratio, 100), "%"),
   ], layout);
+  zoomInto(find("#hours"));
 }
 
 async function showOne(link) {
   find("#one").hidden = false;
+  const site = report.sites.find((each) => each.site === link.site);
+  for (const form of document.querySelectorAll("#one form")) form.action = `/sites/${site.site_id}/timeline/`;
   setText(find("#one-title"), `${link.link} in ${month.value}`);
   find("#failures").replaceChildren(...link.failures.map(({ began_s: fromS, ended_s: untilS }) => make("tr", null,
     ...[fromS, untilS].map((atS) => make("td", null, make("time", { datetime: iso(atS) }, moment(atS)))), make("td", { class: "figure" }, span(untilS - fromS)))));

@@ -1,0 +1,104 @@
+"""The firewall log of a site, and the hits of its rules."""
+
+from collections.abc import Iterator, Sequence
+from datetime import timedelta
+from typing import Any, Final
+
+from django.db.models import Count, Max, Min, Q, QuerySet, Sum
+from django.template.defaultfilters import pluralize
+from django.utils import timezone
+
+from apps.wan.engine.zones import PRESET_DENIALS, rule_key, rules_of
+from apps.wan.models.history import DeniedConnection
+from apps.wan.selectors.lan import LanStatus
+from nfvportal.inventory.models import Site
+from nfvportal.pages.durations import duration_text
+from nfvportal.plugins import Cell, Finding, Period, SitePanel
+
+ENTRIES_SHOWN, MAX_RULES, EXAMPLES_SHOWN = 50, 10, 3
+LOG_COLUMNS: Final = ("Last", "Source", "Destination", "Service", "Packets", "Denied by")
+
+
+def of_host(addresses: Sequence[str]) -> Q:
+    """Return the filter for the entries with a host at either end."""
+    return Q(source__in=addresses) | Q(destination__in=addresses)
+
+
+def rule_hits(status: LanStatus) -> list[dict[str, Any]]:
+    """Return the hits of a gateway's rules in their order, and then those of the zones' presets."""
+    policy = status.settings.zone_policy
+    numbered = [(at, rule.text) for at, rule in enumerate(rules_of(policy.rules if policy else ()), 1)]
+    hits, rows = dict(status.report.rule_hits), []
+    for number, text in (*numbered, *((None, each) for each in PRESET_DENIALS.values())):
+        count, last_s = hits.pop(rule_key(text), (0, None))  # of equal rules, only the first is ever reached
+        rows.append({"number": number, "rule": text, "hit_count": count, "last_hit_at_s": last_s})
+    return rows
+
+
+def age_text(at_s: float) -> str:
+    """Return how long ago something was."""
+    return f"{duration_text(timedelta(seconds=timezone.now().timestamp() - at_s))} ago"
+
+
+def log_panel(title: str, entries: QuerySet[DeniedConnection], *, is_recorded: bool = True) -> SitePanel:
+    """Return the newest of some entries as a table."""
+    columns = ("at", "source", "destination", "service", "packet_count", "rule")
+    rows = [
+        [Cell(each) for each in (age_text(at.timestamp()), *connection, f"{count:,}", rule)]
+        for at, *connection, count, rule in entries.values_list(*columns)[:ENTRIES_SHOWN]
+    ]
+    return SitePanel(
+        title,
+        LOG_COLUMNS,
+        rows,
+        "No denied connections."
+        if is_recorded
+        else "Denied connections are logged only while usage is recorded.",
+        note=f"The newest {ENTRIES_SHOWN}; the API lists all." if len(rows) == ENTRIES_SHOWN else "",
+    )
+
+
+def denial_findings(site: Site, period: Period, addresses: Sequence[str]) -> Iterator[Finding]:
+    """Yield each rule that denied a host's connections. For a whole site, only a rule that began to deny counts."""
+    log = DeniedConnection.objects.filter(gateway__site=site).order_by()
+    entries = log.filter(at__gte=period.since, first_at__lt=period.until)
+    if addresses:
+        entries = entries.filter(of_host(addresses))
+    else:
+        entries = entries.exclude(rule__in=PRESET_DENIALS.values()).exclude(
+            rule__in=log.filter(at__lt=period.since).values("rule")
+        )
+    totals = entries.values_list("rule").annotate(
+        first=Min("first_at"),
+        last=Max("at"),
+        packets=Sum("packet_count"),
+        sources=Count("source", distinct=True),
+    )
+    for rule, first, last, packet_count, source_count in totals.order_by("-packets")[:MAX_RULES]:
+        examples = (
+            entries.filter(rule=rule)
+            .values_list("source", "destination", "service")
+            .distinct()[:EXAMPLES_SHOWN]
+        )
+        whose = (
+            "the host's connections"
+            if addresses
+            else f"connections from {source_count} address{pluralize(source_count, 'es')}"
+        )
+        message = (
+            f"A zone denied {whose}: {rule}."
+            if rule in PRESET_DENIALS.values()
+            else f"The firewall rule “{rule}” denied {whose}."
+        )
+        listed = "; ".join(
+            f"{source} to {destination} {service}" for source, destination, service in examples
+        )
+        evidence = [f"{packet_count:,} denied packet{pluralize(packet_count)} in the log, such as {listed}."]
+        yield Finding(
+            "wan.denied",
+            first.timestamp(),
+            last.timestamp(),
+            message,
+            evidence,
+            f"{site.get_absolute_url()}#firewall",
+        )

@@ -1,0 +1,152 @@
+"""The tracks and marks that ``wan`` adds to a site's timeline. ``findings.py`` has its findings."""
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from datetime import timedelta
+from typing import Any, Final
+
+from django.db.models import Q
+from django.utils import timezone
+
+from apps.wan.engine.call_quality import estimated_mos
+from apps.wan.models import FailoverEvent
+from apps.wan.selectors.downtime import Downtime, LinkPast
+from apps.wan.selectors.findings import CAUSES, link_findings, outage_findings, pair_url
+from apps.wan.selectors.firewall import denial_findings
+from apps.wan.selectors.history import sql_rows
+from apps.wan.selectors.minutes import GATEWAY_MINUTES, PERIOD_MINUTES
+from nfvportal.accounts.access import AnyUser
+from nfvportal.inventory.models import Device, Site
+from nfvportal.plugins import Mark, Period, Series, SiteHistory, Track
+
+MAX_LINKS, MAX_GATEWAYS, MAX_FAILOVERS = 8, 4, 200
+MINUTES_KEPT: Final = timedelta(days=32)
+_MEASURES: Final = ("rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps")
+_BUCKET: Final = "floor(date_part('epoch', {}) / %(step)s) * %(step)s AS at_s"
+_MEANS: Final = ", ".join(f"avg({name}_avg) AS {name}" for name in _MEASURES)
+_BY_MINUTE: Final = f"SELECT {_BUCKET.format('minute')}, {_MEANS} FROM ({PERIOD_MINUTES}) m GROUP BY 1"
+_BY_HOUR: Final = f"""
+    SELECT {_BUCKET.format("hour")}, {_MEANS} FROM wan_linkhour
+    WHERE wan_link_id = %(link)s AND hour >= date_trunc('hour', %(since)s) AND hour < %(until)s GROUP BY 1
+"""
+_FAST: Final = f"""
+    SELECT {_BUCKET.format("at")}, {", ".join(f"avg({name}) AS {name}" for name in _MEASURES)} FROM wan_linksample
+    WHERE wan_link_id = %(link)s AND at >= %(since)s AND at < %(until)s GROUP BY 1
+"""
+_LOAD: Final = f"""
+    SELECT {_BUCKET.format("minute")}, avg(cpu_percent)::float8 AS cpu, avg(memory_percent)::float8 AS memory,
+           avg(queue_drop_count)::float8 AS drops
+    FROM ({GATEWAY_MINUTES}) m GROUP BY 1
+"""
+Row = dict[str, Any]
+
+
+def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[str]) -> SiteHistory:
+    """Return the past of a site's gateways, and of the links at which it is the branch."""
+    downtime = Downtime(user, period.since, period.until, site.pk)
+    links = sorted(downtime.links.values(), key=lambda link: link.name)
+    gateways = list(
+        site.devices.filter(roles__contains=["wan.gateway"], stands_by=None).only("name", "site")[
+            :MAX_GATEWAYS
+        ]
+    )
+    outages = downtime.of_site(site.pk)
+    failovers = list(_failovers(links, period))
+    tracks = [*_link_tracks(links[:MAX_LINKS], period), *_load_tracks(gateways, period)]
+    marks = [
+        Mark(
+            "Outage", each.began_s, f"{site} was unreachable. {CAUSES[each.cause]}", "", each.ended_s, "down"
+        )
+        for each in outages
+    ]
+    findings = [
+        *outage_findings(site, outages),
+        *(each for link in links for each in link_findings(link, downtime, gateways, period)),
+        *denial_findings(site, period, addresses),
+    ]
+    return SiteHistory(tracks, [*marks, *failovers], findings)
+
+
+def _link_tracks(links: Sequence[LinkPast], period: Period) -> Iterator[Track]:
+    rows = {link.number: _link_rows(link, period) for link in links}
+
+    def lines(value_of: Callable[[LinkPast, Row], float | None]) -> list[Series]:
+        values = (
+            (link, ((at_s, value_of(link, row)) for at_s, row in rows[link.number].items())) for link in links
+        )
+        return [Series(link.name, period.points(own, period.step_s)) for link, own in values]
+
+    def scaled(name: str, factor: float = 1) -> Callable[[LinkPast, Row], float | None]:
+        return lambda _, row: None if row[name] is None else factor * row[name]
+
+    def mos(_: LinkPast, row: Row) -> float | None:
+        return (
+            None
+            if row["rtt_ms"] is None
+            else estimated_mos(row["rtt_ms"], row["jitter_ms"] or 0, row["loss_ratio"] or 0)
+        )
+
+    yield Track("wan.download", "Download", "Mbit/s", lines(scaled("rx_bps", 1e-6)))
+    yield Track("wan.upload", "Upload", "Mbit/s", lines(scaled("tx_bps", 1e-6)))
+    yield Track("wan.rtt", "RTT", "ms", lines(scaled("rtt_ms")))
+    yield Track("wan.loss", "Packet loss", "%", lines(scaled("loss_ratio", 100)))
+    yield Track("wan.jitter", "Jitter", "ms", lines(scaled("jitter_ms")))
+    yield Track("wan.call_quality", "Estimated call quality", "MOS", lines(mos), (1, 4.6))
+
+
+def _link_rows(link: LinkPast, period: Period) -> dict[int, Row]:
+    """Return the means for each point, from the finest data that is kept."""
+    is_hourly = period.step_s >= 3600 or period.since < timezone.now() - MINUTES_KEPT
+    length_s = max(period.step_s, 3600 if is_hourly else 60)
+    given = {"link": link.number, "since": period.since, "until": period.until, "step": length_s}
+    rows = {
+        int(row["at_s"]) + offset: row
+        for row in sql_rows(_BY_HOUR if is_hourly else _BY_MINUTE, given)
+        for offset in range(0, length_s, period.step_s)
+    }
+    if period.step_s < 60:
+        rows |= {int(row["at_s"]): row for row in sql_rows(_FAST, given | {"step": period.step_s})}
+    return rows
+
+
+def _load_tracks(gateways: Sequence[Device], period: Period) -> Iterator[Track]:
+    given = {"since": period.since, "until": period.until, "step": max(60, period.step_s)}
+    rows = {each.name: sql_rows(_LOAD, given | {"gateway": each.pk}) for each in gateways}
+
+    def lines(column: str, label: str) -> list[Series]:
+        values = ((name, ((row["at_s"], row[column]) for row in own)) for name, own in rows.items())
+        return [
+            Series(f"{name} {label}".strip(), period.points(own, max(60, period.step_s)))
+            for name, own in values
+        ]
+
+    yield Track("wan.queue_drops", "Queue drops", "packets/min", lines("drops", ""))
+    yield Track(
+        "wan.load",
+        "Gateway CPU and memory",
+        "%",
+        [*lines("cpu", "CPU"), *lines("memory", "memory")],
+        (0, 105),
+    )
+
+
+def _failovers(links: Sequence[LinkPast], period: Period) -> Iterator[Mark]:
+    by_number = {link.number: link for link in links}
+    rows = FailoverEvent.objects.filter(
+        Q(restored_at=None) | Q(restored_at__gt=period.since),
+        wan_link__in=by_number,
+        last_heard_at__lt=period.until,
+    )
+    for number, began, ended, is_test in rows.values_list(
+        "wan_link", "last_heard_at", "restored_at", "is_drill"
+    )[:MAX_FAILOVERS]:
+        link, until_s = by_number[number], min(period.until_s, ended.timestamp() if ended else math.inf)
+        kind = "Failover test" if is_test else "Failover"
+        yield Mark(
+            kind,
+            began.timestamp(),
+            f"{link.name} was down",
+            pair_url(link),
+            until_s,
+            "info" if is_test else "warning",
+        )

@@ -1,0 +1,126 @@
+"""From the reports of both gateways to the availability of sites and links."""
+
+from datetime import timedelta
+
+import pytest
+from django.contrib.auth.models import User
+from django.db import connection
+from django.utils import timezone
+
+from apps.wan.models import LinkLatest, PeerLoss, SitePair, WanLink
+from apps.wan.selectors.report import month_report
+from apps.wan.services.peer_losses import losses_settle
+from apps.wan.tasks import record_reachability
+from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device
+from nfvportal.notices.models import Silence
+from tests.support.demo import failover_make, pairs_make
+from tests.support.people import session_client
+
+pytestmark = pytest.mark.django_db
+HOURS = 4
+
+
+@pytest.fixture
+def start(pair):
+    """The start of some past hours in which all links were measured."""
+    pairs_make(2)
+    start = timezone.now().replace(minute=0, second=0, microsecond=0) - timedelta(hours=HOURS + 1)
+    with connection.cursor() as cursor:
+        cursor.execute(
+            """INSERT INTO wan_linkhour SELECT id, %s + n * interval '1 hour', 1, 1, 0, 1, 1, 1, 60, 60, 1
+               FROM wan_wanlink, generate_series(0, %s) n""",
+            [start, HOURS - 1],
+        )
+    return start
+
+
+def silent(start, device, began_s, ended_s=None, pair="branch-hq"):
+    """Report a time without probes; each event is handled twice."""
+    for kind, at_s in (("wan.all_silent", began_s), ("wan.hearing_again", ended_s)):
+        if at_s is not None:
+            at = start + timedelta(seconds=at_s)
+            data = {"pair": pair, "since_s": at.timestamp()}
+            event = Event.objects.create(
+                type=kind, at=at, device_id=Device.objects.get(name=device).pk, data=data
+            )
+            record_reachability(event.pk)
+            record_reachability(event.pk)
+
+
+def report(start, site="branch", link="fiber"):
+    sites, links = month_report(User.objects.create(is_superuser=True), start, start + timedelta(hours=HOURS))
+    return next(row for row in sites if row["site"] == site), next(
+        row for row in links if row["link"] == link
+    )
+
+
+@pytest.mark.parametrize(
+    ("devices", "cause", "link_down_s"),
+    [(("gw-b", "gw-a"), "providers", 180), (("gw-a",), "headquarters", 0), (("gw-b",), "gateway", 0)],
+)
+def test_an_outage_counts_against_the_links_only_if_both_gateways_were_running(
+    start, devices, cause, link_down_s
+):
+    for device in devices:
+        silent(start, device, 600, 780)
+    site, link = report(start)
+    assert (site["down_s"], site["availability"]) == (180, pytest.approx(1 - 180 / (HOURS * 3600)))
+    assert [each["cause"] for each in site["failures"]] == [cause]
+    assert link["down_s"] == link_down_s
+
+
+def test_an_outage_that_lasts_counts_before_the_branch_can_report(start):
+    silent(start, "gw-b", HOURS * 3600 - 300)
+    site, link = report(start)
+    assert (site["down_s"], site["failures"][0]["cause"], link["down_s"]) == (300, "unknown", 300)
+
+
+def test_the_restart_of_an_agent_is_no_outage(start):
+    silent(start, "gw-b", 600, 608)
+    assert report(start)[0]["availability"] == 1
+
+
+def test_a_headquarters_that_loses_all_its_branches_is_not_blamed_on_their_providers(start):
+    Device.objects.update(status="online")
+    for name in ("b001", "b002"):
+        silent(start, "hq-gw", 600, 900, f"{name}-hq")
+        silent(start, f"{name}-gw", 600, 900, f"{name}-hq")
+    site, link = report(start, "b001", "b001-lte")
+    assert (site["down_s"], site["failures"][0]["cause"], link["down_s"]) == (300, "headquarters", 0)
+
+
+def test_a_site_is_up_while_one_headquarters_reaches_it(start):
+    SitePair.objects.filter(name="b001-hq").update(
+        gateway_a=Device.objects.get(name="gw-a"), headquarters_rank=2
+    )
+    silent(start, "gw-a", 600, 900)
+    silent(start, "gw-a", 840, 1200, "b001-hq")
+    assert report(start)[0]["down_s"] == 60
+
+
+def test_maintenance_is_shown_separately(start):
+    Silence.objects.create(reason="new router", starts_at=start, ends_at=start + timedelta(seconds=700))
+    for device in ("gw-a", "gw-b"):
+        silent(start, device, 600, 780)
+    assert [(row["down_s"], row["maintenance_s"]) for row in report(start)] == [(80, 100)] * 2
+
+
+def test_a_link_that_failed_before_its_gateway_went_off_is_blamed_only_until_then(start):
+    failover_make(at=start + timedelta(seconds=500), restored_at=start + timedelta(seconds=900))
+    silent(start, "gw-b", 600, 900)
+    assert report(start)[1]["down_s"] == 100
+
+
+def test_a_loss_whose_end_was_never_reported_ends_with_the_next_measurement(start):
+    silent(start, "gw-b", 600)
+    LinkLatest.objects.create(
+        wan_link=WanLink.objects.get(link__name="dsl"), at=start + timedelta(seconds=900), rtt_ms=9
+    )
+    losses_settle()
+    assert PeerLoss.objects.get().ended_at == start + timedelta(seconds=900)
+
+
+def test_sites_are_exported(pair):
+    text = session_client("viewer").get("/api/v1/wan/report/export/?table=sites&format=csv").content.decode()
+    assert text.splitlines()[0] == "site,availability,known_s,down_s,maintenance_s,longest_s,failure_count"

@@ -1,0 +1,176 @@
+"""Hosts and the firewall log in the portal: search, pages, exports, permissions and retention."""
+
+import time
+from datetime import timedelta
+
+import pytest
+from django.contrib.auth.models import User
+from django.utils import timezone
+
+from apps.wan.agent.telemetry.firewall import BURST_COUNT, PER_SOURCE_COUNT, FirewallRecorder
+from apps.wan.engine.zones import rule_key
+from apps.wan.models import TunnelEnd, WanLink
+from apps.wan.models.history import DeniedConnection, LanHost
+from apps.wan.tasks import prune_hosts
+from nfvportal.accounts.models import SiteLimit
+from nfvportal.events.models import Event
+from nfvportal.inventory.models import Site
+from tests.support.form_pages import FormPage
+from tests.support.people import session_client
+from tests.wan.test_lan import MAC, add, change, device, lan_of, page_of, samples
+from tests.wan.test_lan import admin as admin
+
+RULE = "deny any to any tcp:23"
+DENIAL = {
+    "denied_by": RULE,
+    "source": "10.11.1.107",
+    "destination": "192.0.2.9",
+    "service": "tcp:23",
+    "hit_count": 2,
+}
+
+
+@pytest.fixture
+def host(admin):
+    samples(leases=[[MAC, "10.11.1.107", "till", 40_000]])
+    samples(host_mac=MAC, host_address="fd00::107", seen_at_s=time.time())
+    samples(host_mac="02:00:00:00:00:08", host_address="10.11.1.8", seen_at_s=time.time())
+    samples(interval_s=5, hosts=[["10.11.1.107", 3_000_000, 1000]], destinations=[])
+    samples(first_at_s=time.time(), **DENIAL)
+    return LanHost.objects.get(name="till")
+
+
+def found(client, text, category="Hosts"):
+    categories = client.get("/api/v1/search/", {"q": text}).json()["categories"]
+    return [hit["title"] for each in categories if each["title"] == category for hit in each["hits"]]
+
+
+def test_the_search_finds_hosts_in_any_notation_and_the_other_objects(admin, host):
+    for text in (
+        "TILL",
+        "till.lan",
+        "10.11.1.107",
+        "FD00:0::0107",
+        "0200.0000.0007",
+        "02-00-00-00-00-07",
+        "020000000007",
+    ):
+        assert found(admin, text) == ["till"], text
+    assert found(admin, "10.11.1.8") == ["10.11.1.8"]
+    for text in ("10.11.1.0/24", "10.11.1.99", "lan"):
+        assert found(admin, text, "Networks") == ["lan at shop"], text
+    TunnelEnd.objects.create(
+        wan_link=WanLink.objects.all()[0], device=device("hq-gw"), endpoint="198.51.100.18:4000", is_up=True
+    )
+    assert found(admin, "198.51.100.18", "Public addresses") == ["198.51.100.18"]
+
+
+def test_the_page_has_what_is_known_of_a_host(admin, host):
+    alert = {"src": "10.11.1.107", "dst": "192.0.2.9", "signature": "a trojan"}
+    Event.objects.create(type="chains.nf_alert", at=timezone.now(), subject="edge", data=alert)
+    page = admin.get(host.get_absolute_url()).content.decode()
+    for text in (
+        "10.11.1.107, fd00::107",
+        MAC,
+        "3.0 MB",
+        RULE,
+        "a trojan",
+        ">Reserve<",
+        ">Block<",
+        "Explain a packet",
+    ):
+        assert text in page
+    assert (
+        admin.get(f"/api/v1/wan/lan-hosts/{host.pk}/records/").json()["usage"][0]["down_bytes"] == 3_000_000
+    )
+    SiteLimit.objects.create(user=User.objects.get(username="session-admin"), site=device().site)
+    assert "a trojan" not in admin.get(host.get_absolute_url()).content.decode(), (
+        "chains are closed to such a user"
+    )
+
+
+def test_block_denies_all_addresses_of_a_host(admin, host):
+    for age_s, address in ((60, "10.11.1.200"), (0, "10.11.9.107")):  # a former lease, and a static address
+        samples(host_mac=MAC, host_address=address, seen_at_s=time.time() - age_s)
+    preview = FormPage(admin, f"{host.get_absolute_url()}block/")
+    assert not lan_of().rules
+    assert preview.confirm().status == 302
+    assert {rule.text for rule in lan_of().rules} == {
+        f"deny {each} to any" for each in ("10.11.1.107/32", "10.11.9.107/32", "fd00::107/128")
+    }
+    assert b">blocked<" in admin.get(host.get_absolute_url()).content
+
+
+@pytest.mark.parametrize("name", ["<script>alert(1)</script>", "=1+1"])
+def test_a_name_stays_text(admin, host, name):
+    samples(leases=[[MAC, "10.11.1.107", name, 40_000]])
+    LanHost.objects.filter(pk=host.pk).update(name=name)
+    for path in (
+        host.get_absolute_url(),
+        f"{host.get_absolute_url()}block/",
+        "/wan/lan-hosts/",
+        f"/search/?q={MAC}",
+    ):
+        page = admin.get(path).content.decode()
+        assert name.replace("<", "&lt;").replace(">", "&gt;") in page
+        assert "<script>alert" not in page
+    assert ",=1+1" not in admin.get("/api/v1/wan/lan-hosts/export/?format=excel-csv").content.decode()
+
+
+def test_a_restricted_user_finds_no_host_of_another_site(host):
+    client = session_client("viewer")
+    limit = SiteLimit.objects.create(
+        user=User.objects.get(username="session-viewer"), site=Site.objects.get(name="hq")
+    )
+    lists = (
+        "/wan/lan-hosts/",
+        "/api/v1/wan/lan-hosts/",
+        "/api/v1/wan/lan-hosts/export/",
+        "/api/v1/wan/firewall-log/",
+    )
+    for is_own in (False, True):
+        assert found(client, "till") == ["till"] * is_own
+        assert [b"10.11.1.107" in client.get(path).content for path in lists] == [is_own] * 4
+        assert client.get(host.get_absolute_url()).status_code == (200 if is_own else 404)
+        SiteLimit.objects.filter(pk=limit.pk).update(site=device().site)
+
+
+def test_records_expire_after_the_configured_days(host, settings):
+    LanHost.objects.filter(pk=host.pk).update(seen_at=timezone.now() - timedelta(days=3))
+    for days, count in (("7", 2), ("2", 1)):
+        settings.HOST_HISTORY_DAYS = days
+        prune_hosts()
+        assert LanHost.objects.count() == count
+
+
+def test_turning_usage_off_removes_the_records_and_keeps_no_new_ones(admin, host):
+    add(admin, "lan-settings", counts_usage=False)
+    samples(host_mac=MAC, host_address="10.11.1.107", seen_at_s=time.time())
+    samples(first_at_s=time.time(), **DENIAL)
+    assert not LanHost.objects.exists()
+    assert not DeniedConnection.objects.exists()
+
+
+def test_hits_stay_with_a_rule_that_moves(admin, host):
+    policy = admin.post(
+        "/api/v1/wan/zone-policies/", {"name": "p", "rules": [RULE]}, "application/json"
+    ).json()
+    add(admin, "lan-settings", zone_policy="p")
+    for count in (1000, 234):
+        samples(rule_key=rule_key(RULE), hit_count=count)
+    change(admin, f"zone-policies/{policy['id']}", rules=["allow any to any tcp:22", f"{RULE} # no Telnet"])
+    hits = admin.get("/api/v1/wan/lan-status/?gateway=shop-gw").json()["rule_hits"]
+    assert [row["hit_count"] for row in hits[:2]] == [0, 1234]
+    assert all(text in page_of(admin) for text in ("1,234", "192.0.2.9"))
+
+
+def test_the_log_is_rate_limited_and_a_scan_hides_no_other_host():
+    recorder, sent = FirewallRecorder(), []
+    for minute in range(60):
+        recorder.add_denied(
+            DENIAL | {"at_s": 0, "service": f"tcp:{1000 * minute + port}"} for port in range(1000)
+        )
+        recorder.add_denied([DENIAL | {"at_s": 0, "source": "10.11.1.8"}])
+        sent += recorder.take_denied(60 * minute)
+        assert len(sent) <= min(BURST_COUNT + 4 * minute, (PER_SOURCE_COUNT + 1) * (minute + 1))
+    assert sum(row["hit_count"] for row in sent if row["source"] == "10.11.1.8") >= 2 * 55
