@@ -63,6 +63,8 @@ MANIFEST = AppManifest(
     explain_roles=["chains.classifier"],
     explain_inspection="apps.chains.explain:inspection",
     site_sections=("apps.chains.overview:site_chains", "apps.chains.overview:site_skipped_networks"),
+    site_history="apps.chains.selectors.timeline:site_history",
+    host_panels="apps.chains.selectors.timeline:host_panels",
     site_removal=["apps.chains.services.site_removal:removal_steps"],
     search={
         "Chains": "apps.chains.overview:search_chains",
@@ -482,6 +484,7 @@ MANIFEST = AppManifest(
         ),
         Periodic("chains.update_rule_sets", 30, "control", "fetch the rule sets that are due"),
         Periodic("chains.check_load", 10, "engine", "recommend scaling live chains out or in"),
+        Periodic("chains.rollup", 20, "telemetry", "sum the seconds of live chains by the minute"),
         Periodic("chains.replan", 5, "engine", "retry blocked failovers, and check live chains for drift"),
     ],
     jobs={
@@ -530,6 +533,7 @@ MANIFEST = AppManifest(
         ),
         "chains.ChainPlacement": Retention(at="created_at", days=90, rows=1_000),
         "chains.ChangeHold": Retention(at="expires_at", days=1),
+        "chains.ChainMinute": Retention(at="minute", days=32),
         "chains.LatencySample": Retention(at="at", days=1),
     },
     config_sections={

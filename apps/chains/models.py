@@ -395,6 +395,24 @@ class LatencySample(models.Model):
         return f"{self.chain} at {self.at:%H:%M:%S}"
 
 
+class ChainMinute(models.Model):
+    """One minute of a chain, for the timeline of its attachment point's site. ``packet_count`` includes lost ones."""
+
+    chain = models.ForeignKey(Chain, on_delete=models.CASCADE, related_name="+", db_index=False)
+    site = models.ForeignKey("inventory.Site", on_delete=models.CASCADE, related_name="+", db_index=False)
+    minute = models.DateTimeField(db_index=True)
+    packet_count = models.BigIntegerField()
+    lost_count = models.BigIntegerField()
+    latency_us_p99 = models.FloatField(null=True)
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["chain", "minute"], name="chain_minute_once")]
+        indexes = [models.Index(fields=["site", "minute"], name="chain_minute_by_site")]
+
+    def __str__(self) -> str:
+        return f"{self.chain} at {self.minute:%H:%M}"
+
+
 class ChangeHold(models.Model):
     """While a hold has not expired, no chain is deployed, rolled back, scaled or undeployed."""
 

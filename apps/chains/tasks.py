@@ -18,6 +18,7 @@ from apps.chains.services import (
     losses,
     managed,
     manifest_alarms,
+    minutes,
     nf_health,
     nf_reports,
     rule_set_job,
@@ -136,3 +137,9 @@ def ingest_classifier_samples(device_id: int, columns: Mapping[str, Sequence[Any
 def announce_alarm(event_id: int) -> None:
     """A shared alarm opened or closed."""
     announcements.announce_alarm(Event.objects.get(pk=event_id).data["alarm"])
+
+
+@shared_task(name="chains.rollup")
+def rollup() -> None:
+    """Sum the seconds of live chains by the minute."""
+    minutes.minutes_roll_up()

@@ -24,6 +24,7 @@ from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.accounts.access import Role, role_required
 from nfvportal.alarms.selectors import alarm_list
 from nfvportal.inventory.guided_form import guided_page
+from nfvportal.inventory.models import Device
 from nfvportal.inventory.standby import standbys_with
 from nfvportal.jobs.models import Job
 from nfvportal.lib.errors import InvalidInputError
@@ -181,6 +182,8 @@ def chain(request: HttpRequest, name: str) -> HttpResponse:
         "chain_title": row.title or row.name,
         "about": f"chain:{row.pk}",
         "is_live": live is not None,
+        "site_id": live
+        and Device.objects.filter(pk=live.device_ids.get(CLASSIFIER)).values_list("site", flat=True).first(),
         "active_standby": point
         and standbys_with(CLASSIFIER_ROLE).filter(standby_for=point.device_id, has_taken_over=True).first(),
         "skipped_networks": list(coverage_of(point).skipped) if point else [],
