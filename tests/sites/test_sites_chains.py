@@ -58,10 +58,10 @@ def wait_ready(operator, device):
     return row["id"]
 
 
-def deploy(operator, name, device, nfs):
+def deploy(operator, name, device, nfs, rate_pps=2000):
     nfs = [{"name": kind, "type": kind, "params": params} for kind, params in nfs.items()]
     operator.post(
-        "/api/v1/chains/chains/", {"name": name, "attachment": device, "rate_pps": 2000, "nfs": nfs}
+        "/api/v1/chains/chains/", {"name": name, "attachment": device, "rate_pps": rate_pps, "nfs": nfs}
     )
     operator.run_job(f"chains/plans/{operator.run_job(f'chains/chains/{name}/plan')['plan']}/apply")
 
