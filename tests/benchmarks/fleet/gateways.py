@@ -98,6 +98,13 @@ class Gateway:
         self.sample([{"at_s": at_s, "interval_s": USAGE_EVERY_S, **top}])
         leases = [[f"02:00:00:00:01:{at:02x}", host, f"desk-{at}", 40_000] for at, host in enumerate(hosts)]
         self.sample([{"at_s": at_s, "leases": leases}])
+        self.sample(
+            [
+                {"host_mac": mac, "host_address": address, "seen_at_s": int(at_s)}
+                for at, (mac, host, *_) in enumerate(leases)
+                for address in (host, f"fe80::{at + 1:x}")
+            ]
+        )
 
     def map_of(self, pair):
         riding = {str(n): 3 - n if self.links[f"{pair}-wan{n}"][0] == "down" else n for n in (1, 2)}

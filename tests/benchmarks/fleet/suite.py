@@ -12,8 +12,8 @@ import psutil
 
 from apps.wan.agent.telemetry.links import AROUND_INCIDENT_S
 from nfvportal.bench.rows import Row
-from tests.benchmarks.fleet.bed import fleet_bed
-from tests.benchmarks.fleet.storage import storage_rows
+from tests.benchmarks.fleet.bed import fleet_bed, lan_of
+from tests.benchmarks.fleet.storage import month_enter, storage_rows
 from tests.benchmarks.fleet.traffic import traffic_rows
 
 QUICK_SIZE, DASHBOARDS = 20, 10
@@ -22,6 +22,7 @@ WITHIN_S = 300
 PAGES = (
     *("/", "/sites/", "/sites/1/", "/devices/", "/devices/1/", "/alarms/", "/events/", "/search/?q=b1"),
     *("/wan/pairs/", "/wan/pairs/b1/", "/wan/report/", "/api/v1/wan/site-pairs/", "/metrics"),
+    "/wan/lan-hosts/",
 )
 
 
@@ -65,6 +66,24 @@ def steady(bed, duration_s=STEADY_S):
         Row("live_values", statistics.median(live_s), "s", 2, n=5, spread=(min(live_s), max(live_s))),
         Row("summaries_lost", bed.missing_minutes(since_s), "count", 0),
         Row("false_alarms", bed.alarms("%"), "count", 0),
+    ]
+
+
+def history(bed):
+    paths = {
+        "month_timeline": [f"/sites/{month_enter(bed)}/timeline/?range=30d"],
+        "host_search": [f"/search/?q={text}" for text in ("desk-7", "0200.0000.0107", f"{lan_of(1)}.137")],
+    }
+    detail = {"hosts": bed.count("wan_lanhost")}
+    return [
+        Row(
+            name,
+            max(statistics.median(bed.page_s(path) for _ in range(3)) for path in own),
+            "s",
+            1,
+            detail=detail,
+        )
+        for name, own in paths.items()
     ]
 
 
@@ -145,6 +164,7 @@ def size_rows(size, options):
             time.sleep(10 if options.quick else AROUND_INCIDENT_S)  # a start counts as an incident
             rows = [
                 *steady(bed, 120 if options.quick else STEADY_S),
+                *history(bed),
                 *restart(bed),
                 *provider(bed),
                 *headquarters(bed),
