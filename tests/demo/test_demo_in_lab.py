@@ -98,6 +98,7 @@ TOUR = {
     "etcd3-ring3 blackhole": "SELECT count(*) > 0 FROM alarms_alarm WHERE words LIKE '%etcd-3%'",
     "clear etcd3-ring3": LIVE["cluster"],
     "/api/v1/": "SELECT last_used_at IS NOT NULL FROM accounts_apitoken",
+    "fiber loss": "SELECT count(*) > 0 FROM wan_lanhost WHERE name = 'branch-host'",
 }
 
 
@@ -118,6 +119,7 @@ def test_the_commands_of_the_tour(portal: WholePortal) -> None:
         )
         assert done.returncode == 0, script + done.stderr
         wait_until(lambda effect=effect: portal.ask(effect) == [(True,)], fragment, every_s=0.5)
+    portal.lab().clear("fiber")
 
 
 def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
