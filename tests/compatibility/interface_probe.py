@@ -273,7 +273,11 @@ def metrics():
         mock.patch.object(SQLCompiler, "as_sql", no_rows),
         mock.patch.object(CollectorRegistry, "collect", recorded),
     ):
-        assert resolve("/metrics").func(request).status_code == 200
+        response = resolve("/metrics").func(request)
+        assert response.status_code == 200
+        # Since 0.11.0, the network's metrics are written without a registry.
+        written = getattr(sys.modules.get("nfvportal.health.metrics"), "network_families", tuple)()
+        families += [each for each in written if f"# TYPE {each.name}".encode() in response.content]
     found = set()
     for family in families:
         if family.name.startswith("nfvportal_"):

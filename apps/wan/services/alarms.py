@@ -201,8 +201,8 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
     for row, message in provider_faults(pair):
         state = states[row]
         has_returned = state is not None and state.since.timestamp() > row.provider_report["since_s"]
-        cause = Cause("wan.provider_down", f"{key}/{row.pk}", row.link.name, message)
-        yield replace(cause, providers=_providers([row]), may_be_over=has_returned)
+        failure = Cause("wan.provider_down", f"{key}/{row.pk}", row.link.name, message)
+        yield replace(failure, providers=_providers([row]), may_be_over=has_returned)
     if problem := proxy_problem(pair, around.interfaces):
         words = f"The TCP proxy {problem}. Until then, new TCP connections use one link at a time."
         yield Cause("wan.proxy_off", key, pair.name, words)

@@ -136,9 +136,10 @@ class FleetBed(PortalClient):
             stdout=subprocess.PIPE,
             start_new_session=True,
         )
-        # Real agents have their own processors. If this process waits for one, all its agents miss their heartbeats.
-        with suppress(OSError):
-            Path(f"/proc/{self.gateways.pid}/autogroup").write_text("-10")
+        # With this many, all agents miss their heartbeats whenever their process waits for a processor.
+        if self.size > 2000:
+            with suppress(OSError):
+                Path(f"/proc/{self.gateways.pid}/autogroup").write_text("-10")
         self.tell("use_servers", [self.portal.url, *other_servers])
         for at in range(0, len(tokens), JOINED_AT_ONCE):
             self.tell("start", str(self.folder), dict(tokens[at : at + JOINED_AT_ONCE]))
