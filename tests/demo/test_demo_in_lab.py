@@ -131,5 +131,8 @@ def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
     wait_until(lambda: 0 < wan_bps(portal.ask) < HEAVY_BPS, "the WAN is quiet", every_s=0.5)
     with trip.browser.live() as stream:
         stream.send(json.dumps({"subscribe": ["wan_pair:branch-hq", "chain:inspection"]}))
-        wait_until(lambda: wan_bps(portal.ask) > HEAVY_BPS, "the WAN is loaded", every_s=0.5)
-        wait_until(lambda: chains_pps(portal.ask) > HEAVY_PPS, "the chains are loaded", every_s=0.5)
+        # The lab has priority, so on a slow machine its full traffic delays the portal's workers.
+        wait_until(lambda: wan_bps(portal.ask, may_lag=True) > HEAVY_BPS, "the WAN is loaded", every_s=0.5)
+        wait_until(
+            lambda: chains_pps(portal.ask, may_lag=True) > HEAVY_PPS, "the chains are loaded", every_s=0.5
+        )

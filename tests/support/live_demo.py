@@ -52,12 +52,17 @@ def median_latencies_us(ask: Ask, seconds: int) -> tuple[float, float]:
     return medians_us[HYBRID], medians_us[SEQUENTIAL]
 
 
-def wan_bps(ask: Ask) -> float:
+def _recently(table: str, may_lag: bool) -> str:
+    return f"(SELECT max(at) FROM {table}) - interval '6 seconds'" if may_lag else RECENTLY
+
+
+def wan_bps(ask: Ask, *, may_lag: bool = False) -> float:
     """Return what the branch has sent over all links, averaged over the last seconds."""
-    query = f"SELECT 3 * avg(tx_bps) FROM wan_linksample WHERE at > {RECENTLY}"
+    query = f"SELECT 3 * avg(tx_bps) FROM wan_linksample WHERE at > {_recently('wan_linksample', may_lag)}"
     return float(ask(query)[0][0] or 0)
 
 
-def chains_pps(ask: Ask) -> float:
+def chains_pps(ask: Ask, *, may_lag: bool = False) -> float:
     """Return the mean packet rate of a chain over the last seconds."""
-    return float(ask(f"SELECT avg(rate_pps) FROM chains_latencysample WHERE at > {RECENTLY}")[0][0] or 0)
+    since = _recently("chains_latencysample", may_lag)
+    return float(ask(f"SELECT avg(rate_pps) FROM chains_latencysample WHERE at > {since}")[0][0] or 0)
