@@ -500,7 +500,12 @@ async def test_nothing_overtakes_the_welcome_when_valkey_is_slow(
     monkeypatch.setattr(layer, "group_send", slowly)
     async with raw_agent(server, token) as socket:
         await _ask(socket, HELLO)
-        assert [(await _answer(socket))["type"] for _ in range(2)] == ["welcome", "desired"]
+        assert (await _answer(socket))["type"] == "welcome"
+        while (
+            kind := (await _answer(socket))["type"]
+        ) == "ping":  # a slow machine takes longer than a heartbeat
+            pass
+        assert kind == "desired"
 
 
 async def test_role_given_while_the_agent_is_connected_is_applied(
