@@ -11,7 +11,7 @@ SEPARATOR = b"\xfe\xfd\xfc"
 MODULES = (
     "apps.chains.engine.openflow.codec", "apps.chains.engine.packets.resolution", "apps.chains.engine.plane.shim",
     "apps.chains.engine.streams.reassembler", "apps.cluster.agent.raft_codec", "apps.cluster.engine.routes.adjacency",
-    "apps.cluster.agent.raft_wire", "apps.cluster.engine.map_server", "nfvportal.agent.portal_names",
+    "apps.cluster.agent.raft_wire", "apps.cluster.engine.map_server", "nfvportal.linux.dns",
     "apps.wan.engine.name_book", "apps.wan.engine.packet_repair", "apps.wan.engine.subflow_packets",
     "nfvportal.lib.probe_codec", "nfvportal.live.frames", "nfvportal.plane.bundles", "nfvportal.southbound.session",
 )  # fmt: skip
@@ -41,11 +41,11 @@ def wan_packets(data):
     """What a gateway reads of the packets that it forwards, of DNS replies, and of authentic probes."""
     from apps.wan.engine import packet_repair, subflow_packets, unacknowledged
     from apps.wan.engine.name_book import NameBook
-    from nfvportal.agent import portal_names
     from nfvportal.lib import probe_codec
+    from nfvportal.linux import dns
 
-    with contextlib.suppress(IndexError, ValueError, struct.error):
-        portal_names._addresses(data, 19, 1)
+    with contextlib.suppress(ValueError):
+        dns.answered_addresses(dns.address_query("a", 4), data)
     subflow_packets.parse_packet(data)
     NameBook().hear(data, 0.0)
     for probe in (data, data + probe_codec._tag(KEY, data)):
