@@ -21,6 +21,19 @@ from tests.wan.agent.test_packet_path_in_lab import HUB, WIRES
 GUEST, GUEST6, HOST6, MAC = "10.1.3.10", "fd00:3::10", "fd00:1::10", "02:00:00:00:03:10"
 STAFF = {"name": "staff", "interface": "lan0", "address": "10.1.1.1/24", "address6": "fd00:1::1/64"}
 DHCP = {"first": "10.1.3.100", "last": "10.1.3.101", "lease_minutes": 60}
+# Restarts the tracking of each tunnel until a packet of the headquarters comes first, as it may after a boot.
+REVERSE_TUNNELS = f"""
+import time
+from nfvportal.linux.conntrack import connections, forget
+for _ in range(400):
+    tunnels = [each for each in connections() if {HEADQUARTERS!r} in each.original and each.original.protocol == 17]
+    if len(tunnels) == 2 and all(each.original.source == {HEADQUARTERS!r} for each in tunnels):
+        break
+    forget(each for each in tunnels if each.original.source != {HEADQUARTERS!r})
+    time.sleep(0.05)
+else:
+    raise SystemExit(tunnels)
+"""
 
 
 def lan(zone="internet_only", dhcp=None, **more):
@@ -163,6 +176,14 @@ def test_rules_cover_proxied_connections_and_spare_the_wan_itself(bed):
         )
     count = len(bed.samples("rtt_ms"))
     wait_until(lambda: any(row["rtt_ms"] for row in bed.samples("rtt_ms")[count + 4 :]), "probes still pass")
+
+
+def test_no_rule_cuts_a_tunnel_whose_first_tracked_packet_came_from_the_headquarters(bed):
+    apply(bed, None, lan=lan())
+    bed.run("a", sys.executable, "-c", REVERSE_TUNNELS)
+    apply(bed, None, lan=lan(rules=["deny any to gateway"]))
+    wait_connects(bed, "host", "b", HUB)
+    assert HEADQUARTERS not in bed.run("a", "nft list set ip nfvportal_wan_zones rule1_log")
 
 
 def lease_of(bed, mac, name=""):

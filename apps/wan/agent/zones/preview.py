@@ -82,6 +82,12 @@ def _forwards(forward: Forward, opened: Opened, is_outside: bool) -> bool:
 def _open_connections(site: Site) -> Iterator[Opened]:
     """Yield those that the gateway has not opened itself."""
     links = {link.interface for pair in site.pairs for link in pair.links}
+    tunnels = {
+        (socket.IPPROTO_UDP, link.tunnel.endpoint, link.tunnel.port)
+        for pair in site.pairs
+        for link in pair.links
+        if link.tunnel
+    }
     far = [
         each
         for pair in site.pairs
@@ -106,6 +112,7 @@ def _open_connections(site: Site) -> Iterator[Opened]:
             is_tracking, original, reply = True, each.original, each.reply
             if (
                 each.tcp_state in (0, TCP_ESTABLISHED)
+                and (original.protocol, original.source, original.source_port) not in tunnels
                 and (client := end_of(original.source)).interface != GATEWAY
             ):
                 protocol = _NAMES.get(original.protocol, f"ip:{original.protocol}")

@@ -222,6 +222,8 @@ class _Table:
         yield "iifname @links meta l4proto { tcp, udp } th dport @probe_ports accept"
         yield f"iifname @links {_PING[self._version]} accept"
         yield "iifname != @restricted udp dport @tunnel_ports accept"
+        # A branch's port is random, and the headquarters counts as the client if tracking began with its packet.
+        yield "iifname != @networks udp sport @tunnel_ports ct state established accept"
         yield f"{self._ip} saddr @neighbours tcp dport 179 accept"
         if self._site.peer and self._version == 4:
             yield f"ip saddr {self._site.peer} udp dport {SYNC_PORT} accept"
