@@ -90,6 +90,16 @@ def test_a_headquarters_that_loses_all_its_branches_is_not_blamed_on_their_provi
     assert (site["down_s"], site["failures"][0]["cause"], link["down_s"]) == (300, "headquarters", 0)
 
 
+def test_a_failed_headquarters_has_one_finding_for_all_its_branches(start):
+    silent(start, "b001-gw", 600, 900, "b001-hq")
+    silent(start, "b002-gw", 602, 900, "b002-hq")
+    site = Device.objects.get(name="hq-gw").site
+    answer = session_client("viewer").get(f"/api/v1/inventory/sites/{site.pk}/timeline/").json()
+    assert [each["message"] for each in answer["findings"]] == [
+        f"2 branches could not reach {site} for 5 min."
+    ]
+
+
 def test_a_site_is_up_while_one_headquarters_reaches_it(start):
     SitePair.objects.filter(name="b001-hq").update(
         gateway_a=Device.objects.get(name="gw-a"), headquarters_rank=2

@@ -31,11 +31,11 @@ def gateway(start):
 def timeline(gateway):
     client = session_client("admin")
 
-    def ask(since_s=0, until_s=3000, **more):
+    def ask(since_s=0, until_s=3000, site_id=gateway.device.site_id, **more):
         gateway.deliver()
         query = {"since": gateway.start_s + since_s, "until": gateway.start_s + until_s, **more}
-        assert client.get(f"/sites/{gateway.device.site_id}/timeline/", query).status_code == 200
-        answer = client.get(f"/api/v1/inventory/sites/{gateway.device.site_id}/timeline/", query).json()
+        assert client.get(f"/sites/{site_id}/timeline/", query).status_code == 200
+        answer = client.get(f"/api/v1/inventory/sites/{site_id}/timeline/", query).json()
         assert not answer["failed_apps"]
         return answer
 
@@ -72,6 +72,15 @@ def test_a_provider_that_loses_packets_is_found_although_its_link_fails_briefly(
         "Link fiber of Telco was down for 1 s.",
     ]
     assert messages(timeline(600)) == []
+
+
+def test_a_headquarters_shows_its_branches_links_from_its_own_side(gateway, timeline, pair):
+    gateway.run(180, loss_ratio=0.1, rx_bps=8_000_000, tx_bps=1_000_000)
+    gateway.run(120)
+    answer = timeline(site_id=pair.gateway_b.site_id)
+    values = {track["name"]: track["series"][0]["values"][36] for track in answer["tracks"]}
+    assert (values["wan.download"], values["wan.upload"]) == (1, 8)
+    assert messages(answer) == ["At branch: Provider Telco lost 10.0 % of the packets on fiber for 3 min."]
 
 
 def test_the_probes_that_a_failure_costs_are_no_packet_loss(gateway, timeline):

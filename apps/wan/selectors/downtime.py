@@ -51,11 +51,20 @@ class Downtime:
 
     Args:
         site_id: only the links of this branch.
+        is_headquarters: ``site_id`` is at the other end of the links.
     """
 
-    def __init__(self, user: AnyUser, since: datetime, until: datetime, site_id: int | None = None) -> None:
+    def __init__(
+        self,
+        user: AnyUser,
+        since: datetime,
+        until: datetime,
+        site_id: int | None = None,
+        *,
+        is_headquarters: bool = False,
+    ) -> None:
         self.window = since.timestamp(), until.timestamp()
-        self.links = _links(user, since, until, site_id)
+        self.links = _links(user, since, until, site_id, is_headquarters)
         self.by_site = defaultdict[int, list[LinkPast]](list)
         for link in self.links.values():
             self.by_site[link.site_id].append(link)
@@ -92,9 +101,13 @@ class Downtime:
         ]
 
 
-def _links(user: AnyUser, since: datetime, until: datetime, site_id: int | None) -> dict[int, LinkPast]:
+def _links(
+    user: AnyUser, since: datetime, until: datetime, site_id: int | None, is_headquarters: bool
+) -> dict[int, LinkPast]:
     current, former = links_of_user(user).order_by(), former_links_of(user).filter(left_at__gt=since)
-    if site_id is not None:
+    if is_headquarters:
+        current, former = current.filter(pair__gateway_b__site=site_id), former.filter(headquarters=site_id)
+    elif site_id is not None:
         current, former = current.filter(pair__gateway_a__site=site_id), former.filter(site=site_id)
     links = {
         row.pk: LinkPast(

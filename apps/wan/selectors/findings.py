@@ -1,4 +1,4 @@
-"""The rules that find probable causes of trouble in a branch's past. ``docs/timeline.md`` lists them for users."""
+"""The rules that find probable causes of trouble in a site's past. ``docs/timeline.md`` lists them for users."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -27,6 +27,7 @@ LOSS_RATIO, RTT_MS, JITTER_MS, FULL_SHARE, CPU_PERCENT = 0.02, 300, 30, 0.8, 90
 HOST_SHARE: Final = 0.5
 # Of each rule and link, the longest episodes.
 MAX_EPISODES: Final = 20
+MAX_NAMES: Final = 5
 # The probes that a failure costs may be counted this much earlier or later.
 AROUND_FAILURE_S: Final = 5
 CAUSES: Final[Mapping[Cause, str]] = {
@@ -61,6 +62,26 @@ def outage_findings(site: Site, outages: Sequence[Outage]) -> Iterator[Finding]:
         yield Finding(
             "wan.outage", began_s, ended_s, message, ["No probes passed on any link."], state="down"
         )
+
+
+def headquarters_findings(site: Site, served: Downtime) -> Iterator[Finding]:
+    """Yield the times in which branches could not reach a headquarters through no fault of their own."""
+    lost = {
+        (link.site, outage[:2])
+        for link in served.links.values()
+        for outage in served.of_pair(link)
+        if outage.cause == "headquarters"
+    }
+    spans = overlap((span for _, span in lost), [served.window])
+    for began_s, ended_s in sorted(spans, key=lambda each: each[0] - each[1])[:MAX_EPISODES]:
+        names = sorted({name for name, span in lost if span[0] < ended_s and span[1] > began_s})
+        who = f"{len(names):,} branches" if names[1:] else names[0]
+        listed = ", ".join(names[:MAX_NAMES]) + ", and others" * (len(names) > MAX_NAMES)
+        message = f"{who} could not reach {site} for {_duration(ended_s - began_s)}."
+        evidence = [
+            f"No probes passed to {listed}. The headquarters had failed, not the branches' providers."
+        ]
+        yield Finding("wan.headquarters_down", began_s, ended_s, message, evidence, state="down")
 
 
 def link_findings(

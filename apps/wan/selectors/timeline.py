@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final
 
@@ -11,7 +12,13 @@ from django.utils import timezone
 from apps.wan.engine.call_quality import estimated_mos
 from apps.wan.models import FailoverEvent
 from apps.wan.selectors.downtime import Downtime, LinkPast
-from apps.wan.selectors.findings import CAUSES, link_findings, outage_findings, pair_url
+from apps.wan.selectors.findings import (
+    CAUSES,
+    headquarters_findings,
+    link_findings,
+    outage_findings,
+    pair_url,
+)
 from apps.wan.selectors.firewall import denial_findings
 from apps.wan.selectors.history import sql_rows
 from apps.wan.selectors.minutes import GATEWAY_MINUTES, PERIOD_MINUTES
@@ -42,32 +49,49 @@ Row = dict[str, Any]
 
 
 def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[str]) -> SiteHistory:
-    """Return the past of a site's gateways, and of the links at which it is the branch."""
+    """Return the past of a site's gateways and links. Of a headquarters' links, those that failed most come first."""
     downtime = Downtime(user, period.since, period.until, site.pk)
+    served = Downtime(user, period.since, period.until, site.pk, is_headquarters=True)
     links = sorted(downtime.links.values(), key=lambda link: link.name)
+    remote = sorted(served.links.values(), key=lambda link: (-len(link.failovers), link.name))
+    remote = sorted(remote[: max(0, MAX_LINKS - len(links))], key=lambda link: link.name)
     gateways = list(
         site.devices.filter(roles__contains=["wan.gateway"], stands_by=None).only("name", "site")[
             :MAX_GATEWAYS
         ]
     )
     outages = downtime.of_site(site.pk)
-    failovers = list(_failovers(links, period))
-    tracks = [*_link_tracks(links[:MAX_LINKS], period), *_load_tracks(gateways, period)]
+    failovers = list(_failovers([*links, *remote], period))
+    shown, total = [*links[:MAX_LINKS], *remote], len(links) + len(served.links)
+    tracks = [
+        replace(each, title=f"{each.title}, {len(shown)} of {total:,} links") if total > len(shown) else each
+        for each in _link_tracks(site, shown, period)
+    ]
+    tracks += _load_tracks(gateways, period)
+    lost = list(headquarters_findings(site, served))
     marks = [
         Mark(
             "Outage", each.began_s, f"{site} was unreachable. {CAUSES[each.cause]}", "", each.ended_s, "down"
         )
         for each in outages
     ]
+    marks += [Mark("Outage", each.since_s, each.message, "", each.until_s, "down") for each in lost]
     findings = [
         *outage_findings(site, outages),
+        *lost,
+        # Without the branch's gateways, no host is named: the user may be restricted to the headquarters.
+        *(
+            replace(each, message=f"At {link.site}: {each.message}")
+            for link in remote
+            for each in link_findings(link, served, (), period)
+        ),
         *(each for link in links for each in link_findings(link, downtime, gateways, period)),
         *denial_findings(site, period, addresses),
     ]
     return SiteHistory(tracks, [*marks, *failovers], findings)
 
 
-def _link_tracks(links: Sequence[LinkPast], period: Period) -> Iterator[Track]:
+def _link_tracks(site: Site, links: Sequence[LinkPast], period: Period) -> Iterator[Track]:
     rows = {link.number: _link_rows(link, period) for link in links}
 
     def lines(value_of: Callable[[LinkPast, Row], float | None]) -> list[Series]:
@@ -79,6 +103,10 @@ def _link_tracks(links: Sequence[LinkPast], period: Period) -> Iterator[Track]:
     def scaled(name: str, factor: float = 1) -> Callable[[LinkPast, Row], float | None]:
         return lambda _, row: None if row[name] is None else factor * row[name]
 
+    def rate(own: str, remote: str) -> Callable[[LinkPast, Row], float | None]:
+        """Rates are measured at the branch."""
+        return lambda link, row: scaled(own if link.site_id == site.pk else remote, 1e-6)(link, row)
+
     def mos(_: LinkPast, row: Row) -> float | None:
         return (
             None
@@ -86,8 +114,8 @@ def _link_tracks(links: Sequence[LinkPast], period: Period) -> Iterator[Track]:
             else estimated_mos(row["rtt_ms"], row["jitter_ms"] or 0, row["loss_ratio"] or 0)
         )
 
-    yield Track("wan.download", "Download", "Mbit/s", lines(scaled("rx_bps", 1e-6)))
-    yield Track("wan.upload", "Upload", "Mbit/s", lines(scaled("tx_bps", 1e-6)))
+    yield Track("wan.download", "Download", "Mbit/s", lines(rate("rx_bps", "tx_bps")))
+    yield Track("wan.upload", "Upload", "Mbit/s", lines(rate("tx_bps", "rx_bps")))
     yield Track("wan.rtt", "RTT", "ms", lines(scaled("rtt_ms")))
     yield Track("wan.loss", "Packet loss", "%", lines(scaled("loss_ratio", 100)))
     yield Track("wan.jitter", "Jitter", "ms", lines(scaled("jitter_ms")))
