@@ -88,7 +88,7 @@ MANIFEST = AppManifest(
     },
     roles={
         "chains.classifier": AgentRole(
-            "apps.chains.agent.classifier:Classifier",
+            "apps.chains.agent.classifier.role:Classifier",
             spec="apps.chains.specs:classifier_spec",
             summary="apps.chains.specs:classifier_words",
             description="Forwards traffic between two interfaces and sends matching packets through chains.",
@@ -102,7 +102,7 @@ MANIFEST = AppManifest(
             standby=_on_standby("classifier_spec"),
         ),
         "chains.server": AgentRole(
-            "apps.chains.agent.server:Server",
+            "apps.chains.agent.server.role:Server",
             spec="apps.chains.specs:server_spec",
             summary="apps.chains.specs:server_words",
             description="Runs the network functions of service chains.",
@@ -116,7 +116,7 @@ MANIFEST = AppManifest(
             standby=_on_standby("server_spec"),
         ),
         "chains.switch": AgentRole(
-            "apps.chains.agent.switch:Switch",
+            "apps.chains.agent.switch.role:Switch",
             spec="apps.chains.specs:switch_spec",
             summary="apps.chains.specs:switch_words",
             description="Replicates frames on the fabric for parallel branches that run on several servers. Optional.",

@@ -52,7 +52,7 @@ class NfType(models.Model):
 class ServerReport(models.Model):
     """A chain server's installed NF types (null until its agent reports them), and the results of its NFs' views.
 
-    ``nfs`` is the health of its running NFs, see ``agent/nf_health.py``.
+    ``nfs`` is the health of its running NFs, see ``agent/server/health.py``.
     """
 
     device = models.OneToOneField(Device, on_delete=models.CASCADE, related_name="chain_report")

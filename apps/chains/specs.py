@@ -208,7 +208,7 @@ def _attachment_spec(point: AttachmentPoint, device: Device) -> dict[str, Any]:
 
 
 def _fabric_spec(device: Device, role: str) -> dict[str, Any]:
-    """Return the interface on which a role reaches the fabric; see ``agent/local_fabric.py``."""
+    """Return the interface on which a role reaches the fabric; see ``agent/shared/local_fabric.py``."""
     if not is_combined(device):
         return {"fabric": FABRIC}
     parent = FABRIC if device.principal(role).interfaces.filter(name=FABRIC).exists() else ""

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any
 
-from apps.chains.agent.packages.store_folders import STORE_VIEW
+from apps.chains.agent.hosts.packages.store_folders import STORE_VIEW
 from apps.chains.models import NfType
 from nfvportal.plugins.registry import registry
 from nfvportal.sdk.nf_parameters import store_names

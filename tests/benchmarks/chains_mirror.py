@@ -19,8 +19,8 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from apps.chains.agent.switch_drivers import BridgeMdb, choose_driver
-from apps.chains.agent.switch_openflow import OpenFlow
+from apps.chains.agent.switch.drivers import BridgeMdb, choose_driver
+from apps.chains.agent.switch.openflow import OpenFlow
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.plane.packet_socket import PacketSocket

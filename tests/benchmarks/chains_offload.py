@@ -7,7 +7,7 @@ import os
 import time
 from pathlib import Path
 
-from apps.chains.agent.fast.handover import FLOWS_MAX
+from apps.chains.agent.classifier.fast.handover import FLOWS_MAX
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_bulk import isolated, served_box
 from tests.chains.agent.attachment.test_bulk import FIREWALL

@@ -15,7 +15,7 @@ from pathlib import Path
 from statistics import median
 from unittest.mock import patch
 
-from apps.chains.agent.programs.installed import device_manifests
+from apps.chains.agent.hosts.programs.installed import device_manifests
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance, Server
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Plan
@@ -57,7 +57,9 @@ def parallel_rows(options: BenchOptions) -> list[Row]:
 
 def _measure(options: BenchOptions) -> list[Row]:
     cpus, rows = sorted(os.sched_getaffinity(0)), []
-    tried = Tried(json.loads(subprocess.check_output([sys.executable, "-m", "apps.chains.agent.trial"])))
+    tried = Tried(
+        json.loads(subprocess.check_output([sys.executable, "-m", "apps.chains.agent.server.self_test"]))
+    )
     with _programs_folder():
         for slugs, cores in CASES:
             if cores <= len(cpus):

@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
 
-from apps.chains.agent.programs.launch import launch, write_files
+from apps.chains.agent.hosts.programs.launch import launch, write_files
 from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Argument
 from nfvportal.bench.rows import BenchOptions, Row, format_table

@@ -15,7 +15,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from apps.chains.agent.trial import TRIED
+from apps.chains.agent.server.self_test import TRIED
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame

@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from apps.chains.agent.specs import parse_classifier_spec
+from apps.chains.agent.shared.specs import parse_classifier_spec
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.mapping import definition_of
 from apps.chains.services.chains import chain_update

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from django.utils import timezone
 
-from apps.chains.agent.installed_types import TypeScanner
-from apps.chains.agent.programs.installed import device_manifests
+from apps.chains.agent.hosts.programs.installed import device_manifests
+from apps.chains.agent.server.installed_types import TypeScanner
 from apps.chains.services.manifest_alarms import MANIFEST_INVALID, manifest_alarms_sweep
 from apps.chains.services.nf_reports import installed_types_record
 from nfvportal.alarms.models import Alarm

@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from apps.chains.agent.specs import Stepped
+from apps.chains.agent.shared.specs import Stepped
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.nfs.foreign import FOREIGN

@@ -3,9 +3,9 @@
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 
-from apps.chains.agent.fast.server import ServerPlane
-from apps.chains.agent.runs import Device
-from apps.chains.agent.specs import NfSpec, parse_server_spec
+from apps.chains.agent.server.plane import ServerPlane
+from apps.chains.agent.shared.runs import Device
+from apps.chains.agent.shared.specs import NfSpec, parse_server_spec
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.hybrid import Node

@@ -9,7 +9,6 @@ from typing import Any
 
 from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
 from apps.chains.agent.fast.functions import COMPILED, HostedFunction
-from apps.chains.agent.fast.host import SLOT, FunctionHost, Instance
 from apps.chains.agent.fast.slots import (
     DONE,
     FRAME,
@@ -20,9 +19,10 @@ from apps.chains.agent.fast.slots import (
     OUT,
     QUESTION,
 )
-from apps.chains.agent.foreign_programs import is_foreign
-from apps.chains.agent.foreign_worker import ForeignHost
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.hosts.base import SLOT, FunctionHost, Instance
+from apps.chains.agent.hosts.programs.host import ForeignHost
+from apps.chains.agent.hosts.programs.third_party import is_foreign
+from apps.chains.agent.shared.specs import NfSpec
 from nfvportal.plane.jit.kernels import load_all
 from tests.support.waiting import PATIENCE_S, wait_until
 

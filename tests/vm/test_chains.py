@@ -26,7 +26,7 @@ def site_chain(branch: Branch):
         )
         admin.wait_applied(GATEWAY)
         # Beside the server's first measurement, an emulated forwarder misses its deadline.
-        branch.gateway.run("while pgrep -f 'chains.agent.tria[l]'; do sleep 15; done")
+        branch.gateway.run("while pgrep -f 'chains.agent.server.self_tes[t]'; do sleep 15; done")
         deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
         undo.callback(admin.browser.request, "DELETE", "/api/v1/chains/chains/site/", etag="*")
         undo.callback(admin.run_job, "chains/chains/site/remove")

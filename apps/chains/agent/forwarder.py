@@ -21,13 +21,13 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from apps.chains.agent.classifier_loop import IDLE_TICK_S, ClassifierLoop
-from apps.chains.agent.fast.host import FunctionHost
-from apps.chains.agent.fast.server import ServerPlane
-from apps.chains.agent.foreign_programs import foreign_params_check, is_foreign
-from apps.chains.agent.plane_reports import server_columns
-from apps.chains.agent.runs import Device
-from apps.chains.agent.specs import (
+from apps.chains.agent.classifier.loop import IDLE_TICK_S, ClassifierLoop
+from apps.chains.agent.hosts.base import FunctionHost
+from apps.chains.agent.hosts.programs.third_party import foreign_params_check, is_foreign
+from apps.chains.agent.server.plane import ServerPlane
+from apps.chains.agent.server.reports import server_columns
+from apps.chains.agent.shared.runs import Device
+from apps.chains.agent.shared.specs import (
     FABRIC_MTU,
     NfSpec,
     PlaneSpec,

@@ -6,7 +6,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from apps.chains.agent.packages.probe import allow_time, serve_probe
+from apps.chains.agent.hosts.packages.probe import allow_time, serve_probe
 from apps.chains.engine.packages.conformance import ConformanceCheck, packets_for
 from apps.chains.engine.packages.loading import HANG_S, START_WITHIN_S, load_class
 from apps.chains.engine.packets.capture_file import ethernet_frame

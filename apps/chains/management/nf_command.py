@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from apps.chains.agent.installed_types import TypeScanner, name_error
-from apps.chains.agent.packages.probe import run_probe
-from apps.chains.agent.programs.installed import missing_program, read_manifest_file
-from apps.chains.agent.programs.launch import validate
+from apps.chains.agent.hosts.packages.probe import run_probe
+from apps.chains.agent.hosts.programs.installed import missing_program, read_manifest_file
+from apps.chains.agent.hosts.programs.launch import validate
+from apps.chains.agent.server.installed_types import TypeScanner, name_error
 from apps.chains.engine.packages.loading import package_entry_points
 from apps.chains.formats.definition import params_parse
 from apps.chains.management.nf_scaffold import write_package

@@ -5,7 +5,7 @@ from pathlib import Path
 from string import Template
 from typing import Final
 
-from apps.chains.agent.installed_types import name_error
+from apps.chains.agent.server.installed_types import name_error
 from nfvportal.lib.errors import InvalidInputError
 
 _TEMPLATES: Final = Path(__file__).with_name("nf_template")

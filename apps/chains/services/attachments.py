@@ -7,8 +7,8 @@ from typing import Any, Final
 from django.db import transaction
 from django.db.models import Q
 
-from apps.chains.agent.attachment.spec import OTHER_INTERFACES_MAX
-from apps.chains.agent.specs import MAC_ADDRESS
+from apps.chains.agent.classifier.attachment.spec import OTHER_INTERFACES_MAX
+from apps.chains.agent.shared.specs import MAC_ADDRESS
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import prefix_parse
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, FailurePolicy

@@ -1,6 +1,6 @@
 """Calibration: what plumbing and network functions really cost.
 
-Before a chain is live, the trials of the servers say it (``agent/trial.py``); then its own counters do.
+Before a chain is live, the trials of the servers say it (``server/self_test.py``); then its own counters do.
 
 Agents tell the median of each operator's time over a second. The median of the last seconds' medians is not moved by
 a pause of the machine. What was not measured keeps the value of the plan that is live.
@@ -109,7 +109,7 @@ def measured_of(row: Deployment) -> Measured:
 
 @dataclass(frozen=True, slots=True)
 class Tried:
-    """What the newest trials say, as the median of all servers; ``figures``: by the names of ``agent/trial.py``."""
+    """What the newest trials say, as the median of all servers; ``figures``: by the names in ``self_test.py``."""
 
     figures: Mapping[str, float]
 

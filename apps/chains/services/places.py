@@ -5,7 +5,7 @@ from collections import Counter
 from dataclasses import replace
 from typing import Any, Final
 
-from apps.chains.agent.specs import NFS_MAX, PATHS_MAX
+from apps.chains.agent.shared.specs import NFS_MAX, PATHS_MAX
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.hybrid import Infeasible, Plan, leaves
 from apps.chains.engine.plane.operators import ROUTES_MAX

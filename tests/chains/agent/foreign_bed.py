@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from apps.chains.agent.foreign_programs import PROGRAMS, Nftables
-from apps.chains.agent.programs.live import merge_live
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.hosts.programs.live import merge_live
+from apps.chains.agent.hosts.programs.third_party import PROGRAMS, Nftables
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.fields import Field
 from nfvportal.linux.commands import find_program, run_command
 from tests.nfvportal.agent.in_namespace import in_namespace

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.agent.fast.next_hops import own_mac
+from apps.chains.agent.classifier.fast.next_hops import own_mac
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.plane.addresses import addresses_to_json

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from apps.chains.agent.alert_reports import SUMMARY_AFTER_S
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.hosts.alerts import SUMMARY_AFTER_S
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.alerts import SIGNATURE_BURST, SIGNATURE_EVERY_S
 from apps.chains.engine.packets.protocols import UDP
 from tests.chains.agent.foreign_bed import Bed, with_tool

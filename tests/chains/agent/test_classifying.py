@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.chains.agent.classifying import PathFlow, Rules, try_switch
-from apps.chains.agent.fast.classifier import ClassifierPlane
-from apps.chains.agent.runs import Device
-from apps.chains.agent.specs import parse_server_spec
+from apps.chains.agent.classifier.fast.plane import ClassifierPlane
+from apps.chains.agent.classifier.matching import PathFlow, Rules, try_switch
+from apps.chains.agent.shared.runs import Device
+from apps.chains.agent.shared.specs import parse_server_spec
 from apps.chains.engine.fields import Field
 from apps.chains.engine.hybrid import Nf, Series
 from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, FlowMatch, read_match

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.agent.installed_types import TypeScanner
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.server.installed_types import TypeScanner
+from apps.chains.agent.shared.specs import NfSpec
 from nfvportal.linux.commands import find_program
 from nfvportal.linux.confinement import confinement_gaps
 from nfvportal.linux.confinement.private import keep_private
@@ -116,7 +116,9 @@ def test_the_proxy_of_nftables_is_confined():
 
 
 def test_the_server_reports_which_types_are_confined(agent, monkeypatch):
-    monkeypatch.setattr("apps.chains.agent.packages.probe.child_environment", lambda: environment(agent))
+    monkeypatch.setattr(
+        "apps.chains.agent.hosts.packages.probe.child_environment", lambda: environment(agent)
+    )
     program_install(agent)
     scanner = TypeScanner()
     confined = (

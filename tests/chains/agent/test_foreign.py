@@ -12,9 +12,11 @@ from typing import Any
 
 import pytest
 
-from apps.chains.agent import foreign_proxy, foreign_space, server
-from apps.chains.agent.foreign_proxy import fingerprint_of
-from apps.chains.agent.foreign_space import FRAME_MIN, MARKER_TYPE, Space
+from apps.chains.agent.hosts.programs import namespace as foreign_space
+from apps.chains.agent.hosts.programs import proxy as foreign_proxy
+from apps.chains.agent.hosts.programs.namespace import FRAME_MIN, MARKER_TYPE, Space
+from apps.chains.agent.hosts.programs.proxy import fingerprint_of
+from apps.chains.agent.server import role as server
 from apps.chains.engine.fields import WRITABLE, Field
 from apps.chains.engine.nfs.firewall import Firewall
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame

@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from apps.chains.agent.foreign_programs import foreign_nfs_check, is_foreign
 from apps.chains.agent.forwarder import check_nf
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check, is_foreign
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.foreign import FOREIGN
 from nfvportal.lib.errors import InvalidInputError
 from tests.chains.agent.foreign_bed import OPEN, with_tool

@@ -9,9 +9,9 @@ from contextlib import closing
 
 import pytest
 
-from apps.chains.agent.fast.kernel_entries import ACTION, FIRST_LEASE, IS_ACTIVE, PACKETS
-from apps.chains.agent.offload.kernel import KernelFlows, key_of
-from apps.chains.agent.offload.segmenter import ring_takes_offloaded_udp
+from apps.chains.agent.classifier.fast.kernel_entries import ACTION, FIRST_LEASE, IS_ACTIVE, PACKETS
+from apps.chains.agent.classifier.offload.kernel import KernelFlows, key_of
+from apps.chains.agent.classifier.offload.segmenter import ring_takes_offloaded_udp
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, new_network, open_network
 from nfvportal.plane.frame_ring import SLOT_BYTES, TO_US, RingSocket

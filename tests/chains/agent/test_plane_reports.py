@@ -1,6 +1,6 @@
 """What a device reports about its chains."""
 
-from apps.chains.agent.plane_reports import OverflowShares
+from apps.chains.agent.shared.reports import OverflowShares
 
 
 def test_overflows_are_shared_by_the_traffic_of_the_same_period():

@@ -41,7 +41,9 @@ def test_only_the_packet_path_has_precedence(tmp_path: Path, is_gateway: bool) -
         assert ((os.SCHED_RR, 0) in box.priorities()["nfvportal.agent"]) == is_gateway
 
         box.want({**server, "has_trials": True}, "chains.server")
-        trial = wait_until(lambda: box.priorities().get("apps.chains.agent.trial"), "the self-test runs")
+        trial = wait_until(
+            lambda: box.priorities().get("apps.chains.agent.server.self_test"), "the self-test runs"
+        )
         assert trial == {(os.SCHED_OTHER, 0)}
         assert packet_path() == expected
 

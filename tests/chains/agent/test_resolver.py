@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.chains.agent.classifying import EGRESS, INGRESS
-from apps.chains.agent.fast.next_hops import own_mac
-from apps.chains.agent.resolver import REFRESH_S, TRIES, Resolver
+from apps.chains.agent.classifier.fast.next_hops import own_mac
+from apps.chains.agent.classifier.matching import EGRESS, INGRESS
+from apps.chains.agent.classifier.neighbours import REFRESH_S, TRIES, Resolver
 from apps.chains.engine.packets.resolution import Resolution, reply_frame, request_frame, resolution_of
 from apps.chains.engine.plane.addresses import ChainAddress
 from tests.chains.agent.fast.test_next_hops import BACK, HOST, OTHER, ROUTER, THERE, WEB, Bench, frame

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.agent.switch_drivers import BridgeMdb
+from apps.chains.agent.switch.drivers import BridgeMdb
 from apps.chains.engine.plane.steering import Group, groups_of, switch_groups
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation

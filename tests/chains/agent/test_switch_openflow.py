@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.agent import switch_drivers, switch_openflow
-from apps.chains.agent.switch import Switch, parse_switch_spec
-from apps.chains.agent.switch_openflow import OpenFlow
+from apps.chains.agent.switch import drivers as switch_drivers
+from apps.chains.agent.switch import openflow as switch_openflow
+from apps.chains.agent.switch.openflow import OpenFlow
+from apps.chains.agent.switch.role import Switch, parse_switch_spec
 from nfvportal.lib.errors import InvalidInputError
 from tests.chains.agent.switch_bed import GROUP, OTHER_GROUP, PORTS, Context, Ends, frame_to, make_bridge, sh
 from tests.nfvportal.agent.in_namespace import in_namespace

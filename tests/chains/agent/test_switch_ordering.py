@@ -5,7 +5,7 @@ import tempfile
 
 import pytest
 
-from apps.chains.agent.switch_openflow import OpenFlow
+from apps.chains.agent.switch.openflow import OpenFlow
 from apps.chains.engine.openflow import messages as of
 from apps.chains.engine.openflow.steering import steering_held
 from nfvportal.lib.errors import InvalidInputError

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.agent.trial import TRIED
+from apps.chains.agent.server.self_test import TRIED
 from apps.chains.engine.nfs.registry import MAKERS
 from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.plane.jit.directory import cache_directory
@@ -27,7 +27,7 @@ def test_classifier_and_server_carry_every_type_without_a_checkout(tmp_path: Pat
     before = ip_json("link")
     done = subprocess.run(
         ["env", f"PYTHONPATH={tmp_path}/agent.zip", f"NFV_CACHE_DIR={cache_directory()}",
-         sys.executable, "-m", "apps.chains.agent.trial"],
+         sys.executable, "-m", "apps.chains.agent.server.self_test"],
         cwd=tmp_path, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr

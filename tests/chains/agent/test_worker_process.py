@@ -3,7 +3,7 @@
 import os
 import socket
 
-from apps.chains.agent.worker_process import fork_worker
+from apps.chains.agent.shared.worker_process import fork_worker
 
 
 def test_a_worker_releases_inherited_files_and_their_objects_close_none_of_its_own():

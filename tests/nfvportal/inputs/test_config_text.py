@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.chains.agent.attachment.spec import _name
+from apps.chains.agent.classifier.attachment.spec import _name
 from apps.mptcp.agent.sensor import parse_sensor_spec
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.formats.host_settings import host_settings

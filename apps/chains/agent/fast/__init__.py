@@ -14,5 +14,6 @@
    If a nil carries an NF's reply, the classifier sends that to the packet's sender (``replies.py``).
 
 Unusual packets are punted to the reference implementation in ``engine/nfs``, on the same flow tables and in order.
-Every NF without a compiled form has its own process, because it may block.
+Every NF without a compiled form has its own process, because it may block. The files of steps 1 and 5 are in
+``classifier/fast``.
 """

@@ -12,7 +12,7 @@ from collections.abc import Container, Sequence
 from typing import Final, NamedTuple
 
 from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE
-from apps.chains.agent.runs import Device, PathRun
+from apps.chains.agent.shared.runs import Device, PathRun
 from apps.chains.engine.hybrid import Copy
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind
 from apps.chains.engine.plane.shim import (

@@ -57,7 +57,7 @@ from apps.chains.agent.fast.slots import (
     slot_at,
     work,
 )
-from apps.chains.agent.runs import PathRun
+from apps.chains.agent.shared.runs import PathRun
 from apps.chains.engine.plane.merging import Fate
 from apps.chains.engine.plane.operators import Operator
 from apps.chains.engine.plane.shim import HEADER_BYTES, TIME_AT, TIME_SPAN

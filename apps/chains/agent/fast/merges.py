@@ -26,7 +26,7 @@ from apps.chains.agent.fast.exits import (
 )
 from apps.chains.agent.fast.pieces import DROPPED_SHIFT, DROPPER_SHIFT, dropped_of
 from apps.chains.agent.fast.rooms import ROOM_BYTES, ROOM_STRIDE, page_up, room_at
-from apps.chains.agent.runs import PathRun
+from apps.chains.agent.shared.runs import PathRun
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.packets.protocols import TCP, UDP

@@ -1,7 +1,7 @@
 """Network functions that are not ours: programs and kernel parts that run unmodified behind a proxy on a server.
 
 Here are their settings, checked as far as that needs no machine; what the program itself says of them is asked on the
-server that runs it (``agent/foreign_programs.py``). Where no program can run, in the differential test and the
+server that runs it (``hosts/programs/third_party.py``). Where no program can run, in the differential test and the
 emulator, machines that do exactly what the profile says play them (``synthetic_nf.py``).
 
     type         settings

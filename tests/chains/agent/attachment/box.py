@@ -14,8 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from apps.chains.agent.local_fabric import VETH_MTU
-from apps.chains.agent.specs import SPLIT_BY
+from apps.chains.agent.shared.local_fabric import VETH_MTU
+from apps.chains.agent.shared.specs import SPLIT_BY
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.plane.addresses import addresses_to_json

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from apps.chains.agent.attachment.checks import machine_check
-from apps.chains.agent.attachment.spec import parse_attachment
+from apps.chains.agent.classifier.attachment.checks import machine_check
+from apps.chains.agent.classifier.attachment.spec import parse_attachment
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import commands
 from nfvportal.linux.netlink import Netlink

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from apps.chains.agent.attachment.link_state import NEGOTIATION_S, LinkPropagation
+from apps.chains.agent.classifier.attachment.link_state import NEGOTIATION_S, LinkPropagation
 
 NAMES = ("lan0", "wan0")
 

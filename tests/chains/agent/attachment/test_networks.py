@@ -2,8 +2,8 @@
 
 import pytest
 
-from apps.chains.agent.attachment.public_addresses import public_addresses_ensure
-from apps.chains.agent.attachment.spec import Attachment
+from apps.chains.agent.classifier.attachment.public_addresses import public_addresses_ensure
+from apps.chains.agent.classifier.attachment.spec import Attachment
 from nfvportal.lab.bring_up import require_tools
 from tests.chains.agent.attachment.box import CLIENT_6, DENIED_PORT, SERVER, SERVER_6, running_box
 from tests.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC

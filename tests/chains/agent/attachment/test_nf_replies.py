@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from apps.chains.agent.fast.replies import SENDER_BURST
+from apps.chains.agent.classifier.fast.replies import SENDER_BURST
 from apps.chains.engine.chain import NfInstance, ServiceTime
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.packets.frame_builder import build_frame

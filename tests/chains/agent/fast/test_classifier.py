@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from apps.chains.agent.classifying import EGRESS, INGRESS, PathFlow, Rules
-from apps.chains.agent.fast.classifier import ClassifierPlane
-from apps.chains.agent.runs import Device, PathRun
-from apps.chains.agent.specs import SPLIT_BY, parse_server_spec
+from apps.chains.agent.classifier.fast.plane import ClassifierPlane
+from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow, Rules
+from apps.chains.agent.shared.runs import Device, PathRun
+from apps.chains.agent.shared.specs import SPLIT_BY, parse_server_spec
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, read_match
 from apps.chains.engine.nfs.settings import Settings

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from apps.chains.agent.fast.functions import COMPILED
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.packet import parse

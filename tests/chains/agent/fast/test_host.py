@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from apps.chains.agent.fast.host import STILL_S
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.hosts.base import STILL_S
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.network_function import state_digest
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.packet import parse

@@ -4,11 +4,11 @@ from ipaddress import ip_address
 
 import pytest
 
-from apps.chains.agent.classifying import EGRESS, INGRESS, PathFlow
-from apps.chains.agent.fast.classifier import ClassifierPlane
-from apps.chains.agent.fast.next_hops import own_mac
-from apps.chains.agent.runs import Device
-from apps.chains.agent.specs import parse_server_spec
+from apps.chains.agent.classifier.fast.next_hops import own_mac
+from apps.chains.agent.classifier.fast.plane import ClassifierPlane
+from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow
+from apps.chains.agent.shared.runs import Device
+from apps.chains.agent.shared.specs import parse_server_spec
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.plane.compile import CLASSIFIER

@@ -4,7 +4,7 @@ import contextlib
 import itertools
 from dataclasses import replace
 
-from apps.chains.agent.fast import replies
+from apps.chains.agent.classifier.fast import replies
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.replies import REJECTION, Reply
 from apps.chains.engine.plane.merging import Merger

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from apps.chains.agent.fast.signatures import SignatureIndex, may_occur
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.network_function import state_digest
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame

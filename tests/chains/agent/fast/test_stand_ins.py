@@ -4,9 +4,9 @@ import random
 import struct
 from collections import deque
 
+from apps.chains.agent.classifier.fast.parking import FRAME, QUEUE_BYTES, oldest, park, room_for, unpark
 from apps.chains.agent.fast.exits import HEADER_ONLY, STAND_IN
-from apps.chains.agent.fast.parking import FRAME, QUEUE_BYTES, oldest, park, room_for, unpark
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.shared_memory import SharedMemory

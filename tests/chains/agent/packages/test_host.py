@@ -8,12 +8,12 @@ import pytest
 
 from apps.chains.agent.fast.exits import Desk
 from apps.chains.agent.fast.functions import HostedFunction
-from apps.chains.agent.fast.host import Instance
 from apps.chains.agent.fast.slots import DONE, JOURNAL
-from apps.chains.agent.packages.host import PackageHost
-from apps.chains.agent.packages.views import VIEWS_MAX
-from apps.chains.agent.specs import NfSpec
-from apps.chains.agent.streams.python_host import PackageStreamHost
+from apps.chains.agent.hosts.base import Instance
+from apps.chains.agent.hosts.packages.host import PackageHost
+from apps.chains.agent.hosts.packages.views import VIEWS_MAX
+from apps.chains.agent.hosts.reassembly.python_host import PackageStreamHost
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.capture_file import read_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame

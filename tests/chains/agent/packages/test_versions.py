@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.agent.installed_types import InstalledType
-from apps.chains.agent.nf_health import nf_health
-from apps.chains.agent.nf_versions import remove_unused, with_versions
-from apps.chains.agent.packages import probe
-from apps.chains.agent.programs.installed import device_manifests, manifest_named
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.hosts.packages import probe
+from apps.chains.agent.hosts.programs.installed import device_manifests, manifest_named
+from apps.chains.agent.server.health import nf_health
+from apps.chains.agent.server.installed_types import InstalledType
+from apps.chains.agent.server.versions import remove_unused, with_versions
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.packages.loading import action_profile
 from apps.chains.formats.plan_json import profile_to_json
 from nfvportal.lib.errors import InvalidInputError

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.agent.fast.host import STILL_S
-from apps.chains.agent.foreign_programs import foreign_nfs_check
-from apps.chains.agent.programs import supervisor
-from apps.chains.agent.programs.installed import device_manifests, is_installed, manifest_errors
-from apps.chains.agent.programs.live import merge_live
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.hosts.base import STILL_S
+from apps.chains.agent.hosts.programs import supervisor
+from apps.chains.agent.hosts.programs.installed import device_manifests, is_installed, manifest_errors
+from apps.chains.agent.hosts.programs.live import merge_live
+from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check
+from apps.chains.agent.shared.specs import NfSpec
 from nfvportal.lib.errors import InvalidInputError
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.agent.programs.traffic import Connection, datagram

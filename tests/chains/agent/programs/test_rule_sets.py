@@ -8,8 +8,8 @@ import signal
 
 import pytest
 
-from apps.chains.agent.programs.event_log import EventLog
-from apps.chains.agent.programs.live import is_running
+from apps.chains.agent.hosts.programs.event_log import EventLog
+from apps.chains.agent.hosts.programs.live import is_running
 from apps.chains.engine.programs.library import shipped_manifests
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.agent.programs.test_suricata import rule

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.agent.foreign_programs import foreign_nfs_check
-from apps.chains.agent.foreign_space import Space
-from apps.chains.agent.foreign_verdicts import VerdictError, Verdicts
-from apps.chains.agent.programs.launch import validate
-from apps.chains.agent.programs.live import is_running
-from apps.chains.agent.programs.process import ProgramProcess
-from apps.chains.agent.specs import NfSpec
+from apps.chains.agent.hosts.programs.launch import validate
+from apps.chains.agent.hosts.programs.live import is_running
+from apps.chains.agent.hosts.programs.namespace import Space
+from apps.chains.agent.hosts.programs.process import ProgramProcess
+from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check
+from apps.chains.agent.hosts.programs.verdicts import VerdictError, Verdicts
+from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command

@@ -2,8 +2,8 @@
 
 import pytest
 
-from apps.chains.agent.alert_reports import SUMMARY_AFTER_S
-from apps.chains.agent.specs import NFS_MAX
+from apps.chains.agent.hosts.alerts import SUMMARY_AFTER_S
+from apps.chains.agent.shared.specs import NFS_MAX
 from apps.chains.engine.nfs import alerts
 from apps.chains.engine.nfs.alerts import AlertLimiter, alert_fields
 from apps.chains.engine.nfs.ids import SignatureDetector

@@ -1,0 +1,1 @@
+"""The classifier: its role, matching, neighbours, attachment point and flow offload."""

@@ -1,0 +1,378 @@
+"""The classifier's packets by the burst: onto their paths and out again.
+
+This is the Python side of ``sides`` and ``routes``. Frames that are not plain, or that are to be traced or held, come
+back to ``classifier/loop.py`` one by one, in order.
+"""
+
+import struct
+from array import array
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+from apps.chains.agent.classifier.fast.handover import HandoverTable
+from apps.chains.agent.classifier.fast.mailbox import Mailbox
+from apps.chains.agent.classifier.fast.next_hops import Segment
+from apps.chains.agent.classifier.fast.probes import launch_probes
+from apps.chains.agent.classifier.fast.reply_punts import take_punted_reply
+from apps.chains.agent.classifier.fast.routes import RECORD_BYTES, ROUTES, Route
+from apps.chains.agent.classifier.fast.sides import FABRIC_AT, SIDE_BYTES, carry, classify, launch, release
+from apps.chains.agent.classifier.fast.stacking import take_punted
+from apps.chains.agent.classifier.fast.stand_ins import (
+    CANDIDATES,
+    FAILED,
+    LONG,
+    PUNTED_BYTES,
+    SEGMENT_MAX,
+    UNTOUCHED,
+    WORKSPACE_BYTES,
+)
+from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow, RouteFlow, Rules
+from apps.chains.agent.fast.arrivals import FrameTable
+from apps.chains.agent.fast.exits import (
+    DESCRIPTOR,
+    NIL,
+    OWN_MAC,
+    REFUSED,
+    TABLE,
+    TRACED,
+    Desk,
+    Exit,
+    Told,
+)
+from apps.chains.agent.fast.functions import rule_table
+from apps.chains.agent.shared.runs import Device, Emit, trace_hop
+from apps.chains.engine.packets.replies import reply_frame
+from apps.chains.engine.plane.operators import Hop, OperatorKind
+from apps.chains.engine.plane.return_path import return_number
+from apps.chains.engine.plane.shim import (
+    DROPPED_BY_UNKNOWN,
+    HEADER_BYTES,
+)
+from nfvportal.plane.bursts import FRAMES_MAX, Burst
+from nfvportal.plane.flow_table import padded
+from nfvportal.plane.frame_ring import (
+    FrameList,
+    frame_copy,
+    give_back,
+    left_off,
+    receive,
+)
+from nfvportal.plane.headers import BACK
+from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
+from nfvportal.plane.rule_table import RuleTable
+from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.plane.waiting import Waiter
+
+if TYPE_CHECKING:
+    from apps.chains.agent.shared.specs import Stepped
+
+_FORK_BYTES: Final = 16_384
+
+
+class ClassifierPlane:
+    """The records of all paths.
+
+    Args:
+        flows: path -> what the classifier knows of it.
+        hand_on: takes side, packet and time of what left the first layer and needs the slow path for the second.
+        send_reply: takes path, frame and time of an NF's reply.
+
+    Attributes:
+        traced: path of which packets are to be traced, 0 for none; ``nonce``: who asked for that.
+        untouched: frames without a path so far.
+        frame_max: length of the longest frame that a path takes, at most ``PACKET_MAX``.
+        segments: the hosts at ingress and egress.
+        is_offloading: whether busy flows become ``candidates``, from the next ``hold`` on.
+        handover: the flows that are offloaded, or about to be.
+        current: the neighbours that know pieces and probes, from the next ``use_readers`` on.
+    """
+
+    def __init__(
+        self,
+        device: Device,
+        flows: dict[int, PathFlow],
+        emit: Emit,
+        hand_on: Callable[[int, bytes, int], None] = lambda side, frame, now_us: None,
+        send_reply: Callable[[int, bytes, int], None] = lambda path, frame, now_us: None,
+    ) -> None:
+        self._hand_on, self._send_reply = hand_on, send_reply
+        self.traced, self.nonce = 0, ""
+        self.untouched, self.frame_max = 0, FRAME_MAX
+        self.stepped: Stepped | None = None
+        self._device, self._flows, self._emit = device, flows, emit
+        self.desk, self._bursts = Desk(), (Burst(), Burst())
+        self._table, self._cut = FrameTable(), FrameList()
+        self.desk.put(TABLE, self._table.address)
+        self._work, self._sides = SharedMemory(WORKSPACE_BYTES), SharedMemory(FABRIC_AT + SIDE_BYTES)
+        self.is_offloading, self._candidates, self.handover = False, Mailbox(FRAMES_MAX), HandoverTable()
+        self._work.write(CANDIDATES, struct.pack("=2q", self._candidates.address, self.handover.address))
+        self.current: Collection[bytes] = ()
+        self._bound: Sequence[PacketSocket] = ()
+        self._readers: Mapping[bytes, int] = {}
+        # By path and route.
+        self._paths: dict[tuple[int, int], Route] = {}
+        self._forks: dict[int, SharedMemory] = defaultdict(lambda: SharedMemory(_FORK_BYTES))
+        self._closed = SharedMemory(RECORD_BYTES)
+        self.segments = (Segment(), Segment())
+        self._translating: Collection[int] = ()
+        self.follow((Rules(()), Rules(())))
+        self.hold()
+
+    @property
+    def refused(self) -> int:
+        """Frames that neither side's interface took so far."""
+        (failed,) = struct.unpack("=q", self._work.read(FAILED, 8))
+        return int(failed) + sum(burst.refused for burst in self._bursts)
+
+    def follow(self, first: Sequence[Rules], second: Sequence[Rules] = (Rules(()), Rules(()))) -> None:
+        """Use these rules for the first and the second layer, each by the side that frames come in at."""
+        self._rules = [self._rule_table(rules) for rules in first]
+        self._second_rules = [self._rule_table(rules) if rules.rules else None for rules in second]
+        self._first_paths = {path for rules in first for path, _ in rules.rules}
+        self._link_layers()
+
+    def _rule_table(self, rules: Rules) -> RuleTable:
+        return rule_table(((match, self._forks[path].address) for path, match in rules.rules), 0)
+
+    def _link_layers(self) -> None:
+        for (path, _), record in self._paths.items():
+            second = self._second_rules[record.flow.side]
+            record.continue_with(second.address if second and path in self._first_paths else 0)
+
+    def translate(self, paths: Collection[int]) -> None:
+        """Readdress frames on these paths; for a return path, learn the hosts from its forward direction."""
+        self._translating = paths
+        for (path, _), record in self._paths.items():
+            learns = record.flow.side == INGRESS and return_number(path) in paths
+            sources, next_hops = self.segments[INGRESS], self.segments[1 - record.flow.side]
+            record.use(sources.address if learns else 0, next_hops.address if path in paths else 0)
+
+    def use_readers(self, readers: Mapping[bytes, int]) -> None:
+        """Note the longest frame that each neighbour announced. A path with any other server gets no stand-ins."""
+        self._readers = readers
+        self.desk.burst.bundle_for(readers)
+        for record in self._paths.values():
+            spec = record.run.spec
+            servers = {operator.server for operator in spec.table.operators} - {self._device.name}
+            macs = [spec.peers.get(name, b"") for name in servers]
+            record.allow_stand_ins(
+                max(0, min((readers.get(mac, 0) for mac in macs), default=0) - HEADER_BYTES),
+                is_offloading=self.is_offloading,
+                is_current=all(mac in self.current for mac in macs),
+            )
+
+    def hold(self) -> None:
+        """Follow other epochs or addresses."""
+        self.count()
+        self.desk.put(OWN_MAC, int.from_bytes(self._device.own_mac, "little"))
+        before, self._paths = self._paths, {}
+        records = {}
+        for path, flow in self._flows.items():
+            run = self._device.runs.get((path, flow.epoch))
+            if run is None:
+                continue
+            for route, entry in enumerate(run.spec.table.entries):
+                if route == len(flow.routes):
+                    flow.routes.append(RouteFlow())
+                exit = Exit(self._device, run, (Hop(entry),))
+                self._paths[path, route] = Route(flow, route, run, exit, before.get((path, route)))
+            for operator in run.spec.table.operators:
+                if operator.kind is OperatorKind.EGRESS:
+                    records[path, operator.id, flow.epoch] = self._paths[path, operator.route].address
+        self._table.hold(records)
+        self._link_layers()
+        self.translate(self._translating)
+        self.use_readers(self._readers)
+        for path, flow in self._flows.items():
+            self._forks[path].write(0, self._fork(path, flow))
+
+    def _fork(self, path: int, flow: PathFlow) -> bytes:
+        """Return the fork of a path; one that lacks its table leads to a record that is never open."""
+        routes = [record for (number, _), record in self._paths.items() if number == path]
+        addresses = [one.address for one in routes]
+        if not routes and (flow.epoch or flow.wanted):
+            addresses = [self._closed.address]
+        split = routes[0].run.spec.split if routes else None
+        head, buckets = struct.pack("=q", len(addresses)).ljust(ROUTES, b"\0"), b""
+        if split is not None:
+            known, buckets = flow.known.address if split.is_remembered else 0, bytes(split.buckets)
+            key_at = BACK if flow.side == EGRESS else 0
+            head = struct.pack("=5q", len(addresses), len(buckets), known, key_at, split.keeps_siblings)
+            head += padded(split.mask(4)) + padded(split.mask(16))
+        return head + struct.pack(f"={len(addresses)}q", *addresses) + buckets
+
+    def count(self) -> None:
+        """Bring latencies and reasons of drops up to date."""
+        for record in self._paths.values():
+            record.count()
+
+    def _give(self) -> None:
+        for (path, _), record in self._paths.items():
+            flow = record.flow
+            is_open = flow.epoch == flow.wanted and not flow.held and path != self.traced
+            record.give(is_open, self.stepped)
+
+    def _take(self, now_us: int) -> None:
+        self.untouched += struct.unpack("=q", self._work.read(UNTOUCHED, 8))[0]
+        self._work.write(UNTOUCHED, bytes(8))
+        for record in self._paths.values():
+            record.take(now_us)
+
+    def launch(self, path: int, frame: bytes, at_us: int, flags: int, fabric: PacketSocket) -> bool:
+        """Send one packet onto its path; return whether there is one."""
+        record = self._record(path, frame)
+        if record is None:
+            return False
+        self.desk.put(DESCRIPTOR, fabric.out)
+        self._work.write(LONG, frame)
+        record.give(True, self.stepped)
+        launch(self.desk.address, record.address, self._work.address + LONG, len(frame), flags, at_us)
+        record.take(at_us)
+        fabric.dropped += self.desk.take(REFUSED)
+        if flags & TRACED:
+            for mirror, *_ in record.exit.mirrors:
+                self._emit("trace_hop", trace_hop(record.run, record.numbers.next_id - 1, mirror, 0.0, False))
+        return True
+
+    def candidates(self) -> list[tuple[Route, bytes]]:
+        """Return the route and the headers of flows that became busy since the last call."""
+        found = self._candidates.take()
+        routes = {record.address: record for record in self._paths.values()} if found else {}
+        return [(routes[record], headers) for record, headers in found if record in routes]
+
+    def fork_of(self, route: Route) -> int:
+        """Return the address of the fork that leads to a route."""
+        return self._forks[route.run.spec.path].address
+
+    def probe(self, flows: Sequence[int], task: int, now_us: int) -> Sequence[int]:
+        """Do a task of ``launch_probes`` with the flows at these addresses; return their states."""
+        words = array("q", flows)
+        if words:
+            self._give()
+            launch_probes(self.desk.address, self._work.address, *words.buffer_info(), task, now_us)
+            self._take(now_us)
+        return words
+
+    def _bind(self, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
+        """Give the fast path its sockets."""
+        self._bound = sides
+        words: list[int] = []
+        for side, first, second, burst in zip(
+            sides, self._rules, self._second_rules, self._bursts, strict=True
+        ):
+            words += side.fileno(), side.ring, first.address, second.address if second else 0
+            words += side.out, burst.address, 0
+        self._sides.write(0, struct.pack("=16q", *words, fabric.fileno(), fabric.ring))
+        self._work.write(SEGMENT_MAX, struct.pack("=q", self.frame_max))
+        self.desk.put(DESCRIPTOR, fabric.out)
+
+    def _record(self, path: int, frame: bytes) -> Route | None:
+        """Return the record of the route that a packet takes."""
+        record = self._paths.get((path, 0))
+        route = record.flow.route_of(record.run.spec.split, frame) if record else 0
+        return self._paths[path, route] if route else record
+
+    def carry(self, waiter: Waiter, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
+        """Carry packets until the time is over or something else is to be done."""
+        self._bind(fabric, sides)
+        self._give()
+        carry(waiter.address, self.desk.address, self._work.address, self._sides.address)
+        now_us = waiter.time_us()
+        self._settle(fabric, now_us)
+        self._handle_punted(now_us)
+
+    def _handle_punted(self, now_us: int) -> None:
+        """Send the reply or the frame that the fast path punted, if there is one."""
+        if punted := take_punted_reply(self._work):
+            route = next(one for one in self._paths.values() if one.address == punted.record)
+            frame = reply_frame(punted.original, punted.reply)
+            route.flow.counters["replies_sent" if frame else "replies_suppressed"] += 1
+            if frame:
+                self._send_reply(route.run.spec.path, frame, now_us)
+            return
+        side, is_leaving, packets = take_punted(self._work)
+        for packet in packets:
+            if is_leaving:
+                self._bound[1 - side].send(packet)
+            else:
+                self._hand_on(side, packet, now_us)
+
+    def _settle(self, fabric: PacketSocket, now_us: int) -> None:
+        """Learn what loops did, and tell what traced packets met."""
+        self._take(now_us)
+        fabric.dropped += self.desk.take(REFUSED)
+        for told in self.desk.told():
+            self._tell(told, now_us)
+
+    def take_in(
+        self, side: int, opened: PacketSocket, other: PacketSocket, fabric: PacketSocket, now_us: int
+    ) -> Iterator[bytes]:
+        """Take a burst that comes in at a side; yield what must be looked at, in order."""
+        self._bind(fabric, (opened, other) if side == INGRESS else (other, opened))
+        yield from self._classify(side, opened, opened.ring, receive(opened.ring), now_us)
+        fabric.dropped += self.desk.take(REFUSED)
+        give_back(opened.ring)
+
+    def _classify(
+        self, side: int, opened: PacketSocket, ring: int, count: int, now_us: int
+    ) -> Iterator[bytes]:
+        number = left_off(ring)
+        own, other = (self._sides.address + each * SIDE_BYTES for each in (side, 1 - side))
+        self._give()
+        while number < count:
+            number = classify(self.desk.address, self._work.address, ring, number, count, own, other, now_us)
+            if number < count:
+                frame = frame_copy(ring, number)
+                self._take(now_us)
+                if frame:
+                    yield frame
+                else:
+                    packets = opened.long_frame(number)
+                    for first in range(0, len(packets), FRAMES_MAX):
+                        some = packets[first : first + FRAMES_MAX]
+                        if max(map(len, some)) > self.frame_max:
+                            yield from some
+                            continue
+                        yield from self._classify(side, opened, self._cut.hold(some), len(some), now_us)
+                self._give()
+                number += 1
+        self._take(now_us)
+
+    def fabric(
+        self, fabric: PacketSocket, ingress: PacketSocket, egress: PacketSocket, now_us: int
+    ) -> Iterator[bytes]:
+        """Take a burst that comes from the fabric; yield the frames that mean nothing here."""
+        count, number = receive(fabric.ring), left_off(fabric.ring)
+        desk, work, sides = self.desk.address, self._work.address, self._sides.address
+        self._bind(fabric, (ingress, egress))
+        self._give()
+        while number < count:
+            number = release(desk, work, fabric.ring, number, count, sides, now_us)
+            if any(self._work.read(PUNTED_BYTES, 8)):
+                self._take(now_us)
+                self._handle_punted(now_us)
+                self._give()
+            elif number < count:
+                yield frame_copy(fabric.ring, number)
+                number += 1
+        self._settle(fabric, now_us)
+        give_back(fabric.ring)
+
+    def _tell(self, told: Told, now_us: int) -> None:
+        """Tell that a traced packet came out of its path."""
+        path = next(path for (path, _), record in self._paths.items() if record.address == told.record)
+        is_nil = bool(told.flags & NIL)
+        dropped_by, latency_us = struct.unpack_from("=2q", told.more)
+        self._emit(
+            "trace",
+            {
+                "nonce": self.nonce,
+                "path": path,
+                "packet_id": told.packet_id,
+                "fate": "dropped" if is_nil else "released",
+                "dropped_by": None if not is_nil else -1 if dropped_by == DROPPED_BY_UNKNOWN else dropped_by,
+                "latency_us": latency_us,
+                "at_us": now_us,
+            },
+        )

@@ -1,0 +1,291 @@
+"""Bulk traffic at the classifier: one small packet passes the chain in place of many.
+
+A long TCP frame waits in ``parking`` while *stand-ins* take its route: its headers alone, or its payload in ``pieces``
+as large as the fabric allows. When all have returned, the frame gets their addresses and ports and leaves whole, unless
+some of its segments were dropped. So payloads that no NF reads never cross the fabric, and nothing computes their
+checksums. A *probe* is the stand-in for packets that the kernel forwarded. A stand-in never leaves the classifier.
+
+    workspace   the words below, one frame's headers, packet counts by flow, one long frame, then the pieces to send
+"""
+
+from typing import Final
+
+from apps.chains.agent.classifier.fast.handover import OTHER_FLOWS, take_result
+from apps.chains.agent.classifier.fast.mailbox import post
+from apps.chains.agent.classifier.fast.parking import (
+    DROPPER,
+    DROPPERS,
+    FIRST_PIECE,
+    FRAME,
+    LAST_PIECE,
+    NOT_DROPPED,
+    PER_PIECE,
+    RETURNED,
+    SEGMENTS,
+    SEGMENTS_MAX,
+    SENT_NS,
+    SIZE,
+    TOKEN,
+    oldest,
+    park,
+    room_for,
+    unpark,
+)
+from apps.chains.agent.classifier.fast.routes import (
+    AS_HEADERS,
+    AS_PIECES,
+    AS_SEGMENTS,
+    BUSY_PACKETS,
+    CAME_OUT,
+    FLOWS_SEEN,
+    IN,
+    IS_FULL,
+    LAST_ID,
+    LONG_FRAMES,
+    LOST,
+    NEXT_ID,
+    NEXT_RULES,
+    PARKED,
+    PIECE_MAX,
+    count_dropped,
+    has_next_hop,
+    note_packet,
+    send_packet,
+)
+from apps.chains.agent.fast.exits import HEADER_ONLY, NIL, SEEN, STAND_IN, flush, id_of
+from apps.chains.agent.fast.pieces import DROPPER_SHIFT, MSS_SHIFT, PIECE, dropped_of, flags_of
+from apps.chains.engine.plane.shim import (
+    BYTES_AT,
+    HEADER_BYTES,
+    PACKETS_AT,
+    PIECE_SEGMENTS_MAX,
+    TRAILER_BYTES,
+)
+from nfvportal.plane.flow_table import key_hash
+from nfvportal.plane.headers import L3, PROTO, SEEN_BYTES, TCP, UDP, header_bytes, read_plain
+from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.plane.long_frames import (
+    HEADERS_MAX,
+    LONG_MAX,
+    OFFLOAD_BYTES,
+    copy_flow,
+    cut_long,
+    has_bare_ip,
+    mss_of,
+    read_long,
+    write_checksum,
+)
+from nfvportal.plane.memory import add64, load8, load64, store8, store64, store_net32
+from nfvportal.plane.rule_table import rule_value
+from nfvportal.plane.system_calls import memcpy
+
+# Packets without a path; long frames that were not read or sent; the longest segment that a path takes; a mailbox; the
+# table of ``handover``.
+UNTOUCHED, FAILED, SEGMENT_MAX, CANDIDATES, HANDOVER, _PIECES_USED = range(0, 48, 8)
+PUNTED_BYTES, PUNTED_FLAGS = 48, 56  # see ``stacking``
+# Before each frame, for the NSH header and a bundle's.
+_HEADROOM: Final = 64
+PUNTED_DROPPERS: Final = 64
+LONG_SEEN: Final = PUNTED_DROPPERS + SEGMENTS_MAX
+HEAD: Final = LONG_SEEN + SEEN_BYTES + _HEADROOM
+_FLOW_COUNTS, _FLOW_BUCKETS = HEAD + HEADERS_MAX, 65_536
+LONG: Final = _FLOW_COUNTS + 8 * _FLOW_BUCKETS + _HEADROOM
+PIECES, _PIECES_BYTES = LONG + LONG_MAX, 1 << 17
+WORKSPACE_BYTES: Final = PIECES + _PIECES_BYTES
+NOTHING, WHOLE, SOME_SEGMENTS = range(3)
+
+
+@inlined
+def note_flow(work: int, record: int, frame: int, seen: int, packets: int, now_us: int) -> None:
+    """Count a flow's packets, and propose a busy flow for offloading. Flows that collide restart each other's count."""
+    mixed = key_hash(seen)
+    bucket = work + _FLOW_COUNTS + 8 * (mixed >> 32 & _FLOW_BUCKETS - 1)
+    tag = (mixed + (now_us >> 20)) << 8
+    if load64(bucket) & ~0xFF == tag:
+        packets += load64(bucket) & 0xFF
+    else:
+        add64(record + FLOWS_SEEN, 1)
+        add64(load64(work + HANDOVER) + OTHER_FLOWS, 1)
+    if packets >= load64(record + BUSY_PACKETS):
+        packets = 0
+        if load64(seen + PROTO) in (TCP, UDP) and has_bare_ip(seen) and not load64(record + IS_FULL):
+            post(load64(work + CANDIDATES), record, frame, header_bytes(frame, seen))
+    store64(bucket, tag | packets)
+
+
+@inlined
+def segments_of(frame: int, payload_bytes: int) -> int:
+    """Return how many segments of a long frame carry this much payload."""
+    return -(-payload_bytes // mss_of(frame))
+
+
+@inlined
+def piece_for(desk: int, work: int, size: int) -> int:
+    """Return memory for a frame that stays valid until it is sent."""
+    used = load64(work + _PIECES_USED)
+    if used + _HEADROOM + size > _PIECES_BYTES:
+        flush(desk)
+        used = 0
+    store64(work + _PIECES_USED, used + _HEADROOM + size)
+    return work + PIECES + used + _HEADROOM
+
+
+@inlined
+def weigh(piece: int, packets: int, ip_bytes: int) -> None:
+    """Write what a stand-in represents in place of its MAC addresses."""
+    store_net32(piece + PACKETS_AT, packets)
+    store_net32(piece + BYTES_AT, ip_bytes >> 32)
+    store_net32(piece + BYTES_AT + 4, ip_bytes)
+
+
+@inlined
+def _fetch(ring: int, source: int, head: int, size: int, to: int) -> int:
+    if ring:
+        return read_long(ring, source, head, size, to)
+    memcpy(to - OFFLOAD_BYTES, source - OFFLOAD_BYTES, OFFLOAD_BYTES + size)
+    return 1
+
+
+@inlined
+def _mode_for(record: int, head: int, seen: int, segments: int) -> int:
+    """Return how a long frame passes its route."""
+    mode, longest = load64(record + LONG_FRAMES), header_bytes(head, seen) + mss_of(head) + TRAILER_BYTES
+    if mode == AS_PIECES and (segments > SEGMENTS_MAX or longest > load64(record + PIECE_MAX)):
+        return AS_SEGMENTS
+    return mode
+
+
+@compiled
+def launch_long(desk: int, work: int, record: int, ring: int, source: int, size: int, now_us: int) -> None:
+    """Read the long frame whose headers are at ``HEAD``, and send what its route needs of it.
+
+    Args:
+        source: the frame's number in ``ring``, or its address if ``ring`` is 0.
+    """
+    head, seen = work + HEAD, work + LONG_SEEN
+    headers, mss = header_bytes(head, seen), mss_of(head)
+    payload, entry, step = size - headers, 0, mss
+    segments = segments_of(head, payload)
+    mode = _mode_for(record, head, seen, segments)
+    add64(record + IN, segments)
+    if mode != AS_SEGMENTS:
+        discard_until(record, load64(record + LAST_ID))
+        entry = room_for(record + PARKED, size)
+    frame = entry + FRAME if entry else work + LONG
+    if not _fetch(ring, source, head, size, frame) or (mode != AS_SEGMENTS and not entry):
+        add64(record + LOST, segments)
+        return
+    if entry:
+        fitting = max(1, (load64(record + PIECE_MAX) - headers - TRAILER_BYTES) // mss)
+        step *= segments if mode == AS_HEADERS else min(fitting, PIECE_SEGMENTS_MAX)
+        park(record + PARKED, entry, size, load64(record + NEXT_ID), -(-payload // step), segments, 0)
+        store64(entry + PER_PIECE, step // mss if mode == AS_PIECES else 0)
+    for at in range(0, payload, step):
+        length, flags = min(step, payload - at), 0
+        piece_bytes = headers if mode == AS_HEADERS else headers + length
+        piece = piece_for(desk, work, piece_bytes + TRAILER_BYTES)
+        if mode == AS_HEADERS:
+            memcpy(piece, frame, headers)
+            flags = HEADER_ONLY
+        else:
+            cut_long(frame, size, seen, mss, at, length, piece)
+        note_packet(record, piece, piece_bytes)
+        if mode == AS_PIECES:
+            flags = STAND_IN | PIECE | mss << MSS_SHIFT
+        elif entry:
+            count = segments_of(head, length)
+            weigh(piece, count, length + count * (headers - load64(seen + L3)))
+            flags |= STAND_IN
+        else:
+            write_checksum(piece, piece_bytes, seen)
+        send_packet(desk, record, piece, piece_bytes, flags, now_us)
+
+
+@inlined
+def _missing(entry: int) -> int:
+    return load64(entry + LAST_PIECE) - load64(entry + FIRST_PIECE) + 1 - load64(entry + RETURNED)
+
+
+@compiled
+def discard_until(record: int, packet_id: int) -> None:
+    """Count the frames as lost whose last stand-in has at most this id."""
+    entry = oldest(record + PARKED)
+    while entry and load64(entry + LAST_PIECE) <= packet_id:
+        # Each missing stand-in was already counted as one packet.
+        add64(record + LOST, max(0, load64(entry + SEGMENTS) - _missing(entry)))
+        unpark(record + PARKED)
+        entry = oldest(record + PARKED)
+
+
+@inlined
+def parked_for(record: int, packet_id: int) -> int:
+    """Return the entry of the frame that a returning packet stands in for; 0 for an ordinary packet."""
+    if not oldest(record + PARKED):
+        return 0
+    discard_until(record, packet_id - 1)
+    entry = oldest(record + PARKED)
+    return entry if entry and load64(entry + FIRST_PIECE) <= packet_id else 0
+
+
+@inlined
+def _note_drops(entry: int, packet_id: int, dropped: int, dropper: int) -> None:
+    """Note which segments of a returning stand-in an NF dropped."""
+    per_piece = load64(entry + PER_PIECE)
+    if per_piece and load64(entry + DROPPER) == NOT_DROPPED:
+        for at in range(entry + DROPPERS, entry + DROPPERS + SEGMENTS_MAX):
+            store8(at, NOT_DROPPED)
+    store64(entry + DROPPER, dropper)
+    first = (packet_id - load64(entry + FIRST_PIECE)) * per_piece
+    for number in range(min(per_piece, load64(entry + SEGMENTS) - first)):
+        if dropped >> number & 1:
+            store8(entry + DROPPERS + first + number, dropper)
+
+
+@inlined
+def _count_fates(record: int, entry: int) -> int:
+    """Count the segments of a frame whose stand-ins have all returned; return how much of it goes on."""
+    passed = load64(entry + SEGMENTS)
+    if load64(entry + DROPPER) == NOT_DROPPED:
+        add64(record + CAME_OUT, passed)
+        return WHOLE
+    if not load64(entry + PER_PIECE):
+        count_dropped(record, load64(entry + DROPPER), passed)
+        return NOTHING
+    for at in range(entry + DROPPERS, entry + DROPPERS + load64(entry + SEGMENTS)):
+        if load8(at) != NOT_DROPPED:
+            count_dropped(record, load8(at), 1)
+            passed -= 1
+    add64(record + CAME_OUT, passed)
+    return SOME_SEGMENTS if passed else NOTHING
+
+
+@compiled
+def take_back(desk: int, work: int, record: int, entry: int, shim: int, shim_bytes: int) -> int:
+    """Take a returning stand-in; return how much of its long frame to send now, as the desk's ``SEEN`` describes it."""
+    frame, size, packet_id, seen = entry + FRAME, load64(entry + SIZE), id_of(shim), desk + SEEN
+    flags = flags_of(shim, shim_bytes)
+    read_plain(frame, size, seen)
+    if flags & NIL:
+        _note_drops(entry, packet_id, 0xFF, load8(shim + HEADER_BYTES))
+    elif shim_bytes - HEADER_BYTES < header_bytes(frame, seen):
+        return NOTHING
+    else:
+        copy_flow(frame, seen, shim + HEADER_BYTES)
+        if dropped_of(flags):
+            _note_drops(entry, packet_id, dropped_of(flags), (flags >> DROPPER_SHIFT) - 1 & 0xFF)
+    add64(entry + RETURNED, 1)
+    if _missing(entry):
+        discard_until(record, packet_id)
+        return NOTHING
+    unpark(record + PARKED)
+    goes_on = _count_fates(record, entry)
+    if goes_on and not has_next_hop(record, packet_id, frame, size):
+        goes_on = NOTHING
+    if load64(entry + TOKEN):
+        rules = load64(record + NEXT_RULES)
+        if rules and (not read_plain(frame, size, seen) or rule_value(0, rules, seen)):
+            goes_on = NOTHING  # the kernel would apply only this path's result and skip the second path
+        table, flow, sent_ns = load64(work + HANDOVER), load64(entry + TOKEN), load64(entry + SENT_NS)
+        take_result(table, flow, record, packet_id, frame if goes_on else 0, seen, sent_ns)
+        return NOTHING
+    return goes_on

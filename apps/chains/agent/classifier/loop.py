@@ -1,0 +1,354 @@
+"""The classifier on its interfaces: frames in, ids out, what comes back leaves in order.
+
+Both sides are alike: what comes in at one may take a path, and leaves by the other one.
+"""
+
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any, Final
+
+from apps.chains.agent.classifier.fast.plane import ClassifierPlane
+from apps.chains.agent.classifier.matching import (
+    EGRESS,
+    INGRESS,
+    KNOWN_MAX,
+    PathFlow,
+    Rules,
+    layers_of,
+    try_switch,
+)
+from apps.chains.agent.classifier.neighbours import Resolver
+from apps.chains.agent.classifier.offload.flows import FlowOffload
+from apps.chains.agent.fast.exits import TRACED
+from apps.chains.agent.shared.reports import OverflowShares, percentile
+from apps.chains.agent.shared.runs import Device, Emit
+from apps.chains.agent.shared.specs import PlaneSpec, Trace
+from apps.chains.engine.plane.addresses import ChainAddress
+from apps.chains.engine.plane.return_path import direction_of
+from apps.chains.engine.plane.shim import HEADER_BYTES
+from apps.chains.engine.streams.siblings import SiblingRoutes
+from nfvportal.linux.descriptors import readable
+from nfvportal.plane.flow_table import SharedFlowTable, number_table
+from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket
+from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
+from nfvportal.plane.waiting import Waiter
+
+HELD_MAX: Final = 8192
+# While an epoch empties, frames wait in the ring for so long. Only then does Python hold them: it is slow.
+RING_WAIT_S: Final = 0.05
+IDLE_TICK_S: Final = 0.2
+DEFAULT_TIMEOUT_US: Final = 200_000
+
+
+class ClassifierLoop:
+    """See ``matching``. Frames that no rule takes go straight on, in both directions."""
+
+    def __init__(
+        self, device: Device, fabric: Callable[[], PacketSocket], emit: Emit, waiter: Waiter
+    ) -> None:
+        self._device = device
+        self._fabric = fabric
+        self._emit = emit
+        self._waiter = waiter
+        self._flows: dict[int, PathFlow] = {}
+        # Of both directions of a chain: connections and their routes.
+        self._known: dict[int, SharedFlowTable[int]] = {}
+        self._siblings: dict[int, SiblingRoutes] = {}
+        # By side, then by layer.
+        self._rules = self._next_rules = (layers_of((), (), INGRESS), layers_of((), (), EGRESS))
+        self._sides: list[RingSocket | None] = [None, None]
+        self._trace: Trace | None = None
+        self._trace_left = 0
+        self._overflows, self._ring_waits_until_s = 0, 0.0
+        self._overflow_shares = OverflowShares()
+        self._plane = ClassifierPlane(device, self._flows, emit, self._hand_on, self._send_reply)
+        self.offload = FlowOffload(self._plane, self._flows, waiter.time_us)
+        self._resolver = Resolver(self._plane.segments, self._send)
+        # Those of a new spec, until they are adopted with its rules.
+        self._next_addresses: list[ChainAddress] | None = None
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether something is under way or waits."""
+        if self.offload.is_due_within(IDLE_TICK_S):
+            return True
+        return any(flow.in_flight or flow.epoch != flow.wanted for flow in self._flows.values())
+
+    def use_current(self, macs: Collection[bytes]) -> None:
+        """Note the neighbours that have our protocol version, before ``use_readers``."""
+        self._plane.current = macs
+
+    def use_readers(self, readers: Mapping[bytes, int]) -> None:
+        """Note the longest frame that each neighbour announced."""
+        self._plane.use_readers(readers)
+
+    def apply(self, spec: PlaneSpec) -> list[tuple[RingSocket, int]]:
+        """Follow a spec; return sockets that were opened, each with the descriptor it replaces or -1.
+
+        Raises:
+            OSError: an interface cannot be used.
+        """
+        changes: list[tuple[RingSocket, int]] = []
+        for side, wanted in enumerate((spec.ingress, spec.egress)):
+            old = self._sides[side]
+            if old is not None and old.interface == wanted and not old.is_outgrown:
+                continue
+            opened = RingSocket(wanted, is_promiscuous=True, is_deep=True)
+            changes.append((opened, old.fileno() if old is not None else -1))
+            self._sides[side] = opened
+            if old is not None:
+                old.close()
+        is_wanted = any(path.is_offloadable or path.offloads_released for path in spec.paths)
+        self.offload.attach(self._opened, is_wanted=is_wanted)
+        self._plane.frame_max = max(FRAME_MAX, min(self._fabric().frame_max - HEADER_BYTES, PACKET_MAX))
+        self._next_rules = (
+            layers_of(spec.rules, spec.stacked, INGRESS),
+            layers_of(spec.return_rules, spec.stacked, EGRESS),
+        )
+        self._next_addresses = [one for one in spec.addresses if one.path in spec.active]
+        returning = {path.path for path in spec.paths if path.is_return}
+        self._plane.stepped = spec.stepped
+        for path in spec.active.keys() | self._flows.keys():
+            if path not in self._flows:
+                known = self._known.setdefault(direction_of(path)[0], number_table(KNOWN_MAX))
+                siblings = self._siblings.setdefault(direction_of(path)[0], SiblingRoutes())
+                self._flows[path] = PathFlow(EGRESS if path in returning else INGRESS, known, siblings)
+            flow = self._flows[path]
+            flow.wanted = spec.active.get(path, 0)
+            self._switch(path, flow)
+        self._adopt_rules()
+        if spec.trace is None:
+            self._trace_left = 0
+        elif self._trace is None or self._trace.nonce != spec.trace.nonce:
+            self._trace_left = spec.trace.count
+        self._trace = spec.trace
+        self._plane.traced = spec.trace.path if spec.trace is not None and self._trace_left else 0
+        self._plane.nonce = spec.trace.nonce if spec.trace is not None else ""
+        self._plane.hold()
+        self._ring_waits_until_s = time.monotonic() + RING_WAIT_S
+        return changes
+
+    @property
+    def is_outgrown(self) -> bool:
+        """Whether ``apply`` would replace a ring because its interface's MTU has grown."""
+        return any(opened.is_outgrown for opened in self._opened)
+
+    @property
+    def _opened(self) -> list[RingSocket]:
+        return [opened for opened in self._sides if opened is not None]
+
+    @property
+    def _is_settled(self) -> bool:
+        return all(flow.epoch == flow.wanted for flow in self._flows.values())
+
+    def _adopt_rules(self) -> None:
+        """Follow the newest rules once no path waits: until then its packets must not pass by those under way."""
+        if self._is_settled and self._rules != self._next_rules:
+            self.offload.revoke()  # other paths may have offloaded flows while one was waiting
+            self._rules = self._next_rules
+            self._plane.follow(*zip(*self._rules, strict=True))
+        if self._is_settled and self._next_addresses is not None:
+            self._plane.translate({one.path for one in self._next_addresses})
+            self._resolver.follow(self._next_addresses, time.monotonic())
+            self._next_addresses = None
+
+    def carry(self) -> bool:
+        """Carry packets until the time is over or something else is to be done; return whether loops can, now."""
+        ingress, egress = self._sides
+        is_waiting = any(flow.epoch != flow.wanted or flow.held for flow in self._flows.values())
+        if ingress is None or egress is None or self._trace_left or is_waiting:
+            return False
+        self._plane.carry(self._waiter, self._fabric(), (ingress, egress))
+        self.offload.after_burst()
+        return True
+
+    def reader(self, opened: RingSocket) -> Callable[[], None]:
+        """Return what reads a socket when it has frames."""
+        return lambda: self._read(opened, self._sides.index(opened))
+
+    def _read(self, opened: PacketSocket, side: int) -> None:
+        now_us, other = self._waiter.time_us(), self._sides[1 - side]
+        if time.monotonic() < self._ring_waits_until_s and not self._is_settled:
+            readable([self._fabric()], 0.001)
+        elif other is not None:
+            for frame in self._plane.take_in(side, opened, other, self._fabric(), now_us):
+                self._take_in(side, frame, now_us)
+
+    def _take_in(self, side: int, frame: bytes, now_us: int) -> None:
+        first, second = self._rules[side]
+        if path := self._active_path(first, frame) or self._active_path(second, frame):
+            self._enter(path, frame, now_us)
+        elif not self._resolver.take(side, frame, time.monotonic()):
+            self._plane.untouched += 1
+            self._pass(side, frame)
+
+    def _hand_on(self, side: int, frame: bytes, now_us: int) -> None:
+        """Send a packet that has passed the first layer onto its second path, or out."""
+        if path := self._active_path(self._rules[side][1], frame):
+            self._enter(path, frame, now_us)
+        else:
+            self._pass(side, frame)
+
+    def _send_reply(self, path: int, frame: bytes, now_us: int) -> None:
+        """Send an NF's reply back. One from the second layer is return traffic to the first, which may translate it."""
+        side = self._flows[path].side
+        second = self._rules[side][1]
+        if any(path == one for one, _ in second.rules):
+            earlier = next(layer for layer in self._rules[1 - side] if layer.is_stacked != second.is_stacked)
+            if back := self._active_path(earlier, frame):
+                self._enter(back, frame, now_us)
+                return
+        self._send(side, frame)
+
+    def _active_path(self, rules: Rules, frame: bytes) -> int:
+        """Return the path of a frame in one layer; 0 if it has none, or that path is not deployed."""
+        path = rules.path_of(frame) if rules.rules else 0
+        flow = self._flows.get(path)
+        return path if flow is not None and (flow.epoch or flow.wanted) else 0
+
+    def _enter(self, path: int, frame: bytes, now_us: int) -> None:
+        flow = self._flows[path]
+        flow.counters["in"] += 1
+        if len(frame) > self._plane.frame_max:
+            flow.counters.update(dropped=1, too_long=1)
+            return
+        if flow.epoch == flow.wanted and not flow.held:
+            self._launch(path, flow, frame, now_us)
+        elif len(flow.held) < HELD_MAX:
+            flow.held.append((frame, now_us))
+        else:
+            flow.counters["held_full"] += 1
+
+    def frames(self, now_us: int) -> Iterator[bytes]:
+        """Take a burst from the fabric; yield the frames that mean nothing here."""
+        ingress, egress = self._sides
+        if ingress is not None and egress is not None:
+            yield from self._plane.fabric(self._fabric(), ingress, egress, now_us)
+        for path, flow in self._flows.items():
+            if flow.epoch != flow.wanted and not flow.in_flight:
+                self._switch(path, flow)
+
+    def _pass(self, side: int, frame: bytes) -> None:
+        """Let a frame that came in at a side go on."""
+        self._send(1 - side, frame)
+
+    def _send(self, side: int, frame: bytes) -> None:
+        if (opened := self._sides[side]) is not None:
+            opened.send(frame)
+
+    def _launch(self, path: int, flow: PathFlow, frame: bytes, at_us: int) -> None:
+        flags = 0
+        if self._trace_left and self._trace is not None and self._trace.path == path:
+            self._trace_left -= 1
+            self._plane.traced = path if self._trace_left else 0
+            flags = TRACED
+        if not self._plane.launch(path, frame, at_us, flags, self._fabric()):
+            flow.counters["no_table"] += 1
+
+    def tick(self) -> None:
+        """Give up what is under way for too long; move to the next epoch where that was waited for."""
+        now_us = self._waiter.time_us()
+        for path, flow in self._flows.items():
+            flow.give_up(now_us, 2 * self._timeout_us(path, flow))
+            self._switch(path, flow)
+        self._resolver.tick(time.monotonic())
+        self.offload.tick()
+        for opened in self._opened:
+            opened.clear_error()
+
+    def _timeout_us(self, path: int, flow: PathFlow) -> int:
+        run = self._device.runs.get((path, flow.epoch))
+        return run.spec.timeout_us if run is not None else DEFAULT_TIMEOUT_US
+
+    def _switch(self, path: int, flow: PathFlow) -> None:
+        now_us = self._waiter.time_us()
+        under_way = flow.in_flight
+        if not try_switch(flow, now_us, 2 * self._timeout_us(path, flow)):
+            return
+        self._plane.hold()
+        held, lost = len(flow.held), under_way - flow.in_flight
+        is_first_layer = any(path == one for one, _ in self._rules[flow.side][0].rules)
+        while flow.held:
+            frame, at_us = flow.held.popleft()
+            if flow.epoch:
+                self._launch(path, flow, frame, at_us)
+            elif is_first_layer:
+                self._hand_on(flow.side, frame, now_us)
+            else:
+                self._pass(flow.side, frame)
+        self._adopt_rules()
+        self._emit(
+            "epoch_active",
+            {
+                "path": path,
+                "epoch": flow.epoch,
+                "held_packets": held,
+                "waited_ms": round((now_us - flow.wait_since_us) / 1000, 3),
+                "lost": lost,
+            },
+        )
+
+    def columns(self) -> dict[str, list[object]]:
+        """Return counters per path, and the last second's latencies, which start anew."""
+        columns: dict[str, list[object]] = {}
+        self._plane.count()
+        lost, offloaded_flows = self._lost(), self.offload.flow_counts()
+        processed = {path: sum(one.next_id - 1 for one in flow.routes) for path, flow in self._flows.items()}
+        unread = self._overflow_shares.update(self._overflows, {None: self._plane.untouched} | processed)
+        for path, flow in self._flows.items():
+            latencies = sorted(flow.latencies_us)
+            flow.latencies_us = []
+            bins, flow.bins = flow.bins, [0] * len(flow.bins)
+            row = {
+                "at_s": round(time.time(), 3),
+                "path": path,
+                "epoch": flow.epoch,
+                "in": flow.counters["in"],
+                "out": flow.counters["out"],
+                "dropped": flow.counters["dropped"],
+                "timed_out": flow.counters["timed_out"] + flow.counters["lost"],
+                "in_flight": flow.in_flight,
+                "held": len(flow.held),
+                "lost": lost,
+                "unread": unread[path],
+                "processed": processed[path],
+                "offloaded": flow.counters["offloaded"],
+                "offloaded_bytes": flow.counters["offloaded_bytes"],
+                "offloaded_flows": offloaded_flows[path],
+                "replies_sent": flow.counters["replies_sent"],
+                "replies_suppressed": flow.counters["replies_suppressed"],
+                "latency_us_p50": percentile(latencies, 0.5),
+                "latency_us_p95": percentile(latencies, 0.95),
+                "latency_us_p99": percentile(latencies, 0.99),
+                "latency_bins": bins,
+            }
+            for name, value in row.items():
+                columns.setdefault(name, []).append(value)
+        return columns
+
+    def _lost(self) -> int:
+        """Return how many frames were lost at both sides so far: too many to read, or too long to send."""
+        sides = self._opened
+        self._overflows += sum(opened.overflow_count() for opened in sides)
+        return self._overflows + self._plane.refused + sum(opened.dropped for opened in sides)
+
+    def state(self) -> dict[str, Any]:
+        """Return what is active and counted."""
+        self._plane.count()
+        lost = self._lost()
+        return {
+            "lost": lost,
+            "active": {str(path): flow.epoch for path, flow in self._flows.items()},
+            "untouched": self._plane.untouched,
+            "overflow": self._overflows,
+            "flow_offload": {"is_active": self._plane.is_offloading, "error": self.offload.error},
+            "addresses": self._resolver.state(),
+            "flows": {
+                str(path): {
+                    **flow.counters,
+                    "in_flight": flow.in_flight,
+                    "dropped_by": {str(index): count for index, count in flow.dropped_by.items()},
+                }
+                for path, flow in self._flows.items()
+            },
+        }

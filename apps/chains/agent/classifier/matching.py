@@ -1,0 +1,195 @@
+"""The classifier's part: which packets take which path, their ids and times, and when an epoch may follow another.
+
+Packets of a path come out in the order of their ids, and what was dropped comes out as a nil, so what is in flight is
+known exactly: ids given out, less the newest id that came back. A new epoch starts when nothing of the old one is in
+flight any more; packets that arrive meanwhile wait. So each network function sees them in one order, across epochs.
+"""
+
+from collections import Counter, deque
+from collections.abc import Container, Sequence
+from dataclasses import dataclass, field
+from operator import and_
+from typing import TYPE_CHECKING, Final
+from zlib import crc32
+
+from apps.chains.engine.nfs.flow_match import FlowMatch
+from apps.chains.engine.nfs.network_function import FlowFunction, reverse_key
+from apps.chains.engine.packets.packet import WITH_PORTS, parse
+from apps.chains.engine.packets.protocols import TCP
+from apps.chains.engine.streams.segments import Segment
+from apps.chains.engine.streams.siblings import SiblingRoutes
+from nfvportal.plane.flow_table import SharedFlowTable, number_table
+
+if TYPE_CHECKING:
+    from apps.chains.agent.shared.specs import SplitSpec
+
+# Where packets of a path come in: they leave by the other side.
+INGRESS, EGRESS = 0, 1
+BINS: Final = 32
+LATENCIES_MAX: Final = 4000
+KNOWN_MAX: Final = 131_072
+
+
+class RouteFlow:
+    """The numbers of one route's packets.
+
+    Attributes:
+        next_id: id of the next packet.
+        last_id: newest id that came back.
+    """
+
+    def __init__(self) -> None:
+        self.next_id = 1
+        self.last_id = 0
+        self.sent_marks: deque[tuple[int, int]] = deque()
+
+    @property
+    def in_flight(self) -> int:
+        """Packets under way."""
+        return self.next_id - 1 - self.last_id
+
+    def forget_marks(self) -> None:
+        """Forget when packets were sent that are no longer under way."""
+        while self.sent_marks and self.sent_marks[0][0] <= self.last_id:
+            self.sent_marks.popleft()
+
+    def mark_sent(self, now_us: int) -> None:
+        """Remember when the newest id was given out, to a millisecond."""
+        newest = self.next_id - 1
+        if self.sent_marks and now_us - self.sent_marks[-1][1] < 1000:
+            self.sent_marks[-1] = (newest, self.sent_marks[-1][1])
+        else:
+            self.sent_marks.append((newest, now_us))
+
+    def give_up(self, until_us: int) -> int:
+        """Give up what was sent until then; return how many packets that are."""
+        known_id = self.last_id
+        while self.sent_marks and self.sent_marks[0][1] <= until_us:
+            self.last_id = max(self.last_id, self.sent_marks.popleft()[0])
+        return self.last_id - known_id
+
+
+class PathFlow:
+    """What the classifier knows of one path.
+
+    Args:
+        side: where its packets come in: ``EGRESS`` for replies.
+        known: connection -> its route; shared with the way back, and with the loop.
+        siblings: shared with the way back.
+
+    Attributes:
+        epoch: epoch that new packets take; 0 for none.
+        wanted: epoch that follows once nothing is in flight; equal to ``epoch`` when nothing is to change.
+    """
+
+    def __init__(
+        self,
+        side: int = INGRESS,
+        known: SharedFlowTable[int] | None = None,
+        siblings: SiblingRoutes | None = None,
+    ) -> None:
+        self.side = side
+        self.epoch = 0
+        self.wanted = 0
+        self.routes = [RouteFlow()]
+        self.counters: Counter[str] = Counter()
+        self.dropped_by: Counter[int] = Counter()
+        self.held: deque[tuple[bytes, int]] = deque()
+        self.wait_until_us = 0
+        self.wait_since_us = 0
+        self.latencies_us: list[float] = []
+        self.bins = [0] * BINS
+        self.known = number_table(KNOWN_MAX) if known is None else known
+        self._siblings = siblings or SiblingRoutes()
+        self._ports = FlowFunction()
+
+    @property
+    def in_flight(self) -> int:
+        """Packets under way."""
+        return sum(route.in_flight for route in self.routes)
+
+    def give_up(self, now_us: int, timeout_us: int) -> None:
+        """Count what is under way for too long as timed out."""
+        self.counters["timed_out"] += sum(route.give_up(now_us - timeout_us) for route in self.routes)
+
+    def route_of(self, split: "SplitSpec | None", frame: bytes) -> int:
+        """Return the route of a packet: that of its connection's bucket, or the one that functions know it on."""
+        if split is None:
+            return 0
+        packet = parse(frame)
+        key, _ = self._ports.flow_of(packet)
+        key = reverse_key(key) if self.side == EGRESS else key
+        connection = bytes(map(and_, key, split.mask((len(key) - 5) // 2)))
+        route = split.buckets[crc32(connection) % len(split.buckets)]
+        if not split.is_remembered:
+            return route
+        known = self.known.touch(connection)
+        if known is not None and known < split.route_count:
+            route = known
+        if split.keeps_siblings and packet.proto == TCP and packet.l4:
+            segment = Segment(packet)
+            self._siblings.learn(segment, route)
+            # Without the source port, as behind NAT, a known entry also stands for other connections and must stay.
+            if (
+                segment.is_syn
+                and segment.join_token is not None
+                and (known is None or "src_port" in split.by)
+            ):
+                route = self._siblings.route_of(segment.join_token) % split.route_count
+        self.known.put(connection, route)
+        return route
+
+
+@dataclass(frozen=True, slots=True)
+class Rules:
+    """Ordered rules; the first that takes a packet names its path.
+
+    Fragments take the path of their datagram's first one. Where a rule asks for ports that nobody can read, its path
+    gets the packet: a firewall there knows what to do, and nothing passes by it. What concerns the link takes none.
+    """
+
+    rules: Sequence[tuple[int, FlowMatch]]
+    is_stacked: bool = field(default=False, compare=False)
+    _ports: FlowFunction = field(default_factory=FlowFunction, compare=False)
+
+    def path_of(self, frame: bytes) -> int:
+        """Return the path of a frame; 0 for none. Complexity: O(rules)."""
+        packet = parse(frame)
+        if not packet.ip_version or packet.is_for_neighbours:
+            return 0
+        key, has_ports = self._ports.flow_of(packet)
+        is_hidden = not has_ports and packet.proto in WITH_PORTS
+        for path, match in self.rules:
+            if match.has(packet.ip_version, key, has_ports):
+                return path
+            if is_hidden and match.has_ends(packet.ip_version, key):
+                return path
+        return 0
+
+
+def layers_of(
+    rules: Sequence[tuple[int, FlowMatch]], stacked: Container[int], side: int
+) -> tuple[Rules, Rules]:
+    """Return the first and the second layer of a side's rules. The second is empty unless both have rules.
+
+    A packet takes at most one path of each layer, and is matched against the second as it left the first. The
+    ``stacked`` paths come second for packets from the LAN, and first for return traffic.
+    """
+    site = Rules(tuple(rule for rule in rules if rule[0] not in stacked))
+    managed = Rules(tuple(rule for rule in rules if rule[0] in stacked), is_stacked=True)
+    first, second = (site, managed) if side == INGRESS else (managed, site)
+    return (first, second) if first.rules else (second, first)
+
+
+def try_switch(flow: PathFlow, now_us: int, timeout_us: int) -> bool:
+    """Move to the wanted epoch if nothing is in flight, or if that takes too long; return whether it moved."""
+    if flow.epoch == flow.wanted:
+        return False
+    if not flow.wait_until_us:
+        flow.wait_since_us, flow.wait_until_us = now_us, now_us + timeout_us
+    if flow.in_flight and now_us < flow.wait_until_us:
+        return False
+    flow.give_up(now_us, 0)
+    flow.epoch = flow.wanted
+    flow.wait_until_us = 0
+    return True

@@ -1,0 +1,129 @@
+"""The kernel's table of offloaded flows. All that forwards belongs to descriptors, so it ends with the forwarder."""
+
+import ctypes
+import mmap
+import os
+import socket
+import struct
+from collections import deque
+from collections.abc import Sequence
+from contextlib import ExitStack
+from typing import Final
+
+from apps.chains.agent.classifier.fast.handover import FLOWS_MAX
+from apps.chains.agent.classifier.fast.kernel_entries import ACTION, ENTRY_BYTES, FIRST_LEASE
+from apps.chains.agent.classifier.offload import programs
+from apps.chains.agent.classifier.offload.segmenter import Segmenter
+from apps.chains.agent.shared.specs import PATHS_MAX
+from apps.chains.engine.packets.packet import parse
+from apps.chains.engine.plane.operators import ROUTES_MAX
+from nfvportal.linux import bpf, bpf_ingress
+from nfvportal.plane.packet_socket import PacketSocket
+
+_FREE_MIN: Final = 64
+_CLOCK_COUNT: Final = FIRST_LEASE + PATHS_MAX * ROUTES_MAX
+
+
+def key_of(side: int, headers: bytes) -> bytes | None:
+    """Return the key of a TCP or UDP packet; ``None`` if the kernel never forwards such a packet."""
+    packet = parse(headers, is_header_only=True)
+    if packet.l3 > 18 or headers[0] & 1:
+        return None
+    type_at = packet.l3 - 2
+    link = headers[:12] + headers[type_at : packet.l3]
+    return programs.KEY.pack(link, packet.proto, side, headers[12:type_at], packet.flow_key()[:-1])
+
+
+class KernelFlows:
+    """Entries by number. A new entry forwards nothing; see ``fast/kernel_entries``.
+
+    Args:
+        sides: the classifier's sockets at ingress and egress.
+        is_segmenting: whether to add a ``Segmenter`` for the frames that stay in user space.
+
+    Attributes:
+        clocks: the address of the clocks, 8 bytes each.
+
+    Raises:
+        OSError: a privilege or a kernel feature is missing, or another tc filter is in the way.
+        InvalidInputError: a command failed.
+    """
+
+    def __init__(self, sides: Sequence[PacketSocket], *, is_segmenting: bool) -> None:
+        self.sides = list(sides)
+        self._free, self._used = deque[int](), 0
+        with ExitStack() as self._resources:
+            self._flows = bpf.BpfMap.create("nfv_flows", programs.KEY.size, 4, FLOWS_MAX)
+            self._resources.callback(self._flows.close)
+            entries, self._entries = self._shared("nfv_entries", ENTRY_BYTES, FLOWS_MAX + 1)
+            clocks, self._clocks = self._shared("nfv_clocks", 8, _CLOCK_COUNT)
+            self._entries_at, self.clocks = _address_of(self._entries), _address_of(self._clocks)
+            choices = self._own(bpf.per_cpu_array("nfv_choices", 4, 2))
+            maps = programs.Maps(self._flows.descriptor, entries, choices, clocks)
+            indexes = [socket.if_nametoindex(side.interface) for side in sides]
+            segmenter = Segmenter(indexes, self._resources) if is_segmenting else None
+            self._checks = list(segmenter.checks) if segmenter else []
+            for side in range(2):
+                self._attach(maps, side, indexes, segmenter)
+            self._resources = self._resources.pop_all()
+
+    def _own(self, descriptor: int) -> int:
+        self._resources.callback(os.close, descriptor)
+        return descriptor
+
+    def _shared(self, name: str, size_bytes: int, count: int) -> tuple[int, mmap.mmap]:
+        descriptor, memory = bpf.shared_memory(name, size_bytes, count)
+        return self._own(descriptor), self._resources.enter_context(memory)
+
+    def _attach(
+        self, maps: programs.Maps, side: int, indexes: Sequence[int], segmenter: Segmenter | None
+    ) -> None:
+        code = programs.forward_program(maps, side, indexes[1 - side], segmenter)
+        self._checks.append(
+            self._resources.enter_context(bpf_ingress.attached(indexes[side], "nfv_forward", code))
+        )
+        code = programs.lookup_program(maps, side, segmenter)
+        self.sides[side].set_filter(self._own(bpf.load_program(bpf.TYPE_SOCKET_FILTER, "nfv_lookup", code)))
+        self._resources.callback(self.sides[side].clear_filter)
+
+    @property
+    def is_attached(self) -> bool:
+        """Whether all tc programs are still on their interfaces."""
+        return all(check() for check in self._checks)
+
+    def add(self, key: bytes, lease: int) -> int | None:
+        """Return the number of a new entry; ``None`` if the table is full or the kernel is out of memory."""
+        # A CPU may still be forwarding a packet with an entry that was just removed.
+        if len(self._free) < _FREE_MIN and self._used < FLOWS_MAX:
+            self._used += 1
+            self._free.appendleft(self._used)
+        if not self._free:
+            return None
+        at = self._free[0] * ENTRY_BYTES
+        self._entries[at : at + ACTION] = struct.pack("=2q", 0, lease).ljust(ACTION, b"\0")
+        try:
+            self._flows.set(key, struct.pack("=I", self._free[0]))
+        except OSError:
+            return None
+        return self._free.popleft()
+
+    def entry_at(self, entry: int) -> int:
+        """Return the address of an entry."""
+        return self._entries_at + entry * ENTRY_BYTES
+
+    def end_leases(self) -> None:
+        """Forward no flow until its lease is renewed."""
+        self._clocks[8 * FIRST_LEASE :] = bytes(len(self._clocks) - 8 * FIRST_LEASE)
+
+    def remove(self, key: bytes, entry: int) -> None:
+        """Forget a flow."""
+        self._flows.delete(key)
+        self._free.append(entry)
+
+    def close(self) -> None:
+        """Detach the programs."""
+        self._resources.close()
+
+
+def _address_of(memory: mmap.mmap) -> int:
+    return ctypes.addressof(ctypes.c_char.from_buffer(memory))

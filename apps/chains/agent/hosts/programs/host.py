@@ -1,0 +1,203 @@
+"""The identity proxy: the process of a network function that is not ours.
+
+It moves into a namespace of its own, starts the foreign program there, and runs ``proxy.py``.
+"""
+
+import contextlib
+import json
+import logging
+import os
+import signal
+import socket
+import struct
+import threading
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from apps.chains.agent.fast.exits import Desk
+from apps.chains.agent.fast.lanes import Lane
+from apps.chains.agent.fast.releases import Releases
+from apps.chains.agent.fast.slots import (
+    DONE,
+    FATE,
+    FLAGS,
+    NIL,
+    QUESTION,
+    TAIL,
+)
+from apps.chains.agent.hosts.base import OUT_OF_MEMORY, FunctionHost, Instance, say
+from apps.chains.agent.hosts.confinement import NFTABLES, program_confinement
+from apps.chains.agent.hosts.confining import confine
+from apps.chains.agent.hosts.programs.installed import manifest_named
+from apps.chains.agent.hosts.programs.namespace import Space
+from apps.chains.agent.hosts.programs.proxy import Announcements, Proxy
+from apps.chains.agent.hosts.programs.supervisor import Supervisor
+from apps.chains.agent.hosts.programs.third_party import PROGRAMS, Figures, Program
+from apps.chains.agent.hosts.programs.workspace import Workspace
+from apps.chains.agent.shared.runs import Emit
+from apps.chains.agent.shared.specs import NfSpec
+from apps.chains.engine.plane.bulk import releases_flows
+from nfvportal.linux.realtime import PRECEDENCE
+from nfvportal.plane.fifo_identity import (
+    INSIDE_MAX,
+)
+
+logger = logging.getLogger(__name__)
+FIGURES_EVERY_S: Final = 1.0
+# After packets ended: programs that read at leisure have then read all.
+QUIET_ROUNDS: Final = 5
+_WORD: Final = struct.Struct("=q")
+
+
+class ForeignHost(FunctionHost):
+    """The forwarder's side of one such function."""
+
+    def __init__(self, spec: NfSpec, desk: Desk, emit: Emit) -> None:
+        super().__init__(spec.key, desk, emit, is_alone=True)
+        self._spec = spec
+        manifest = manifest_named(spec.type, spec.code)
+        self._workspace = Workspace(manifest, spec) if manifest else None
+        self._is_inline = manifest is not None and manifest.is_inline
+        self.normalises = manifest is not None and manifest.normalises
+        self._done_at_failure: int | None = None
+        self._first_packets = manifest.release_after_packets if manifest else 0
+        self._announced = Announcements()
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the program takes packets."""
+        return bool(self.pid) and "drops_known_by" in self.instances[0].figures
+
+    def hold(self, instances: Sequence[Instance], lanes: Sequence[Lane]) -> None:
+        """Work with these lanes. The program reloads if the instance's live parameters have changed."""
+        self._spec = instances[0].spec
+        if self._workspace:
+            self._workspace.want(self._spec)
+        super().hold(instances, lanes)
+
+    def open(self) -> None:
+        """Start a process, and restore the working directory if the system has removed it."""
+        if self._workspace:
+            self._workspace.want(self._spec)
+        super().open()
+
+    def reap(self) -> None:
+        """End the process, the program and the program's children."""
+        if self.pid and self._workspace:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.pid, signal.SIGKILL)
+        super().reap()
+
+    def died(self, reason: str) -> None:
+        """Restart, and report the program's own error if it caused this."""
+        error = None if self.is_ready else self.instances[0].figures.get("program_error")
+        self.reap()
+        if error and self.exit_reason == OUT_OF_MEMORY:
+            error = f"the program {OUT_OF_MEMORY}"
+        if self._is_inline and self._done_at_failure == self.word(DONE):
+            self._drop_oldest()
+        self._done_at_failure = self.word(DONE)
+        super().died(str(error or reason))
+        if error:
+            self.instances[0].figures = {"program_error": error}
+
+    def _hear(self, kind: bytes, told: bytes, address: int) -> None:
+        """Also give a program precedence once it takes packets; a confined process cannot do that itself."""
+        was_ready = self.is_ready
+        super()._hear(kind, told, address)
+        if self._workspace and self.is_ready and not was_ready:
+            # The group is this NF's process, and the program with all its threads.
+            with contextlib.suppress(OSError):
+                os.setpriority(os.PRIO_PGRP, self.pid, PRECEDENCE)
+
+    def _drop_oldest(self) -> None:
+        """Drop the packets on which the program failed twice, or one of them could stop the chain for good."""
+        first = self.word(DONE)
+        end = min(self.word(TAIL), first + INSIDE_MAX)
+        for slot in map(self.slot, range(first, end)):
+            if not self.word(slot + FLAGS) & (NIL | QUESTION):
+                self.memory.write(slot + FATE, _WORD.pack(0))
+                self.instances[0].counters["error"] += 1
+        self.memory.write(DONE, _WORD.pack(end))
+
+    def close(self) -> None:
+        """End the program and delete its files."""
+        super().close()
+        if self._workspace:
+            self._workspace.remove()
+
+    def _confine_at_start(self) -> None:
+        """Wait until the namespace exists. The program then inherits this process's confinement."""
+
+    def run(self, end: socket.socket) -> None:
+        """Start the program in a new namespace, and serve until the socket closes."""
+        # Neighbours in a chain get different CPUs, or their parallel branches would wait for each other.
+        position = self._spec.path + self._spec.route + max(self._spec.indexes.values(), default=0)
+        space = Space(is_inline=self._is_inline, cpu_number=position)
+        if self._workspace:
+            self._start_supervised(end, space, self._workspace)
+        else:
+            confine(NFTABLES)
+            program = PROGRAMS[self._spec.type][0](self._spec.params)
+            program.start()
+            space.markers_probe()
+            known = {"drops_known_by": space.drops_known_by}
+            threading.Thread(target=_tell_figures, args=(end, program, self, known), daemon=True).start()
+        self.serve(end, space)
+
+    def serve(self, end: socket.socket, space: Space) -> None:
+        """Pass the packets in the slots through the program until the socket closes. Subclasses may replace this."""
+        writes = self._spec.writes or frozenset()
+        is_suricata = self._workspace is not None and self._workspace.manifest.has_rules
+        proxy = Proxy(
+            self,
+            end,
+            space,
+            writes,
+            self._new_releases(),
+            normalises=self.normalises,
+            is_suricata=is_suricata,
+        )
+        proxy.serve(self._announced)
+
+    def _new_releases(self) -> Releases | None:
+        """Return an empty table, if the operator allows releases: a new program has not seen any connection."""
+        return Releases(0, self._first_packets) if releases_flows(self._spec.params) else None
+
+    def _start_supervised(self, end: socket.socket, space: Space, workspace: Workspace) -> None:
+        os.setpgid(0, 0)
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # the new group may still log to a terminal
+        if not self._is_inline:
+            space.markers_probe()
+        confine(program_confinement(workspace.manifest, workspace.directory, workspace.reads))
+        supervisor = Supervisor(
+            workspace,
+            space,
+            lambda alert, is_blocked: self.instances[0].send_alert(end, alert, is_blocked),
+            lambda figures: say(end, b"F", json.dumps(figures)),
+            self._announced.add,
+        )
+        supervisor.start()
+        # Traffic does not wait for a passive program to restart.
+        if self._is_inline or self._done_at_failure is None:
+            supervisor.ready.wait()
+
+
+def _tell_figures(end: socket.socket, program: Program, host: FunctionHost, known: Figures) -> None:
+    """Ask the program what it saw, as long as packets go in and a little longer, and tell the forwarder."""
+    told, seen, quiet_rounds = "", -1, 0
+    while True:
+        entered = host.word(DONE)
+        quiet_rounds, seen = quiet_rounds + 1 if seen == entered else 0, entered
+        if quiet_rounds > QUIET_ROUNDS:
+            time.sleep(FIGURES_EVERY_S)
+            continue
+        try:
+            figures = json.dumps({**known, **program.figures()})
+            if figures != told:
+                say(end, b"F", figures)
+                told = figures
+        except OSError:
+            logger.warning("cannot read the counters of the third-party program", exc_info=True)
+        time.sleep(FIGURES_EVERY_S)

@@ -1,0 +1,63 @@
+"""The reassembler before one NF instance, and what it reports."""
+
+import json
+import socket
+import threading
+import time
+from collections import Counter
+from typing import Final
+
+from apps.chains.agent.hosts.base import Instance, say
+from apps.chains.engine.nfs.alerts import TokenBucket, subflow_fields
+from apps.chains.engine.streams.connection import Connection
+from apps.chains.engine.streams.reassembler import BLOCKED_FLOWS_MAX, Reassembler
+from nfvportal.plane.flow_table import number_table
+
+REPORT_EVERY_S: Final = 0.5
+# Blocks beyond this rate stay on the device.
+BLOCKS_BURST, BLOCKS_EVERY_S = 200, 0.5
+
+
+class StreamStage:
+    """Create it before the NF's process is forked: the table of blocked flows is shared, and outlives a crash."""
+
+    def __init__(self, *, is_inline: bool) -> None:
+        self.is_inline = is_inline
+        self.reassembler = Reassembler(is_inline=is_inline, blocked=number_table(BLOCKED_FLOWS_MAX))
+        self._reports = TokenBucket(BLOCKS_BURST, BLOCKS_EVERY_S)
+
+    def start(self, instance: Instance, end: socket.socket) -> None:
+        """Begin to report, in the NF's process."""
+        self._address, self._end = instance.address, end
+        instance.alerts.connection_fields = self._fields_of_flow
+        threading.Thread(target=self._report_counters, daemon=True).start()
+
+    def block(self, connection: Connection | None) -> None:
+        """Block the connection of a packet that the NF has dropped, and tell the portal."""
+        if connection is None or connection.is_blocked or not self.is_inline:
+            return
+        self.reassembler.block(connection)
+        if not connection.is_established:  # its addresses may be forged
+            return
+        if self._reports.has_token(now_s := time.monotonic()):
+            self._reports.take(now_s)
+            say(self._end, b"B", json.dumps(_fields(connection)), self._address)
+        else:
+            self.reassembler.counters["unreported_blocks"] += 1
+
+    def _fields_of_flow(self, key: bytes) -> dict[str, object]:
+        connection = self.reassembler.connection_of(key)
+        return _fields(connection) if connection else {}
+
+    def _report_counters(self) -> None:
+        reported: Counter[str] = Counter()
+        while True:
+            time.sleep(REPORT_EVERY_S)
+            now = Counter({f"mptcp_{name}": count for name, count in dict(self.reassembler.counters).items()})
+            if added := now - reported:
+                say(self._end, b"C", json.dumps(added), self._address)
+            reported = now
+
+
+def _fields(connection: Connection) -> dict[str, object]:
+    return {"subflows": list(map(subflow_fields, connection.subflows)), "tokens": list(connection.tokens)}

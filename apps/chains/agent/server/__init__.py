@@ -1,0 +1,1 @@
+"""The chain server: its role, its files, and the versions and health of its NFs."""

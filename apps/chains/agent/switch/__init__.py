@@ -1,0 +1,1 @@
+"""The fabric's switch, which replicates frames for parallel branches."""
