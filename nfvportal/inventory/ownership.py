@@ -11,13 +11,15 @@ from typing import Any, Final
 from prometheus_client import Counter
 
 from nfvportal.audit.services import audit_record
-from nfvportal.inventory.standby import principal_id
+from nfvportal.inventory.standby import principal_ids
+from nfvportal.plugins import Owner
 from nfvportal.plugins.registry import registry
 from nfvportal.southbound.refusals import RefusalBrake
 
 logger = logging.getLogger(__name__)
 Columns = Mapping[str, Sequence[Any]]
 Claim = tuple[str, int, Any]  # the function that checks it, the device, and the value that it names
+Report = tuple[int, str, Mapping[str, Any]]  # a device's ID and name, and the frame of its event
 # Audit entries are never deleted, so a device must not be able to add many.
 AUDIT_EVERY_S: Final = 3600.0
 # Samples arrive several times a second, so a confirmed value is remembered for up to this long.
@@ -47,16 +49,6 @@ def _bulk_confirmed(claims: Iterable[Claim]) -> set[Claim]:
     }
 
 
-def event_claims_confirm(frames: Iterable[tuple[int, Mapping[str, Any]]]) -> set[Claim]:
-    """Check the events of many devices at once, for ``event_problem``."""
-    return _bulk_confirmed(
-        (function, device_id, frame["data"].get(name))
-        for device_id, frame in frames
-        if (declared := registry().events.get(frame["event"])) and declared.owner
-        for name, function in declared.owner.fields.items()
-    )
-
-
 def sample_claims_confirm(batches: Iterable[tuple[str, int, Columns]]) -> set[Claim]:
     """Check the samples of many devices at once, for ``owned_rows``."""
     return _bulk_confirmed(
@@ -68,17 +60,36 @@ def sample_claims_confirm(batches: Iterable[tuple[str, int, Columns]]) -> set[Cl
     )
 
 
-def event_problem(
-    *, device_id: int, device_name: str, frame: Mapping[str, Any], claims: Collection[Claim] = ()
+def event_problems(reports: Sequence[Report]) -> list[str]:
+    """Return why each device may not send its event; empty if it may, or if the event has no declared owner.
+
+    Owners that the manifests can check in bulk cost no query per event.
+    """
+    owners = [getattr(registry().events.get(frame["event"]), "owner", None) for _, _, frame in reports]
+    senders = defaultdict[str, set[int]](set)
+    for (device_id, _, frame), owner in zip(reports, owners, strict=True):
+        if owner and owner.fields:
+            senders[frame["role"]].add(device_id)
+    principals = {role: principal_ids(device_ids, role) for role, device_ids in senders.items()}
+    owned = [
+        (owner, principals.get(frame["role"], {}).get(device_id, device_id), name, frame)
+        for (device_id, name, frame), owner in zip(reports, owners, strict=True)
+    ]
+    claims = _bulk_confirmed(
+        (function, device_id, frame["data"].get(field))
+        for owner, device_id, _, frame in owned
+        if owner
+        for field, function in owner.fields.items()
+    )
+    return [_problem(owner, pk, name, frame, claims) if owner else "" for owner, pk, name, frame in owned]
+
+
+def _problem(
+    owner: Owner, device_id: int, device_name: str, frame: Mapping[str, Any], claims: Collection[Claim]
 ) -> str:
-    """Return why a device may not send an event; empty if it may, or if the event has no declared owner."""
-    declared = registry().events.get(frame["event"])
-    if declared is None or (owner := declared.owner) is None:
-        return ""
     if frame["role"] not in owner.roles:
         return f"only {' or '.join(owner.roles) or 'the portal'} sends this event"
     named = {name: value for name in owner.fields if (value := frame["data"].get(name)) not in (None, "")}
-    device_id = principal_id(device_id, frame["role"]) if named else device_id
     confirmed: set[tuple[str, str | int]] = set()
     for name, value in named.items():
         function = owner.fields[name]

@@ -25,7 +25,7 @@ from nfvportal.inventory.desired_states import (
     held_roles_note,
 )
 from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
-from nfvportal.inventory.ownership import event_claims_confirm, event_problem, event_subject, rejection_record
+from nfvportal.inventory.ownership import event_problems, event_subject, rejection_record
 from nfvportal.inventory.services import device_authenticate, token_hash
 from nfvportal.lib.wire import KERNEL_BOOT_ID
 from nfvportal.southbound.clocks import in_portal_time
@@ -283,17 +283,20 @@ def clock_note(device_id: int, offset_s: float) -> None:
 
 def agent_events_store(deliveries: Sequence[Delivery]) -> None:
     """Commit what agents report, in the portal's time, unless they are not its owners. A repetition is stored once."""
-    claims = event_claims_confirm((each.device_id, frame) for each in deliveries for frame in each.frames)
+    reports = [
+        (device_id, name, frame)
+        for device_id, name, frames, offset_s in deliveries
+        for frame in in_portal_time(list(frames), offset_s)
+    ]
     events = []
-    for device_id, name, frames, offset_s in deliveries:
-        for frame in in_portal_time(list(frames), offset_s):
-            if reason := event_problem(device_id=device_id, device_name=name, frame=frame, claims=claims):
-                rejection_record(device_id=device_id, device_name=name, event=frame["event"], reason=reason)
-                continue
-            event = _event_about(name, frame["event"], frame["data"], device_id)
-            event.at, event.subject = event_moment(float(frame["at_s"])), event_subject(frame["data"], name)
-            event.source_key = f"{device_id}:{frame['boot_id']}:{frame['id']}"
-            events.append(event)
+    for (device_id, name, frame), reason in zip(reports, event_problems(reports), strict=True):
+        if reason:
+            rejection_record(device_id=device_id, device_name=name, event=frame["event"], reason=reason)
+            continue
+        event = _event_about(name, frame["event"], frame["data"], device_id)
+        event.at, event.subject = event_moment(float(frame["at_s"])), event_subject(frame["data"], name)
+        event.source_key = f"{device_id}:{frame['boot_id']}:{frame['id']}"
+        events.append(event)
     events_publish(events)
 
 

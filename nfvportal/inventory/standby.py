@@ -51,9 +51,11 @@ def standbys_with(role: str) -> QuerySet[Device]:
     return Device.objects.order_by().filter(standby_for__isnull=False, inherited_roles__contains=[role])
 
 
-def principal_id(device_id: int, role: str) -> int:
-    """Return the ID of ``Device.principal``."""
-    return standbys_with(role).filter(pk=device_id).values_list("standby_for", flat=True).first() or device_id
+def principal_ids(device_ids: Iterable[int], role: str) -> dict[int, int]:
+    """Return device -> the ID of its ``Device.principal``."""
+    own = {pk: pk for pk in device_ids}
+    rows = standbys_with(role).filter(pk__in=own).values_list("pk", "standby_for")
+    return own | {pk: principal for pk, principal in rows if principal}
 
 
 def active_ids(device_ids: Iterable[int], role: str) -> dict[int, int]:

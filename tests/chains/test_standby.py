@@ -10,7 +10,7 @@ from apps.wan.models import LanNetwork
 from apps.wan.services.lan import lan_save
 from nfvportal.inventory.desired_states import devices_mark, marked_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface
-from nfvportal.inventory.ownership import event_problem
+from nfvportal.inventory.ownership import event_problems
 from nfvportal.inventory.samples import samples_ingest
 from nfvportal.inventory.takeovers import NOT_READY, readiness_of, standby_alarms_sweep, standby_set
 from nfvportal.lib.errors import InvalidInputError
@@ -85,7 +85,7 @@ def test_only_the_active_machine_counts(live):
     take_over()
     assert counted() == [30]
     frame = {"event": "chains.epoch_active", "role": CLASSIFIER, "data": {"path": live.chain.path}}
-    assert event_problem(device_id=device("gw2").pk, device_name="gw2", frame=frame) == ""
+    assert event_problems([(device("gw2").pk, "gw2", frame)]) == [""]
     deployed(runnable("later", ("monitor",)))
     assert chains_at("gw2") == chains_at("gw") == {"edge", "later"}
     losses.attachments_check()

@@ -2,6 +2,7 @@
 
 import time
 from itertools import count
+from unittest.mock import patch
 
 import pytest
 from django.core.cache import cache
@@ -18,6 +19,7 @@ from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, Site
 from nfvportal.inventory.samples import samples_ingest
 from nfvportal.inventory.sessions import Delivery, agent_events_store
+from nfvportal.inventory.standby import standbys_with
 from nfvportal.notices.words import sentence_of
 from nfvportal.plugins.registry import registry
 from tests.wan.branches import branches_make, headquarters_make
@@ -78,6 +80,13 @@ def test_the_queries_do_not_grow_with_the_failures(monkeypatch):
         == MapEpoch.objects.filter(reason__endswith="failed").count()
         == 12
     )
+
+
+def test_the_sender_is_looked_up_once_for_all_its_events():
+    deliveries = [failure(number, "hq-gw") for number in NUMBERS]
+    with patch("nfvportal.inventory.standby.standbys_with", wraps=standbys_with) as lookup:
+        agent_events_store(deliveries)
+    assert lookup.call_count == 1
 
 
 def test_the_samples_of_all_gateways_are_stored_together(django_assert_max_num_queries):
