@@ -175,9 +175,7 @@ class AgentConsumer(AsyncWebsocketConsumer):
         if wire.WAITS_HEADER.encode() in dict(self.scope.get("headers", ())):
             await self.accept()
             known = await _identities.submit(self._token()) if self._fleet.door.locked() else None
-            is_admitted = (known and known.is_hub) or await self._admit(
-                IN_QUEUE_S, self._fleet.spawn(self._keep_waiting())
-            )
+            is_admitted = (known and known.is_hub) or await self._admit(IN_QUEUE_S, sends_pings=True)
         else:
             is_admitted = await self._admit(AT_DOOR_S)
             await self.accept()
@@ -198,8 +196,10 @@ class AgentConsumer(AsyncWebsocketConsumer):
         await self._carry_out(self._session.start())
         self._ticker = asyncio.create_task(self._tick())
 
-    async def _admit(self, within_s: float, meanwhile: asyncio.Task[None] | None = None) -> bool:
+    async def _admit(self, within_s: float, *, sends_pings: bool = False) -> bool:
         """Wait for this agent's turn; return whether it came."""
+        is_queued = sends_pings and self._fleet.door.locked()
+        meanwhile = self._fleet.spawn(self._keep_waiting()) if is_queued else None
         try:
             async with asyncio.timeout(within_s):
                 await self._greeting.enter_async_context(self._fleet.door)
