@@ -74,6 +74,14 @@ def test_a_provider_that_loses_packets_is_found_although_its_link_fails_briefly(
     assert messages(timeline(600)) == []
 
 
+def test_a_busy_gateway_is_named_beside_the_loss(gateway, timeline, monkeypatch):
+    monkeypatch.setattr("apps.wan.agent.telemetry.load._cpu_ticks", lambda: (0, 4 * gateway.now_s))
+    gateway.run(240, loss_ratio=0.1)
+    gateway.run(120)
+    (finding,) = timeline()["findings"]
+    assert "CPU was over 90 % busy" in finding["evidence"][-1]
+
+
 def test_a_headquarters_shows_its_branches_links_from_its_own_side(gateway, timeline, pair):
     gateway.run(180, loss_ratio=0.1, rx_bps=8_000_000, tx_bps=1_000_000)
     gateway.run(120)

@@ -14,7 +14,7 @@ from apps.wan.models import FailoverEvent
 from apps.wan.models.history import BusiestHost, LanHost
 from apps.wan.selectors.downtime import Downtime, LinkPast
 from apps.wan.selectors.history import sql_rows
-from apps.wan.selectors.minutes import GATEWAY_MINUTES, PERIOD_MINUTES
+from apps.wan.selectors.minutes import gateway_minutes_sql, period_minutes_sql
 from apps.wan.selectors.pair_lines import rate_text, size_text
 from nfvportal.inventory.models import Device, Site
 from nfvportal.pages.durations import duration_text
@@ -36,17 +36,23 @@ CAUSES: Final[Mapping[Cause, str]] = {
     "gateway": "Its gateway was off, or the agent was not running.",
     "unknown": "Its gateway has not reported yet whether it was running.",
 }
+_LIMITS: Final = {
+    "loss_ratio_avg": f"{LOSS_RATIO}::real",
+    "rtt_ms_avg": f"{RTT_MS}::real",
+    "jitter_ms_avg": f"{JITTER_MS}::real",
+    "rx_bps_avg": f"({FULL_SHARE} * %(download)s)::real",
+    "tx_bps_avg": f"({FULL_SHARE} * %(upload)s)::real",
+}
+_IS_ABNORMAL: Final = " OR ".join(f"{name} >= {limit}" for name, limit in _LIMITS.items())
+_HAS_ABNORMAL: Final = " OR ".join(f"{limit} <= ANY({name})" for name, limit in _LIMITS.items())
 _ABNORMAL: Final = f"""
     SELECT date_part('epoch', minute) AS at_s, coalesce(loss_ratio_avg, 0) AS loss_ratio, rtt_ms_avg AS rtt_ms,
            coalesce(jitter_ms_avg, 0) AS jitter_ms,
            coalesce(rx_bps_avg, 0) AS download, coalesce(tx_bps_avg, 0) AS upload
-    FROM ({PERIOD_MINUTES}) m WHERE rtt_ms_avg IS NOT NULL AND (
-        loss_ratio_avg >= {LOSS_RATIO} OR rtt_ms_avg >= {RTT_MS} OR jitter_ms_avg >= {JITTER_MS}
-        OR rx_bps_avg >= {FULL_SHARE} * %(download)s OR tx_bps_avg >= {FULL_SHARE} * %(upload)s)
+    FROM ({period_minutes_sql(_HAS_ABNORMAL)}) m WHERE rtt_ms_avg IS NOT NULL AND ({_IS_ABNORMAL})
 """
-_BUSY_CPU: Final = (
-    f"SELECT date_part('epoch', minute) AS at_s FROM ({GATEWAY_MINUTES}) m WHERE cpu_percent >= {CPU_PERCENT}"
-)
+_CPU: Final = gateway_minutes_sql("cpu_percent", packs="hour = ANY(%(hours)s)")
+_BUSY_CPU: Final = f"SELECT at_s FROM ({_CPU}) m WHERE cpu_percent >= {CPU_PERCENT}"
 Minutes = Mapping[float, Mapping[str, Any]]
 
 
@@ -108,14 +114,23 @@ def link_findings(
             yield _full(link, direction, rate_bps, of(run), gateways)
         # The minutes in which it began and ended are only partly full.
         rest -= {at_s + offset for at_s in full for offset in (-60, 0, 60)}
-    busy = {
-        row["at_s"] for each in gateways if rest for row in sql_rows(_BUSY_CPU, given | {"gateway": each.pk})
-    }
     lossy = {at_s for at_s in rest if minutes[at_s]["loss_ratio"] - broken_s[at_s] / 60 >= LOSS_RATIO}
-    for run in _longest(minute_runs(lossy)):
+    losses = _longest(minute_runs(lossy))
+    delays = _longest(each for each in minute_runs(rest - lossy - broken_s.keys()) if len(each) > 1)
+    hours = [
+        datetime.fromtimestamp(each, UTC)
+        for each in {at_s - at_s % 3600 for run in losses + delays for at_s in run}
+    ]
+    busy = {
+        row["at_s"]
+        for each in gateways
+        if hours
+        for row in sql_rows(_BUSY_CPU, given | {"gateway": each.pk, "hours": hours})
+    }
+    for run in losses:
         loss = f"{100 * fmean(minutes[at_s]['loss_ratio'] for at_s in run):.1f} %"
         yield _impaired("wan.loss", link, f"{_provider(link)} lost {loss} of the packets", of(run), busy)
-    for run in _longest(each for each in minute_runs(rest - lossy - broken_s.keys()) if len(each) > 1):
+    for run in delays:
         yield _impaired("wan.latency", link, f"{_provider(link)} had high latency or jitter", of(run), busy)
 
 

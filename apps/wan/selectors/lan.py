@@ -59,7 +59,7 @@ class LanStatus:
 
     @cached_property
     def _desired(self) -> DesiredState | None:
-        return DesiredState.objects.filter(device=self._active, role="wan.gateway").first()
+        return DesiredState.objects.filter(device=self._active, role="wan.gateway").defer("spec").first()
 
     @property
     def is_online(self) -> bool:

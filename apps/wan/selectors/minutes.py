@@ -11,10 +11,13 @@ COLUMNS: Final = {
 NAMES: Final = ", ".join(COLUMNS)
 
 
-def minutes_sql(link: str, since: str, until: str = "'infinity'") -> str:
+def minutes_sql(link: str, since: str, until: str = "'infinity'", *, packs: str = "true") -> str:
     """Return a query for ``minute`` and ``COLUMNS``, by time. The arguments are SQL; ``until`` is a full hour.
 
     A summary that arrives late may repeat a packed minute. Then the one with more samples counts.
+
+    Args:
+        packs: a condition on the arrays of an hour, to unpack only some.
     """
     return f"""
         SELECT DISTINCT ON (minute) * FROM (
@@ -22,19 +25,31 @@ def minutes_sql(link: str, since: str, until: str = "'infinity'") -> str:
             UNION ALL
             SELECT hour + unnest(minutes) * interval '1 minute', {", ".join(f"unnest({name})" for name in COLUMNS)}
             FROM wan_minutepack
-            WHERE wan_link_id = {link} AND hour >= date_trunc('hour', {since}) AND hour < {until}
+            WHERE wan_link_id = {link} AND hour >= date_trunc('hour', {since}) AND hour < {until} AND ({packs})
         ) stored WHERE minute >= {since} ORDER BY minute, sample_count DESC
     """
 
 
-# The minutes that overlap the range from %(since)s to %(until)s: of the link %(link)s, and of the gateway %(gateway)s.
-_ENDS: Final = ("date_trunc('minute', %(since)s)", "date_trunc('hour', %(until)s) + interval '1 hour'")
-PERIOD_MINUTES: Final = f"SELECT * FROM ({minutes_sql('%(link)s', *_ENDS)}) m WHERE minute < %(until)s"
-GATEWAY_MINUTES: Final = """
-    SELECT * FROM (
-        SELECT hour + unnest(minutes) * interval '1 minute' AS minute, unnest(cpu_percent) AS cpu_percent,
-               unnest(memory_percent) AS memory_percent, unnest(queue_drop_count) AS queue_drop_count
-        FROM wan_gatewayload
-        WHERE gateway_id = %(gateway)s AND hour >= date_trunc('hour', %(since)s) AND hour < %(until)s
-    ) m WHERE minute >= date_trunc('minute', %(since)s) AND minute < %(until)s
-"""
+def period_minutes_sql(packs: str = "true") -> str:
+    """Return a query for the minutes of the link ``%(link)s`` that overlap ``%(since)s`` to ``%(until)s``."""
+    # As subqueries they are computed once, and not for each minute.
+    ends = (
+        "(SELECT date_trunc('minute', %(since)s))",
+        "(SELECT date_trunc('hour', %(until)s) + interval '1 hour')",
+    )
+    return f"SELECT * FROM ({minutes_sql('%(link)s', *ends, packs=packs)}) m WHERE minute < %(until)s"
+
+
+def gateway_minutes_sql(*columns: str, packs: str = "true") -> str:
+    """Return a query for ``at_s`` and some columns of the load of ``%(gateway)s``, in the same range."""
+    return f"""
+        WITH hours AS MATERIALIZED (
+            SELECT date_part('epoch', hour) AS hour_s, * FROM wan_gatewayload
+            WHERE gateway_id = %(gateway)s AND hour >= date_trunc('hour', %(since)s) AND hour < %(until)s
+                AND ({packs})
+        )
+        SELECT * FROM (
+            SELECT hour_s + 60 * unnest(minutes) AS at_s, {", ".join(f"unnest({each}) AS {each}" for each in columns)}
+            FROM hours
+        ) m WHERE at_s > (SELECT date_part('epoch', %(since)s) - 60) AND at_s < (SELECT date_part('epoch', %(until)s))
+    """

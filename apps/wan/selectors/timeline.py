@@ -21,7 +21,7 @@ from apps.wan.selectors.findings import (
 )
 from apps.wan.selectors.firewall import denial_findings
 from apps.wan.selectors.history import sql_rows
-from apps.wan.selectors.minutes import GATEWAY_MINUTES, PERIOD_MINUTES
+from apps.wan.selectors.minutes import gateway_minutes_sql, period_minutes_sql
 from nfvportal.accounts.access import AnyUser
 from nfvportal.inventory.models import Device, Site
 from nfvportal.plugins import Mark, Period, Series, SiteHistory, Track
@@ -31,7 +31,7 @@ MINUTES_KEPT: Final = timedelta(days=32)
 _MEASURES: Final = ("rtt_ms", "jitter_ms", "loss_ratio", "rx_bps", "tx_bps")
 _BUCKET: Final = "floor(date_part('epoch', {}) / %(step)s) * %(step)s AS at_s"
 _MEANS: Final = ", ".join(f"avg({name}_avg) AS {name}" for name in _MEASURES)
-_BY_MINUTE: Final = f"SELECT {_BUCKET.format('minute')}, {_MEANS} FROM ({PERIOD_MINUTES}) m GROUP BY 1"
+_BY_MINUTE: Final = f"SELECT {_BUCKET.format('minute')}, {_MEANS} FROM ({period_minutes_sql()}) m GROUP BY 1"
 _BY_HOUR: Final = f"""
     SELECT {_BUCKET.format("hour")}, {_MEANS} FROM wan_linkhour
     WHERE wan_link_id = %(link)s AND hour >= date_trunc('hour', %(since)s) AND hour < %(until)s GROUP BY 1
@@ -41,9 +41,9 @@ _FAST: Final = f"""
     WHERE wan_link_id = %(link)s AND at >= %(since)s AND at < %(until)s GROUP BY 1
 """
 _LOAD: Final = f"""
-    SELECT {_BUCKET.format("minute")}, avg(cpu_percent)::float8 AS cpu, avg(memory_percent)::float8 AS memory,
-           avg(queue_drop_count)::float8 AS drops
-    FROM ({GATEWAY_MINUTES}) m GROUP BY 1
+    SELECT floor(at_s / %(step)s) * %(step)s AS at_s, avg(cpu_percent)::float8 AS cpu,
+           avg(memory_percent)::float8 AS memory, avg(queue_drop_count)::float8 AS drops
+    FROM ({gateway_minutes_sql("cpu_percent", "memory_percent", "queue_drop_count")}) m GROUP BY 1
 """
 Row = dict[str, Any]
 
@@ -95,10 +95,17 @@ def _link_tracks(site: Site, links: Sequence[LinkPast], period: Period) -> Itera
     rows = {link.number: _link_rows(link, period) for link in links}
 
     def lines(value_of: Callable[[LinkPast, Row], float | None]) -> list[Series]:
-        values = (
-            (link, ((at_s, value_of(link, row)) for at_s, row in rows[link.number].items())) for link in links
-        )
-        return [Series(link.name, period.points(own, period.step_s)) for link, own in values]
+        return [
+            Series(
+                link.name,
+                {
+                    at_s: value
+                    for at_s, row in rows[link.number].items()
+                    if (value := value_of(link, row)) is not None
+                },
+            )
+            for link in links
+        ]
 
     def scaled(name: str, factor: float = 1) -> Callable[[LinkPast, Row], float | None]:
         return lambda _, row: None if row[name] is None else factor * row[name]
