@@ -54,6 +54,7 @@ class NfTypeData(TypedDict):
     queries: list[str]
     is_builtin: bool
     can_run: bool
+    is_for_tests: bool
     warning: str
     version: int
     updated_at: str

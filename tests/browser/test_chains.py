@@ -56,8 +56,20 @@ def chain(admin_page: Page) -> Iterator[Callable[..., str]]:
 def board(admin_page: Page, watched: WatchedPage) -> Page:
     """An empty drawing board with its palette."""
     watched.open("/chains/new/")
+    admin_page.get_by_label("Show models and test types").check()
     expect(admin_page.locator('.palette-item[data-type="vpn"]')).to_be_visible()
     return admin_page
+
+
+def test_models_and_test_types_are_behind_a_switch(board: Page) -> None:
+    board.get_by_label("Show models and test types").uncheck()
+    expect(board.locator('.palette-item[data-type="firewall"]')).to_be_visible()
+    for type_ in ("vpn", "waiter", "cache"):
+        expect(board.locator(f'.palette-item[data-type="{type_}"]')).to_be_hidden()
+    board.get_by_role("searchbox", name="Network functions").fill("cache")
+    board.keyboard.press("Enter")
+    expect(board.get_by_text("Only a model or test type matches.")).to_be_visible()
+    expect(cards(board)).to_have_count(0)
 
 
 def cards(page: Page) -> Locator:

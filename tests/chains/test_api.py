@@ -204,7 +204,7 @@ def test_catalogue_lists_built_in_types(client: Client) -> None:
     firewall = get(client, "nf-types/firewall/")
     assert firewall.keys() == {
         "slug", "title", "description", "profile", "service", "provenance", "implementation", "is_builtin",
-        "can_run", "warning", "version", "updated_at", "updated_by", "parameters", "queries",
+        "can_run", "is_for_tests", "warning", "version", "updated_at", "updated_by", "parameters", "queries",
     }  # fmt: skip
     assert firewall["profile"].keys() == {
         "reads", "writes", "adds_header", "removes_header", "drops", "drop_reads", "flags", "state", "shared_state",

@@ -68,6 +68,9 @@ class NfTypeSerializer(serializers.Serializer[NfType]):
     )
     is_builtin = serializers.BooleanField(read_only=True)
     can_run = serializers.BooleanField(read_only=True)
+    is_for_tests = serializers.BooleanField(
+        read_only=True, help_text="It runs, but is of no use for real traffic."
+    )
     warning = serializers.CharField(read_only=True, help_text="Why not to rely on this type; usually empty.")
     version = serializers.IntegerField(read_only=True)
     updated_at = serializers.DateTimeField(read_only=True)

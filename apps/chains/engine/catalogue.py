@@ -305,6 +305,8 @@ class Hazard:
     reason: str
 
 
+# Implementations that do nothing for real traffic.
+FOR_TESTS: Final = frozenset({"vpn", "waiter"})
 # By implementation, not by type: users can edit a type's texts, and give its implementation to a custom type.
 HAZARDS: Final = {
     "vpn": Hazard(

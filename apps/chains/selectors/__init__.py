@@ -10,7 +10,7 @@ from django.http import Http404
 from django.utils import timezone
 
 from apps.chains.engine.analysis.overlap import ports_shared
-from apps.chains.engine.catalogue import HAZARDS
+from apps.chains.engine.catalogue import FOR_TESTS, HAZARDS
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.events import (
     AlarmData,
@@ -74,6 +74,7 @@ def nf_type_data(row: NfType) -> NfTypeData:
         "queries": row.declared.get("queries", []),
         "is_builtin": row.is_builtin,
         "can_run": bool(row.implementation),
+        "is_for_tests": row.implementation in FOR_TESTS,
         "warning": HAZARDS[row.implementation].label if row.implementation in HAZARDS else "",
         "version": row.version,
         "updated_at": row.updated_at.isoformat(),

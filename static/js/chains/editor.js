@@ -29,7 +29,7 @@ export class Editor {
     find("#undo").addEventListener("click", () => this.undo());
     find("#redo").addEventListener("click", () => this.redo());
     find("#save").addEventListener("click", () => this.save());
-    find("#palette-search").addEventListener("input", (event) => filterPalette(find("#palette"), event.target.value));
+    for (const control of findAll("#palette-search, #palette-all")) control.addEventListener("input", () => this.filterTypes());
     find("#palette-search").addEventListener("keydown", (event) => {
       const first = findAll(".palette-item:not([hidden])", find("#palette"))[0];
       if (event.key === "Enter" && first) this.add(first.dataset.type);
@@ -54,7 +54,12 @@ export class Editor {
   takeTypes(types) {
     this.types = new Map(types.map((type) => [type.slug, type]));
     showPalette(find("#palette"), this.types, find("#strip"), (slug, at) => this.add(slug, at));
+    this.filterTypes();
     this.show();
+  }
+
+  filterTypes() {
+    find("#palette-hint").hidden = !filterPalette(find("#palette"), find("#palette-search").value, find("#palette-all").checked);
   }
 
   /** Take the portal's version of the chain: at the start, after a save, or when somebody else saved and nothing here is unsaved. */

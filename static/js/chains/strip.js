@@ -94,19 +94,26 @@ export function showPalette(holder, types, strip, add) {
     draggable(row, strip, (at) => add(type.slug, at));
     return row;
   };
-  const groupOf = (title, canRun) => {
-    const rows = [...types.values()].filter((type) => type.can_run === canRun).map(rowOf);
-    return rows.length ? make("li", { class: "palette-group" }, make("p", { class: "small soft" }, title), make("ul", { "aria-label": title }, ...rows)) : "";
+  const groupOf = (kind, title, belongs) => {
+    const rows = [...types.values()].filter(belongs).map(rowOf);
+    return rows.length ? make("li", { class: "palette-group", "data-kind": kind }, make("p", { class: "small soft" }, title), make("ul", { "aria-label": title }, ...rows)) : "";
   };
-  holder.replaceChildren(groupOf("Types that run", true), groupOf("Models for planning only", false));
+  holder.replaceChildren(
+    groupOf("real", "Types that run", (type) => type.can_run && !type.is_for_tests),
+    groupOf("test", "Types for tests", (type) => type.is_for_tests),
+    groupOf("model", "Models for planning only", (type) => !type.can_run));
   if (!types.size) holder.append(make("li", { class: "empty" }, "No NF types."));
 }
 
-/** Show only types whose title or slug holds the words. */
-export function filterPalette(holder, words) {
+/** Show only types whose title or slug holds the words, and models and test types only on request. Returns whether the words match only those. */
+export function filterPalette(holder, words, showsAll) {
   const wanted = words.trim().toLowerCase();
-  for (const row of findAll(".palette-item", holder)) row.hidden = !`${row.dataset.type} ${row.textContent}`.toLowerCase().includes(wanted);
+  const rows = findAll(".palette-item", holder);
+  const matching = rows.filter((row) => `${row.dataset.type} ${row.textContent}`.toLowerCase().includes(wanted));
+  const shown = matching.filter((row) => showsAll || row.closest(".palette-group").dataset.kind === "real");
+  for (const row of rows) row.hidden = !shown.includes(row);
   for (const group of findAll(".palette-group", holder)) group.hidden = !find(".palette-item:not([hidden])", group);
+  return matching.length > 0 && !shown.length;
 }
 
 export function showHistoryButtons(undo, redo, history) {

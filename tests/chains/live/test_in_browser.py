@@ -70,6 +70,7 @@ def job_ends(page: Page, words: str) -> None:
 
 def draw(page: Page, name: str, rate: str) -> None:
     """Draw VPN, monitor, firewall, load balancer with their settings and save."""
+    page.get_by_label("Show models and test types").check()
     for type_ in ("vpn", "monitor", "firewall", "load_balancer"):
         page.locator(f'.palette-item[data-type="{type_}"]').get_by_role("button").click()
     for nf, params in SETTINGS.items():
@@ -123,6 +124,7 @@ def epoch(page: Page) -> int:
 def test_the_hybrid_chain_and_its_latency_show_at_once(admin_page: Page, watched: WatchedPage) -> None:
     board = admin_page
     watched.open("/chains/new/")
+    board.get_by_label("Show models and test types").check()
     for type_ in DRAWN:
         board.locator(f'.palette-item[data-type="{type_}"]').get_by_role("button").click()
     board.get_by_label("Rate, packets/s").fill("200")
