@@ -343,9 +343,9 @@ MANIFEST = AppManifest(
             "/chains/{chain}/",
             flaps=0,
             silence_s=120,
-            description="An NF from a Python package did not start, crashed, hung, cannot use its store "
-            "or broke its action profile. "
-            "The agent's log has the traceback. The alarm closes two minutes after the last report.",
+            description="A program or an NF from a Python package did not start, crashed, hung, cannot use its "
+            "store or broke its action profile. The message has a program's last output, and "
+            "the agent's log a package's traceback. The alarm closes two minutes after the last report.",
         ),
         "chains.rules_skipped": AlarmKind(
             "Rules skipped",

@@ -44,6 +44,7 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "tshark": ("tshark", "capture analysis is not compared with tshark"),
     "ssh-keygen": ("openssh-client", "signed agent updates are not tested"),
     "tcpdump": ("tcpdump", "the example program manifest is not tested"),
+    "softflowd": ("softflowd", "the export of flow records is not tested"),
     "ovs-vswitchd": ("openvswitch-switch", "steering over OpenFlow is not tested against a real switch"),
     "nginx": ("nginx-light", "the TLS proxy of an installed portal is not tested"),
     "keepalived": ("keepalived", "standby gateways are not tested"),
@@ -84,6 +85,7 @@ SERVICES_OFF = {
     "postgresql": "postgresql",
     "redis-server": "redis-server",
     "pgbouncer": "pgbouncer",
+    "softflowd": "softflowd",
 }
 POLICY = Path("/usr/sbin/policy-rc.d")
 POLICY_TEXT = (

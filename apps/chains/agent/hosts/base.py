@@ -8,6 +8,7 @@ import contextlib
 import ctypes
 import json
 import logging
+import math
 import os
 import signal
 import socket
@@ -75,6 +76,8 @@ OUT_OF_MEMORY: Final = "exceeded its memory limit"
 RESTARTS_MAX: Final = 5
 RESTARTS_WITHIN_S: Final = 10.0
 PAUSE_S: Final = 1.0
+# A lasting fault is reported this often, which keeps its alarm open.
+REPORT_EVERY_S: Final = 30.0
 MESSAGE_BYTES: Final = 120_000
 # Longer than any packet may take, and than the portal waits before it names who answers nothing.
 STILL_S: Final = 5.0
@@ -172,6 +175,7 @@ class FunctionHost:
         # What slots may still speak of, and what the process knows of: memory made later is not its own.
         self._held: tuple[object, ...] = ()
         self._seen_done, self._moved_s = 0, 0.0
+        self._reported_s: dict[str, float] = {}
         self.memory.write(IS_ALONE, _WORD.pack(is_alone))
         self.memory.write(RING_MASK, _WORD.pack(_RING_EVERY - 1))
 
@@ -335,6 +339,20 @@ class FunctionHost:
             instance.alerts.summarise(time.monotonic(), is_last=True)
         for instance, nonce in self.questions:
             self._emit("nf_state", instance.tell_state(b"", nonce))
+
+    def _is_due(self, fault: str) -> bool:
+        """Whether a fault may be reported again."""
+        now_s = time.monotonic()
+        if now_s - self._reported_s.get(fault, -math.inf) < REPORT_EVERY_S:
+            return False
+        self._reported_s[fault] = now_s
+        return True
+
+    def _emit_about(self, event: str, data: dict[str, object]) -> None:
+        spec = self.instances[0].spec
+        chain, _, nf = spec.instance.partition("/")
+        source = {"subject": chain, "chain": chain, "nf": nf, "instance": spec.instance, "nf_type": spec.type}
+        self.emit(event, {**source, **data})
 
     def _run_confined(self, end: socket.socket) -> None:
         self._confine_at_start()

@@ -38,6 +38,15 @@ class ServerFiles:
             logger.error("could not read the last good configuration: %s", error)
             self.good = None
 
+    def is_accepted(self, nf: NfSpec) -> bool:
+        """Whether the last good spec has this NF, with the same code and parameters."""
+        wanted = nf.instance, nf.type, nf.code, nf.params
+        rows = self.good.get("nfs", ()) if self.good else ()
+        return any(
+            (row["instance"], row["type"], row.get("code", ""), row.get("params", {})) == wanted
+            for row in rows
+        )
+
     def resolve(self, spec: Spec) -> Spec:
         """Return a spec whose NFs name their files. It blocks, and raises as ``with_versions`` does."""
         parse_server_spec(spec)

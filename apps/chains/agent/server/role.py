@@ -74,7 +74,7 @@ class Server(PlaneRole):
         # Copying code and asking a foreign program take time, in which the forwarder must not stand still.
         spec = await asyncio.to_thread(self._files.resolve, wanted)
         parsed = parse_server_spec(spec)
-        await asyncio.to_thread(foreign_nfs_check, parsed.nfs)
+        await asyncio.to_thread(foreign_nfs_check, parsed.nfs, self._files.is_accepted)
         nfs = merge_live(parsed.nfs)
         self._step = "downloading rule sets"
         await self._files.download(nfs)
@@ -145,8 +145,8 @@ class Server(PlaneRole):
     async def _wait_until_started(self, nfs: Sequence[NfSpec]) -> None:
         """Wait until programs and packages run: packets that come earlier would wait for longer than merges do.
 
-        Only a package that is being added counts. One that broke later has its alarm, and must not block the
-        deployments of other chains.
+        One that was accepted and broke later does not count. It has its alarm, and must block neither its own removal
+        nor the deployments of other chains.
 
         Raises:
             InvalidInputError: one does not start here.
@@ -172,6 +172,9 @@ class Server(PlaneRole):
         for nf in packages:
             if error := self._status(nf).get("start_error"):
                 raise InvalidInputError("nfs", f"{nf.instance} did not start: {error}")
+        programs = [
+            nf for nf in programs if not (self._files.is_accepted(nf) and self._status(nf).get("restarts"))
+        ]
         for nf in programs:
             state = self._status(nf)
             if state.get("rejected_digest") == params_digest(nf) != state.get("params_digest"):

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from apps.chains.engine.catalogue import NfType
+from apps.chains.engine.programs.collector import Collector, collector_of
 from apps.chains.engine.programs.output import OutputRule
 from apps.chains.engine.programs.templates import as_text, placeholders, render_text
 from nfvportal.lib.errors import InvalidInputError
@@ -83,6 +84,7 @@ class Manifest:
     has_rules: bool = False
     log: Log | None = None
     release_after_packets: int = 0
+    collector: str = ""
 
     @property
     def program(self) -> str:
@@ -111,7 +113,13 @@ class Manifest:
                     f"params.{name}", f"line {line}: {render_text(reason, found.groupdict())}"
                 )
         render_command(self.command, {"params": values})
+        self.collector_for(values)
         return values
+
+    def collector_for(self, params: Mapping[str, Any]) -> Collector | None:
+        """Return where the program may send its records, if anywhere. Raises ``InvalidInputError``."""
+        names, text = placeholders(self.collector), render_text(self.collector, {"params": params})
+        return collector_of([*names, "collector"][0], text, may_be_local=not names) if text else None
 
     def restriction(self, rule: str) -> str:
         """Return why a rule of a rule set would be rejected in the parameter ``rules``; empty if it is allowed."""

@@ -10,6 +10,7 @@ from apps.chains.engine.chain import ServiceTime
 from apps.chains.engine.fields import WRITABLE, Field
 from apps.chains.engine.nfs.needs import needs_of
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
+from apps.chains.engine.programs.collector import collector_of
 from apps.chains.engine.programs.manifest import (
     EMPTY_CAPTURE,
     EVENTS_FILE,
@@ -39,7 +40,7 @@ _REQUIRED: Final = ("type", "title", "attachment", "command")
 _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
     "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
-    "needs", "rule_syntax", "log", "release_after_packets",
+    "needs", "rule_syntax", "log", "release_after_packets", "collector",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
@@ -59,6 +60,7 @@ def manifest_of(value: object, source: str) -> Manifest:
     names = tuple(nf_type.parameters.get("properties", ()))
     command = _command("command", row["command"], names)
     requires = object_of("requires", row.get("requires") or {command[0].template: command[0].template})
+    reload = _reload(row["reload"], names, command) if "reload" in row else None
     return Manifest(
         source=source,
         version=text_of("version", row.get("version", ""), 32),
@@ -82,7 +84,8 @@ def manifest_of(value: object, source: str) -> Manifest:
         ready=regex_of("ready", row["ready"]) if "ready" in row else None,
         errors=regex_of("errors", row["errors"]) if "errors" in row else None,
         timeout_s=number_of("timeout_s", row.get("timeout_s", 30), 1, 600),
-        reload=_reload(row["reload"], names, command) if "reload" in row else None,
+        reload=reload,
+        collector=_collector(row["collector"], names, reload) if "collector" in row else "",
         deduplicate_s=number_of("deduplicate_s", row.get("deduplicate_s", 0), 0, 3600),
         output=[
             output_rule_of(at, item, [f"params.{name}" for name in names])
@@ -181,6 +184,16 @@ def _check(value: object, names: Collection[str]) -> Check:
         choice_of("check.parameter", row["parameter"], names) if "parameter" in row else "",
         regex_of("check.success", row["success"]) if "success" in row else None,
     )
+
+
+def _collector(value: object, names: Collection[str], reload: Reload | None) -> str:
+    template = template_of("collector", value, [f"params.{name}" for name in names])
+    used = {name.removeprefix("params.") for name in placeholders(template)}
+    if not used:
+        collector_of("collector", template, may_be_local=True)
+    if reload and (live := used & reload.parameters):
+        raise InvalidInputError("reload.parameters", f"must not list {min(live)}, which names the collector")
+    return template
 
 
 def _log(value: object) -> Log:

@@ -142,9 +142,14 @@ class Box:
         """Return the EVE log of the only Suricata."""
         return next(self._directory.glob("**/eve.json"))
 
-    def stored_spec(self) -> Any:
-        """Return the classifier's spec in the agent's state directory."""
-        return json.loads((self._directory / "desired.json").read_text())[ROLE]["spec"]
+    def stored_spec(self, role: str = ROLE) -> Any:
+        """Return a role's spec in the agent's state directory."""
+        return json.loads((self._directory / "desired.json").read_text())[role]["spec"]
+
+    def good_instances(self) -> set[str]:
+        """Return the NFs of the last spec that the server has applied."""
+        paths = self._directory.glob("*/last-good.json")
+        return {nf["instance"] for path in paths for nf in json.loads(path.read_text())["nfs"]}
 
     def deploy(self, chain: Chain, *, waits_for_samples: bool = True, **options: Any) -> None:
         """Replace the chain and wait until it is active; ``options`` as of ``specs_of``."""

@@ -5,12 +5,14 @@ from pathlib import Path
 
 import pytest
 
+from apps.chains.agent.hosts.programs.installed import device_manifests
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.linux.realtime import PRECEDENCE
 from tests.chains.agent.attachment.box import SERVER, running_box, specs_of
 from tests.chains.agent.foreign_bed import OPEN, with_tool
+from tests.chains.agent.programs.test_programs import install
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
 
@@ -53,6 +55,41 @@ def test_new_rules_apply_in_place_and_bad_ones_change_nothing(tmp_path: Path, ca
         states = [state["nfs"]["tested/suricata_ips"] for state in box.events("chains.server.state")]
         assert len({state["pid"] for state in states}) == 1
         wait_until(lambda: box.events("chains.nf_alert")[-1]["signature"] == "port 7002", "it is reported")
+
+
+@pytest.mark.parametrize("restarts_agent", [False, True])
+@with_tool("ip")
+def test_a_program_that_broke_is_reported_and_can_be_removed(
+    tmp_path: Path, folder: Path, restarts_agent: bool
+) -> None:
+    loops_ensure()
+    flag = folder / "upgraded"
+    script = (
+        f"[ -e {flag} ] || echo started; until [ -e {flag} ]; do sleep 0.1; done; echo unknown option; exit 1"
+    )
+    check = {"command": ["test", "!", "-e", str(flag)]}
+    install(folder, command=["sh", "-c", script], ready="^started", check=check)
+    custom, monitor = device_manifests()["custom"].nf_type, CATALOGUE["monitor"]
+    old, new = (
+        Chain("tested", (NfInstance(one.slug, one.slug, one.profile, one.service, {}),), rate_pps=1000)
+        for one in (custom, monitor)
+    )
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(old, waits_for_samples=False)
+        wait_until(lambda: box.good_instances() == {"tested/custom"}, "it is accepted")
+        flag.touch()
+        failure = wait_until(lambda: box.events("chains.nf_failed"), "it is reported")[0]
+        assert (failure["nf"], failure["fault"]) == ("custom", "crash")
+        assert "exited with code 1: unknown option" in failure["reason"]
+        if restarts_agent:
+            box.stop()
+            box.start()
+        # As in a deployment, the server first runs both epochs.
+        first, second = box.stored_spec("chains.server"), specs_of(new, SERVERS[0], epoch=100)[0]
+        box.want(first | {key: first[key] + second[key] for key in ("paths", "nfs")}, "chains.server")
+        wait_until(lambda: "tested/monitor" in box.good_instances(), "the next plan is accepted")
+        box.deploy(new)
+        box.wait_passes()
 
 
 @with_tool("nft")

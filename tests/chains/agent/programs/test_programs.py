@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import sys
 import time
 from pathlib import Path
@@ -17,11 +18,22 @@ from apps.chains.agent.hosts.programs.live import merge_live
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check
 from apps.chains.agent.shared.specs import NfSpec
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.linux.descriptors import readable
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.agent.programs.traffic import Connection, datagram
+from tests.nfvportal.agent.in_namespace import ip
 from tests.support.waiting import wait_until
 
 EXAMPLE = Path(__file__).parents[4] / "examples/programs/port_watch.yaml"
+FLOW_EXPORT = EXAMPLE.with_name("flow_export.yaml")
+SEND = """
+import contextlib, socket, time
+for target in ("127.0.0.1", 4740), ("192.0.2.9", 4739), ("127.0.0.1", 4739):
+    with contextlib.suppress(OSError):
+        socket.socket(type=socket.SOCK_DGRAM).sendto("{}:{}".format(*target).encode(), target)
+print("sent", flush=True)
+time.sleep(300)
+"""
 RELAY = """
 import socket, sys
 ports = [socket.socket(socket.AF_PACKET, socket.SOCK_RAW) for _ in range(2)]
@@ -117,7 +129,68 @@ def test_traffic_passes_a_passive_program_that_cannot_start(folder: Path) -> Non
     assert bed.passed([GOOD]) == [GOOD]
     bed.wait_for(program_error="sh exited with code 3: no licence")
     assert not bed.host.is_ready
+    bed.until(lambda: bed.nf.counters["restarts"] > 1, "it fails again")
+    reason = "did not start: sh exited with code 3: no licence. Packets pass uninspected until it runs."
+    assert [(one["chain"], one["fault"], one["reason"]) for one in bed.told("nf_failed")] == [
+        ("chain", "start", reason)
+    ]
     bed.close()
+
+
+@pytest.mark.parametrize("address", ["192.0.2.9", "2001:db8::9"])
+@with_tool("softflowd")
+def test_softflowd_reaches_its_collector(folder: Path, address: str) -> None:
+    shutil.copyfile(FLOW_EXPORT, folder / FLOW_EXPORT.name)
+    ip("link set lo up")
+    ip(f"address add {address} dev lo")
+    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as collector:
+        collector.bind((address, 4739))
+        target = f"[{address}]:4739" if ":" in address else f"{address}:4739"
+        bed = Bed("flow_export", {"collector": target, "interval_s": 1})
+        for _ in range(20):  # it reads its capture only in full blocks
+            assert bed.passed([GOOD] * 200) == [GOOD] * 200
+        bed.until(lambda: readable([collector], 0), "a record arrives")
+        message = collector.recv(2000)
+    assert int.from_bytes(message[:2]) == 10, "IPFIX"
+    assert socket.inet_aton("10.0.0.1") + socket.inet_aton("192.0.2.1") in message
+    assert not bed.told("nf_restarted")
+    bed.close()
+
+
+@with_tool("ip")
+def test_a_program_reaches_only_its_collector(folder: Path) -> None:
+    ip("link set lo up")
+    ip("address add 192.0.2.9 dev lo")
+    command = [sys.executable, "-S", "send.py"]
+    install(folder, files={"send.py": SEND}, command=command, ready="^sent", collector="127.0.0.1:4739")
+    with socket.socket(type=socket.SOCK_DGRAM) as collector, socket.socket(type=socket.SOCK_DGRAM) as other:
+        collector.bind(("", 4739))
+        other.bind(("", 4740))
+        bed = Bed("custom", {})
+        bed.until(lambda: readable([collector], 0), "a datagram arrives")
+        assert collector.recv(100) == b"127.0.0.1:4739"
+        assert not readable([collector, other], 0.1)
+    bed.close()
+
+
+@pytest.mark.parametrize(
+    ("text", "limit"),
+    [
+        *(
+            (text, "IP address and a UDP port")
+            for text in ("192.0.2.9", "flows.test:1", "192.0.2.9:0", "::1:9")
+        ),
+        *((text, "loopback") for text in ("127.0.0.1:6379", "[::1]:9")),
+        *(
+            (text, "unicast")
+            for text in ("0.0.0.0:9", "169.254.1.1:9", "255.255.255.255:9", "[::ffff:127.0.0.1]:9")
+        ),
+    ],
+)
+def test_a_bad_collector_is_named(folder: Path, text: str, limit: str) -> None:
+    shutil.copyfile(FLOW_EXPORT, folder / FLOW_EXPORT.name)
+    with pytest.raises(InvalidInputError, match=rf"params\.collector.*{limit}"):
+        device_manifests()["flow_export"].checked({"collector": text})
 
 
 @with_tool("ip")

@@ -7,7 +7,6 @@ process without its code treats all packets that way, so its queue drains and no
 import importlib
 import json
 import logging
-import math
 import os
 import socket
 import struct
@@ -38,8 +37,6 @@ from apps.chains.engine.plane.bulk import releases_flows
 
 logger = logging.getLogger(__name__)
 SUSPEND_S, SUSPEND_MAX_S = 1.0, 60.0
-# A lasting fault is reported this often, which keeps its alarm open.
-REPORT_EVERY_S: Final = 30.0
 _FAULT_COUNTERS: Final = {"error": "errors", "state": "undeclared_state", "reply": "undeclared_replies"}
 
 
@@ -58,7 +55,6 @@ class PackageHost(FunctionHost):
         self._state, self._counters = StateTable(self.address + JOURNAL), SharedCounters()
         self._views_until_s: dict[str, float] = {}
         self._event_limiter = AlertLimiter()
-        self._reported_s: dict[str, float] = {}
         self._deaths_s: deque[float] = deque(maxlen=RESTARTS_MAX)
         # Numbers of packets: the one at which the last process died, and one that the NF must not get again.
         self._died_at = self._skipped = -1
@@ -161,13 +157,6 @@ class PackageHost(FunctionHost):
             self._report(kind, message)
         self.open()
 
-    def _is_due(self, fault: str) -> bool:
-        now_s = time.monotonic()
-        if now_s - self._reported_s.get(fault, -math.inf) < REPORT_EVERY_S:
-            return False
-        self._reported_s[fault] = now_s
-        return True
-
     def _report(self, kind: str, message: str) -> None:
         is_skipping = kind in ("error", "crash", "hang", "start")
         effect = "Affected packets pass uninspected." if self._is_passive else "Affected packets are dropped."
@@ -177,12 +166,6 @@ class PackageHost(FunctionHost):
         if kind == "store":
             advice = "The NF keeps running with its local copy."
         self._emit_about("nf_failed", {"fault": kind, "reason": f"{message}. {advice}"})
-
-    def _emit_about(self, event: str, data: dict[str, object]) -> None:
-        spec = self.instances[0].spec
-        chain, _, nf = spec.instance.partition("/")
-        source = {"subject": chain, "chain": chain, "nf": nf, "instance": spec.instance, "nf_type": spec.type}
-        self.emit(event, {**source, **data})
 
     def _hear(self, kind: bytes, told: bytes, address: int) -> None:
         """Also take: S started, or why not; X a fault; E an event; V a view."""

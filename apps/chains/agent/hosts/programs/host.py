@@ -29,6 +29,7 @@ from apps.chains.agent.fast.slots import (
 from apps.chains.agent.hosts.base import OUT_OF_MEMORY, FunctionHost, Instance, say
 from apps.chains.agent.hosts.confinement import NFTABLES, program_confinement
 from apps.chains.agent.hosts.confining import confine
+from apps.chains.agent.hosts.programs.collector import CollectorRelay
 from apps.chains.agent.hosts.programs.installed import manifest_named
 from apps.chains.agent.hosts.programs.namespace import Space
 from apps.chains.agent.hosts.programs.proxy import Announcements, Proxy
@@ -60,6 +61,8 @@ class ForeignHost(FunctionHost):
         self._workspace = Workspace(manifest, spec) if manifest else None
         self._is_inline = manifest is not None and manifest.is_inline
         self.normalises = manifest is not None and manifest.normalises
+        self._is_passive = manifest is not None and not manifest.is_inline
+        self._has_started = False
         self._done_at_failure: int | None = None
         self._first_packets = manifest.release_after_packets if manifest else 0
         self._announced = Announcements()
@@ -101,11 +104,20 @@ class ForeignHost(FunctionHost):
         super().died(str(error or reason))
         if error:
             self.instances[0].figures = {"program_error": error}
+        self._report_failure(str(error or reason))
+
+    def _report_failure(self, cause: str) -> None:
+        fault, what = ("crash", "failed") if self._has_started else ("start", "did not start")
+        if self._is_due(fault):
+            effect = "pass uninspected" if self._is_passive else "wait or are dropped"
+            reason = f"{what}: {cause.rstrip('.')}. Packets {effect} until it runs."
+            self._emit_about("nf_failed", {"fault": fault, "reason": reason})
 
     def _hear(self, kind: bytes, told: bytes, address: int) -> None:
         """Also give a program precedence once it takes packets; a confined process cannot do that itself."""
         was_ready = self.is_ready
         super()._hear(kind, told, address)
+        self._has_started |= self.is_ready
         if self._workspace and self.is_ready and not was_ready:
             # The group is this NF's process, and the program with all its threads.
             with contextlib.suppress(OSError):
@@ -134,9 +146,10 @@ class ForeignHost(FunctionHost):
         """Start the program in a new namespace, and serve until the socket closes."""
         # Neighbours in a chain get different CPUs, or their parallel branches would wait for each other.
         position = self._spec.path + self._spec.route + max(self._spec.indexes.values(), default=0)
+        relay = self._collector_relay()
         space = Space(is_inline=self._is_inline, cpu_number=position)
         if self._workspace:
-            self._start_supervised(end, space, self._workspace)
+            self._start_supervised(end, space, self._workspace, relay)
         else:
             confine(NFTABLES)
             program = PROGRAMS[self._spec.type][0](self._spec.params)
@@ -161,16 +174,28 @@ class ForeignHost(FunctionHost):
         )
         proxy.serve(self._announced)
 
+    def _collector_relay(self) -> CollectorRelay | None:
+        if not (self._workspace and (manifest := self._workspace.manifest).collector):
+            return None
+        collector = manifest.collector_for(manifest.checked(self._spec.params))
+        return CollectorRelay(collector) if collector else None
+
     def _new_releases(self) -> Releases | None:
         """Return an empty table, if the operator allows releases: a new program has not seen any connection."""
         return Releases(0, self._first_packets) if releases_flows(self._spec.params) else None
 
-    def _start_supervised(self, end: socket.socket, space: Space, workspace: Workspace) -> None:
+    def _start_supervised(
+        self, end: socket.socket, space: Space, workspace: Workspace, relay: CollectorRelay | None
+    ) -> None:
         os.setpgid(0, 0)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # the new group may still log to a terminal
         if not self._is_inline:
             space.markers_probe()
+        if relay:
+            relay.listen()
         confine(program_confinement(workspace.manifest, workspace.directory, workspace.reads))
+        if relay:
+            relay.start()
         supervisor = Supervisor(
             workspace,
             space,

@@ -1,6 +1,7 @@
 """One running program: its start, its output, and reloading it."""
 
 import os
+import signal
 import threading
 import time
 from collections import deque
@@ -77,10 +78,10 @@ class ProgramProcess:
         """Raise ``ChildProcessError``, with the program's last error, if it has exited."""
         if (code := self._process.poll()) is None:
             return
-        if code < 0:
+        if code == -signal.SIGKILL:  # from outside, so its output explains nothing
             raise ChildProcessError(f"{self._manifest.program} was killed by signal {-code}")
         self._has_closed_output.wait(1.0)
-        raise self._failure(f"exited with code {code}")
+        raise self._failure(f"exited with code {code}" if code >= 0 else f"was killed by signal {-code}")
 
     def wait_until(self, condition: Callable[[], bool], goal: str) -> None:
         """Wait for the program; ``goal`` completes "did not".

@@ -147,13 +147,15 @@ def _validate_once(manifest: Manifest, params_json: str) -> None:
     validate(manifest, json.loads(params_json))
 
 
-def foreign_nfs_check(nfs: Iterable[NfSpec]) -> None:
-    """Ask the foreign programs of a spec whether they can run with their settings.
+def foreign_nfs_check(nfs: Iterable[NfSpec], is_accepted: Callable[[NfSpec], bool] = lambda _: False) -> None:
+    """Ask the foreign programs of a spec whether they can run with their settings, apart from those accepted before.
 
     Raises:
         InvalidInputError: ``nfs[<index>].<field>``; the limit is in the program's own words.
     """
     for index, nf in enumerate(nfs):
+        if is_accepted(nf):
+            continue
         try:
             if manifest := manifest_named(nf.type, nf.code):
                 require_programs(manifest)
