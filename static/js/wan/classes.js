@@ -43,7 +43,7 @@ function showCopies(element, row) {
   if (!element) return;
   element.hidden = !row.is_on;
   if (element.tagName === "SELECT") {
-    if (element !== document.activeElement) element.value = row.copies;
+    if (element !== document.activeElement && !element.disabled) element.value = row.copies;
   } else setText(element, COPIES[row.copies]);
 }
 
@@ -106,5 +106,8 @@ export function openClassSwitches({ pairId }, classesOf, fail) {
     const isWanted = (each, stored) => (each.name === name ? !each.is_on : stored.traffic_classes.includes(each.name));
     save(target, (stored) => ({ traffic_classes: classesOf().filter((each) => isWanted(each, stored)).map((each) => each.name) }));
   });
-  find("#classes").addEventListener("change", ({ target }) => save(target, () => ({ call_copies: target.value })));
+  find("#classes").addEventListener("change", ({ target }) => {
+    const fields = { call_copies: target.value }; // the next live update shows the stored choice again
+    save(target, () => fields);
+  });
 }

@@ -26,6 +26,12 @@ for _ in range(10):
             continue
 print("whole", end="")
 """
+# A live update may show the stored choice while the new one is being saved.
+CHOOSE_DURING_AN_UPDATE = """select => {
+    select.value = "always";
+    select.dispatchEvent(new Event("change", {bubbles: true}));
+    select.value = "never";
+}"""
 
 
 @pytest.fixture
@@ -222,9 +228,10 @@ def test_an_application_gets_its_own_queue_by_one_switch_and_shows_where_it_ride
     calls.get_by_role("button", name="Enable: Voice").click()
     expect(calls.locator("td").nth(1)).to_contain_text("kbit/s")
     expect(wan_page.locator("#classes-head th").nth(1)).to_contain_text("Subnet 1")
-    calls.get_by_role("combobox").select_option("always")
+    with wan_page.expect_request(lambda request: request.method == "PATCH") as saved:
+        calls.get_by_role("combobox").evaluate(CHOOSE_DURING_AN_UPDATE)
+    assert saved.value.post_data_json == {"call_copies": "always"}
     if os.geteuid() == 0:  # in the lab of others nobody may change packets
-        # The copies avoid dsl while it counts as degraded.
         expect(calls.locator("td.figure", has_text="kbit/s")).to_have_count(2)
     calls.get_by_role("button", name="Disable: Voice").click()
     expect(calls.locator("td").nth(1)).to_have_text("–")
