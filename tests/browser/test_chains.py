@@ -409,7 +409,7 @@ def test_models_are_listed_apart_and_vpn_is_labelled(board: Page, watched: Watch
     expect(running).not_to_contain_text("model only")
     board.get_by_role("searchbox", name="Network functions").fill("vpn")
     expect(board.get_by_text("Models for planning only")).to_be_hidden()
-    expect(running.locator('[data-type="vpn"]')).to_contain_text(label)
+    expect(board.get_by_role("list", name="Types for tests")).to_contain_text(label)
     board.keyboard.press("Enter")
     expect(cards(board).first).to_contain_text(label)
     board.get_by_role("button", name="Undo").click()
