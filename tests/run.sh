@@ -8,9 +8,9 @@ PYTEST="$BIN/python -m pytest"
 PARALLEL='--dist loadgroup --no-loadscope-reorder -n'
 LOGS=.pytest_cache/logs
 # The tiers, as marker expressions. tests/architecture/test_tiers.py checks that each test is in exactly one.
-TEST='smoke or not (slow or lab or browser or timed or scenario or vm)'
-INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or vm)'
-SCENARIOS='scenario and not vm'
+TEST='smoke or not (slow or lab or browser or timed or scenario or exhaustive or vm)'
+INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or exhaustive or vm)'
+SCENARIOS='(scenario or exhaustive) and not vm'
 started_s=$(date +%s)
 failed=''
 background=''
@@ -103,7 +103,9 @@ scenarios)
     # Two portals at a time. With a third, real-time agents leave the portals too little of two cores.
     start_timed scenarios "$SCENARIOS"
     timed=$!
-    run_untimed scenarios "$SCENARIOS"
+    run_untimed scenarios "$SCENARIOS and not exhaustive"
+    # The timed scenarios take longer. These use the free core meanwhile, in a process without a browser's event loop.
+    run_untimed exhaustive "$SCENARIOS and exhaustive"
     collect scenarios-timed $timed
     show_slowest scenarios
     ;;
