@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from django.db import connection
+from django.db import connection, transaction
 from django.utils import timezone
 
 from apps.wan.models import FailoverEvent, LinkLatest, LinkState, SitePair, WanLink
@@ -38,19 +38,20 @@ _seeded_rows: dict[str, str] = {}
 def pair(db: None, tmp_path: Path) -> SitePair:
     """The demo's site pair: links fiber, dsl and lte between gw-a and gw-b, virtual subnets 1 to 3.
 
-    Seeding takes two hundred statements: the first test does it, the others put the same rows in again.
+    Seeding takes two hundred statements: the first test does it, and each puts the same rows in again.
     """
     with connection.cursor() as cursor:
         if not _seeded_rows:
-            seed_demo(tmp_path / "agents")
-            for table in SEEDED:
-                cursor.execute(f"SELECT json_agg(t)::text FROM {table} t")
-                _seeded_rows[table] = cursor.fetchone()[0]
-        else:
-            for table, rows in _seeded_rows.items():
-                cursor.execute(
-                    f"INSERT INTO {table} SELECT * FROM json_populate_recordset(NULL::{table}, %s)", [rows]
-                )
+            with transaction.atomic():
+                seed_demo(tmp_path / "agents")
+                for table in SEEDED:
+                    cursor.execute(f"SELECT json_agg(t)::text FROM {table} t")
+                    _seeded_rows[table] = cursor.fetchone()[0]
+                transaction.set_rollback(True)  # or the first test would also get the demo's other rows
+        for table, rows in _seeded_rows.items():
+            cursor.execute(
+                f"INSERT INTO {table} SELECT * FROM json_populate_recordset(NULL::{table}, %s)", [rows]
+            )
     return SitePair.objects.get()
 
 
