@@ -4,8 +4,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from apps.chains.agent.shared.specs import parse_classifier_spec
 from apps.chains.engine.plane.return_path import return_number
+from apps.chains.formats.device_spec import parse_classifier_spec
 from apps.chains.mapping import definition_of
 from apps.chains.services.chains import chain_update
 from tests.support.chains import deployed, runnable

@@ -7,9 +7,9 @@ import pytest
 
 from apps.chains import tasks
 from apps.chains.agent.shared.local_fabric import local_fabric_of
-from apps.chains.agent.shared.specs import parse_classifier_spec, parse_server_spec
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.operators import Operator, OperatorKind, OperatorTable
+from apps.chains.formats.device_spec import parse_classifier_spec, parse_server_spec
 from apps.chains.models import AttachmentPoint
 from apps.chains.selectors import overlaps_of
 from apps.chains.selectors.devices import chain_devices

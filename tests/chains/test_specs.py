@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from apps.chains.agent.classifier.matching import PathFlow
-from apps.chains.agent.shared.specs import parse_classifier_spec, parse_server_spec
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.return_path import return_number
+from apps.chains.formats.device_spec import parse_classifier_spec, parse_server_spec
 from apps.chains.mapping import definition_of, planned_routes
 from apps.chains.services import deployments
 from apps.chains.services.chains import chain_update

@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.chains.agent.shared.specs import parse_classifier_spec
+from apps.chains.formats.device_spec import parse_classifier_spec
 from apps.chains.models import Chain
 from apps.chains.selectors import overlaps_of
 from apps.chains.services.alarms import stacking_check

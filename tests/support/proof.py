@@ -17,13 +17,13 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from apps.chains.agent.shared.specs import Stepped
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.nfs.foreign import FOREIGN
 from apps.chains.engine.nfs.network_function import state_digest
 from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
 from apps.chains.engine.packets.packet import parse
+from apps.chains.formats.device_spec import Stepped
 from tests.chains.engine.valid_root import is_valid_root
 from tests.support.foreign import make_twin
 from tests.support.rack import SERVERS, Rack, Run

@@ -5,11 +5,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from apps.chains.agent.server.plane import ServerPlane
 from apps.chains.agent.shared.runs import Device
-from apps.chains.agent.shared.specs import NfSpec, parse_server_spec
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
+from apps.chains.formats.device_spec import NfSpec, parse_server_spec
 from nfvportal.plane.waiting import Waiter
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import MACS, SERVERS, Run

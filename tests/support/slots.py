@@ -22,7 +22,7 @@ from apps.chains.agent.fast.slots import (
 from apps.chains.agent.hosts.base import SLOT, FunctionHost, Instance
 from apps.chains.agent.hosts.programs.host import ForeignHost
 from apps.chains.agent.hosts.programs.third_party import is_foreign
-from apps.chains.agent.shared.specs import NfSpec
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.jit.kernels import load_all
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -27,7 +27,9 @@ from apps.chains.agent.hosts.programs.third_party import foreign_params_check, i
 from apps.chains.agent.server.plane import ServerPlane
 from apps.chains.agent.server.reports import server_columns
 from apps.chains.agent.shared.runs import Device
-from apps.chains.agent.shared.specs import (
+from apps.chains.engine.nfs.registry import make_nf
+from apps.chains.engine.plane.shim import ETHER_TYPE, PROTOCOL_VERSION, Malformed, shim_decode
+from apps.chains.formats.device_spec import (
     FABRIC_MTU,
     NfSpec,
     PlaneSpec,
@@ -35,8 +37,6 @@ from apps.chains.agent.shared.specs import (
     parse_classifier_spec,
     parse_server_spec,
 )
-from apps.chains.engine.nfs.registry import make_nf
-from apps.chains.engine.plane.shim import ETHER_TYPE, PROTOCOL_VERSION, Malformed, shim_decode
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.mapped_files import release_startup_memory
 from nfvportal.linux.realtime import use_precedence

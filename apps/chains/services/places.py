@@ -5,7 +5,6 @@ from collections import Counter
 from dataclasses import replace
 from typing import Any, Final
 
-from apps.chains.agent.shared.specs import NFS_MAX, PATHS_MAX
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.hybrid import Infeasible, Plan, leaves
 from apps.chains.engine.plane.operators import ROUTES_MAX
@@ -14,6 +13,7 @@ from apps.chains.engine.planning.latency import utilization_of
 from apps.chains.engine.planning.room import cores_of
 from apps.chains.engine.planning.routes import plan_routes, split_by
 from apps.chains.formats.definition import Definition
+from apps.chains.formats.device_spec import NFS_MAX, PATHS_MAX
 from apps.chains.mapping import planned_routes, rule_of
 from apps.chains.selectors.attachments import server_statuses
 from apps.chains.selectors.devices import attachment_errors

@@ -11,8 +11,8 @@ import pytest
 
 from apps.chains.agent.hosts.programs.live import merge_live
 from apps.chains.agent.hosts.programs.third_party import PROGRAMS, Nftables
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.fields import Field
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.linux.commands import find_program, run_command
 from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support.foreign import missing_tool

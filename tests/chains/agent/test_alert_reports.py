@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import pytest
 
 from apps.chains.agent.hosts.alerts import SUMMARY_AFTER_S
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.alerts import SIGNATURE_BURST, SIGNATURE_EVERY_S
 from apps.chains.engine.packets.protocols import UDP
+from apps.chains.formats.device_spec import NfSpec
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.engine.nfs.making import packet
 from tests.support.slots import SlotBench

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
 from apps.chains.agent.classifier.matching import PathFlow, Rules, try_switch
 from apps.chains.agent.shared.runs import Device
-from apps.chains.agent.shared.specs import parse_server_spec
 from apps.chains.engine.fields import Field
 from apps.chains.engine.hybrid import Nf, Series
 from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, FlowMatch, read_match
@@ -21,6 +20,7 @@ from apps.chains.engine.packets.protocols import ICMPV6
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import Shim, ShimFlag, shim_encode
+from apps.chains.formats.device_spec import parse_server_spec
 from tests.chains.engine.nfs.making import error_about, packet
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from apps.chains.agent.server.installed_types import TypeScanner
-from apps.chains.agent.shared.specs import NfSpec
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.linux.commands import find_program
 from nfvportal.linux.confinement import confinement_gaps
 from nfvportal.linux.confinement.private import keep_private

@@ -7,8 +7,8 @@ import pytest
 
 from apps.chains.agent.forwarder import check_nf
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check, is_foreign
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.foreign import FOREIGN
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.lib.errors import InvalidInputError
 from tests.chains.agent.foreign_bed import OPEN, with_tool
 from tests.nfvportal.agent.in_namespace import in_namespace

@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.chains.agent.shared.specs import Stepped, parse_classifier_spec, parse_server_spec
+from apps.chains.formats.device_spec import Stepped, parse_classifier_spec, parse_server_spec
 from nfvportal.lib.errors import InvalidInputError
 
 CLASSIFIER = {"fabric": "fabric", "ingress": "in", "egress": "out"}

@@ -4,7 +4,7 @@ import pytest
 
 from apps.chains.agent.hosts.packages import stores
 from apps.chains.agent.hosts.packages.store_folders import assign_folders
-from apps.chains.agent.shared.specs import NfSpec
+from apps.chains.formats.device_spec import NfSpec
 from apps.cluster.models import DeploymentClient
 from apps.cluster.stores import nf_connection
 from nfvportal.sdk import Store, StoreAccessError

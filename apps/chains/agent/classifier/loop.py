@@ -22,11 +22,11 @@ from apps.chains.agent.classifier.offload.flows import FlowOffload
 from apps.chains.agent.fast.exits import TRACED
 from apps.chains.agent.shared.reports import OverflowShares, percentile
 from apps.chains.agent.shared.runs import Device, Emit
-from apps.chains.agent.shared.specs import PlaneSpec, Trace
 from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES
 from apps.chains.engine.streams.siblings import SiblingRoutes
+from apps.chains.formats.device_spec import PlaneSpec, Trace
 from nfvportal.linux.descriptors import readable
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket

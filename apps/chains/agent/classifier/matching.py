@@ -21,7 +21,7 @@ from apps.chains.engine.streams.siblings import SiblingRoutes
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
 
 if TYPE_CHECKING:
-    from apps.chains.agent.shared.specs import SplitSpec
+    from apps.chains.formats.device_spec import SplitSpec
 
 # Where packets of a path come in: they leave by the other side.
 INGRESS, EGRESS = 0, 1

@@ -56,7 +56,6 @@ from apps.chains.agent.hosts.alerts import AlertReports
 from apps.chains.agent.hosts.confinement import BUILT_IN
 from apps.chains.agent.hosts.confining import confine
 from apps.chains.agent.shared.runs import Emit
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.agent.shared.worker_process import exit_reason, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.nfs.ids import SignatureDetector
@@ -64,6 +63,7 @@ from apps.chains.engine.nfs.network_function import BaseFunction, state_digest, 
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.plane.merging import undeclared_writes
 from apps.chains.engine.plane.shim import PIECE_SEGMENTS_MAX, reply_encode
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.linux.confinement import cgroup
 from nfvportal.plane.frame_ring import HELD_MAX, PACKET_MAX
 from nfvportal.plane.journal import undo

@@ -12,7 +12,7 @@ from apps.chains.agent.hosts.programs.installed import manifest_named
 from apps.chains.agent.hosts.programs.live import merge_live
 from apps.chains.agent.hosts.programs.workspace import PROGRAMS, RULE_SETS, directory_name, rule_set_path
 from apps.chains.agent.server.versions import remove_unused, with_versions
-from apps.chains.agent.shared.specs import NfSpec, parse_server_spec
+from apps.chains.formats.device_spec import NfSpec, parse_server_spec
 from nfvportal.agent.files import read_json, replace_bytes, replace_json
 from nfvportal.agent.role import DownloadingContext, RoleContext
 from nfvportal.lib.errors import InvalidInputError

@@ -34,10 +34,10 @@ from apps.chains.agent.hosts.programs.third_party import is_foreign
 from apps.chains.agent.hosts.reassembly.program_host import ProgramStreamHost
 from apps.chains.agent.hosts.reassembly.python_host import PackageStreamHost, StreamHost
 from apps.chains.agent.shared.runs import Device, Emit, PathRun, trace_hop
-from apps.chains.agent.shared.specs import NFS_MAX, NfSpec
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.plane.merging import Conflict
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind
+from apps.chains.formats.device_spec import NFS_MAX, NfSpec
 from nfvportal.plane.frame_ring import frame_copy, give_back, left_off, receive
 from nfvportal.plane.packet_socket import PacketSocket
 from nfvportal.plane.shared_memory import SharedMemory

@@ -17,8 +17,8 @@ from apps.chains.agent.server.files import ServerFiles
 from apps.chains.agent.server.health import nf_health
 from apps.chains.agent.server.installed_types import TypeScanner
 from apps.chains.agent.shared.forwarder_role import PlaneRole
-from apps.chains.agent.shared.specs import NfSpec, differs_only_in_views, parse_server_spec
 from apps.chains.engine.nfs.registry import MAKERS
+from apps.chains.formats.device_spec import NfSpec, differs_only_in_views, parse_server_spec
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import at_normal_priority

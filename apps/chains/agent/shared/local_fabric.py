@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from apps.chains.agent.shared.specs import FABRIC_MTU, MAC_ADDRESS
+from apps.chains.formats.device_spec import FABRIC_MTU, MAC_ADDRESS
 from nfvportal.inputs.config_text import interface_of
 from nfvportal.lib.checks import object_of
 from nfvportal.lib.errors import InvalidInputError

@@ -5,8 +5,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
-from apps.chains.agent.shared.specs import PathSpec
 from apps.chains.engine.plane.operators import Operator
+from apps.chains.formats.device_spec import PathSpec
 
 Emit = Callable[[str, dict[str, object]], None]
 

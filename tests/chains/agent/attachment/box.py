@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any
 
 from apps.chains.agent.shared.local_fabric import VETH_MTU
-from apps.chains.agent.shared.specs import SPLIT_BY
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.plane.addresses import addresses_to_json
@@ -23,6 +22,7 @@ from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.engine.streams.profile import reassembly_to_json
+from apps.chains.formats.device_spec import SPLIT_BY
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
 from tests.chains.agent.test_plane_in_lab import in_sequence

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
 from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow, Rules
 from apps.chains.agent.shared.runs import Device, PathRun
-from apps.chains.agent.shared.specs import SPLIT_BY, parse_server_spec
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, read_match
 from apps.chains.engine.nfs.settings import Settings
@@ -18,6 +17,7 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_AT, Shim, ShimFlag, shim_encode
+from apps.chains.formats.device_spec import SPLIT_BY, parse_server_spec
 from tests.chains.engine.nf_cases import MIX, matches, tunnel_frames
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run

@@ -11,11 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from apps.chains.agent.fast.functions import COMPILED
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficSource
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.rule_table import FEW_RULES
 from tests.chains.engine.nf_cases import MIX, PARAMS, matches, timed_frames, tunnel_frames
 from tests.chains.engine.nfs.making import answer_to, error_about

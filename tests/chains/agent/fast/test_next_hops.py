@@ -8,12 +8,12 @@ from apps.chains.agent.classifier.fast.next_hops import own_mac
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
 from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow
 from apps.chains.agent.shared.runs import Device
-from apps.chains.agent.shared.specs import parse_server_spec
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import Shim, shim_encode
+from apps.chains.formats.device_spec import parse_server_spec
 from tests.chains.agent.fast.test_classifier import ROW
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run

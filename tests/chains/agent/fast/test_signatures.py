@@ -6,11 +6,11 @@ import random
 import pytest
 
 from apps.chains.agent.fast.signatures import SignatureIndex, may_occur
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.network_function import state_digest
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
+from apps.chains.formats.device_spec import NfSpec
 from tests.chains.agent.test_foreign import FRAMES
 from tests.support.examples import examples
 from tests.support.slots import SlotBench

@@ -6,8 +6,8 @@ from collections import deque
 
 from apps.chains.agent.classifier.fast.parking import FRAME, QUEUE_BYTES, oldest, park, room_for, unpark
 from apps.chains.agent.fast.exits import HEADER_ONLY, STAND_IN
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.shared_memory import SharedMemory
 from tests.support.slots import SlotBench

@@ -13,10 +13,10 @@ from apps.chains.agent.hosts.base import Instance
 from apps.chains.agent.hosts.packages.host import PackageHost
 from apps.chains.agent.hosts.packages.views import VIEWS_MAX
 from apps.chains.agent.hosts.reassembly.python_host import PackageStreamHost
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.capture_file import read_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
+from apps.chains.formats.device_spec import NfSpec
 from tests.chains.agent.programs.test_releases import passes_probe
 from tests.chains.agent.programs.traffic import Connection
 from tests.package.installation import CHECKOUT

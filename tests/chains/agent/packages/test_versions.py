@@ -11,8 +11,8 @@ from apps.chains.agent.hosts.programs.installed import device_manifests, manifes
 from apps.chains.agent.server.health import nf_health
 from apps.chains.agent.server.installed_types import InstalledType
 from apps.chains.agent.server.versions import remove_unused, with_versions
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.packages.loading import action_profile
+from apps.chains.formats.device_spec import NfSpec
 from apps.chains.formats.plan_json import profile_to_json
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk.nf import Profile

@@ -16,7 +16,7 @@ from apps.chains.agent.hosts.programs import supervisor
 from apps.chains.agent.hosts.programs.installed import device_manifests, is_installed, manifest_errors
 from apps.chains.agent.hosts.programs.live import merge_live
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check
-from apps.chains.agent.shared.specs import NfSpec
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.descriptors import readable
 from tests.chains.agent.foreign_bed import Bed, with_tool

@@ -13,8 +13,8 @@ from apps.chains.agent.hosts.programs.namespace import Space
 from apps.chains.agent.hosts.programs.process import ProgramProcess
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check
 from apps.chains.agent.hosts.programs.verdicts import VerdictError, Verdicts
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.programs.library import shipped_manifests
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.confinement.private import keep_private

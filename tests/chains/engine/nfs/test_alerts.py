@@ -3,13 +3,13 @@
 import pytest
 
 from apps.chains.agent.hosts.alerts import SUMMARY_AFTER_S
-from apps.chains.agent.shared.specs import NFS_MAX
 from apps.chains.engine.nfs import alerts
 from apps.chains.engine.nfs.alerts import AlertLimiter, alert_fields
 from apps.chains.engine.nfs.ids import SignatureDetector
 from apps.chains.engine.nfs.network_function import ALERTS_MAX
 from apps.chains.engine.packets.packet import Packet
 from apps.chains.engine.packets.protocols import UDP
+from apps.chains.formats.device_spec import NFS_MAX
 from nfvportal.southbound.quota import EVENTS_PER_S
 from tests.chains.engine.nfs.making import icmp, packet
 

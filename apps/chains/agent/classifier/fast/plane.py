@@ -65,7 +65,7 @@ from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.waiting import Waiter
 
 if TYPE_CHECKING:
-    from apps.chains.agent.shared.specs import Stepped
+    from apps.chains.formats.device_spec import Stepped
 
 _FORK_BYTES: Final = 16_384
 

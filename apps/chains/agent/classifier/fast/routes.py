@@ -40,7 +40,7 @@ from nfvportal.plane.rule_table import rule_value
 from nfvportal.plane.shared_memory import SharedMemory
 
 if TYPE_CHECKING:
-    from apps.chains.agent.shared.specs import Stepped
+    from apps.chains.formats.device_spec import Stepped
 
 # A record: what holds now; what was counted since the last look; how long packets took; which function dropped them.
 NEXT_ID, LAST_ID, IS_OPEN, START_US, STEP_US = range(0, 40, 8)

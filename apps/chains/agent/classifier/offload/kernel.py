@@ -14,9 +14,9 @@ from apps.chains.agent.classifier.fast.handover import FLOWS_MAX
 from apps.chains.agent.classifier.fast.kernel_entries import ACTION, ENTRY_BYTES, FIRST_LEASE
 from apps.chains.agent.classifier.offload import programs
 from apps.chains.agent.classifier.offload.segmenter import Segmenter
-from apps.chains.agent.shared.specs import PATHS_MAX
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.operators import ROUTES_MAX
+from apps.chains.formats.device_spec import PATHS_MAX
 from nfvportal.linux import bpf, bpf_ingress
 from nfvportal.plane.packet_socket import PacketSocket
 

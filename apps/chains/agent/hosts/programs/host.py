@@ -37,8 +37,8 @@ from apps.chains.agent.hosts.programs.supervisor import Supervisor
 from apps.chains.agent.hosts.programs.third_party import PROGRAMS, Figures, Program
 from apps.chains.agent.hosts.programs.workspace import Workspace
 from apps.chains.agent.shared.runs import Emit
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.plane.bulk import releases_flows
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.linux.realtime import PRECEDENCE
 from nfvportal.plane.fifo_identity import (
     INSIDE_MAX,

@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Any
 
 from apps.chains.agent.hosts.programs.installed import manifest_named
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.registry import MAKERS
+from apps.chains.formats.device_spec import NfSpec
 
 
 def merge_live(nfs: Iterable[NfSpec]) -> list[NfSpec]:

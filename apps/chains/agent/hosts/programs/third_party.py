@@ -10,10 +10,10 @@ from typing import Any, Final, Protocol
 from apps.chains.agent.hosts.confinement import NFTABLES
 from apps.chains.agent.hosts.programs.installed import manifest_named
 from apps.chains.agent.hosts.programs.launch import require_programs, validate
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.nfs.foreign import foreign_check, nftables_ruleset
 from apps.chains.engine.nfs.nft_rules import counters_of, ruleset_check
 from apps.chains.engine.programs.manifest import Manifest
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import (
     CommandError,

@@ -14,8 +14,8 @@ from typing import Any, Final, NamedTuple
 from apps.chains.agent.hosts.programs.launch import write_atomically
 from apps.chains.agent.hosts.programs.live import params_digest
 from apps.chains.agent.hosts.programs.rule_files import FOLDER_PREFIX, RuleRequest, prepare_rules
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.programs.manifest import Manifest
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.lib.errors import InvalidInputError
 
 # In the server's state folder.

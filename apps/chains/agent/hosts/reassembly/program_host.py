@@ -28,9 +28,9 @@ from apps.chains.agent.hosts.programs.namespace import FRAME_MIN, Space
 from apps.chains.agent.hosts.programs.verdicts import VerdictError, Verdicts
 from apps.chains.agent.hosts.reassembly.stage import StreamStage
 from apps.chains.agent.shared.runs import Emit
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.streams.batches import take_batch
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.packet_socket import FRAME_MAX
 
 BATCH: Final = 128

@@ -9,8 +9,8 @@ from apps.chains.agent.hosts.base import FunctionHost
 from apps.chains.agent.hosts.packages.host import PackageHost
 from apps.chains.agent.hosts.reassembly.stage import StreamStage
 from apps.chains.agent.shared.runs import Emit
-from apps.chains.agent.shared.specs import NfSpec
 from apps.chains.engine.packets.packet import Packet, parse
+from apps.chains.formats.device_spec import NfSpec
 
 
 class StreamHost(FunctionHost):
