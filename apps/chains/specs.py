@@ -19,15 +19,26 @@ from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.registry import MAKERS, may_reply
 from apps.chains.engine.nfs.shipped import shipped_types
-from apps.chains.engine.plane.addresses import addresses_to_json
+from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
-from apps.chains.engine.plane.operators import OperatorKind, OperatorTable, operator_table_to_json
+from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.engine.plane.return_path import Running, replies_to, return_number, return_table
 from apps.chains.engine.plane.steering import groups_of, switch_groups
 from apps.chains.engine.planning.routes import split_by
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.streams.profile import reassembly_to_json
+from apps.chains.formats.device_spec import (
+    ClassifierSpec,
+    LocalFabricSpec,
+    NfSpec,
+    PathSpec,
+    RuleSpec,
+    ServerSpec,
+    SplitSpec,
+    Trace,
+    mac_of,
+)
 from apps.chains.formats.plan_json import profile_to_json
 from apps.chains.mapping import FABRIC as FABRIC
 from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
@@ -35,6 +46,7 @@ from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deploymen
 from apps.chains.rule_specs import RuleParameters
 from apps.chains.store_specs import store_views
 from nfvportal.desired import Spec, Words
+from nfvportal.inputs.records import write_record
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.selectors import links_of
 from nfvportal.inventory.standby import active_ids
@@ -103,7 +115,7 @@ class Installed:
     table: OperatorTable
     names: tuple[str, ...]
     nfs: tuple[dict[str, Any], ...]
-    split: Mapping[str, Any]
+    split: SplitSpec | None
     replies: tuple[dict[str, Any], ...] = ()
 
     def name_of(self, server: Device) -> str:
@@ -139,39 +151,37 @@ def classifier_spec(device: Device) -> dict[str, Any]:
         key=lambda row: rule_of(row.chain, row.deployment.plan).rank,
     )
     point = attachment_of(principal)
-    spec: dict[str, Any] = {
+    addresses = tuple(one for row in active for one in addresses_of(row.path, row.nfs))
+    if addresses and device != principal and not can_stand_by(device):  # both would answer ARP requests
+        raise InvalidInputError("", f"update the agent of {device.name} to use a NAT or load balancer there")
+    traced = next((row.chain for row in active if row.chain.trace_nonce), None)
+    spec = ClassifierSpec(
         **_fabric_spec(device, CLASSIFIER_ROLE),
         **_attachment_spec(point, device),
-        "rules": [
+        rules=tuple(
             _rule_spec(row, rule_of(row.chain, row.deployment.plan).match)
             for row in active
             if not row.replies
-        ],
-        "return_rules": [_rule_spec(row, match) for row in active for match in row.replies],
-        "paths": [
-            _path_spec(row, fabric, device)
-            | bulk_to_json(row.table, row.nfs, offloads_flows=point.offloads_flows)
-            for row in rows
-        ],
-        "active": {str(row.path): row.deployment.epoch for row in active},
-    }
-    if addresses := [one for row in active for one in addresses_to_json(row.path, row.nfs)]:
-        spec["addresses"] = addresses
-        if device != principal and not can_stand_by(device):  # both machines would answer ARP requests
-            raise InvalidInputError(
-                "", f"update the agent of {device.name} to use a NAT or load balancer there"
+        ),
+        return_rules=tuple(_rule_spec(row, match) for row in active for match in row.replies),
+        paths=tuple(
+            replace(
+                _path_spec(row, fabric, device),
+                **bulk_to_json(row.table, row.nfs, offloads_flows=point.offloads_flows),
             )
-    if point.mode == AttachmentMode.ROUTED and Device.objects.filter(standby_for=principal).exists():
-        spec["has_standby"] = True
-    traced = [row for row in active if row.chain.trace_nonce]
-    if traced:
-        spec["trace"] = {"path": traced[0].chain.path, "count": 1, "nonce": traced[0].chain.trace_nonce}
-    return spec
+            for row in rows
+        ),
+        active={row.path: row.deployment.epoch for row in active},
+        addresses=addresses,
+        has_standby=point.mode == AttachmentMode.ROUTED
+        and Device.objects.filter(standby_for=principal).exists(),
+        trace=Trace(traced.path or 0, traced.trace_nonce) if traced else None,
+    )
+    return write_record(spec)
 
 
-def _rule_spec(row: Installed, match: Mapping[str, Any]) -> dict[str, Any]:
-    stacked = {"is_stacked": True} if rule_of(row.chain, row.deployment.plan).is_stacked else {}
-    return {"path": row.path, "match": match, **stacked}
+def _rule_spec(row: Installed, match: Mapping[str, Any]) -> RuleSpec:
+    return RuleSpec(row.path, match, rule_of(row.chain, row.deployment.plan).is_stacked)
 
 
 def can_stack(classifier: Device) -> bool:
@@ -203,7 +213,7 @@ def _attachment_spec(point: AttachmentPoint, device: Device) -> dict[str, Any]:
     if others := coverage_of(point).interfaces[1:]:
         if device.is_agent_older(OTHER_INTERFACES_SINCE):
             raise InvalidInputError("", f"update the agent of {device.name} to inspect several networks")
-        options["other_ingress"] = others
+        options["other_ingress"] = tuple(others)
     return spec | options if point.pk else spec
 
 
@@ -213,8 +223,8 @@ def _fabric_spec(device: Device, role: str) -> dict[str, Any]:
         return {"fabric": FABRIC}
     parent = FABRIC if device.principal(role).interfaces.filter(name=FABRIC).exists() else ""
     names = {each: f"nfv-{each.rpartition('.')[2]}" for each in (CLASSIFIER_ROLE, SERVER_ROLE)}
-    ends = {name: _virtual_mac(device.name, each) for each, name in names.items()}
-    return {"fabric": names[role], "local_fabric": {"parent": parent, "ends": ends}}
+    ends = {name: mac_of(name, _virtual_mac(device.name, each)) for each, name in names.items()}
+    return {"fabric": names[role], "local_fabric": LocalFabricSpec(ends, parent)}
 
 
 def _virtual_mac(device: str, role: str) -> str:
@@ -243,39 +253,34 @@ def server_spec(device: Device) -> dict[str, Any]:
     """
     rows = _installed_on_server(device)
     fabric = _fabric(rows)
-    processes: dict[tuple[str, str, str], dict[str, Any]] = {}
+    processes: dict[tuple[str, str, str], NfSpec] = {}
     rules = RuleParameters("" if takes_rule_sets(device) else device.name)
     for row in rows:
         name = row.name_of(device)
         for operator in row.table.operators:
-            if operator.kind == OperatorKind.NF and operator.server == name:
-                assert operator.nf_index is not None
+            if operator.nf_index is not None and operator.server == name:
                 nf = _nf_spec(row, operator.nf_index, operator.route)
-                if nf["type"] not in MAKERS:
-                    nf["params"] = rules.of(row.chain, nf["type"], nf["params"])
-                key = (
-                    nf["instance"],
-                    nf["type"],
-                    json.dumps([nf["params"], nf.get("reassembly")], sort_keys=True),
-                )
-                indexes = {
-                    **(processes[key]["indexes"] if key in processes else {}),
-                    str(row.deployment.epoch): operator.nf_index,
-                }
-                processes[key] = {**processes.get(key, {}), **nf, "indexes": indexes}
-    return {
+                if nf.type not in MAKERS:
+                    nf = replace(nf, params=rules.of(row.chain, nf.type, nf.params))
+                key = nf.instance, nf.type, json.dumps([nf.params, nf.reassembly], sort_keys=True)
+                if known := processes.get(key):
+                    indexes = {**known.indexes, **nf.indexes}
+                    nf = replace(nf, indexes=indexes, return_path=nf.return_path or known.return_path)
+                processes[key] = nf
+    spec = ServerSpec(
         **_fabric_spec(device, SERVER_ROLE),
-        "paths": [_path_spec(row, fabric, device) for row in rows],
-        "nfs": [processes[key] for key in sorted(processes)],
-        **_views_spec(
-            device.principal(SERVER_ROLE), [nf for nf in processes.values() if nf.get("is_plugin")]
+        paths=tuple(_path_spec(row, fabric, device) for row in rows),
+        nfs=tuple(processes[key] for key in sorted(processes)),
+        views=_views(
+            device.principal(SERVER_ROLE), [write_record(nf) for nf in processes.values() if nf.is_plugin]
         ),
-        "has_trials": (not is_demo() and SERVER_ROLE not in device.inherited_roles)
+        has_trials=(not is_demo() and SERVER_ROLE not in device.inherited_roles)
         or device.name == DEMO_TRIAL_SERVER,
-    }
+    )
+    return write_record(spec)
 
 
-def _views_spec(device: Device, nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+def _views(device: Device, nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
     """Return the results of these NFs' views, see ``services/nf_views.py``, and the credentials of their stores."""
     instances = {nf["instance"] for nf in nfs}
     stored = (
@@ -286,7 +291,7 @@ def _views_spec(device: Device, nfs: Sequence[Mapping[str, Any]]) -> dict[str, A
     views = {instance: rows for instance, rows in (stored or {}).items() if instance in instances}
     for instance, rows in store_views(nfs).items():
         views[instance] = views.get(instance, {}) | rows
-    return {"views": views} if views else {}
+    return views or None
 
 
 def server_words(device: Device, spec: Spec | None) -> Words:
@@ -386,16 +391,14 @@ def _nf_settings(nf: NfInstance, implementation: str) -> dict[str, Any]:
     return settings
 
 
-def _split(plan: Plan, chain: EngineChain) -> dict[str, Any]:
+def _split(plan: Plan, chain: EngineChain) -> SplitSpec | None:
     """Return how the classifier spreads connections; it remembers them on a single route too, for when more follow."""
-    split = plan.content.get("split") or {"buckets": [0], "by": list(split_by(chain))}
+    split = plan.content.get("split") or {"buckets": [0], "by": split_by(chain)}
     is_remembered = any(nf.profile.remembers for nf in chain.nfs)
     if not plan.content.get("split") and not (is_remembered and split["by"]):
-        return {}
-    siblings = {"keeps_siblings": True} if any(nf.is_mptcp_aware for nf in chain.nfs) else {}
-    return {
-        "split": {"buckets": split["buckets"], "by": split["by"], "is_remembered": is_remembered, **siblings}
-    }
+        return None
+    keeps_siblings = any(nf.is_mptcp_aware for nf in chain.nfs)
+    return SplitSpec(tuple(split["buckets"]), tuple(split["by"]), is_remembered, keeps_siblings)
 
 
 def _fabric(rows: Sequence[Installed]) -> Fabric:
@@ -418,16 +421,15 @@ def _ports(switch_id: int) -> dict[int, str]:
     return {end.device_id: port.name for port, end in ends if end.name == FABRIC}
 
 
-def _nf_spec(row: Installed, index: int, route: int) -> dict[str, Any]:
-    back = {"return_path": row.path} if row.replies else {}
-    number, place = (f".{route + 1}", {"route": route}) if route else ("", {})
-    return {
-        "instance": f"{row.chain.name}/{row.names[index]}{number}",
-        **row.nfs[index],
-        "path": row.chain.path,
-        **back,
-        **place,
-    }
+def _nf_spec(row: Installed, index: int, route: int) -> NfSpec:
+    return NfSpec(
+        f"{row.chain.name}/{row.names[index]}{f'.{route + 1}' if route else ''}",
+        path=row.chain.path or 0,
+        indexes={row.deployment.epoch: index},
+        return_path=row.path if row.replies else 0,
+        route=route,
+        **{name: value for name, value in row.nfs[index].items() if name != "may_reply"},
+    )
 
 
 def writes_checked(profile: ActionProfile) -> list[str]:
@@ -436,7 +438,7 @@ def writes_checked(profile: ActionProfile) -> list[str]:
     return [field.value for field in Field if field in may]
 
 
-def _path_spec(row: Installed, fabric: Fabric, device: Device) -> dict[str, Any]:
+def _path_spec(row: Installed, fabric: Fabric, device: Device) -> PathSpec:
     """Return one epoch of one path for a device, with the addresses of everybody who takes part."""
     if any("reassembly" in nf for nf in row.nfs) and device.is_agent_older(REASSEMBLY_SINCE):
         raise InvalidInputError("", f"update the agent of {device.name} to use an MPTCP-aware NF")
@@ -446,24 +448,22 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> dict[str, Any]
             "", f"update the agent of {device.name}: the NF {repliers[0]} replies to senders"
         )
     names = _names(row, device)
-    table = operator_table_to_json(row.table)
     macs = {names[name]: fabric.mac_of(name, pk) for name, pk in row.deployment.device_ids.items()}
     groups = groups_of(row.table, row.path, row.deployment.epoch) if fabric.replicates(row.deployment) else ()
-    return {
-        "path": row.path,
-        **({"is_return": True} if row.replies else {}),
-        **({"may_reply": True} if repliers else {}),
-        "epoch": row.deployment.epoch,
-        "chain": row.chain.name,
-        **row.split,
-        "operators": [{**one, "server": names[one["server"]]} for one in table["operators"]],
-        "first": table["first"],
-        "peers": {name: mac for name, mac in sorted(macs.items()) if mac},
-        "groups": {str(group.operator): group.mac for group in groups},
-        "timeout_us": TIMEOUT_US,
-        "is_checked": True,
-        "keeps_awake": row.deployment.plan.content.get("keeps_awake", False),
-    }
+    return PathSpec(
+        path=row.path,
+        epoch=row.deployment.epoch,
+        chain=row.chain.name,
+        first=row.table.first,
+        operators=tuple(replace(one, server=names[one.server]) for one in row.table.operators),
+        peers={name: mac_of(f"peers.{name}", mac) for name, mac in sorted(macs.items()) if mac},
+        groups={group.operator: mac_of("groups", group.mac) for group in groups},
+        timeout_us=TIMEOUT_US,
+        is_return=bool(row.replies),
+        split=row.split,
+        keeps_awake=row.deployment.plan.content.get("keeps_awake", False),
+        may_reply=bool(repliers),
+    )
 
 
 def _names(row: Installed, device: Device) -> dict[str, str]:

@@ -9,12 +9,13 @@ import contextlib
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import MISSING, fields, is_dataclass
+from enum import StrEnum
 from functools import cache, partial
 from ipaddress import ip_address, ip_network
 from typing import Any, Final, NamedTuple, TypeVar, get_type_hints
 
 from nfvportal.inputs.config_text import name_of
-from nfvportal.lib.checks import choice_of, list_of, number_of, object_of, whole_of
+from nfvportal.lib.checks import choice_of, list_of, number_of, object_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 
 T = TypeVar("T")
@@ -73,10 +74,10 @@ def write_record(record: object) -> dict[str, Any]:
 def _written(value: Any) -> Any:
     if isinstance(value, str | int | float | None):
         return value
-    if isinstance(value, tuple | list):
-        return list(map(_written, value))
     if hasattr(value, "to_json"):
         return value.to_json()
+    if isinstance(value, tuple | list):
+        return list(map(_written, value))
     if is_dataclass(value):
         return write_record(value)
     if isinstance(value, Mapping):
@@ -89,7 +90,8 @@ def _read_fields(kind: Any) -> tuple[_Field, ...]:
     for field in fields(kind):
         read, *options = hints[field.name].__metadata__
         key = next((each.name for each in options if isinstance(each, Key)), field.name)
-        found.append(_Field(field.name, key, read, field.default, OMIT in options))
+        default = field.default if field.default_factory is MISSING else field.default_factory()
+        found.append(_Field(field.name, key, read, default, OMIT in options))
     return tuple(found)
 
 
@@ -106,6 +108,29 @@ def items(read: Reader, least: int, most: int, collect: Callable[[Iterable[Any]]
     return lambda path, value: collect(
         read(f"{path}[{at}]", item) for at, item in enumerate(list_of(path, value, least, most))
     )
+
+
+def table(read_key: Reader, read: Reader) -> Reader:
+    """Return the reader of an object whose keys are data."""
+    return lambda path, value: {
+        read_key(f"{path}.{key}", key): read(f"{path}.{key}", item)
+        for key, item in object_of(path, value).items()
+    }
+
+
+def optional(read: Reader, default: object = None) -> Reader:
+    """Return a reader that also accepts ``null``."""
+    return lambda path, value: default if value is None else read(path, value)
+
+
+def text(most: int, least: int = 0) -> Reader:
+    """Return the reader of any text."""
+    return lambda path, value: text_of(path, value, most, least)
+
+
+def member(kind: type[StrEnum]) -> Reader:
+    """Return the reader of an enumeration's member."""
+    return lambda path, value: kind(choice_of(path, value, kind))
 
 
 def whole(low: int, high: int) -> Reader:

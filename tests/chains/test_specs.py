@@ -81,10 +81,10 @@ def test_replies_meet_the_same_instances_in_reverse_order_unless_the_chain_is_on
 @pytest.mark.django_db
 def test_connections_of_one_instance_are_known_when_a_second_comes(fabric: Devices) -> None:
     row = deployed(runnable(types=("monitor", "firewall")))
-    alone, (first,) = parse_classifier_spec(classifier()).paths[0].split, planned_routes(row.plan)
+    alone, (first,) = parse_classifier_spec(classifier()).paths[0], planned_routes(row.plan)
     definition = {**definition_of(row.chain), "instances": 2}
     row = deployed(chain_update(name=row.chain.name, definition=definition, actor=None))
-    later = max(parse_classifier_spec(classifier()).paths, key=lambda path: path.epoch).split
+    later = max(parse_classifier_spec(classifier()).paths, key=lambda path: path.epoch)
     assert planned_routes(row.plan)[0][0] == first[0], "the first instance stays where it is"
     flow, frames = (
         PathFlow(),

@@ -53,7 +53,7 @@ def test_only_the_flag_decides_whether_the_sites_chain_is_skipped(box, admin_cli
     assert places()[0]["warnings"] == []
     row = managed_live()
     assert (flags(), relation()) == ([[True, None, None], [True, None]], (["site"], []))
-    assert len(parse_classifier_spec(classifier_spec()).stacked) == 2
+    assert [rule.is_stacked for rule in parse_classifier_spec(classifier_spec()).rules].count(True) == 1
     assert overlaps_of(row.plan) == []
     assert "runs after the site's chain" in admin_client.get("/chains/c1/").text
 

@@ -31,8 +31,9 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.plane.shim import ETHER_TYPE, PROTOCOL_VERSION, Malformed, shim_decode
 from apps.chains.formats.device_spec import (
     FABRIC_MTU,
+    ClassifierSpec,
     NfSpec,
-    PlaneSpec,
+    ServerSpec,
     differs_only_in_views,
     parse_classifier_spec,
     parse_server_spec,
@@ -192,18 +193,18 @@ class Forwarder:
                 self._applied = raw
                 return
         spec = parse_server_spec(raw) if self._classifier is None else parse_classifier_spec(raw)
-        for nf in spec.nfs:
+        for nf in spec.nfs if isinstance(spec, ServerSpec) else ():
             check_nf(nf)
         if self._classifier is not None:
             self._classifier.offload.revoke()
         self._open_fabric(spec.fabric)
         self._device.install(spec.paths)
-        if self._classifier is not None:
+        if self._classifier is not None and isinstance(spec, ClassifierSpec):
             for opened, closed in self._classifier.apply(spec):
                 if closed >= 0:
                     self._unwatch(closed)
                 self._watch(opened.fileno(), self._classifier.reader(opened))
-        if self._server is not None:
+        if self._server is not None and isinstance(spec, ServerSpec):
             self._apply_server(self._server, spec)
         self._applied = raw
         self._greet()
@@ -215,7 +216,7 @@ class Forwarder:
             with contextlib.suppress(InvalidInputError, OSError):  # still missing; the portal sees the losses
                 self._apply(self._applied)
 
-    def _apply_server(self, server: ServerPlane, spec: PlaneSpec) -> None:
+    def _apply_server(self, server: ServerPlane, spec: ServerSpec) -> None:
         """Run a server's network functions; ask each once per nonce what its state is."""
         server.apply(spec.nfs)
         pids = {host.name: host.pid for host in self._hosts()}
@@ -223,10 +224,11 @@ class Forwarder:
             self._unwatch_host(name)
         for host in self._hosts():
             self._watch_host(host)
-        if spec.state_nonce and spec.state_nonce != self._state_nonce:
+        nonce = spec.state.nonce if spec.state else ""
+        if nonce and nonce != self._state_nonce:
             for instance in server.instances.values():
-                instance.ask_state(spec.state_nonce)
-        self._state_nonce = spec.state_nonce
+                instance.ask_state(nonce)
+        self._state_nonce = nonce
 
     def _open_fabric(self, interface: str) -> None:
         if self._fabric is not None and self._fabric.interface == interface and self._fabric.is_current:

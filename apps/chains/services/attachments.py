@@ -7,10 +7,9 @@ from typing import Any, Final
 from django.db import transaction
 from django.db.models import Q
 
-from apps.chains.agent.classifier.attachment.spec import OTHER_INTERFACES_MAX
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import prefix_parse
-from apps.chains.formats.device_spec import MAC_ADDRESS
+from apps.chains.formats.device_spec import MAC_ADDRESS, OTHER_INTERFACES_MAX
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, FailurePolicy
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
 from apps.chains.standby import peers_mark

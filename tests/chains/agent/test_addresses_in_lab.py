@@ -11,7 +11,7 @@ import pytest
 from apps.chains.agent.classifier.fast.next_hops import own_mac
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
-from apps.chains.engine.plane.addresses import addresses_to_json
+from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.shim import HEADER_BYTES
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
@@ -51,10 +51,10 @@ def install(lab: Rack, *chains: Chain, root: Node | None = None) -> None:
     """Make these chains, at most one, the active ones, with the addresses that the portal would list."""
     runs = [Run(chain, root or in_sequence(chain, ONE), has_replies=True) for chain in chains]
     addresses = [
-        row
+        row.to_json()
         for run in runs
         for path in run.path_specs()
-        for row in addresses_to_json(
+        for row in addresses_of(
             path["path"], [{"type": nf.type, "params": nf.params} for nf in run.chain.nfs]
         )
     ]

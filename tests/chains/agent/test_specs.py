@@ -9,8 +9,8 @@ CLASSIFIER = {"fabric": "fabric", "ingress": "in", "egress": "out"}
 
 
 def test_a_question_for_states_and_stepped_times() -> None:
-    assert parse_server_spec({"fabric": "fabric"}).state_nonce == ""
-    assert parse_server_spec({"fabric": "fabric", "state": {"nonce": "n1"}}).state_nonce == "n1"
+    assert parse_server_spec({"fabric": "fabric"}).state is None
+    assert parse_server_spec({"fabric": "fabric", "state": {"nonce": "n1"}}).state.nonce == "n1"
     assert parse_classifier_spec(CLASSIFIER).stepped is None
     stepped = {"start_us": 1_000_000, "step_us": 50}
     assert parse_classifier_spec({**CLASSIFIER, "stepped": stepped}).stepped == Stepped(1_000_000, 50)

@@ -26,7 +26,7 @@ from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES
 from apps.chains.engine.streams.siblings import SiblingRoutes
-from apps.chains.formats.device_spec import PlaneSpec, Trace
+from apps.chains.formats.device_spec import ClassifierSpec, Trace
 from nfvportal.linux.descriptors import readable
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket
@@ -55,7 +55,7 @@ class ClassifierLoop:
         self._known: dict[int, SharedFlowTable[int]] = {}
         self._siblings: dict[int, SiblingRoutes] = {}
         # By side, then by layer.
-        self._rules = self._next_rules = (layers_of((), (), INGRESS), layers_of((), (), EGRESS))
+        self._rules = self._next_rules = layers_of((), INGRESS), layers_of((), EGRESS)
         self._sides: list[RingSocket | None] = [None, None]
         self._trace: Trace | None = None
         self._trace_left = 0
@@ -82,7 +82,7 @@ class ClassifierLoop:
         """Note the longest frame that each neighbour announced."""
         self._plane.use_readers(readers)
 
-    def apply(self, spec: PlaneSpec) -> list[tuple[RingSocket, int]]:
+    def apply(self, spec: ClassifierSpec) -> list[tuple[RingSocket, int]]:
         """Follow a spec; return sockets that were opened, each with the descriptor it replaces or -1.
 
         Raises:
@@ -101,10 +101,7 @@ class ClassifierLoop:
         is_wanted = any(path.is_offloadable or path.offloads_released for path in spec.paths)
         self.offload.attach(self._opened, is_wanted=is_wanted)
         self._plane.frame_max = max(FRAME_MAX, min(self._fabric().frame_max - HEADER_BYTES, PACKET_MAX))
-        self._next_rules = (
-            layers_of(spec.rules, spec.stacked, INGRESS),
-            layers_of(spec.return_rules, spec.stacked, EGRESS),
-        )
+        self._next_rules = layers_of(spec.rules, INGRESS), layers_of(spec.return_rules, EGRESS)
         self._next_addresses = [one for one in spec.addresses if one.path in spec.active]
         returning = {path.path for path in spec.paths if path.is_return}
         self._plane.stepped = spec.stepped

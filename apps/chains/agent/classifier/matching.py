@@ -6,10 +6,10 @@ flight any more; packets that arrive meanwhile wait. So each network function se
 """
 
 from collections import Counter, deque
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from operator import and_
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from zlib import crc32
 
 from apps.chains.engine.nfs.flow_match import FlowMatch
@@ -18,10 +18,8 @@ from apps.chains.engine.packets.packet import WITH_PORTS, parse
 from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.streams.segments import Segment
 from apps.chains.engine.streams.siblings import SiblingRoutes
+from apps.chains.formats.device_spec import PathSpec, RuleSpec
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
-
-if TYPE_CHECKING:
-    from apps.chains.formats.device_spec import SplitSpec
 
 # Where packets of a path come in: they leave by the other side.
 INGRESS, EGRESS = 0, 1
@@ -112,10 +110,11 @@ class PathFlow:
         """Count what is under way for too long as timed out."""
         self.counters["timed_out"] += sum(route.give_up(now_us - timeout_us) for route in self.routes)
 
-    def route_of(self, split: "SplitSpec | None", frame: bytes) -> int:
+    def route_of(self, path: PathSpec, frame: bytes) -> int:
         """Return the route of a packet: that of its connection's bucket, or the one that functions know it on."""
-        if split is None:
+        if (split := path.split) is None:
             return 0
+        route_count = len(path.table.entries)
         packet = parse(frame)
         key, _ = self._ports.flow_of(packet)
         key = reverse_key(key) if self.side == EGRESS else key
@@ -124,9 +123,9 @@ class PathFlow:
         if not split.is_remembered:
             return route
         known = self.known.touch(connection)
-        if known is not None and known < split.route_count:
+        if known is not None and known < route_count:
             route = known
-        if split.keeps_siblings and packet.proto == TCP and packet.l4:
+        if split.keeps_siblings and route_count > 1 and packet.proto == TCP and packet.l4:
             segment = Segment(packet)
             self._siblings.learn(segment, route)
             # Without the source port, as behind NAT, a known entry also stands for other connections and must stay.
@@ -135,7 +134,7 @@ class PathFlow:
                 and segment.join_token is not None
                 and (known is None or "src_port" in split.by)
             ):
-                route = self._siblings.route_of(segment.join_token) % split.route_count
+                route = self._siblings.route_of(segment.join_token) % route_count
         self.known.put(connection, route)
         return route
 
@@ -167,16 +166,14 @@ class Rules:
         return 0
 
 
-def layers_of(
-    rules: Sequence[tuple[int, FlowMatch]], stacked: Container[int], side: int
-) -> tuple[Rules, Rules]:
+def layers_of(rules: Sequence[RuleSpec], side: int) -> tuple[Rules, Rules]:
     """Return the first and the second layer of a side's rules. The second is empty unless both have rules.
 
     A packet takes at most one path of each layer, and is matched against the second as it left the first. The
-    ``stacked`` paths come second for packets from the LAN, and first for return traffic.
+    stacked paths come second for packets from the LAN, and first for return traffic.
     """
-    site = Rules(tuple(rule for rule in rules if rule[0] not in stacked))
-    managed = Rules(tuple(rule for rule in rules if rule[0] in stacked), is_stacked=True)
+    site = Rules(tuple((rule.path, rule.flow_match) for rule in rules if not rule.is_stacked))
+    managed = Rules(tuple((rule.path, rule.flow_match) for rule in rules if rule.is_stacked), is_stacked=True)
     first, second = (site, managed) if side == INGRESS else (managed, site)
     return (first, second) if first.rules else (second, first)
 

@@ -11,16 +11,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from apps.chains.formats.device_spec import FABRIC_MTU, MAC_ADDRESS
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.lib.checks import object_of
+from apps.chains.formats.device_spec import FABRIC_MTU, LocalFabricSpec
+from nfvportal.inputs.records import read_record
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import CommandError, run_command
 from nfvportal.plane.packet_socket import mtu_ensure, mtu_of
 
 # Of a veth pair: the longest packet that a chain takes (9,216 bytes), and the fabric's header.
 VETH_MTU = 9254
-PREFIX = "nfv-"
 # Both roles of the agent ask for the same interfaces.
 _lock = threading.Lock()
 
@@ -99,19 +97,8 @@ def local_fabric_of(spec: Mapping[str, Any]) -> LocalFabric | None:
     """
     if spec.get("local_fabric") is None:
         return None
-    fields = object_of("local_fabric", spec["local_fabric"])
-    parent, ends = fields.get("parent", ""), object_of("local_fabric.ends", fields.get("ends"))
-    if parent != "":
-        interface_of("local_fabric.parent", parent)
-    # The prefix keeps a spec from replacing one of the machine's own interfaces.
-    if len(ends) != 2 or not all(
-        interface_of("local_fabric.ends", name).startswith(PREFIX) and MAC_ADDRESS.fullmatch(str(mac))
-        for name, mac in ends.items()
-    ):
-        raise InvalidInputError(
-            "local_fabric.ends", f"must be two interfaces named {PREFIX}... with MAC addresses"
-        )
-    return LocalFabric(parent, dict(ends))
+    wanted = read_record(LocalFabricSpec, "local_fabric", spec["local_fabric"])
+    return LocalFabric(wanted.parent, {name: mac.to_json() for name, mac in wanted.ends.items()})
 
 
 def _interface_names() -> set[str]:

@@ -29,8 +29,13 @@ class ChainAddress(NamedTuple):
     address: bytes
     backends: tuple[bytes, ...] = ()
 
+    def to_json(self) -> dict[str, Any]:
+        """Return it as the classifier gets it."""
+        backends = {"backends": [str(ip_address(one)) for one in self.backends]} if self.backends else {}
+        return {"path": self.path, "address": str(ip_address(self.address)), **backends}
 
-def addresses_to_json(path: int, nfs: Sequence[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
+
+def addresses_of(path: int, nfs: Sequence[Mapping[str, Any]]) -> Iterator[ChainAddress]:
     """Yield the addresses that one direction of a chain translates as destinations.
 
     Args:
@@ -40,22 +45,21 @@ def addresses_to_json(path: int, nfs: Sequence[Mapping[str, Any]]) -> Iterator[d
     _, is_return = direction_of(path)
     for nf in nfs:
         if nf["type"] == "nat" and is_return:
-            yield {"path": path, "address": str(ip_address(Nat(nf["params"]).public))}
+            yield ChainAddress(path, Nat(nf["params"]).public)
         elif nf["type"] == "load_balancer" and not is_return:
             balancer = LoadBalancer(nf["params"])
-            backends = [str(ip_address(backend)) for backend in balancer.backends]
-            yield {"path": path, "address": str(ip_address(balancer.vip)), "backends": backends}
+            yield ChainAddress(path, balancer.vip, tuple(balancer.backends))
 
 
-def addresses_from_json(value: object) -> tuple[ChainAddress, ...]:
+def addresses_from_json(field: str, value: object) -> tuple[ChainAddress, ...]:
     """Return the field ``addresses`` of a spec; ``None`` stands for none.
 
     Raises:
         InvalidInputError: a field breaks its limit.
     """
     found = []
-    for index, item in enumerate(list_of("addresses", [] if value is None else value, 0, ADDRESSES_MAX)):
-        at = f"addresses[{index}]"
+    for index, item in enumerate(list_of(field, [] if value is None else value, 0, ADDRESSES_MAX)):
+        at = f"{field}[{index}]"
         row = object_of(at, item)
         address = _address(f"{at}.address", row.get("address"))
         listed = list_of(f"{at}.backends", row.get("backends", []), 0, BACKENDS_MAX)

@@ -71,7 +71,7 @@ def _takes_pieces(nf: Mapping[str, Any]) -> bool:
 
 def bulk_to_json(
     table: OperatorTable, nfs: Sequence[Mapping[str, Any]], *, offloads_flows: bool
-) -> dict[str, object]:
+) -> dict[str, Any]:
     """Return the fields of a path's spec; ``nfs`` are those of the whole chain.
 
     A classifier uses ``takes_pieces`` and ``offloads_released`` only if all servers of the path know pieces and probes.
@@ -79,7 +79,7 @@ def bulk_to_json(
     met = [nfs[operator.nf_index] for operator in table.operators if operator.nf_index is not None]
     needed = LongFrames.SEGMENTS if any(nf.get("reassembly") for nf in met) else long_frames_for(met)
     others = [nf for nf in met if not is_offloadable(nf)]
-    fields: dict[str, object] = {"long_frames": needed.value, "is_offloadable": offloads_flows and not others}
+    fields: dict[str, Any] = {"long_frames": needed, "is_offloadable": offloads_flows and not others}
     if needed is not LongFrames.HEADERS and all(map(_takes_pieces, met)):
         fields["takes_pieces"] = True
     if offloads_flows and all(releases_flows(nf["params"]) for nf in others):

@@ -79,6 +79,31 @@ class Operator:
     merge: MergeRule | None = None
     route: int = 0
 
+    def to_json(self) -> dict[str, Any]:
+        """Return it as devices get it, without empty fields."""
+        row: dict[str, Any] = {
+            "id": self.id,
+            "kind": self.kind.value,
+            "server": self.server,
+            "next": [
+                {"operator": hop.operator, "branch": hop.branch, "copy": hop.copy.value} for hop in self.next
+            ],
+        }
+        if self.nf_index is not None:
+            row["nf_index"] = self.nf_index
+        if self.route:
+            row["route"] = self.route
+        if self.merge is not None:
+            rule = self.merge
+            row["merge"] = {
+                "branch_count": rule.branch_count,
+                "base": rule.base,
+                "overlays": [[name.value, branch] for name, branch in rule.overlays],
+                "ttl_decrements": rule.ttl_decrements,
+                "writes": [[name.value for name in Field if name in fields] for fields in rule.writes],
+            }
+        return row
+
 
 @dataclass(frozen=True, slots=True)
 class OperatorTable:
@@ -101,33 +126,8 @@ class OperatorTable:
 
 
 def operator_table_to_json(table: OperatorTable) -> dict[str, Any]:
-    """Return a table as devices get it; what is empty is left out of a row."""
-    return {"first": table.first, "operators": [_row_to_json(operator) for operator in table.operators]}
-
-
-def _row_to_json(operator: Operator) -> dict[str, Any]:
-    row: dict[str, Any] = {
-        "id": operator.id,
-        "kind": operator.kind.value,
-        "server": operator.server,
-        "next": [
-            {"operator": hop.operator, "branch": hop.branch, "copy": hop.copy.value} for hop in operator.next
-        ],
-    }
-    if operator.nf_index is not None:
-        row["nf_index"] = operator.nf_index
-    if operator.route:
-        row["route"] = operator.route
-    if operator.merge is not None:
-        rule = operator.merge
-        row["merge"] = {
-            "branch_count": rule.branch_count,
-            "base": rule.base,
-            "overlays": [[name.value, branch] for name, branch in rule.overlays],
-            "ttl_decrements": rule.ttl_decrements,
-            "writes": [[name.value for name in Field if name in fields] for fields in rule.writes],
-        }
-    return row
+    """Return a table as devices get it."""
+    return {"first": table.first, "operators": [operator.to_json() for operator in table.operators]}
 
 
 def operator_table_from_json(data: Mapping[str, Any]) -> OperatorTable:
@@ -137,11 +137,15 @@ def operator_table_from_json(data: Mapping[str, Any]) -> OperatorTable:
         InvalidInputError: a row lacks something, is there twice, or names an operator that is not there.
     """
     rows = list_of("operators", data.get("operators"), 1, OPERATORS_MAX)
-    operators = tuple(_row_from_json(f"operators[{index}]", row) for index, row in enumerate(rows))
+    operators = tuple(operator_from_json(f"operators[{index}]", row) for index, row in enumerate(rows))
+    return checked_table(whole_of("first", data.get("first"), 1, OPERATORS_MAX), operators)
+
+
+def checked_table(first: int, operators: tuple[Operator, ...]) -> OperatorTable:
+    """Return the table of these rows. Raises ``InvalidInputError`` if they do not fit together."""
     ids = {operator.id for operator in operators}
     if len(ids) != len(operators):
         raise InvalidInputError("operators", "must have ids that differ")
-    first = whole_of("first", data.get("first"), 1, OPERATORS_MAX)
     named = {first} | {hop.operator for operator in operators for hop in operator.next}
     if not named <= ids:
         raise InvalidInputError("operators", f"must include {', '.join(map(str, sorted(named - ids)))}")
@@ -150,7 +154,8 @@ def operator_table_from_json(data: Mapping[str, Any]) -> OperatorTable:
     return OperatorTable(first, operators)
 
 
-def _row_from_json(at: str, data: object) -> Operator:
+def operator_from_json(at: str, data: object) -> Operator:
+    """Return one row. Raises ``InvalidInputError``."""
     row = object_of(at, data)
     kind = OperatorKind(choice_of(f"{at}.kind", row.get("kind"), OperatorKind))
     hops = list_of(f"{at}.next", row.get("next", []), 0 if kind == OperatorKind.EGRESS else 1, NEXT_MAX)

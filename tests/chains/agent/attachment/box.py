@@ -17,7 +17,7 @@ from typing import Any
 from apps.chains.agent.shared.local_fabric import VETH_MTU
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Node
-from apps.chains.engine.plane.addresses import addresses_to_json
+from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import operator_table_from_json
@@ -156,7 +156,7 @@ class Box:
         epoch = next(self._numbers)
         server, classifier = specs_of(chain, SERVERS[0], epoch=epoch, **options)
         nfs = [{"type": nf.type, "params": nf.params} for nf in chain.nfs]
-        addresses = [one for path in classifier["paths"] for one in addresses_to_json(path["path"], nfs)]
+        addresses = [one.to_json() for path in classifier["paths"] for one in addresses_of(path["path"], nfs)]
         self.want(server, "chains.server")
         self.want(
             {**classifier, "addresses": addresses, "mode": "routed" if self._is_router else "transparent"}

@@ -16,7 +16,7 @@ import pytest
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
-from apps.chains.engine.plane.addresses import addresses_to_json
+from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.engine.plane.return_path import functions_back, return_number
@@ -92,7 +92,7 @@ class Stack:
             ]
             if run.epoch == 1:
                 addresses += [
-                    one for path in run.path_specs() for one in addresses_to_json(path["path"], nfs)
+                    one.to_json() for path in run.path_specs() for one in addresses_of(path["path"], nfs)
                 ]
 
         def rules(number, end):

@@ -156,7 +156,7 @@ def test_the_loop_gives_new_flows_the_path_and_route_that_python_would(
         ring.put(frame)
         assert not list(plane.take_in(side, near, near, fabric, NOW_US))  # type: ignore[arg-type]
         found = [sent[:6] for sent in wire.received()], list(far.received())
-        server = (ONE, TWO)[twin.route_of(run.spec.split, frame)]
+        server = (ONE, TWO)[twin.route_of(run.spec, frame)]
         assert found == (([mac_of(server)], []) if wanted.path_of(frame) == 7 else ([], [frame]))
     for end in (fabric, wire, near, far):
         end.close()

@@ -5,14 +5,14 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
 
-from apps.chains.engine.plane.addresses import addresses_from_json
+from apps.chains.formats.device_spec import AttachmentSpec
 from nfvportal.inputs.config_text import interface_of
-from nfvportal.lib.checks import choice_of, flag_of, list_of
+from nfvportal.inputs.records import read_record
+from nfvportal.lib.checks import list_of
 from nfvportal.lib.errors import InvalidInputError
 
 FIELDS: Final = frozenset({"mode", "on_failure", "propagates_link_state"})
 OWN_PREFIX: Final = "nfvc-"
-OTHER_INTERFACES_MAX: Final = 128
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,37 +80,33 @@ def parse_attachment(spec: Mapping[str, Any]) -> Attachment | None:
     """
     if FIELDS.isdisjoint(spec):
         return None
-    is_routed = choice_of("mode", spec.get("mode", "transparent"), ("transparent", "routed")) == "routed"
-    on_failure = choice_of("on_failure", spec.get("on_failure", "closed"), ("closed", "open"))
-    propagates = flag_of("propagates_link_state", spec.get("propagates_link_state", False))
-    lan = _name("ingress", spec.get("ingress"))
-    wan = "" if is_routed and spec.get("egress", "") == "" else _name("egress", spec.get("egress"))
-    if lan == wan:
+    point = read_record(AttachmentSpec, "", spec)
+    lan, is_routed = point.ingress, point.mode == "routed"
+    names = {"ingress": (lan,), "egress": (point.egress,), "other_ingress": point.other_ingress}
+    for field, listed in names.items():
+        if name := next((name for name in listed if name.startswith(OWN_PREFIX)), None):
+            raise InvalidInputError(
+                field, f"{name} is reserved: the agent creates the interfaces {OWN_PREFIX}*"
+            )
+    if not is_routed:
+        interface_of("egress", point.egress)
+        list_of("other_ingress", list(point.other_ingress), 0, 0)
+    if lan == point.egress:
         raise InvalidInputError("egress", f"must differ from the LAN interface, {lan}")
-    addresses = addresses_from_json(spec.get("addresses")) if is_routed else ()
-    others = list_of(
-        "other_ingress", spec.get("other_ingress", []), 0, OTHER_INTERFACES_MAX if is_routed else 0
-    )
+    addresses = point.addresses if is_routed else ()
     return Attachment(
         lan,
-        wan,
+        point.egress,
         is_routed,
-        fails_open=on_failure == "open",
-        propagates_link_state=propagates and not is_routed,
+        fails_open=point.on_failure == "open",
+        propagates_link_state=bool(point.propagates_link_state) and not is_routed,
         public_addresses=_texts(
             one.address for one in addresses if not one.backends and len(one.address) == 4
         ),
         virtual_addresses=_texts(one.address for one in addresses if one.backends),
-        others=tuple(sorted({_name("other_ingress", name) for name in others} - {lan})),
-        has_standby=flag_of("has_standby", spec.get("has_standby", False)),
+        others=tuple(sorted(set(point.other_ingress) - {lan})),
+        has_standby=point.has_standby,
     )
-
-
-def _name(field: str, value: object) -> str:
-    name = interface_of(field, value)
-    if name.startswith(OWN_PREFIX):
-        raise InvalidInputError(field, f"{name} is reserved: the agent creates the interfaces {OWN_PREFIX}*")
-    return name
 
 
 def _texts(addresses: Iterable[bytes]) -> tuple[str, ...]:

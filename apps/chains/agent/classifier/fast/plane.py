@@ -198,7 +198,14 @@ class ClassifierPlane:
         if split is not None:
             known, buckets = flow.known.address if split.is_remembered else 0, bytes(split.buckets)
             key_at = BACK if flow.side == EGRESS else 0
-            head = struct.pack("=5q", len(addresses), len(buckets), known, key_at, split.keeps_siblings)
+            head = struct.pack(
+                "=5q",
+                len(addresses),
+                len(buckets),
+                known,
+                key_at,
+                split.keeps_siblings and len(addresses) > 1,
+            )
             head += padded(split.mask(4)) + padded(split.mask(16))
         return head + struct.pack(f"={len(addresses)}q", *addresses) + buckets
 
@@ -270,7 +277,7 @@ class ClassifierPlane:
     def _record(self, path: int, frame: bytes) -> Route | None:
         """Return the record of the route that a packet takes."""
         record = self._paths.get((path, 0))
-        route = record.flow.route_of(record.run.spec.split, frame) if record else 0
+        route = record.flow.route_of(record.run.spec, frame) if record else 0
         return self._paths[path, route] if route else record
 
     def carry(self, waiter: Waiter, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
