@@ -4,6 +4,8 @@ Arguments are numbers, and memory is passed by address. A negative result is a f
 """
 
 import ctypes
+import select
+import struct
 from collections.abc import Callable
 from typing import Any
 
@@ -33,3 +35,10 @@ ppoll = _call("ppoll", _int, _long, _long, _long, _long)
 usleep = _call("usleep", _int, _int)
 sched_yield = _call("sched_yield", _int)
 clock_gettime = _call("clock_gettime", _int, _int, _long)
+# Of ``struct pollfd``: its size, and where the kernel reports events.
+POLL_BYTES, POLL_EVENTS_AT = 8, 6
+
+
+def poll_entries(*descriptors: int) -> bytes:
+    """Return the array with which ``ppoll`` waits until one of these is readable. It ignores negative ones."""
+    return b"".join(struct.pack("=ihh", descriptor, select.POLLIN, 0) for descriptor in descriptors)

@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from statistics import median
 
-from apps.chains.agent.fast.exits import DESCRIPTOR
+from apps.chains.agent.fast.exits import Out
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.plane.operators import OperatorKind
 from apps.chains.engine.plane.shim import Shim, shim_encode
@@ -30,7 +30,7 @@ def step_us(root: Node, kind: OperatorKind, frames: Sequence[bytes]) -> float:
     bench = ServerBench(root, chain_of(["monitor"] * 3))
     operator = next(one for one in bench.run.spec.table.operators if one.kind is kind and one.server == ONE)
     branches = operator.merge.branch_count if operator.merge is not None else 1
-    bench.server.desk.put(DESCRIPTOR, -1)  # what a wire costs is not asked
+    bench.server.outbox.set(Out.descriptor, -1)  # what a wire costs is not asked
     took_ns = 0
     for first in range(0, len(frames), BURST):
         for number, frame in enumerate(frames[first : first + BURST], first + 1):
@@ -38,7 +38,7 @@ def step_us(root: Node, kind: OperatorKind, frames: Sequence[bytes]) -> float:
                 shim = Shim(7, operator.id, 1, number, number, branch)
                 bench.ring.put(shim_encode(mac_of(ONE), bytes(6), shim, frame))
         started_ns = time.process_time_ns()
-        assert not list(bench.server.frames(1))
+        assert not bench.receive()
         took_ns += time.process_time_ns() - started_ns
         bench.is_empty()
     bench.close()

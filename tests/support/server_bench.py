@@ -3,6 +3,7 @@
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 
+from apps.chains.agent.hosts.base import HostContext
 from apps.chains.agent.server.plane import ServerPlane
 from apps.chains.agent.shared.runs import Device
 from apps.chains.engine.catalogue import CATALOGUE
@@ -10,7 +11,6 @@ from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.formats.device_spec import NfSpec, parse_server_spec
-from nfvportal.plane.waiting import Waiter
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import MACS, SERVERS, Run
 from tests.support.waiting import wait_until
@@ -78,14 +78,13 @@ class ServerBench:
     ) -> None:
         self.fabric, self.wire = Fabric.pair()
         self.ring = FakeRing()
-        self.fabric.ring = self.ring.address
         self.sent: list[bytes] = []
         self.unknown: list[bytes] = []
         self.events: list[tuple[str, dict[str, object]]] = []
-        emit = lambda event, data: self.events.append((event, data))  # noqa: E731
+        self.emit = lambda event, data: self.events.append((event, data))
         self.device = Device(ONE)
         self.device.own_mac = mac_of(ONE)
-        self.server = ServerPlane(self.device, lambda: self.fabric, emit, Waiter(-1))  # type: ignore[arg-type, return-value]
+        self.server = ServerPlane(self.device, HostContext(self.emit))
         run = Run(chain, root, is_checked=is_checked, groups=groups or {}, timeout_us=timeout_us)
         (path,) = parse_server_spec({"fabric": "fabric", "paths": [run.path_spec()]}).paths
         self.device.install([path])
@@ -95,7 +94,8 @@ class ServerBench:
                 NfSpec(nf.name, nf.type, nf.params, path.path, {1: index})
                 for index, nf in enumerate(chain.nfs)
                 if index in {one.nf_index for one in run.nfs_on(ONE).values()}
-            ]
+            ],
+            self.fabric.out,
         )
 
     def pass_through(self, frames: Sequence[bytes], burst: int = 20) -> list[bytes]:
@@ -103,20 +103,28 @@ class ServerBench:
         for first in range(0, len(frames), burst):
             for frame in frames[first : first + burst]:
                 self.ring.put(frame)
-            self.unknown += self.server.frames(1)
+            self.unknown += self.receive()
             wait_until(self.is_empty, "slots are empty", every_s=0.002)
         return self.sent
+
+    def receive(self) -> list[bytes]:
+        """Take a burst from the ring; return the frames that mean nothing."""
+        unknown = list(self.server.frames(self.ring.address, 1))
+        self.server.finish(self.emit)
+        return unknown
 
     def is_empty(self) -> bool:
         """Work; return whether nothing is left to do."""
         for host in self.server.hosts.values():
             host.flush()
-            self.server.read(host)
+            assert not list(self.server.take_out(host))
+            host.read()
+        self.server.finish(self.emit)
         self.sent += self.wire.received()
         return all(not host.depth for host in self.server.hosts.values())
 
     def close(self) -> None:
         """End its processes."""
-        self.server.apply([])
+        self.server.apply([], -1)
         self.fabric.close()
         self.wire.close()

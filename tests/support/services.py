@@ -68,6 +68,7 @@ class Servers:
             NFV_STATE_DIR=str(self.paths.state),
             NFV_RUN_DIR=str(self.paths.run),
             NFV_PROFILE="test",
+            NFV_CHECK_BOUNDS="1",
             LAB_ENABLED="1",
             WEBHOOK_NETWORKS="127.0.0.0/8",
         )

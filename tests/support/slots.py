@@ -1,5 +1,6 @@
 """A network function in its process, without a server: packets into slots, what becomes of each out."""
 
+import contextlib
 import os
 import select
 import signal
@@ -7,59 +8,14 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from apps.chains.agent.fast.exits import HEADER_ONLY, Desk
-from apps.chains.agent.fast.functions import COMPILED, HostedFunction
-from apps.chains.agent.fast.slots import (
-    DONE,
-    FRAME,
-    FULL,
-    JOURNAL,
-    KEPT,
-    NIL,
-    OUT,
-    QUESTION,
-)
-from apps.chains.agent.hosts.base import SLOT, FunctionHost, Instance
-from apps.chains.agent.hosts.programs.host import ForeignHost
-from apps.chains.agent.hosts.programs.third_party import is_foreign
+from apps.chains.agent.fast.exits import HEADER_ONLY
+from apps.chains.agent.fast.lanes import Control
+from apps.chains.agent.fast.slots import FULL, KEPT, NIL, QUESTION, Queue, Slot
+from apps.chains.agent.hosts.base import HostContext
+from apps.chains.agent.hosts.kinds import host_kind
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.jit.kernels import load_all
 from tests.support.waiting import PATIENCE_S, wait_until
-
-
-class _Taking(FunctionHost):
-    """Keeps what is done instead of sending it."""
-
-    done: list[bytes | None]
-
-    def take_out(self) -> None:
-        """Take what is done."""
-        last = self.word(DONE)
-        (instance,) = self.instances
-        for number in range(self.word(OUT), last):
-            at = self.slot(number)
-            size, fate, _, _, _, flags, _ = SLOT.unpack(self.memory.read(at, SLOT.size))
-            data = self.memory.read(at + FRAME, size)
-            if flags & QUESTION:
-                self._emit("nf_state", instance.tell_state(data, self.questions.popleft()[1]))
-                continue
-            instance.handled_count += 1
-            instance.counters["drop"] += fate != KEPT
-            self.done.append(data if fate == KEPT and not flags & NIL else None)
-        self.memory.write(OUT, last.to_bytes(8, "little"))
-
-
-class _Own(_Taking):
-    pass
-
-
-class _InProcess(_Taking):
-    def open(self) -> None:
-        """Start no process: the test calls ``run``."""
-
-
-class _Foreign(_Taking, ForeignHost):
-    pass
 
 
 class SlotBench:
@@ -68,17 +24,12 @@ class SlotBench:
     def __init__(self, spec: NfSpec, *, has_process: bool = True) -> None:
         load_all()  # as a forwarder does: a process that had to compile a test's kernel would seem to hang
         self.events: list[tuple[str, dict[str, object]]] = []
-        emit = lambda event, data: self.events.append((event, data))  # noqa: E731
-        self.host: _Taking
-        function = None
-        if is_foreign(spec.type):
-            self.host = _Foreign(spec, Desk(), emit)
-        else:
-            kind = _Own if has_process else _InProcess
-            self.host = kind("tested", Desk(), emit, is_alone=spec.type not in COMPILED)
-            function = HostedFunction(spec.type, spec.params, self.host.address + JOURNAL, spec.writes)
-        self.done = self.host.done = []
-        self.nf = Instance(self.host, spec, function)
+        name, make = host_kind(spec)
+        self.host = make(name, HostContext(lambda *event: self.events.append(event)), spec)
+        if not has_process:
+            self.host.open = lambda: None
+        self.done: list[bytes | None] = []
+        self.nf = self.host.add(spec)
         self.count = 0
         self.host.hold([self.nf], [])
 
@@ -87,8 +38,27 @@ class SlotBench:
         self.host.check(time.monotonic())
         self.host.flush()
         if self.host.pid:
-            select.select([self.host.end], [], [], 0.02)
+            if self.host.bell in select.select([self.host.end, self.host.bell], [], [], 0.02)[0]:
+                with contextlib.suppress(OSError):
+                    self.host.bell.recv(8)
+            self.take_out()
             self.host.read()
+
+    def take_out(self) -> None:
+        """Do what the packet loop does, but keep the packets."""
+        memory, control = self.host.memory, self.host.control
+        memory.set(Queue.has_rung, 0)
+        for number in range(control.get(Control.out), memory.get(Queue.done)):
+            at = self.host.slot(number)
+            verdict, flags = memory.get(at + Slot.verdict), memory.get(at + Slot.flags)
+            if flags & QUESTION:
+                self.host.report_answer(self.host.take_answer())
+                continue
+            self.nf.handled_count += 1
+            self.nf.counters["drop"] += verdict != KEPT
+            data = memory.read(at + Slot.frame, memory.get(at + Slot.size))
+            self.done.append(data if verdict == KEPT and not flags & NIL else None)
+            control.set(Control.out, number + 1)
 
     def submit(self, packets: Iterable[tuple[int, bytes]], *, is_header_only: bool = False) -> None:
         """Hand in packets with their times."""

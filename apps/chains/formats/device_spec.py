@@ -69,7 +69,7 @@ def mac_of(path: str, value: object) -> Mac:
 
 
 def _number_key(high: int) -> Reader:
-    return lambda path, key: whole_of(path, int(key) if str(key).isdigit() else key, 1, high)
+    return lambda path, key: whole_of(path, int(str(key)) if str(key).isdigit() else key, 1, high)
 
 
 def _rows(kind: type, most: int) -> Reader:

@@ -44,19 +44,21 @@ class Confinement:
 
     Args:
         name: processes with the same name get the same user.
-        memory_mb: what it and its descendants may use beyond its size at the start, in MiB.
+        memory_mb: what it and its descendants may use beyond its size at the start, in MiB; ``None`` for no limit.
         capabilities: keys of ``credentials.CAPABILITIES``.
         sockets: keys of ``seccomp.SOCKETS``. It keeps the sockets that it already has.
         reads: files and folders. One that does not exist yet stays unreadable.
         writes: folders, which become its user's.
+        loads_code: whether it may still import modules and run programs.
     """
 
     name: str
-    memory_mb: int
+    memory_mb: int | None
     capabilities: Collection[str] = ()
     sockets: Collection[str] = ()
     reads: Collection[str] = ()
     writes: Collection[str] = ()
+    loads_code: bool = True
 
     def apply(self) -> list[str]:
         """Confine this process for good, and all that it starts. Call it before starting threads.
@@ -72,17 +74,20 @@ class Confinement:
             Path(folder).mkdir(mode=0o700, parents=True, exist_ok=True)
             if user is not None:
                 credentials.hand_over(folder, user)
-        resident_bytes, data_bytes = _sizes_bytes()
-        has_group = cgroup.restrict(resident_bytes + (self.memory_mb << 20))
-        _limit(None if has_group else data_bytes + (self.memory_mb << 20), has_own_user=user is not None)
-        credentials.drop(user, ("dac_read_search", *self.capabilities))
+        has_group = self.memory_mb is None or _limit(self.memory_mb << 20, has_own_user=user is not None)
+        credentials.drop(
+            user, ("dac_read_search", *self.capabilities) if self.loads_code else self.capabilities
+        )
+        code = (*_SYSTEM, *_python_paths()) if self.loads_code else ()
         is_enforced = {
             "has no user of its own": user is not None,
             "has no control group to limit its shared memory": has_group,
             "can read all files, because the kernel lacks Landlock": landlock.restrict(
-                without_private((*_SYSTEM, *_python_paths(), *self.reads)), (os.devnull, *self.writes)
+                without_private((*code, *self.reads)), (os.devnull, *self.writes)
             ),
-            "can use all system calls": seccomp.restrict(self.sockets),
+            "can use all system calls": seccomp.restrict(
+                self.sockets, allowed={"bpf"}.intersection(self.capabilities)
+            ),
         }
         return [gap for gap, is_closed in is_enforced.items() if not is_closed]
 
@@ -130,11 +135,13 @@ def _sizes_bytes() -> tuple[int, int]:
     return int(pages[1]) * resource.getpagesize(), int(pages[5]) * resource.getpagesize()
 
 
-def _limit(data_bytes: int | None, *, has_own_user: bool) -> None:
-    """``data_bytes`` is only a substitute for a control group: it also counts what libraries reserve and never use."""
+def _limit(growth_bytes: int, *, has_own_user: bool) -> bool:
+    """Return whether it has a control group. The substitute also counts what libraries reserve and never use."""
+    resident_bytes, data_bytes = _sizes_bytes()
+    has_group = cgroup.restrict(resident_bytes + growth_bytes)
     limits = {resource.RLIMIT_CORE: 0}
-    if data_bytes is not None:
-        limits[resource.RLIMIT_DATA] = data_bytes
+    if not has_group:
+        limits[resource.RLIMIT_DATA] = data_bytes + growth_bytes
     if has_own_user:
         limits[resource.RLIMIT_NPROC] = TASKS_MAX
     for kind, limit in limits.items():
@@ -142,6 +149,7 @@ def _limit(data_bytes: int | None, *, has_own_user: bool) -> None:
         resource.setrlimit(kind, (limit if hard == resource.RLIM_INFINITY else min(limit, hard),) * 2)
     with contextlib.suppress(OSError):
         Path("/proc/self/oom_score_adj").write_text(str(OOM_SCORE))
+    return has_group
 
 
 def _prefix_paths(prefix: Path) -> list[str]:

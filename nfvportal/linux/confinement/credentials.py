@@ -11,7 +11,14 @@ from typing import Final
 
 from nfvportal.linux.syscalls import die_with_parent, libc_call
 
-CAPABILITIES: Final = {"dac_read_search": 2, "net_bind_service": 10, "net_admin": 12, "net_raw": 13}
+CAPABILITIES: Final = {
+    "dac_read_search": 2,
+    "net_bind_service": 10,
+    "net_admin": 12,
+    "net_raw": 13,
+    "perfmon": 38,
+    "bpf": 39,
+}
 # Above the ranges that distributions, systemd and containers hand out. A container may map only the first 65,536.
 USERS: Final = range(1_900_000_000, 2_000_000_000)
 NOBODY: Final = 65_534
@@ -56,7 +63,7 @@ def drop(user: int | None, capabilities: Iterable[str]) -> None:
         os.setresgid(user, user, user)
         os.setresuid(user, user, user)
     mask = sum(1 << number for number in kept)
-    libc_call("capset", _HEADER, struct.pack("=6I", mask, mask, mask, 0, 0, 0))
+    libc_call("capset", _HEADER, struct.pack("=6I", *[mask & 0xFFFFFFFF] * 3, *[mask >> 32] * 3))
     for number in kept:
         libc_call("prctl", _CAP_AMBIENT, _AMBIENT_RAISE, number, 0, 0)
     libc_call("prctl", _SET_NO_NEW_PRIVS, 1, 0, 0, 0)

@@ -6,7 +6,7 @@ import platform
 import socket
 import struct
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import Final
 
 from nfvportal.linux.syscalls import CLONE_NEWUSER, libc_call
@@ -40,12 +40,15 @@ _SET_FILTER = _ALL_THREADS = 1
 Instruction = tuple[int, int, int, int]
 
 
-def restrict(sockets: Iterable[str]) -> bool:
+def restrict(sockets: Iterable[str], allowed: Container[str] = ()) -> bool:
     """Install the filter, after ``no_new_privs`` is set; return false where that is not possible."""
     if platform.machine() not in _CPUS or sys.maxsize < 2**32:
         return False
     column, architecture = _CPUS[platform.machine()]
-    program = list(_program(column, architecture, [kind for name in sockets for kind in SOCKETS[name]]))
+    denied = [numbers[column] for name, numbers in _DENIED.items() if name not in allowed]
+    program = list(
+        _program(column, architecture, denied, [kind for name in sockets for kind in SOCKETS[name]])
+    )
     code = ctypes.create_string_buffer(b"".join(struct.pack("=HBBI", *one) for one in program))
     try:
         described = struct.pack("HP", len(program), ctypes.addressof(code))
@@ -54,12 +57,14 @@ def restrict(sockets: Iterable[str]) -> bool:
         return False
 
 
-def _program(column: int, architecture: int, sockets: list[dict[int, int]]) -> Iterator[Instruction]:
+def _program(
+    column: int, architecture: int, denied: list[int], sockets: list[dict[int, int]]
+) -> Iterator[Instruction]:
     allow, deny = (_RETURN, 0, 0, _ALLOW), (_RETURN, 0, 0, _ERROR | errno.EPERM)
     yield from ((_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, architecture), deny)
     yield from ((_LOAD, 0, 0, 0), (_IF_ANY_BIT, 0, 1, _X32), deny)
-    for numbers in _DENIED.values():
-        yield from ((_IF_EQUAL, 0, 1, numbers[column]), deny)
+    for number in denied:
+        yield from ((_IF_EQUAL, 0, 1, number), deny)
     # Its flags are out of the filter's reach, and the C library falls back to clone.
     yield from ((_IF_EQUAL, 0, 1, _CLONE3), (_RETURN, 0, 0, _ERROR | errno.ENOSYS))
     yield from (

@@ -21,6 +21,7 @@ from numba.extending import intrinsic, typeof_impl
 
 from nfvportal.plane.jit.cache import cache_path, store
 from nfvportal.plane.jit.progress import report_compiled
+from nfvportal.plane.records import RecordType
 
 # Kernels neither hold the GIL nor count references, so they cannot allocate.
 _OPTIONS: Final[dict[str, Any]] = {
@@ -119,6 +120,12 @@ def _typeof_function(function: FunctionType, context: Any) -> Any:
         case "intrinsic":
             return _intrinsic_type(function)
     return typeof_impl.dispatch(object)(function, context)
+
+
+@typeof_impl.register(RecordType)
+def _typeof_record(record: RecordType, _context: Any) -> Any:
+    """Treat a record like a module, whose attributes numba compiles as constants."""
+    return types.Module(record)  # type: ignore[no-untyped-call]
 
 
 @typeof_impl.register(_C_FUNCTION)

@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
-from apps.chains.agent.hosts.programs import namespace as foreign_space
+from apps.chains.agent.hosts.programs import ports
 from apps.chains.agent.hosts.programs import proxy as foreign_proxy
-from apps.chains.agent.hosts.programs.namespace import FRAME_MIN, MARKER_TYPE, Space
+from apps.chains.agent.hosts.programs.namespace import Space
+from apps.chains.agent.hosts.programs.ports import FRAME_MIN, MARKER_TYPE
 from apps.chains.agent.hosts.programs.proxy import fingerprint_of
 from apps.chains.agent.server import role as server
 from apps.chains.engine.fields import WRITABLE, Field
@@ -130,7 +131,7 @@ def test_frames_of_every_kind_pass_as_they_are() -> None:
 @with_tool("nft")
 def test_what_looks_like_a_marker_does_not_pass_the_rules() -> None:
     bed = Bed("nftables", {"ruleset": OPEN.replace("policy accept", "policy drop")})
-    frame = foreign_space._MARKER_ADDRESSES + MARKER_TYPE + bytes(24)
+    frame = ports._MARKER_ADDRESSES + MARKER_TYPE + bytes(24)
     assert bed.passed([frame] * 20) == [None] * 20
     bed.close()
 

@@ -9,7 +9,7 @@ from contextlib import closing
 
 import pytest
 
-from apps.chains.agent.classifier.fast.kernel_entries import ACTION, FIRST_LEASE, IS_ACTIVE, PACKETS
+from apps.chains.agent.classifier.fast.kernel_entries import FIRST_LEASE, KernelEntry
 from apps.chains.agent.classifier.offload.kernel import KernelFlows, key_of
 from apps.chains.agent.classifier.offload.segmenter import ring_takes_offloaded_udp
 from nfvportal.linux.commands import run_command
@@ -122,13 +122,13 @@ def test_a_flow_is_rewritten_and_forwarded_only_during_its_lease(family: int) ->
         action = struct.pack(
             "=4I36s6s", 0, port_sum, port_at + 4, 0x20, addresses + (PORT + 1).to_bytes(2), frame[:6]
         )
-        ctypes.memmove(entry + ACTION, action, len(action))
+        ctypes.memmove(entry + KernelEntry.action, action, len(action))
         word = ctypes.c_int64.from_address
-        word(entry + IS_ACTIVE).value = 1
+        word(entry + KernelEntry.is_active).value = 1
         word(kernel.clocks).value = word(kernel.clocks + 8 * FIRST_LEASE).value = time.monotonic_ns() + 10**13
         sent = bed.send(100) + bed.send(5000)
         assert [server.recv(2000) for _ in sent] == sent
-        assert word(entry + PACKETS).value == len(sent)
+        assert word(entry + KernelEntry.packets).value == len(sent)
 
         kernel.end_leases()
         sent = bed.send(5000)

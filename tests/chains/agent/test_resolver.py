@@ -24,7 +24,7 @@ class Wire:
     def __init__(self, *addresses: ChainAddress) -> None:
         self.bench = Bench(*(one.path for one in addresses))
         self._sent: list[tuple[int, bytes]] = []
-        self.resolver = Resolver(self.bench.plane.segments, lambda *sent: self._sent.append(sent))
+        self.resolver = Resolver(self.bench.plane.host_tables, lambda *sent: self._sent.append(sent))
         self.resolver.follow(addresses, 0.0)
 
     def sent(self, side: int) -> list[Resolution]:

@@ -4,7 +4,8 @@ Both sides are alike: what comes in at one may take a path, and leaves by the ot
 """
 
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
+from functools import partial
 from typing import Any, Final
 
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
@@ -20,36 +21,43 @@ from apps.chains.agent.classifier.matching import (
 from apps.chains.agent.classifier.neighbours import Resolver
 from apps.chains.agent.classifier.offload.flows import FlowOffload
 from apps.chains.agent.fast.exits import TRACED
+from apps.chains.agent.shared.plane import IDLE_TICK_S, PlaneContext
 from apps.chains.agent.shared.reports import OverflowShares, percentile
-from apps.chains.agent.shared.runs import Device, Emit
 from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES
 from apps.chains.engine.streams.siblings import SiblingRoutes
-from apps.chains.formats.device_spec import ClassifierSpec, Trace
+from apps.chains.formats.device_spec import ClassifierSpec, Trace, parse_classifier_spec
+from nfvportal.linux.confinement import Confinement
 from nfvportal.linux.descriptors import readable
 from nfvportal.plane.flow_table import SharedFlowTable, number_table
-from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket
+from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket, give_back, receive
 from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
 from nfvportal.plane.waiting import Waiter
 
 HELD_MAX: Final = 8192
 # While an epoch empties, frames wait in the ring for so long. Only then does Python hold them: it is slow.
 RING_WAIT_S: Final = 0.05
-IDLE_TICK_S: Final = 0.2
 DEFAULT_TIMEOUT_US: Final = 200_000
 
 
 class ClassifierLoop:
-    """See ``matching``. Frames that no rule takes go straight on, in both directions."""
+    """See ``Plane`` and ``matching``. Frames that no rule takes go straight on, in both directions."""
 
-    def __init__(
-        self, device: Device, fabric: Callable[[], PacketSocket], emit: Emit, waiter: Waiter
-    ) -> None:
-        self._device = device
-        self._fabric = fabric
-        self._emit = emit
-        self._waiter = waiter
+    # It opens interfaces and attaches BPF programs whenever a spec changes.
+    confinement = Confinement(
+        "chains.classifier",
+        None,
+        ("net_admin", "net_raw", "bpf", "perfmon"),
+        ("packet", "inet", "route"),
+        reads=("/etc/iproute2",),
+    )
+
+    def __init__(self, context: PlaneContext) -> None:
+        self._device, self._poller, self._emit, self._take_stray = context
+        self._fabric: PacketSocket
+        self._has_fabric = False
+        self._waiter = Waiter(self._poller.fileno())
         self._flows: dict[int, PathFlow] = {}
         # Of both directions of a chain: connections and their routes.
         self._known: dict[int, SharedFlowTable[int]] = {}
@@ -61,9 +69,9 @@ class ClassifierLoop:
         self._trace_left = 0
         self._overflows, self._ring_waits_until_s = 0, 0.0
         self._overflow_shares = OverflowShares()
-        self._plane = ClassifierPlane(device, self._flows, emit, self._hand_on, self._send_reply)
-        self.offload = FlowOffload(self._plane, self._flows, waiter.time_us)
-        self._resolver = Resolver(self._plane.segments, self._send)
+        self._plane = ClassifierPlane(self._device, self._flows, self._emit, self._hand_on, self._send_reply)
+        self.offload = FlowOffload(self._plane, self._flows, self._waiter.time_us)
+        self._resolver = Resolver(self._plane.host_tables, self._send)
         # Those of a new spec, until they are adopted with its rules.
         self._next_addresses: list[ChainAddress] | None = None
 
@@ -74,33 +82,35 @@ class ClassifierLoop:
             return True
         return any(flow.in_flight or flow.epoch != flow.wanted for flow in self._flows.values())
 
-    def use_current(self, macs: Collection[bytes]) -> None:
-        """Note the neighbours that have our protocol version, before ``use_readers``."""
-        self._plane.current = macs
-
-    def use_readers(self, readers: Mapping[bytes, int]) -> None:
-        """Note the longest frame that each neighbour announced."""
+    def use_neighbours(self, readers: Mapping[bytes, int], current: Collection[bytes]) -> None:
+        """Use bundles and stand-ins towards the servers that know them."""
+        self._plane.current = current
         self._plane.use_readers(readers)
 
-    def apply(self, spec: ClassifierSpec) -> list[tuple[RingSocket, int]]:
-        """Follow a spec; return sockets that were opened, each with the descriptor it replaces or -1.
+    def prepare(self, raw: Mapping[str, Any], applied: Mapping[str, Any] | None) -> ClassifierSpec:
+        """Check a spec, and return all flows to user space for it."""
+        spec = parse_classifier_spec(raw)
+        self.offload.revoke()
+        return spec
 
-        Raises:
-            OSError: an interface cannot be used.
-        """
-        changes: list[tuple[RingSocket, int]] = []
+    def apply(self, spec: ClassifierSpec, fabric: PacketSocket) -> None:
+        """Follow a spec. Raises ``OSError`` if an interface cannot be used."""
+        self._fabric = fabric
+        self._poller.unwatch(fabric.fileno())
+        self._poller.watch(fabric.fileno(), self._read_fabric)
+        self._has_fabric = True
         for side, wanted in enumerate((spec.ingress, spec.egress)):
             old = self._sides[side]
             if old is not None and old.interface == wanted and not old.is_outgrown:
                 continue
-            opened = RingSocket(wanted, is_promiscuous=True, is_deep=True)
-            changes.append((opened, old.fileno() if old is not None else -1))
-            self._sides[side] = opened
+            opened = self._sides[side] = RingSocket(wanted, is_promiscuous=True, is_deep=True)
+            self._poller.watch(opened.fileno(), partial(self._read, opened, side))
             if old is not None:
+                self._poller.unwatch(old.fileno())
                 old.close()
         is_wanted = any(path.is_offloadable or path.offloads_released for path in spec.paths)
         self.offload.attach(self._opened, is_wanted=is_wanted)
-        self._plane.frame_max = max(FRAME_MAX, min(self._fabric().frame_max - HEADER_BYTES, PACKET_MAX))
+        self._plane.frame_max = max(FRAME_MAX, min(self._fabric.frame_max - HEADER_BYTES, PACKET_MAX))
         self._next_rules = layers_of(spec.rules, INGRESS), layers_of(spec.return_rules, EGRESS)
         self._next_addresses = [one for one in spec.addresses if one.path in spec.active]
         returning = {path.path for path in spec.paths if path.is_return}
@@ -123,7 +133,6 @@ class ClassifierLoop:
         self._plane.nonce = spec.trace.nonce if spec.trace is not None else ""
         self._plane.hold()
         self._ring_waits_until_s = time.monotonic() + RING_WAIT_S
-        return changes
 
     @property
     def is_outgrown(self) -> bool:
@@ -149,26 +158,23 @@ class ClassifierLoop:
             self._resolver.follow(self._next_addresses, time.monotonic())
             self._next_addresses = None
 
-    def carry(self) -> bool:
+    def carry(self, within_s: float) -> bool:
         """Carry packets until the time is over or something else is to be done; return whether loops can, now."""
         ingress, egress = self._sides
         is_waiting = any(flow.epoch != flow.wanted or flow.held for flow in self._flows.values())
         if ingress is None or egress is None or self._trace_left or is_waiting:
             return False
-        self._plane.carry(self._waiter, self._fabric(), (ingress, egress))
+        self._waiter.allow(within_s)
+        self._plane.carry(self._waiter, self._fabric, (ingress, egress))
         self.offload.after_burst()
         return True
-
-    def reader(self, opened: RingSocket) -> Callable[[], None]:
-        """Return what reads a socket when it has frames."""
-        return lambda: self._read(opened, self._sides.index(opened))
 
     def _read(self, opened: PacketSocket, side: int) -> None:
         now_us, other = self._waiter.time_us(), self._sides[1 - side]
         if time.monotonic() < self._ring_waits_until_s and not self._is_settled:
-            readable([self._fabric()], 0.001)
+            readable([self._fabric], 0.001)
         elif other is not None:
-            for frame in self._plane.take_in(side, opened, other, self._fabric(), now_us):
+            for frame in self._plane.take_in(side, opened, other, self._fabric, now_us):
                 self._take_in(side, frame, now_us)
 
     def _take_in(self, side: int, frame: bytes, now_us: int) -> None:
@@ -216,11 +222,14 @@ class ClassifierLoop:
         else:
             flow.counters["held_full"] += 1
 
-    def frames(self, now_us: int) -> Iterator[bytes]:
-        """Take a burst from the fabric; yield the frames that mean nothing here."""
+    def _read_fabric(self) -> None:
         ingress, egress = self._sides
-        if ingress is not None and egress is not None:
-            yield from self._plane.fabric(self._fabric(), ingress, egress, now_us)
+        if ingress is None or egress is None:
+            receive(self._fabric.ring)
+            give_back(self._fabric.ring)
+            return
+        for frame in self._plane.fabric(self._fabric, ingress, egress, time.time_ns() // 1000):
+            self._take_stray(frame)
         for path, flow in self._flows.items():
             if flow.epoch != flow.wanted and not flow.in_flight:
                 self._switch(path, flow)
@@ -239,16 +248,23 @@ class ClassifierLoop:
             self._trace_left -= 1
             self._plane.traced = path if self._trace_left else 0
             flags = TRACED
-        if not self._plane.launch(path, frame, at_us, flags, self._fabric()):
+        if not self._plane.launch(path, frame, at_us, flags, self._fabric):
             flow.counters["no_table"] += 1
 
-    def tick(self) -> None:
+    def close(self) -> None:
+        """Do nothing: all that forwards ends with this process."""
+
+    def tick(self, now_s: float) -> None:
         """Give up what is under way for too long; move to the next epoch where that was waited for."""
+        if not self._has_fabric:
+            return
+        self._waiter.poll(any(run.spec.keeps_awake for run in self._device.runs.values()))
+        self._fabric.clear_error()
         now_us = self._waiter.time_us()
         for path, flow in self._flows.items():
             flow.give_up(now_us, 2 * self._timeout_us(path, flow))
             self._switch(path, flow)
-        self._resolver.tick(time.monotonic())
+        self._resolver.tick(now_s)
         self.offload.tick()
         for opened in self._opened:
             opened.clear_error()

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
 
-from apps.chains.agent.classifier.fast.next_hops import Segment, own_mac
+from apps.chains.agent.classifier.fast.next_hops import HostTable, own_mac
 from apps.chains.agent.classifier.matching import EGRESS, INGRESS
 from apps.chains.engine.packets.resolution import (
     announcement_frame,
@@ -56,12 +56,12 @@ class Resolver:
     """See the module. Times are monotonic seconds.
 
     Args:
-        segments: of ingress and egress.
+        host_tables: of ingress and egress.
         send: puts a frame on the wire at a side.
     """
 
-    def __init__(self, segments: Sequence[Segment], send: Callable[[int, bytes], None]) -> None:
-        self._segments, self._send = segments, send
+    def __init__(self, host_tables: Sequence[HostTable], send: Callable[[int, bytes], None]) -> None:
+        self._host_tables, self._send = host_tables, send
         # Side and address -> its backends; none for a NAT.
         self._addresses: dict[tuple[int, bytes], set[bytes]] = {}
         self._backends: dict[bytes, _Backend] = {}
@@ -80,7 +80,7 @@ class Resolver:
                 self._backends[host] = before.get(host) or _Backend(address)
                 self._backends[host].vip = address
         for host in before.keys() - self._backends.keys():
-            self._segments[EGRESS].forget(host)
+            self._host_tables[EGRESS].forget(host)
         self._macs = {own_mac(address) for _, address in self._addresses}
         self._round(now_s)
 
@@ -91,10 +91,10 @@ class Resolver:
             return False
         is_to_us = frame[:6] in self._macs
         if side == EGRESS and (backend := self._backends.get(message.sender)):
-            self._segments[EGRESS].learn(message.sender, message.sender_mac)
+            self._host_tables[EGRESS].learn(message.sender, message.sender_mac)
             backend.is_resolved, backend.tries, backend.tags = True, 0, message.tags
         elif side == INGRESS and is_to_us and not message.is_request:
-            self._segments[INGRESS].learn(message.sender, message.sender_mac)
+            self._host_tables[INGRESS].learn(message.sender, message.sender_mac)
         place = (side, message.target)
         if not message.is_request or message.sender == message.target or place not in self._addresses:
             return is_to_us
@@ -129,7 +129,7 @@ class Resolver:
                 self._announced[side, address] = count + 1, now_s + RETRY_S
         public = next((address for side, address in self._addresses if side == EGRESS), b"")
         if len(public) == 4 and now_s >= self._misses_s + RETRY_S:
-            for host in self._segments[INGRESS].take_missed():
+            for host in self._host_tables[INGRESS].take_missed():
                 self._send(INGRESS, request_frame(public, own_mac(public), host))
                 self._misses_s = now_s
 
@@ -137,7 +137,7 @@ class Resolver:
         backend = self._backends[host]
         if backend.tries >= TRIES and backend.is_resolved:
             backend.is_resolved = False
-            self._segments[EGRESS].forget(host)
+            self._host_tables[EGRESS].forget(host)
         backend.tries, backend.asked_s = backend.tries + 1, now_s
         self._send(EGRESS, request_frame(backend.vip, own_mac(backend.vip), host, backend.tags))
 
@@ -148,8 +148,8 @@ class Resolver:
     def state(self) -> dict[str, Any]:
         """Return the addresses that get responses, the backends without a MAC address, and drops by cause."""
         dropped: Counter[str] = Counter()
-        for segment in self._segments:
-            dropped.update(segment.dropped())
+        for hosts in self._host_tables:
+            dropped.update(hosts.dropped())
         return {
             "responding": {str(ip_address(one)): own_mac(one).hex(":") for _, one in self._announced},
             "unresolved": [

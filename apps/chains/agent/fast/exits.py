@@ -1,15 +1,12 @@
 """Where packets go behind an operator: a frame for each hop, to other devices or back to this one.
 
-    exit     number of hops; for each: how its frames begin, whether it leads back here, what it takes as headers alone
-    desk     what is sent by one call of a loop: words, then copies, frames to ourselves, and what traced packets met
-
 Mirrors of this device are no place of their own: their hops belong to the exit that leads there. A frame to ourselves
-lies on the desk until the loop takes it as if it had come from the fabric.
+lies in the outbox until the loop takes it as if it had come from the fabric.
 """
 
 import struct
-from collections.abc import Container, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Container, Iterator, Sequence
+from typing import Any, Final, NamedTuple
 
 from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE
 from apps.chains.agent.shared.runs import Device, PathRun
@@ -29,6 +26,7 @@ from nfvportal.plane.frame_ring import HELD_MAX
 from nfvportal.plane.headers import SEEN_BYTES, header_bytes, read_plain
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import load64, net16, net32, store8, store64, store_net32
+from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 from nfvportal.plane.waiting import now_ns
@@ -36,22 +34,68 @@ from nfvportal.plane.waiting import now_ns
 NIL, HEADER_ONLY, TRACED = int(ShimFlag.NIL), int(ShimFlag.HEADER_ONLY), int(ShimFlag.TRACED)
 STAND_IN, PROBE = int(ShimFlag.STAND_IN), int(ShimFlag.PROBE)
 REJECT, REPLY = int(ShimFlag.REJECT), int(ShimFlag.REPLY)
-_HOP = struct.Struct("=40sqq")
-_IS_HERE, _CUTS = 40, 48
 # What a hop takes without its payload. The classifier has that of a piece, and an NF needs it to cut segments.
 _PACKETS, _PIECES = 1, 2
-BURST, DESCRIPTOR, COUNT, HEAD, TAIL, OWN_MAC, TABLE = range(0, 56, 8)
-REFUSED, LOST, ASKED, TOLD, NOW_US, NOW_NS, IS_LONE, CLOCK = range(56, 120, 8)
-SEEN: Final = 128
-FREE, _ROOM = 64, 147 * 64
-assert FREE + HELD_MAX <= _ROOM
-_COPIES: Final = 512
-assert SEEN + SEEN_BYTES + 200 <= _COPIES  # and room for headers
-_HERE: Final = _COPIES + FRAMES_MAX * _ROOM
-_HERE_MAX: Final = 8192
-_TOLD: Final = _HERE + _HERE_MAX * _ROOM
-TOLD_MAX, TOLD_BYTES = 64, 256
-DESK_BYTES: Final = _TOLD + TOLD_MAX * TOLD_BYTES
+_LOCAL_MAX, TRACED_MAX = 8192, 64
+# How many NFs one process runs in a row.
+PROGRAM_MAX: Final = 16
+
+
+class _Hop(Record):
+    shim = room(HEADER_BYTES)  # how its frames begin
+    is_here = word()
+    cuts = word()
+
+
+class _Exit(Record):
+    hop_count = word()
+    hops = room(0)
+
+
+class Buffer(Record):
+    """A frame in the outbox."""
+
+    size = word()
+    frame = room(HELD_MAX + TRAILER_BYTES, align=LINE_BYTES)  # a bundle's header fits before it
+    padding = room(0, align=LINE_BYTES)
+
+
+class TraceNote(Record):
+    """What a traced packet met at a lane, merge, mirror or route."""
+
+    record = word()
+    packet_id = word()
+    flags = word()
+    verdict = word()
+    latency_us = word()
+    entered_ns = word()
+    done_ns = words(PROGRAM_MAX)
+
+
+class Out(Record):
+    """The outbox: what one call of a kernel sends."""
+
+    burst = word()
+    descriptor = word()
+    count = word()  # frames in the burst
+    head = word()  # of ``local``
+    tail = word()
+    own_mac = word()
+    table = word()  # a ``FrameTable``
+    refused = word()  # frames that the interface did not take
+    lost = word()  # frames to this device
+    is_asked = word()  # a merge waits for Python
+    traced_count = word()
+    now_us = word()
+    now_ns = word()
+    is_lone = word()  # the call has a single packet
+    must_copy = word()  # the frame lies where an NF can still change it
+    clock = room(16)
+    seen = room(SEEN_BYTES)
+    headers = room(200)  # scratch memory of merges
+    copies = room(FRAMES_MAX * Buffer.BYTES, align=LINE_BYTES)
+    local = room(_LOCAL_MAX * Buffer.BYTES)  # frames to this device
+    traced = room(TRACED_MAX * TraceNote.BYTES)
 
 
 @inlined
@@ -61,132 +105,122 @@ def id_of(shim: int) -> int:
 
 
 @inlined
-def open_desk(desk: int, now_us: int) -> None:
+def open_outbox(outbox: int, now_us: int) -> None:
     """Begin a call of a loop; ``now_us`` is the clock, epoch microseconds."""
-    store64(desk + NOW_NS, now_ns(desk + CLOCK))
-    store64(desk + NOW_US, now_us)
-    store64(desk + IS_LONE, 0)
+    store64(outbox + Out.now_ns, now_ns(outbox + Out.clock))
+    store64(outbox + Out.now_us, now_us)
+    store64(outbox + Out.is_lone, 0)
 
 
 @inlined
-def flush(desk: int) -> None:
+def flush(outbox: int) -> None:
     """Send what lies ready; the memory that it lies in may then be used again."""
-    count = load64(desk + COUNT)
+    count = load64(outbox + Out.count)
     if count:
-        refused = send_frames(load64(desk + BURST), load64(desk + DESCRIPTOR), count)
-        store64(desk + REFUSED, load64(desk + REFUSED) + refused)
-        store64(desk + COUNT, 0)
+        refused = send_frames(load64(outbox + Out.burst), load64(outbox + Out.descriptor), count)
+        store64(outbox + Out.refused, load64(outbox + Out.refused) + refused)
+        store64(outbox + Out.count, 0)
 
 
 @compiled
-def pass_on(desk: int, exit: int, shim: int, size: int, flags: int) -> None:
+def pass_on(outbox: int, exit: int, shim: int, size: int, flags: int) -> None:
     """Send a packet to all hops of an exit.
 
     Args:
         shim: where the frame begins; of its shim, epoch, id and time count.
     """
-    hops = load64(exit)
+    hops = load64(exit + _Exit.hop_count)
     flags = flags & ~PIECE if flags & NIL else flags
     for hop in range(hops):
-        start = exit + 8 + 56 * hop
-        length, marks, is_here = size, flags, load64(start + _IS_HERE)
-        is_cut = load64(start + _CUTS) == (_PIECES if flags & PIECE else _PACKETS)
+        start = exit + _Exit.hops + hop * _Hop.BYTES
+        length, marks, is_here = size, flags, load64(start + _Hop.is_here)
+        is_cut = load64(start + _Hop.cuts) == (_PIECES if flags & PIECE else _PACKETS)
         if (
             is_cut
             and not flags & (NIL | HEADER_ONLY)
-            and read_plain(shim + HEADER_BYTES, size - HEADER_BYTES, desk + SEEN)
+            and read_plain(shim + HEADER_BYTES, size - HEADER_BYTES, outbox + Out.seen)
         ):
-            length = HEADER_BYTES + header_bytes(shim + HEADER_BYTES, desk + SEEN)
+            length = HEADER_BYTES + header_bytes(shim + HEADER_BYTES, outbox + Out.seen)
             marks |= HEADER_ONLY
-        if load64(desk + COUNT) == FRAMES_MAX:
-            flush(desk)
-        count, tail = load64(desk + COUNT), load64(desk + TAIL)
+        if load64(outbox + Out.count) == FRAMES_MAX:
+            flush(outbox)
+        count, tail = load64(outbox + Out.count), load64(outbox + Out.tail)
         frame = shim
         if is_here:
-            if tail == _HERE_MAX:
-                store64(desk + LOST, load64(desk + LOST) + 1)
+            if tail == _LOCAL_MAX:
+                store64(outbox + Out.lost, load64(outbox + Out.lost) + 1)
                 continue
-            frame = desk + _HERE + tail * _ROOM + FREE
-        elif hop < hops - 1 or (desk < shim and shim < desk + DESK_BYTES):
-            frame = desk + _COPIES + count * _ROOM + FREE
+            frame = outbox + Out.local + tail * Buffer.BYTES + Buffer.frame
+        elif (
+            hop < hops - 1 or load64(outbox + Out.must_copy) or (outbox < shim and shim < outbox + Out.BYTES)
+        ):
+            frame = outbox + Out.copies + count * Buffer.BYTES + Buffer.frame
         if frame != shim:
             memcpy(frame, shim, length)
         for at in range(0, FLAGS_AT + 2, 8):
-            store64(frame + at, load64(start + at))
+            store64(frame + at, load64(start + _Hop.shim + at))
         store8(frame + FLAGS_AT, marks & 0xFF)
         if flags & PIECE:
             store_net32(frame + length, flags >> MSS_SHIFT)
             length += TRAILER_BYTES
         if is_here:
-            store64(frame - FREE, length)
-            store64(desk + TAIL, tail + 1)
+            store64(frame - Buffer.frame + Buffer.size, length)
+            store64(outbox + Out.tail, tail + 1)
         else:
-            put_frame(load64(desk + BURST), count, frame, length)
-            store64(desk + COUNT, count + 1)
+            put_frame(load64(outbox + Out.burst), count, frame, length)
+            store64(outbox + Out.count, count + 1)
 
 
 @inlined
-def next_here(desk: int) -> int:
-    """Return the next frame to ourselves, whose length lies ``FREE`` bytes before it; 0 when there is none."""
-    head = load64(desk + HEAD)
-    if head == load64(desk + TAIL):
-        store64(desk + HEAD, 0)
-        store64(desk + TAIL, 0)
+def next_here(outbox: int) -> int:
+    """Return the next frame to ourselves, which lies in a ``Buffer``; 0 when there is none."""
+    head = load64(outbox + Out.head)
+    if head == load64(outbox + Out.tail):
+        store64(outbox + Out.head, 0)
+        store64(outbox + Out.tail, 0)
         return 0
-    store64(desk + HEAD, head + 1)
-    return desk + _HERE + head * _ROOM + FREE
+    store64(outbox + Out.head, head + 1)
+    return outbox + Out.local + head * Buffer.BYTES + Buffer.frame
 
 
 @inlined
-def tell(desk: int, record: int, shim: int, flags: int) -> int:
-    """Note that a traced packet met a record; return room for more, ``TOLD_BYTES`` less 24."""
-    told = load64(desk + TOLD)
-    place = desk + _TOLD + min(told, TOLD_MAX - 1) * TOLD_BYTES
-    store64(place, record)
-    store64(place + 8, id_of(shim))
-    store64(place + 16, flags)
-    store64(desk + TOLD, min(told + 1, TOLD_MAX))
-    return place + 24
+def tell(outbox: int, record: int, shim: int, flags: int) -> int:
+    """Note that a traced packet met a record; return the ``TraceNote``."""
+    count = load64(outbox + Out.traced_count)
+    note = outbox + Out.traced + min(count, TRACED_MAX - 1) * TraceNote.BYTES
+    store64(note + TraceNote.record, record)
+    store64(note + TraceNote.packet_id, id_of(shim))
+    store64(note + TraceNote.flags, flags)
+    store64(outbox + Out.traced_count, min(count + 1, TRACED_MAX))
+    return note
 
 
-class Told(NamedTuple):
-    """What a traced packet met; ``more`` as the record's loop wrote it."""
+class Traced(NamedTuple):
+    """A ``TraceNote`` as Python values."""
 
     record: int
     packet_id: int
     flags: int
-    more: bytes
+    verdict: int
+    latency_us: int
+    entered_ns: int
+    done_ns: list[int]
 
 
-class Desk:
-    """Memory for loops that send. ``address``: what they take."""
+class Outbox(SharedMemory):
+    """The memory of an ``Out``."""
 
     def __init__(self) -> None:
-        self._memory = SharedMemory(DESK_BYTES)
-        self.address = self._memory.address
+        super().__init__(Out.BYTES)
         self.burst = Burst()
-        self.put(BURST, self.burst.address)
+        self.set(Out.burst, self.burst.address)
 
-    def put(self, at: int, value: int) -> None:
-        """Write a word."""
-        self._memory.write(at, struct.pack("=q", value))
-
-    @property
-    def is_clear(self) -> bool:
-        """Whether loops left nothing to do."""
-        return self._memory.read(REFUSED, 32) == bytes(32)
-
-    def take(self, at: int) -> int:
-        """Return a word and make it 0."""
-        value = int(struct.unpack("=q", self._memory.read(at, 8))[0])
-        self.put(at, 0)
-        return value
-
-    def told(self) -> list[Told]:
-        """Return what traced packets met since the last call."""
-        count = self.take(TOLD)
-        rows = (self._memory.read(_TOLD + number * TOLD_BYTES, TOLD_BYTES) for number in range(count))
-        return [Told._make((*struct.unpack_from("=3q", row), row[24:])) for row in rows]
+    def take_traced(self) -> Iterator[Traced]:
+        """Yield what traced packets met since the last call."""
+        for number in range(self.take(Out.traced_count)):
+            at = Out.traced + number * TraceNote.BYTES
+            fields: list[Any] = [self.get(at + getattr(TraceNote, name)) for name in Traced._fields[:-1]]
+            yield Traced._make([*fields, self.get_array(at + TraceNote.done_ns, PROGRAM_MAX)])
 
 
 class Exit:
@@ -247,7 +281,8 @@ class Exit:
         shim = Shim(self._run.spec.path, hop.operator, self._run.spec.epoch, 0, 0, hop.branch)
         is_egress = self._run.by_id[hop.operator].kind is OperatorKind.EGRESS
         cuts = _PIECES if is_egress else _PACKETS if is_header else 0
-        return _HOP.pack(shim_encode(mac, self._device.own_mac, shim, b""), is_here, cuts)
+        start = shim_encode(mac, self._device.own_mac, shim, b"")
+        return start.ljust(_Hop.is_here, b"\0") + struct.pack("=2q", is_here, cuts)
 
     def count(self, packets: int) -> None:
         """Count packets and nils that went this way at the mirrors on it."""

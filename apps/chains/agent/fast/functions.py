@@ -1,7 +1,7 @@
 """What network functions do with nearly all packets, compiled; the twins in ``engine.nfs`` do everything else.
 
-Both work on the same flow tables, so a packet may take either way. An *instance* is a record of words: what it is, its
-flows, its rules or backends, then settings. Of functions without a compiled form the tables lie in shared memory as
+Both work on the same flow tables, so a packet may take either way.
+Of functions without a compiled form the tables lie in shared memory as
 well, or the few numbers that are their state: whoever follows a dead process goes on with them.
 """
 
@@ -50,6 +50,7 @@ from nfvportal.plane.headers import (
 from nfvportal.plane.jit.kernels import inlined
 from nfvportal.plane.journal import put64
 from nfvportal.plane.memory import load8, load16, load32, load64, net16, net32, store8, store32, store64
+from nfvportal.plane.records import Record, room, word, words
 from nfvportal.plane.rule_table import Rule, RuleTable, rule_value
 from nfvportal.plane.shared_memory import SharedMemory
 
@@ -58,13 +59,35 @@ DROP, PASS, ASK, DROP_AND_REJECT = range(4)
 _VERDICTS: Final = {"allow": PASS, "deny": DROP, "reject": DROP_AND_REJECT}
 UNMARKED: Final = -1
 MONITOR, FIREWALL, BALANCER, ENRICHMENT, NAT, OTHER = range(6)
-KIND, FLOWS, RULES, IS_STATEFUL, VIP_VERSION, VIP_PROTO, VIP_PORT, VIP = range(0, 64, 8)
-NUMBERS: Final = VIP + 16
-INSTANCE_BYTES: Final = NUMBERS + 64
-OWNERS, PORT_LOW, INSIDE, INSIDE_MASK, PUBLIC = RULES, IS_STATEFUL, VIP_VERSION, VIP_PROTO, VIP  # of a NAT
-BACKENDS, BACKEND_COUNT = RULES, IS_STATEFUL  # of a load balancer
-_BACKEND: Final = struct.Struct("=16s2q")  # address, its CRC, weight
-_BACKEND_BYTES: Final = _BACKEND.size
+
+
+class Function(Record):
+    """One NF instance."""
+
+    kind = word()
+    flows = word()
+    rules = word()  # of a firewall, or of header enrichment
+    is_stateful = word()
+    backends = word()  # of a load balancer, as are the next five
+    backend_count = word()
+    vip_version = word()
+    vip_proto = word()
+    vip_port = word()
+    vip = room(16)
+    owners = word()  # of a NAT, as are the next four
+    port_low = word()
+    inside = word()
+    inside_mask = word()
+    public = room(4)
+    numbers = words(8)  # the state of an NF without flows
+
+
+class _Backend(Record):
+    address = room(16)
+    crc = word()
+    weight = word()
+
+
 _score = inlined(backend_score)
 Codec = tuple[Callable[[Any], bytes], Callable[[bytes], Any]]
 # Entries of flow tables as bytes: a monitor's four numbers; one number.
@@ -88,7 +111,7 @@ _STAND_IN: Final = int(ShimFlag.STAND_IN)
 @inlined
 def handle(journal: int, instance: int, frame: int, seen: int, at_us: int, flags: int) -> int:
     """Do what a network function does with a plain packet; return a verdict, or ASK when its twin must say."""
-    kind = load64(instance)
+    kind = load64(instance + Function.kind)
     if kind == MONITOR:
         packets, size = 1, load64(seen + IP_BYTES)
         if flags & PIECE:
@@ -98,7 +121,11 @@ def handle(journal: int, instance: int, frame: int, seen: int, at_us: int, flags
                 net32(frame + PACKETS_AT),
                 net32(frame + BYTES_AT) << 32 | net32(frame + BYTES_AT + 4),
             )
-        return _monitor(journal, load64(instance + FLOWS), seen, packets, size, at_us) if packets else PASS
+        return (
+            _monitor(journal, load64(instance + Function.flows), seen, packets, size, at_us)
+            if packets
+            else PASS
+        )
     if kind == FIREWALL:
         return _firewall(journal, instance, seen)
     if kind == ENRICHMENT:
@@ -126,7 +153,7 @@ def _monitor(journal: int, flows: int, seen: int, packets: int, size: int, at_us
 
 @inlined
 def _firewall(journal: int, instance: int, seen: int) -> int:
-    flows, is_stateful = load64(instance + FLOWS), load64(instance + IS_STATEFUL)
+    flows, is_stateful = load64(instance + Function.flows), load64(instance + Function.is_stateful)
     if is_stateful:
         entry = flow_find(flows, seen)
         if not entry:
@@ -134,7 +161,7 @@ def _firewall(journal: int, instance: int, seen: int) -> int:
         if entry:
             flow_touch(journal, flows, entry)
             return PASS
-    verdict = rule_value(journal, load64(instance + RULES), seen)
+    verdict = rule_value(journal, load64(instance + Function.rules), seen)
     if verdict == PASS and is_stateful:
         flow_add(journal, flows, seen)
     return verdict
@@ -142,7 +169,7 @@ def _firewall(journal: int, instance: int, seen: int) -> int:
 
 @inlined
 def _enrichment(journal: int, instance: int, frame: int, seen: int) -> int:
-    dscp = rule_value(journal, load64(instance + RULES), seen)
+    dscp = rule_value(journal, load64(instance + Function.rules), seen)
     if dscp != UNMARKED:
         write_dscp(journal, frame, seen, dscp)
     return PASS
@@ -150,10 +177,10 @@ def _enrichment(journal: int, instance: int, frame: int, seen: int) -> int:
 
 @inlined
 def _nat(journal: int, instance: int, frame: int, seen: int) -> int:
-    flows, proto, asked = load64(instance + FLOWS), load64(seen + PROTO), seen + ASKED
+    flows, proto, asked = load64(instance + Function.flows), load64(seen + PROTO), seen + ASKED
     if load64(seen + VERSION) != 4 or proto not in (TCP, UDP, ICMP):
         return PASS
-    mask, network = load64(instance + INSIDE_MASK), load64(instance + INSIDE)
+    mask, network = load64(instance + Function.inside_mask), load64(instance + Function.inside)
     for at in range(0, KEY_BYTES, 8):
         store64(asked + at, 0)
     if net32(seen) & mask == network and net32(seen + 4) & mask != network:
@@ -164,12 +191,12 @@ def _nat(journal: int, instance: int, frame: int, seen: int) -> int:
             return ASK
         entry = flow_find(flows, asked) or _map(journal, instance, asked)
         flow_touch(journal, flows, entry)
-        write_address(journal, frame, seen, 0, instance + PUBLIC)
+        write_address(journal, frame, seen, 0, instance + Function.public)
         write_port(journal, frame, seen, 0, load64(entry + VALUE))
-    elif load32(seen + 4) == load32(instance + PUBLIC):
+    elif load32(seen + 4) == load32(instance + Function.public):
         store64(asked, load16(seen + 10))
         store8(asked + KEY_BYTES - 1, 2)
-        owner = flow_find(load64(instance + OWNERS), asked)
+        owner = flow_find(load64(instance + Function.owners), asked)
         if owner and load8(owner + VALUE + 6) == proto:
             store64(asked, load64(owner + VALUE))
             store8(asked + KEY_BYTES - 1, 7)
@@ -182,8 +209,12 @@ def _nat(journal: int, instance: int, frame: int, seen: int) -> int:
 @inlined
 def _map(journal: int, instance: int, asked: int) -> int:
     """Hand the next free port, or the one unused for the longest, to the owner at ``asked``; return its entry."""
-    flows, owners, owner = load64(instance + FLOWS), load64(instance + OWNERS), load64(asked)
-    port = load64(instance + PORT_LOW) + load64(flows + USED)
+    flows, owners, owner = (
+        load64(instance + Function.flows),
+        load64(instance + Function.owners),
+        load64(asked),
+    )
+    port = load64(instance + Function.port_low) + load64(flows + USED)
     if load64(flows + USED) == load64(flows + SIZE_MAX):
         port = load64(load64(flows + OLDEST) + VALUE)
     entry = flow_add(journal, flows, asked)
@@ -197,31 +228,35 @@ def _map(journal: int, instance: int, asked: int) -> int:
 @inlined
 def _choose(journal: int, instance: int, seen: int) -> int:
     """Give a new flow the backend with the best score; return its entry."""
-    first, flow_crc = load64(instance + BACKENDS), key_crc(seen)
+    first, flow_crc = load64(instance + Function.backends), key_crc(seen)
     best, best_score = first, 0.0
-    for backend in range(first, first + load64(instance + BACKEND_COUNT) * _BACKEND_BYTES, _BACKEND_BYTES):
-        score = _score(flow_crc, load64(backend + 16), load64(backend + 24))
+    for backend in range(
+        first, first + load64(instance + Function.backend_count) * _Backend.BYTES, _Backend.BYTES
+    ):
+        score = _score(flow_crc, load64(backend + _Backend.crc), load64(backend + _Backend.weight))
         if score > best_score:
             best, best_score = backend, score
-    entry = flow_add(journal, load64(instance + FLOWS), seen)
-    put64(journal, entry + VALUE, load64(best))
-    put64(journal, entry + VALUE + 8, load64(best + 8))
+    entry = flow_add(journal, load64(instance + Function.flows), seen)
+    put64(journal, entry + VALUE, load64(best + _Backend.address))
+    put64(journal, entry + VALUE + 8, load64(best + _Backend.address + 8))
     return entry
 
 
 @inlined
 def _is_vip(instance: int, address: int) -> int:
     """Whether the virtual address lies at an address."""
-    if load64(instance + VIP_VERSION) == 4:
-        return load32(address) == load32(instance + VIP)
-    return load64(address) == load64(instance + VIP) and load64(address + 8) == load64(instance + VIP + 8)
+    if load64(instance + Function.vip_version) == 4:
+        return load32(address) == load32(instance + Function.vip)
+    return load64(address) == load64(instance + Function.vip) and load64(address + 8) == load64(
+        instance + Function.vip + 8
+    )
 
 
 @inlined
 def _balancer(journal: int, instance: int, frame: int, seen: int) -> int:
-    flows, version = load64(instance + FLOWS), load64(seen + VERSION)
-    proto, port = load64(instance + VIP_PROTO), load64(instance + VIP_PORT)
-    if version != load64(instance + VIP_VERSION) or (proto >= 0 and proto != load64(seen + PROTO)):
+    flows, version = load64(instance + Function.flows), load64(seen + VERSION)
+    proto, port = load64(instance + Function.vip_proto), load64(instance + Function.vip_port)
+    if version != load64(instance + Function.vip_version) or (proto >= 0 and proto != load64(seen + PROTO)):
         return PASS
     size = 4 if version == 4 else 16
     ports = seen + 2 * size
@@ -235,11 +270,11 @@ def _balancer(journal: int, instance: int, frame: int, seen: int) -> int:
         for at in range(0, KEY_BYTES, 8):
             store64(asked + at, load64(seen + BACK + at))
         for at in range(0, size, 4):
-            store32(asked + size + at, load32(instance + VIP + at))
+            store32(asked + size + at, load32(instance + Function.vip + at))
         entry = flow_find(flows, asked)
         if entry and _is_from(entry + VALUE, seen, size):
             flow_touch(journal, flows, entry)
-            write_address(journal, frame, seen, 0, instance + VIP)
+            write_address(journal, frame, seen, 0, instance + Function.vip)
     return PASS
 
 
@@ -284,10 +319,10 @@ class HostedFunction:
         self.nf = maker_of(type)(params)
         self.writes, self.told = writes, set[Field]()
         self._count = 0
-        self._memory = SharedMemory(INSTANCE_BYTES)
+        self._memory = SharedMemory(Function.BYTES)
         self.instance = self._memory.address
         flows, value_bytes = 0, VALUE_BYTES
-        settings: tuple[int, ...] = ()
+        settings: dict[int, int] = {}
         codec: Codec | None
         self._rules: RuleTable | SharedMemory
         match self.nf:
@@ -298,11 +333,11 @@ class HostedFunction:
                 self._rules = rule_table(
                     ((rule.match, _VERDICTS[rule.action]) for rule in self.nf.rules), DROP
                 )
-                settings = (self._rules.address, self.nf.is_stateful)
+                settings = {Function.rules: self._rules.address, Function.is_stateful: self.nf.is_stateful}
             case HeaderEnrichment():
                 kind, codec = ENRICHMENT, None
                 self._rules = rule_table(((match, dscp) for _, match, dscp in self.nf.rules), UNMARKED)
-                settings = (self._rules.address,)
+                settings = {Function.rules: self._rules.address}
             case LoadBalancer():
                 size = len(self.nf.vip)
                 kind, codec = BALANCER, (bytes, lambda value: value[:size])
@@ -311,8 +346,13 @@ class HostedFunction:
                 kind, codec = NAT, _NUMBER
                 owners: Any = SharedFlowTable(self.nf.flows.size_max, journal, bytes, lambda value: value[:7])
                 self.nf.owners = owners
-                settings = (owners.address, self.nf.port_low, self.nf.inside.network, self.nf.inside.mask)
-                self._memory.write(PUBLIC, self.nf.public)
+                settings = {
+                    Function.owners: owners.address,
+                    Function.port_low: self.nf.port_low,
+                    Function.inside: self.nf.inside.network,
+                    Function.inside_mask: self.nf.inside.mask,
+                }
+                self._memory.write(Function.public, self.nf.public)
             case SignatureDetector():
                 kind, codec, value_bytes = OTHER, _TAIL, TAIL_BYTES
             case FlowFunction():
@@ -326,18 +366,23 @@ class HostedFunction:
             twin.flows = SharedFlowTable(twin.flows.size_max, journal, *codec, value_bytes)
             flows = twin.flows.address
         self.kind, self.flows = kind, flows
-        words = (kind, flows, *settings)
-        self._memory.write(0, struct.pack(f"={len(words)}q", *words))
-        self._memory.write(NUMBERS, self.numbers())
+        self._memory.fill({Function.kind: kind, Function.flows: flows, **settings})
+        self._memory.write(Function.numbers, self.numbers())
 
-    def _balance(self, nf: LoadBalancer) -> tuple[int, ...]:
+    def _balance(self, nf: LoadBalancer) -> dict[int, int]:
         """Lay out the addresses of a load balancer; return its settings."""
-        rows = b"".join(map(_BACKEND.pack, nf.backends, map(crc32, nf.backends), nf.weights))
-        self._rules = SharedMemory(len(rows))
-        self._rules.write(0, rows)
-        self._memory.write(VIP, nf.vip)
-        version, proto = 4 if len(nf.vip) == 4 else 6, -1 if nf.proto is None else nf.proto
-        return self._rules.address, len(nf.backends), version, proto, nf.port
+        self._rules = backends = SharedMemory(len(nf.backends) * _Backend.BYTES)
+        for number, (address, weight) in enumerate(zip(nf.backends, nf.weights, strict=True)):
+            backends.write(number * _Backend.BYTES + _Backend.address, address)
+            backends.fill({_Backend.crc: crc32(address), _Backend.weight: weight}, number * _Backend.BYTES)
+        self._memory.write(Function.vip, nf.vip)
+        return {
+            Function.backends: backends.address,
+            Function.backend_count: len(nf.backends),
+            Function.vip_version: 4 if len(nf.vip) == 4 else 6,
+            Function.vip_proto: -1 if nf.proto is None else nf.proto,
+            Function.vip_port: nf.port,
+        }
 
     def is_checked(self) -> bool:
         """Whether to look at what it does with the next packet."""
@@ -345,7 +390,7 @@ class HostedFunction:
         return self.writes is not None and self._count % _CHECK_EVERY == 0
 
     def numbers(self) -> bytes:
-        """Return the state as it is kept at ``NUMBERS``; nothing where it lies in tables."""
+        """Return the state as it is kept in ``Function.numbers``; nothing where it lies in tables."""
         if isinstance(self.nf, FlowFunction):
             return b""
         values = self.nf.state().values()
@@ -356,7 +401,7 @@ class HostedFunction:
         if not isinstance(self.nf, FlowFunction):
             twin: Any = self.nf  # who keeps numbers can ``restore`` them
             names = twin.state()
-            kept = struct.unpack(f"={len(names)}q", self._memory.read(NUMBERS, 8 * len(names)))
+            kept = self._memory.get_array(Function.numbers, len(names))
             twin.restore(dict(zip(names, kept, strict=True)))
 
 

@@ -1,7 +1,7 @@
 """Lanes: packets that go through a row of network functions of one process, from frame to frame.
 
-A lane begins at an operator that frames name. Its record is the program of its slots, then where packets go behind it,
-counters, and the latencies of some packets.
+A lane begins at an operator that frames name. The NF's process can write all of its ``Queue``, so the forwarder keeps
+what it relies on in a ``Control`` of its own, and checks the rest when a packet leaves.
 
 A block of one process takes the lane in the order of the chain. A plan may have functions side by side only where that
 gives what the chain gives one after the other, and to hand a packet to another process takes longer than they do.
@@ -10,21 +10,22 @@ For the same reason a *lone* packet, one that no other came with, is led through
 itself while their process has nothing to do: to wake it, and be woken, would take most of the packet's time.
 """
 
-import struct
+from array import array
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from apps.chains.agent.fast.exits import (
-    IS_LONE,
     NIL,
-    NOW_NS,
-    NOW_US,
+    PROGRAM_MAX,
+    REJECT,
     REPLY,
     STAND_IN,
     TRACED,
     Exit,
-    Told,
+    Out,
+    Traced,
+    TraceNote,
     flush,
     pass_on,
     tell,
@@ -32,57 +33,77 @@ from apps.chains.agent.fast.exits import (
 from apps.chains.agent.fast.functions import ASK
 from apps.chains.agent.fast.pieces import DROPPED_SHIFT, DROPPER_SHIFT
 from apps.chains.agent.fast.slots import (
-    AT_US,
-    BASE,
-    ENTERED_NS,
-    FATE,
-    FLAGS,
-    FRAME,
     FULL,
-    IS_ALONE,
-    JOURNAL,
     KEPT,
-    OUT,
-    PROGRAM,
-    PROGRAM_MAX,
-    SEGMENT_FATES,
-    SHIM,
-    SIZE,
     SLOTS,
-    STAGE,
-    STARTED_NS,
-    TAIL,
+    TAKEN,
     TIMED,
-    TIMES,
-    slot_at,
+    Program,
+    Queue,
+    Slot,
+    slot_offset,
     work,
 )
 from apps.chains.agent.shared.runs import PathRun
 from apps.chains.engine.plane.merging import Fate
 from apps.chains.engine.plane.operators import Operator
-from apps.chains.engine.plane.shim import HEADER_BYTES, TIME_AT, TIME_SPAN
+from apps.chains.engine.plane.shim import FLAGS_AT, HANDED_OVER, HEADER_BYTES, TIME_AT, TIME_SPAN
+from nfvportal.plane.frame_ring import HELD_MAX
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.journal import NO_STEP, begin
 from nfvportal.plane.memory import add64, fetch, load64, net16, net32, store8, store64, store_shared
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.plane.records import Record, room, word, words
+from nfvportal.plane.shared_memory import MemoryGroup, SharedMemory
 from nfvportal.plane.system_calls import memcpy
 
-_STAGES: Final = 8 * PROGRAM_MAX
-HOST = 8 + _STAGES
-EXIT = HOST + 8
-NF_INDEXES = EXIT + 8
-# Packets and nils that came, that left; nils of the latter; what found no room; pieces that lost some segments.
-ARRIVED, LEFT, NILS, OVERFLOW, PARTLY_DROPPED = range(NF_INDEXES + _STAGES, NF_INDEXES + _STAGES + 40, 8)
-DROPS = PARTLY_DROPPED + 8
-TIMED_COUNT = DROPS + _STAGES
-LATENCIES = TIMED_COUNT + 8
 # Of each second's packets, the newest of those measured.
 TIMED_MAX: Final = 512
 TIMED_EVERY: Final = 8
-# Of one packet: how long it waited for the first function, then how long each had it.
-_ROW: Final = struct.Struct(f"={1 + PROGRAM_MAX}q")
-_ROW_BYTES: Final = _ROW.size
-LANE_BYTES: Final = LATENCIES + TIMED_MAX * _ROW_BYTES
+_TIMES_BYTES: Final = 8 * PROGRAM_MAX
+_FRAME_MAX: Final = HELD_MAX - HEADER_BYTES
+
+
+class Ticket(Record):
+    """How a packet entered its slot."""
+
+    lane = word()
+    flags = word()
+    identity = room(HEADER_BYTES - FLAGS_AT)  # the end of its shim
+
+
+class Control(Record):
+    """The forwarder's side of a ``Queue``. No NF's process maps it."""
+
+    queue = word()
+    bell = word()  # a descriptor; -1 without a process
+    is_alone = word()
+    tail = word()
+    base = word()
+    out = word()  # the number of the oldest packet
+    tickets = room(SLOTS * Ticket.BYTES)
+
+
+class _Timing(Record):
+    waited_ns = word()  # before the first NF
+    took_ns = words(PROGRAM_MAX)
+
+
+class LaneRecord(Record):
+    """One lane."""
+
+    count = word()  # of its NFs
+    program = word()
+    control = word()
+    exit = word()
+    nf_indexes = words(PROGRAM_MAX)
+    arrived = word()  # packets and nils
+    left = word()
+    nils = word()  # among those that left
+    overflow = word()
+    partly_dropped = word()  # pieces
+    timed = word()
+    drops = words(PROGRAM_MAX)
+    timings = room(TIMED_MAX * _Timing.BYTES)
 
 
 @inlined
@@ -93,91 +114,121 @@ def time_of(frame: int, now_us: int) -> int:
 
 
 @inlined
-def enter(desk: int, lane: int, frame: int, size: int, flags: int) -> None:
-    """Put a frame into the next slot of the lane's host; beyond the limit it becomes a nil."""
-    store64(lane + ARRIVED, load64(lane + ARRIVED) + 1)
-    host = load64(lane + HOST)
-    tail = load64(host + TAIL)
-    depth = tail - load64(host + OUT)
+def ticket_offset(number: int) -> int:
+    """Return where in a ``Control`` the ticket of a packet lies."""
+    return Control.tickets + (number & (SLOTS - 1)) * Ticket.BYTES
+
+
+@inlined
+def slot_of(control: int, number: int) -> int:
+    """Return the slot of a packet."""
+    return load64(control + Control.queue) + slot_offset(load64(control + Control.base), number)
+
+
+@inlined
+def enter(outbox: int, lane: int, frame: int, size: int, flags: int) -> None:
+    """Put a frame into the next slot of the lane's queue; beyond the limit it becomes a nil."""
+    add64(lane + LaneRecord.arrived, 1)
+    control = load64(lane + LaneRecord.control)
+    queue, tail = load64(control + Control.queue), load64(control + Control.tail)
+    depth = tail - load64(control + Control.out)
     if depth >= FULL and not flags & NIL:
-        store64(lane + OVERFLOW, load64(lane + OVERFLOW) + 1)
+        add64(lane + LaneRecord.overflow, 1)
         flags |= NIL
-        store8(frame + HEADER_BYTES, load64(lane + NF_INDEXES))
+        store8(frame + HEADER_BYTES, load64(lane + LaneRecord.nf_indexes))
     if depth >= SLOTS:
         return
     if not depth:
-        store64(host + BASE, tail)
-    slot = slot_at(host, tail)
-    fetch(slot_at(host, tail + 2), SHIM + size)
-    memcpy(slot + SHIM, frame, size)
-    store64(slot + SIZE, size - HEADER_BYTES)
-    store64(slot + FATE, KEPT)
-    store64(slot + AT_US, time_of(frame, load64(desk + NOW_US)))
-    store64(slot + PROGRAM, lane)
-    store64(slot + STAGE, 0)
-    store64(slot + SEGMENT_FATES, 0)
+        store64(control + Control.base, tail)
+        store64(queue + Queue.base, tail)
     # With flow offload, a few stand-ins may be all that the NFs get.
-    is_timed = flags & (TRACED | STAND_IN) or load64(lane + ARRIVED) % TIMED_EVERY == 1
-    store64(slot + FLAGS, flags | TIMED if is_timed else flags)
-    store64(slot + ENTERED_NS, load64(desk + NOW_NS))
-    store64(slot + STARTED_NS, load64(desk + NOW_NS))
-    if depth or not load64(desk + IS_LONE) or load64(host + IS_ALONE) or not pass_lone(desk, host, slot):
-        store_shared(host + TAIL, tail + 1)
+    if flags & (TRACED | STAND_IN) or load64(lane + LaneRecord.arrived) % TIMED_EVERY == 1:
+        flags |= TIMED
+    slot, ticket = slot_of(control, tail), control + ticket_offset(tail)
+    fetch(slot_of(control, tail + 2), Slot.shim + size)
+    store64(ticket + Ticket.lane, lane)
+    store64(ticket + Ticket.flags, flags)
+    _copy_identity(ticket + Ticket.identity, frame + FLAGS_AT)
+    memcpy(slot + Slot.shim, frame, size)
+    store64(slot + Slot.size, size - HEADER_BYTES)
+    store64(slot + Slot.verdict, KEPT)
+    store64(slot + Slot.at_us, time_of(frame, load64(outbox + Out.now_us)))
+    store64(slot + Slot.program, load64(lane + LaneRecord.program))
+    store64(slot + Slot.stage, 0)
+    store64(slot + Slot.segment_verdicts, 0)
+    store64(slot + Slot.flags, flags)
+    store64(slot + Slot.entered_ns, load64(outbox + Out.now_ns))
+    store64(slot + Slot.started_ns, load64(outbox + Out.now_ns))
+    is_lone = not depth and load64(outbox + Out.is_lone) and not load64(control + Control.is_alone)
+    if not is_lone or not pass_lone(outbox, queue, slot, ticket):
+        store64(control + Control.tail, tail + 1)
+        store_shared(queue + Queue.tail, tail + 1)
+
+
+@inlined
+def _copy_identity(to: int, source: int) -> None:
+    store64(to, load64(source))
+    store64(to + 8, load64(source + 8))
 
 
 @compiled
-def pass_lone(desk: int, host: int, slot: int) -> int:
-    """Do the work of an idle host; return 0 where a twin must go on from there, in the host's process."""
-    begin(host + JOURNAL, NO_STEP)  # the death of that process takes none of this back
-    if work(host, slot) == ASK:
+def pass_lone(outbox: int, queue: int, slot: int, ticket: int) -> int:
+    """Do the work of an idle process with compiled NFs; return 0 if it must go on from there on its slow path."""
+    begin(queue + Queue.journal, NO_STEP)  # the death of that process takes none of this back
+    if work(queue, slot) == ASK:
         return 0
-    leave(desk, slot)
-    flush(desk)  # the next packet takes the same slot
+    leave(outbox, slot, ticket)
+    flush(outbox)  # the next packet takes the same slot
     return 1
 
 
 @inlined
-def leave(desk: int, slot: int) -> None:
-    """Let a packet that is done go on, and count it."""
-    lane, fate, size, flags = (
-        load64(slot + PROGRAM),
-        load64(slot + FATE),
-        load64(slot + SIZE),
-        load64(slot + FLAGS),
-    )
-    store64(lane + LEFT, load64(lane + LEFT) + 1)
+def leave(outbox: int, slot: int, ticket: int) -> None:
+    """Let a packet that is done go on, and count it. One with an impossible length or verdict is dropped."""
+    lane, entered = load64(ticket + Ticket.lane), load64(ticket + Ticket.flags)
+    verdict, size = load64(slot + Slot.verdict), load64(slot + Slot.size)
+    flags = entered | load64(slot + Slot.flags) & (NIL | REJECT | REPLY)
+    if not (0 < size <= _FRAME_MAX and TAKEN <= verdict < load64(lane + LaneRecord.count)):
+        verdict, size, flags = 0, 1, entered & ~REPLY
+    _copy_identity(slot + Slot.shim + FLAGS_AT, ticket + Ticket.identity)
+    add64(lane + LaneRecord.left, 1)
     if flags & TRACED:
-        memcpy(tell(desk, lane, slot + SHIM, flags), slot + FATE, TIMES + _STAGES - FATE)
+        note = tell(outbox, lane, slot + Slot.shim, flags)
+        store64(note + TraceNote.verdict, verdict)
+        store64(note + TraceNote.entered_ns, load64(slot + Slot.entered_ns))
+        memcpy(note + TraceNote.done_ns, slot + Slot.done_ns, _TIMES_BYTES)
+    dropped_segments = load64(slot + Slot.segment_verdicts) & 0xFF
     if flags & NIL:
-        store64(lane + NILS, load64(lane + NILS) + 1)
-        size = size if flags & REPLY else 1
-    elif fate != KEPT:
-        store64(lane + DROPS + 8 * fate, load64(lane + DROPS + 8 * fate) + 1)
-        store8(slot + FRAME, load64(lane + NF_INDEXES + 8 * fate))
+        add64(lane + LaneRecord.nils, 1)
+    elif verdict >= 0:
+        add64(lane + LaneRecord.drops + 8 * verdict, 1)
+        store8(slot + Slot.frame, load64(lane + LaneRecord.nf_indexes + 8 * verdict))
         flags |= NIL
-        size = size if flags & REPLY else 1
-    elif load64(slot + SEGMENT_FATES) & 0xFF:
-        add64(lane + PARTLY_DROPPED, 1)
-        flags |= (load64(slot + SEGMENT_FATES) & 0xFF) << DROPPED_SHIFT
+    elif dropped_segments:
+        add64(lane + LaneRecord.partly_dropped, 1)
+        flags |= dropped_segments << DROPPED_SHIFT
         if not flags >> DROPPER_SHIFT:
-            flags |= load64(lane + NF_INDEXES) + 1 << DROPPER_SHIFT
+            flags |= load64(lane + LaneRecord.nf_indexes) + 1 << DROPPER_SHIFT
     elif flags & TIMED:
-        timed = load64(lane + TIMED_COUNT)
-        row = lane + LATENCIES + timed % TIMED_MAX * _ROW_BYTES
-        store64(row, load64(slot + STARTED_NS))
-        memcpy(row + 8, slot + TIMES, _STAGES)
-        _since(row, 1 + load64(lane), load64(slot + ENTERED_NS))
-        store64(lane + TIMED_COUNT, timed + 1)
-    pass_on(desk, load64(lane + EXIT), slot + SHIM, HEADER_BYTES + size, flags & ~TIMED)
+        _note_timing(lane, slot)
+    if verdict == TAKEN:
+        store8(slot + Slot.frame, HANDED_OVER)
+        flags |= NIL
+    if flags & NIL and not flags & REPLY:
+        size = 1
+    pass_on(outbox, load64(lane + LaneRecord.exit), slot + Slot.shim, HEADER_BYTES + size, flags & ~TIMED)
 
 
 @inlined
-def _since(times: int, count: int, entered_ns: int) -> None:
-    """Make of the times at which steps ended how long each took; the first one begins with the arrival."""
-    for at in range(0, 8 * count, 8):
-        done_ns = load64(times + at)
-        store64(times + at, done_ns - entered_ns)
-        entered_ns = done_ns
+def _note_timing(lane: int, slot: int) -> None:
+    timing = lane + LaneRecord.timings + load64(lane + LaneRecord.timed) % TIMED_MAX * _Timing.BYTES
+    began_ns = load64(slot + Slot.started_ns)
+    store64(timing + _Timing.waited_ns, began_ns - load64(slot + Slot.entered_ns))
+    for at in range(0, 8 * load64(lane + LaneRecord.count), 8):
+        done_ns = load64(slot + Slot.done_ns + at)
+        store64(timing + _Timing.took_ns + at, done_ns - began_ns)
+        began_ns = done_ns
+    add64(lane + LaneRecord.timed, 1)
 
 
 class Block(NamedTuple):
@@ -189,8 +240,9 @@ class Block(NamedTuple):
     end: int
 
 
-class _Addressed(Protocol):
-    address: int
+class _Process(Protocol):
+    control: SharedMemory
+    owned: MemoryGroup
 
 
 class Stage(Protocol):
@@ -205,8 +257,16 @@ class Stage(Protocol):
         """Its state in shared memory; ``None`` for a third-party program."""
 
     @property
-    def host(self) -> _Addressed:
+    def host(self) -> _Process:
         """The process that runs it."""
+
+
+def program_of(functions: Sequence[int]) -> SharedMemory:
+    """Return the ``Program`` of the NFs at these addresses."""
+    program = SharedMemory(Program.BYTES)
+    program.set(Program.count, len(functions))
+    program.write(Program.functions, array("q", functions).tobytes())
+    return program
 
 
 class Lane:
@@ -227,31 +287,42 @@ class Lane:
     ) -> None:
         self.run, self.operators, self.instances, self.blocks = run, operators, instances, blocks
         self.exit = exit
-        self._memory = SharedMemory(LANE_BYTES)
+        self._memory, host = SharedMemory(LaneRecord.BYTES), instances[0].host
         self.address = self._memory.address
-        stages = [instance.address for instance in instances]
-        indexes = [operator.nf_index or 0 for operator in operators]
-        free = [0] * (PROGRAM_MAX - len(stages))
-        words = (len(stages), *stages, *free, instances[0].host.address, exit.address, *indexes)
-        self._memory.write(0, struct.pack(f"={len(words)}q", *words))
-        self._counted = [0] * (5 + PROGRAM_MAX + 1)
+        with host.owned:
+            self._program = program_of([instance.address for instance in instances])
+        self._memory.fill(
+            {
+                LaneRecord.count: len(instances),
+                LaneRecord.program: self._program.address,
+                LaneRecord.control: host.control.address,
+                LaneRecord.exit: exit.address,
+            }
+        )
+        self._memory.write(
+            LaneRecord.nf_indexes, array("q", (one.nf_index or 0 for one in operators)).tobytes()
+        )
+        self._counted: Counter[int] = Counter()
+
+    def _growth(self, field: int) -> int:
+        before, self._counted[field] = self._counted[field], self._memory.get(field)
+        return self._counted[field] - before
 
     def count(self) -> None:
         """Add what happened since the last call to the counters and latencies of operators and functions."""
-        now = list(
-            struct.unpack(f"={len(self._counted)}q", self._memory.read(ARRIVED, 8 * len(self._counted)))
-        )
-        arrived, left, nils, overflow, partly_dropped, *drops, timed = (
-            new - old for new, old in zip(now, self._counted, strict=True)
-        )
-        self._counted = now
+        # The packet loop counts meanwhile. In this order, no packet is seen as dropped before it has left.
+        drops = [self._growth(LaneRecord.drops + 8 * stage) for stage in range(len(self.operators))]
+        partly_dropped, overflow = self._growth(LaneRecord.partly_dropped), self._growth(LaneRecord.overflow)
+        nils, left, arrived = map(self._growth, (LaneRecord.nils, LaneRecord.left, LaneRecord.arrived))
+        timed = min(self._growth(LaneRecord.timed), TIMED_MAX)
         self.instances[0].counters["queue_full"] += overflow
         passed = left - nils
         passed_before = [passed]
-        rows = range(max(now[-1] - TIMED_MAX, now[-1] - timed), now[-1])
         times = [
-            _ROW.unpack(self._memory.read(LATENCIES + row % TIMED_MAX * _ROW_BYTES, _ROW_BYTES))
-            for row in rows
+            self._memory.get_array(
+                LaneRecord.timings + row % TIMED_MAX * _Timing.BYTES, 1 + len(self.operators)
+            )
+            for row in range(self._counted[LaneRecord.timed] - timed, self._counted[LaneRecord.timed])
         ]
         for stage, (operator, instance) in enumerate(zip(self.operators, self.instances, strict=True)):
             counters = self.run.counters[operator.id]
@@ -284,10 +355,10 @@ class Lane:
         merge[Fate.MERGED] += merged
         merge[Fate.DROPPED] += entered - merged
 
-    def met(self, told: Told) -> Iterator[tuple[Operator, float, bool]]:
+    def met(self, told: Traced) -> Iterator[tuple[Operator, float, bool]]:
         """Yield how long each operator had a traced packet, and whether it is dropped behind it."""
-        fate, _, _, _, _, entered_ns, *times = struct.unpack_from(f"={6 + len(self.operators)}q", told.more)
-        first_nil = 0 if told.flags & NIL else len(times) if fate == KEPT else fate
+        entered_ns, times = told.entered_ns, told.done_ns[: len(self.operators)]
+        first_nil = 0 if told.flags & NIL else len(times) if told.verdict < 0 else told.verdict
         for block in self.blocks:
             yield block.mirror, 0.0, first_nil < block.begin
             yield block.merge, 0.0, first_nil < block.end

@@ -1,31 +1,17 @@
 """Merges by compiled loops: the branches of a packet become one again, as ``engine.merging`` says.
 
-    merge    words below, fates, waits, then the queue of each branch: first and next place, newest id
-    entry    length, id, when it came, flags, then the frame with room before it
-
 The loop decides where all branches hold the same bytes, or differ in addresses, ports and service class as declared.
-Else ``merge_packets`` does: the loop leaves the merge on the desk as asked, and goes on with it after ``settle``.
+Else ``merge_packets`` does: the loop leaves the merge in the outbox as asked, and goes on with it after ``settle``.
 
 Deviation from ``engine.merging.Merger``: what finds its queue full is gone, instead of the oldest packet.
 """
 
-import struct
+from array import array
 from typing import Final
 
-from apps.chains.agent.fast.exits import (
-    ASKED,
-    HEADER_ONLY,
-    NIL,
-    NOW_NS,
-    SEEN,
-    TRACED,
-    Exit,
-    id_of,
-    pass_on,
-    tell,
-)
+from apps.chains.agent.fast.exits import HEADER_ONLY, NIL, TRACED, Exit, Out, id_of, pass_on, tell
 from apps.chains.agent.fast.pieces import DROPPED_SHIFT, DROPPER_SHIFT, dropped_of
-from apps.chains.agent.fast.rooms import ROOM_BYTES, ROOM_STRIDE, page_up, room_at
+from apps.chains.agent.fast.rooms import PAGE_BYTES, ROOM_BYTES, ROOM_STRIDE, room_at
 from apps.chains.agent.shared.runs import PathRun
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import Packet, parse
@@ -50,117 +36,160 @@ from nfvportal.plane.headers import (
 )
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import add64, load8, load64, net16, store8, store64
+from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcmp, memcpy
 
-EXIT, BRANCHES, BASE, HAS_TTL, TIMEOUT_NS, IS_ASKED, LAST_ID, IN, FATES = range(0, 72, 8)
 MERGED, DROPPED, CONFLICT, LOST, TIMED_OUT, LATE, TABLE_FULL = range(7)
 NAMES: Final = (Fate.MERGED, Fate.DROPPED, Fate.CONFLICT, Fate.LOST, Fate.TIMED_OUT, "late", "table_full")
-WAITS: Final = FATES + 8 * len(NAMES)
 WAITS_MAX: Final = 512
-# Fields that loops merge. Which branch has the last word on each, -1 for the base; then by bits what each may write.
+# The fields that the fast path merges.
 FIELDS: Final = (Field.IP_SRC, Field.IP_DST, Field.SRC_PORT, Field.DST_PORT, Field.IP_TOS)
 _FIELD_COUNT: Final = len(FIELDS)
 _TOS, OTHER = 4, 1 << 5
-OWNERS: Final = WAITS + 8 * WAITS_MAX
-WRITES: Final = OWNERS + 8 * _FIELD_COUNT
-QUEUES: Final = WRITES + 8 * NEXT_MAX
-NEXT, NEWEST, _QUEUE_BYTES = 8, 16, 24
-_HEADER_MAX: Final = 200
-_ENTRIES: Final = page_up(QUEUES + NEXT_MAX * _QUEUE_BYTES)
+_HEADER_MAX: Final = Out.copies - Out.headers
 _PLACES: Final = 4096
 # What was sent lately may still lie in the places before the first.
 _DEPTH_MAX: Final = _PLACES - FRAMES_MAX - 1
-_ID, _CAME_NS, _FLAGS, _SHIM = 8, 16, 24, 64
-assert _SHIM + HELD_MAX <= ROOM_BYTES
 _NO_ID: Final = 1 << 62
+
+
+class _Branch(Record):
+    first = word()  # running numbers of its entries
+    next = word()
+    newest_id = word()
+
+
+class _Entry(Record):
+    size = word()
+    packet_id = word()
+    came_ns = word()
+    flags = word()
+    shim = room(HELD_MAX, align=LINE_BYTES)
+
+
+class MergeRecord(Record):
+    """One merge."""
+
+    exit = word()
+    branch_count = word()
+    base = word()
+    has_ttl = word()
+    timeout_ns = word()
+    is_asked = word()
+    last_id = word()
+    entered = word()
+    fates = words(len(NAMES))
+    waits_ns = words(WAITS_MAX)
+    owners = words(_FIELD_COUNT)  # the branch that writes each field last; -1 for the base
+    writes = words(NEXT_MAX)  # of each branch, a bit for each field
+    branches = room(NEXT_MAX * _Branch.BYTES)
+    entries = room(0, align=PAGE_BYTES)
+
+
+assert _Entry.BYTES <= ROOM_BYTES
 
 
 @inlined
 def _entry_at(merge: int, branch: int, number: int) -> int:
-    return merge + _ENTRIES + room_at(branch * _PLACES + (number & (_PLACES - 1)))
+    return merge + MergeRecord.entries + room_at(branch * _PLACES + (number & (_PLACES - 1)))
 
 
 @inlined
 def head_id(merge: int, branch: int) -> int:
     """Return the id of the oldest packet of a branch; ``_NO_ID`` where none waits."""
-    queue = merge + QUEUES + branch * _QUEUE_BYTES
-    first = load64(queue)
-    return _NO_ID if first == load64(queue + NEXT) else load64(_entry_at(merge, branch, first) + _ID)
+    queue = merge + MergeRecord.branches + branch * _Branch.BYTES
+    first = load64(queue + _Branch.first)
+    return (
+        _NO_ID
+        if first == load64(queue + _Branch.next)
+        else load64(_entry_at(merge, branch, first) + _Entry.packet_id)
+    )
 
 
 @inlined
-def join(desk: int, merge: int, shim: int, size: int, flags: int) -> None:
+def join(outbox: int, merge: int, shim: int, size: int, flags: int) -> None:
     """Take a frame of a branch."""
     branch, packet_id = load8(shim + BRANCH_AT), id_of(shim)
-    queue = merge + QUEUES + branch * _QUEUE_BYTES
-    add64(merge + IN, 1)
-    if branch >= load64(merge + BRANCHES) or packet_id <= max(
-        load64(merge + LAST_ID), load64(queue + NEWEST)
+    queue = merge + MergeRecord.branches + branch * _Branch.BYTES
+    add64(merge + MergeRecord.entered, 1)
+    if branch >= load64(merge + MergeRecord.branch_count) or packet_id <= max(
+        load64(merge + MergeRecord.last_id), load64(queue + _Branch.newest_id)
     ):
-        add64(merge + FATES + 8 * LATE, 1)
+        add64(merge + MergeRecord.fates + 8 * LATE, 1)
         return
-    place = load64(queue + NEXT)
-    if place - load64(queue) >= _DEPTH_MAX:
-        add64(merge + FATES + 8 * TABLE_FULL, 1)
+    place = load64(queue + _Branch.next)
+    if place - load64(queue + _Branch.first) >= _DEPTH_MAX:
+        add64(merge + MergeRecord.fates + 8 * TABLE_FULL, 1)
         return
     entry = _entry_at(merge, branch, place)
-    store64(entry, size)
-    store64(entry + _ID, packet_id)
-    store64(entry + _FLAGS, flags)
-    store64(entry + _CAME_NS, load64(desk + NOW_NS))
-    memcpy(entry + _SHIM, shim, size)
-    store64(queue + NEWEST, packet_id)
-    store64(queue + NEXT, place + 1)
-    decide(desk, merge)
+    store64(entry + _Entry.size, size)
+    store64(entry + _Entry.packet_id, packet_id)
+    store64(entry + _Entry.flags, flags)
+    store64(entry + _Entry.came_ns, load64(outbox + Out.now_ns))
+    memcpy(entry + _Entry.shim, shim, size)
+    store64(queue + _Branch.newest_id, packet_id)
+    store64(queue + _Branch.next, place + 1)
+    decide(outbox, merge)
 
 
 @compiled
-def decide(desk: int, merge: int) -> None:
+def decide(outbox: int, merge: int) -> None:
     """Decide packets for as long as the oldest ones of all branches tell."""
-    while not load64(merge + IS_ASKED):
+    while not load64(merge + MergeRecord.is_asked):
         lowest = highest = head_id(merge, 0)
-        for branch in range(1, load64(merge + BRANCHES)):
+        for branch in range(1, load64(merge + MergeRecord.branch_count)):
             packet_id = head_id(merge, branch)
             lowest, highest = min(lowest, packet_id), max(highest, packet_id)
         if highest == _NO_ID:
             return
         fate = LOST if lowest != highest else _compare(merge)
-        if fate == CONFLICT and _fuse(merge, desk + SEEN):
+        if fate == CONFLICT and _fuse(merge, outbox + Out.seen):
             fate = MERGED
         if fate == CONFLICT:
-            store64(merge + IS_ASKED, 1)
-            store64(desk + ASKED, 1)
+            store64(merge + MergeRecord.is_asked, 1)
+            store64(outbox + Out.is_asked, 1)
         else:
-            release(desk, merge, lowest, fate)
+            release(outbox, merge, lowest, fate)
 
 
 @inlined
 def _compare(merge: int) -> int:
     """Return what becomes of a packet that all branches have delivered; CONFLICT where bytes differ."""
     base = _entry_at(
-        merge, load64(merge + BASE), load64(merge + QUEUES + load64(merge + BASE) * _QUEUE_BYTES)
+        merge,
+        load64(merge + MergeRecord.base),
+        load64(merge + MergeRecord.branches + load64(merge + MergeRecord.base) * _Branch.BYTES),
     )
-    size, is_alike = load64(base), not load64(merge + HAS_TTL)
-    for branch in range(load64(merge + BRANCHES)):
-        entry = _entry_at(merge, branch, load64(merge + QUEUES + branch * _QUEUE_BYTES))
-        flags = load8(entry + _SHIM + FLAGS_AT)
+    size, is_alike = load64(base + _Entry.size), not load64(merge + MergeRecord.has_ttl)
+    for branch in range(load64(merge + MergeRecord.branch_count)):
+        entry = _entry_at(merge, branch, load64(merge + MergeRecord.branches + branch * _Branch.BYTES))
+        flags = load8(entry + _Entry.shim + FLAGS_AT)
         if flags & NIL:
             return DROPPED
         if is_alike and entry != base:
-            length = load64(entry)
+            length = load64(entry + _Entry.size)
             is_alike = length == size or (flags & HEADER_ONLY != 0 and length < size)
             if is_alike:
                 shorter = length - HEADER_BYTES
-                is_alike = memcmp(entry + _SHIM + HEADER_BYTES, base + _SHIM + HEADER_BYTES, shorter) == 0
+                is_alike = (
+                    memcmp(entry + _Entry.shim + HEADER_BYTES, base + _Entry.shim + HEADER_BYTES, shorter)
+                    == 0
+                )
     return MERGED if is_alike else CONFLICT
 
 
 @inlined
 def _head_of(merge: int, branch: int) -> int:
     """Return the oldest packet of a branch."""
-    entry = _entry_at(merge, branch, load64(merge + QUEUES + branch * _QUEUE_BYTES))
-    return entry + _SHIM + HEADER_BYTES
+    entry = _entry_at(merge, branch, load64(merge + MergeRecord.branches + branch * _Branch.BYTES))
+    return entry + _Entry.shim + HEADER_BYTES
+
+
+@inlined
+def _size_of(frame: int) -> int:
+    """Return the length, with its shim, of a packet that ``_head_of`` returned."""
+    return load64(frame - HEADER_BYTES - _Entry.shim + _Entry.size)
 
 
 @inlined
@@ -177,31 +206,29 @@ def _place_of(seen: int, field: int) -> int:
 @inlined
 def _agree(merge: int, one: int, other: int, header: int, seen: int) -> int:
     """Whether two branches differ in nothing but what they may write, and in checksums."""
-    writes = load64(merge + WRITES + 8 * one) | load64(merge + WRITES + 8 * other)
-    left, right, room = _head_of(merge, one), _head_of(merge, other), seen + SEEN_BYTES
-    rest = (
-        min(load64(left - _SHIM - HEADER_BYTES), load64(right - _SHIM - HEADER_BYTES)) - HEADER_BYTES - header
-    )
+    writes = load64(merge + MergeRecord.writes + 8 * one) | load64(merge + MergeRecord.writes + 8 * other)
+    left, right, scratch = _head_of(merge, one), _head_of(merge, other), seen + SEEN_BYTES
+    rest = min(_size_of(left), _size_of(right)) - HEADER_BYTES - header
     if writes & OTHER or rest < 0:
         return 0
-    memcpy(room, right, header)
+    memcpy(scratch, right, header)
     for field in range(_FIELD_COUNT):
         place = _place_of(seen, field)
         if writes >> field & 1 and place:
-            memcpy(room + (place >> 5), left + (place >> 5), place & 31)
+            memcpy(scratch + (place >> 5), left + (place >> 5), place & 31)
     if load64(seen + VERSION) == 4:
-        memcpy(room + load64(seen + L3) + 10, left + load64(seen + L3) + 10, 2)
+        memcpy(scratch + load64(seen + L3) + 10, left + load64(seen + L3) + 10, 2)
     if load64(seen + L4_SUM):
-        memcpy(room + load64(seen + L4_SUM), left + load64(seen + L4_SUM), 2)
-    return 0 if memcmp(room, left, header) | memcmp(right + header, left + header, rest) else 1
+        memcpy(scratch + load64(seen + L4_SUM), left + load64(seen + L4_SUM), 2)
+    return 0 if memcmp(scratch, left, header) | memcmp(right + header, left + header, rest) else 1
 
 
 @inlined
 def _fuse(merge: int, seen: int) -> int:
     """Give the base the fields that others have the last word on; return whether that is all there is to do."""
-    count, frame = load64(merge + BRANCHES), _head_of(merge, load64(merge + BASE))
-    size = load64(frame - _SHIM - HEADER_BYTES) - HEADER_BYTES
-    if load64(merge + HAS_TTL) or not read_plain(frame, size, seen):
+    count, frame = load64(merge + MergeRecord.branch_count), _head_of(merge, load64(merge + MergeRecord.base))
+    size = _size_of(frame) - HEADER_BYTES
+    if load64(merge + MergeRecord.has_ttl) or not read_plain(frame, size, seen):
         return 0
     header = header_bytes(frame, seen)
     if header > _HEADER_MAX:
@@ -211,7 +238,7 @@ def _fuse(merge: int, seen: int) -> int:
             if not _agree(merge, one, other, header, seen):
                 return 0
     for field in range(_FIELD_COUNT):
-        branch, place = load64(merge + OWNERS + 8 * field), _place_of(seen, field) >> 5
+        branch, place = load64(merge + MergeRecord.owners + 8 * field), _place_of(seen, field) >> 5
         if branch >= 0 and place:
             source = _head_of(merge, branch) + place
             if field < 2:
@@ -224,62 +251,64 @@ def _fuse(merge: int, seen: int) -> int:
 
 
 @compiled
-def release(desk: int, merge: int, packet_id: int, fate: int) -> None:
+def release(outbox: int, merge: int, packet_id: int, fate: int) -> None:
     """Let a packet whose branches are the oldest go on, as a nil if it was not merged."""
     chosen, dropped_by, traced = 0, DROPPED_BY_UNKNOWN, 0
     first_nil, is_cause_unknown = 0, False
     first_ns, last_ns = _NO_ID, 0
     dropped_segments = segment_dropper = 0
-    for branch in range(load64(merge + BRANCHES)):
+    for branch in range(load64(merge + MergeRecord.branch_count)):
         if head_id(merge, branch) != packet_id:
             continue
-        queue = merge + QUEUES + branch * _QUEUE_BYTES
-        entry = _entry_at(merge, branch, load64(queue))
-        store64(queue, load64(queue) + 1)
-        flags, came_ns = load64(entry + _FLAGS), load64(entry + _CAME_NS)
+        queue = merge + MergeRecord.branches + branch * _Branch.BYTES
+        entry = _entry_at(merge, branch, load64(queue + _Branch.first))
+        store64(queue + _Branch.first, load64(queue + _Branch.first) + 1)
+        flags, came_ns = load64(entry + _Entry.flags), load64(entry + _Entry.came_ns)
         dropped_segments |= dropped_of(flags)
         segment_dropper = segment_dropper or flags >> DROPPER_SHIFT
         first_ns, last_ns, traced = min(first_ns, came_ns), max(last_ns, came_ns), traced | (flags & TRACED)
         if fate == DROPPED and flags & NIL:
-            nf_index = load8(entry + _SHIM + HEADER_BYTES)
+            nf_index = load8(entry + _Entry.shim + HEADER_BYTES)
             is_cause_unknown |= nf_index == DROPPED_BY_UNKNOWN
             if nf_index < dropped_by:
                 first_nil, dropped_by = entry, nf_index
-        if not chosen or branch == load64(merge + BASE):
+        if not chosen or branch == load64(merge + MergeRecord.base):
             chosen = entry
-    store64(merge + LAST_ID, packet_id)
-    shim, size = chosen + _SHIM, load64(chosen)
-    flags = load64(chosen + _FLAGS) & (1 << DROPPED_SHIFT) - 1 | traced
+    store64(merge + MergeRecord.last_id, packet_id)
+    shim, size = chosen + _Entry.shim, load64(chosen + _Entry.size)
+    flags = load64(chosen + _Entry.flags) & (1 << DROPPED_SHIFT) - 1 | traced
     if fate == MERGED:
         flags |= dropped_segments << DROPPED_SHIFT | segment_dropper << DROPPER_SHIFT
-        merged = load64(merge + FATES + 8 * MERGED)
-        store64(merge + WAITS + 8 * (merged % WAITS_MAX), last_ns - first_ns)
+        merged = load64(merge + MergeRecord.fates + 8 * MERGED)
+        store64(merge + MergeRecord.waits_ns + 8 * (merged % WAITS_MAX), last_ns - first_ns)
     elif first_nil and not is_cause_unknown:  # it may carry a reply
-        shim, size = first_nil + _SHIM, load64(first_nil)
+        shim, size = first_nil + _Entry.shim, load64(first_nil)
         flags = load8(shim + FLAGS_AT) | traced
     else:
         flags, size = NIL | traced, HEADER_BYTES + 1
         store8(shim + HEADER_BYTES, dropped_by)
-    add64(merge + FATES + 8 * fate, 1)
+    add64(merge + MergeRecord.fates + 8 * fate, 1)
     if traced:
-        tell(desk, merge, shim, flags)
-    pass_on(desk, load64(merge), shim, size, flags)
+        tell(outbox, merge, shim, flags)
+    pass_on(outbox, load64(merge + MergeRecord.exit), shim, size, flags)
 
 
 @inlined
-def give_up(desk: int, merge: int) -> None:
+def give_up(outbox: int, merge: int) -> None:
     """Decide what waits for a branch that was silent for too long."""
-    while not load64(merge + IS_ASKED):
-        lowest, came_ns = head_id(merge, 0), load64(desk + NOW_NS)
-        for branch in range(1, load64(merge + BRANCHES)):
+    while not load64(merge + MergeRecord.is_asked):
+        lowest, came_ns = head_id(merge, 0), load64(outbox + Out.now_ns)
+        for branch in range(1, load64(merge + MergeRecord.branch_count)):
             lowest = min(lowest, head_id(merge, branch))
-        for branch in range(load64(merge + BRANCHES)):
+        for branch in range(load64(merge + MergeRecord.branch_count)):
             if head_id(merge, branch) == lowest != _NO_ID:
-                came_ns = min(came_ns, load64(_head_of(merge, branch) - _SHIM - HEADER_BYTES + _CAME_NS))
-        if came_ns + load64(merge + TIMEOUT_NS) > load64(desk + NOW_NS):
+                came_ns = min(
+                    came_ns, load64(_head_of(merge, branch) - _Entry.shim - HEADER_BYTES + _Entry.came_ns)
+                )
+        if came_ns + load64(merge + MergeRecord.timeout_ns) > load64(outbox + Out.now_ns):
             return
-        release(desk, merge, lowest, TIMED_OUT)
-        decide(desk, merge)
+        release(outbox, merge, lowest, TIMED_OUT)
+        decide(outbox, merge)
 
 
 class Merge:
@@ -288,11 +317,17 @@ class Merge:
     def __init__(self, run: PathRun, operator: Operator, exit: Exit) -> None:
         assert operator.merge is not None
         self.run, self.operator, self.exit, self.rule = run, operator, exit, operator.merge
-        self._memory = SharedMemory(_ENTRIES + self.rule.branch_count * _PLACES * ROOM_STRIDE)
+        self._memory = SharedMemory(MergeRecord.entries + self.rule.branch_count * _PLACES * ROOM_STRIDE)
         self.address = self._memory.address
-        has_ttl, timeout_ns = self.rule.ttl_decrements > 0, run.spec.timeout_us * 1000
-        words = (exit.address, self.rule.branch_count, self.rule.base, has_ttl, timeout_ns)
-        self._memory.write(0, struct.pack("=5q", *words))
+        self._memory.fill(
+            {
+                MergeRecord.exit: exit.address,
+                MergeRecord.branch_count: self.rule.branch_count,
+                MergeRecord.base: self.rule.base,
+                MergeRecord.has_ttl: self.rule.ttl_decrements > 0,
+                MergeRecord.timeout_ns: run.spec.timeout_us * 1000,
+            }
+        )
         last = dict(self.rule.overlays)
         known = frozenset(FIELDS)
         writes = [
@@ -301,16 +336,18 @@ class Merge:
             for fields in self.rule.writes
         ]
         owners = [last.get(field, -1) for field in FIELDS]
-        self._memory.write(OWNERS, struct.pack(f"={len(owners + writes)}q", *owners, *writes))
-        self._counted = (0,) * (1 + len(NAMES))
+        self._memory.write(MergeRecord.owners, array("q", owners).tobytes())
+        self._memory.write(MergeRecord.writes, array("q", writes).tobytes())
+        self._counted = [0] * (1 + len(NAMES))
+
+    def _of_branches(self, field: int) -> list[int]:
+        """Return a field of each ``_Branch``."""
+        first = MergeRecord.branches + field
+        return [self._memory.get(first + branch * _Branch.BYTES) for branch in range(self.rule.branch_count)]
 
     def _heads(self) -> list[int]:
         """Return where the entries lie that are to be merged."""
-        heads = []
-        for branch in range(self.rule.branch_count):
-            (first,) = struct.unpack("=q", self._memory.read(QUEUES + branch * _QUEUE_BYTES, 8))
-            heads.append(_entry_at(0, branch, first))
-        return heads
+        return [_entry_at(0, branch, first) for branch, first in enumerate(self._of_branches(_Branch.first))]
 
     def merge(self) -> int | Conflict:
         """Merge packets whose branches differ, in the place of the base; return the fate."""
@@ -321,13 +358,12 @@ class Merge:
         if isinstance(merged, Conflict):
             return merged
         at = heads[self.rule.base]
-        self._memory.write(at, struct.pack("=q", HEADER_BYTES + len(merged.data)))
-        self._memory.write(at + _SHIM + HEADER_BYTES, bytes(merged.data))
+        self._memory.set(at + _Entry.size, HEADER_BYTES + len(merged.data))
+        self._memory.write(at + _Entry.shim + HEADER_BYTES, bytes(merged.data))
         return MERGED
 
     def conflict(self, found: Conflict) -> dict[str, object]:
         """Return what is told of an undeclared write."""
-        (packet_id,) = struct.unpack("=q", self._memory.read(self._heads()[0] + _ID, 8))
         return {
             "path": self.run.spec.path,
             "epoch": self.run.spec.epoch,
@@ -336,28 +372,26 @@ class Merge:
             "branches": list(found.suspects),
             "nf_indexes": sorted(_behind(self.run, self.operator.id, set(found.suspects))),
             "field": found.field.value,
-            "packet_id": packet_id,
+            "packet_id": self._memory.get(self._heads()[0] + _Entry.packet_id),
         }
 
     def _packet(self, at: int) -> Packet:
-        (size,) = struct.unpack("=q", self._memory.read(at, 8))
-        frame = self._memory.read(at + _SHIM, size)
+        frame = self._memory.read(at + _Entry.shim, self._memory.get(at + _Entry.size))
         return parse(frame[HEADER_BYTES:], bool(frame[FLAGS_AT] & HEADER_ONLY))
 
     @property
     def is_asked(self) -> bool:
         """Whether its oldest packet waits for ``merge``."""
-        return self._memory.read(IS_ASKED, 8) != bytes(8)
+        return self._memory.get(MergeRecord.is_asked) != 0
 
     @property
     def depth(self) -> int:
         """Packets and nils that wait."""
-        queues = self._memory.read(QUEUES, _QUEUE_BYTES * self.rule.branch_count)
-        return sum(end - first for first, end, _ in struct.iter_unpack("=3q", queues))
+        return sum(self._of_branches(_Branch.next)) - sum(self._of_branches(_Branch.first))
 
     def count(self) -> None:
         """Bring counters and waits up to date."""
-        now = struct.unpack(f"={len(self._counted)}q", self._memory.read(IN, 8 * len(self._counted)))
+        now = [self._memory.get(MergeRecord.entered), *self._memory.get_array(MergeRecord.fates, len(NAMES))]
         came, *fates = (new - old for new, old in zip(now, self._counted, strict=True))
         merged = now[1 + MERGED]
         self._counted = now
@@ -368,7 +402,7 @@ class Merge:
         counters["in"] += came
         counters["out"] += fates[MERGED]
         self.exit.count(sum(fates[:LATE]))
-        waits = struct.unpack(f"={WAITS_MAX}q", self._memory.read(WAITS, 8 * WAITS_MAX))
+        waits = self._memory.get_array(MergeRecord.waits_ns, WAITS_MAX)
         self.run.waits_us[self.operator.id] += [
             waits[number % WAITS_MAX] / 1000
             for number in range(max(merged - fates[MERGED], merged - WAITS_MAX), merged)

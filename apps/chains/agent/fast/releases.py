@@ -1,10 +1,5 @@
 """The connections that one NF instance has released: their packets pass without it.
 
-    record   the table, the journal, after how many packets every connection is released (0: never), how often the
-             ports of the last packet were used again after a release, room to parse
-    value    when the connection was last seen, how many of its packets the NF must still pass, and twice the
-             uses of its ports after a release, plus one while it is released
-
 A SYN ends a release, and so does a pause: the same ports may then be another connection. A Multipath TCP subflow is
 never released here, because the rest of its connection is elsewhere; see ``streams/stage``. Nor is a connection of
 which the NF has dropped a packet: its sender would repeat that packet.
@@ -23,61 +18,87 @@ from nfvportal.plane.headers import BACK, PROTO, SEEN_BYTES, TCP, UDP, is_syn, r
 from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.journal import put64
 from nfvportal.plane.memory import load64, store64
+from nfvportal.plane.records import Record, room, word
 from nfvportal.plane.shared_memory import SharedMemory
 
 IS_RELEASED: Final = -1
 IDLE_NS: Final = 60_000_000_000
-_TABLE, _JOURNAL, _FIRST_PACKETS, REUSES, _SEEN = range(0, 40, 8)
-_SEEN_NS, _LEFT, _HISTORY = VALUE, VALUE + 8, VALUE + 16
 _NEVER: Final = 1 << 62
 _HAS_DROPS: Final = _NEVER + _NEVER // 2
 _VALUE: Final = struct.Struct("=3q")
 
 
+class ReleaseTable(Record):
+    """The releases of one instance."""
+
+    table = word()
+    journal = word()
+    first_packets = word()  # after this many, every connection is released; 0 for never
+    reuses = word()  # how often the ports of the last packet were used again after a release
+    seen = room(SEEN_BYTES)
+
+
+class _Release(Record):
+    """An entry of the flow table."""
+
+    key = room(VALUE)
+    seen_ns = word()
+    left = word()  # packets that the NF must still pass
+    history = word()  # twice the uses of its ports after a release, plus one while it is released
+
+
 @compiled
 def release_of(releases: int, frame: int, size: int, now_ns: int) -> int:
     """Return ``IS_RELEASED`` if a packet passes without the NF. Otherwise 0, or an entry for ``count_passed``."""
-    table, journal, seen = load64(releases + _TABLE), load64(releases + _JOURNAL), releases + _SEEN
-    store64(releases + REUSES, 0)
+    table, journal, seen = (
+        load64(releases + ReleaseTable.table),
+        load64(releases + ReleaseTable.journal),
+        releases + ReleaseTable.seen,
+    )
+    store64(releases + ReleaseTable.reuses, 0)
     if not read_plain(frame, size, seen) or load64(seen + PROTO) not in (TCP, UDP):
         return 0
-    first_packets = load64(releases + _FIRST_PACKETS)
+    first_packets = load64(releases + ReleaseTable.first_packets)
     entry = flow_get(journal, table, seen, 1) or flow_get(journal, table, seen + BACK, 1)
-    is_new = not entry or is_syn(frame, seen) != 0 or now_ns - load64(entry + _SEEN_NS) > IDLE_NS
+    is_new = not entry or is_syn(frame, seen) != 0 or now_ns - load64(entry + _Release.seen_ns) > IDLE_NS
     if not entry:
         if not first_packets:
             return 0
         entry = flow_add(journal, table, seen)
-        put64(journal, entry + _HISTORY, 0)
+        put64(journal, entry + _Release.history, 0)
     if is_syn(frame, seen):
-        put64(journal, entry + _HISTORY, load64(entry + _HISTORY) + 1 & -2)
-    store64(releases + REUSES, load64(entry + _HISTORY) >> 1)
-    put64(journal, entry + _SEEN_NS, now_ns)
+        put64(journal, entry + _Release.history, load64(entry + _Release.history) + 1 & -2)
+    store64(releases + ReleaseTable.reuses, load64(entry + _Release.history) >> 1)
+    put64(journal, entry + _Release.seen_ns, now_ns)
     if tcp_option(frame, seen, MPTCP_KIND):
-        put64(journal, entry + _LEFT, _NEVER)
+        put64(journal, entry + _Release.left, _NEVER)
     elif is_new:
-        put64(journal, entry + _LEFT, first_packets or _NEVER)
-    left = load64(entry + _LEFT)
+        put64(journal, entry + _Release.left, first_packets or _NEVER)
+    left = load64(entry + _Release.left)
     return IS_RELEASED if left <= 0 else 0 if left > _NEVER // 2 else entry
 
 
 @compiled
 def count_passed(entry: int) -> None:
     """Note that the NF has passed a packet."""
-    store64(entry + _LEFT, load64(entry + _LEFT) - 1)
+    store64(entry + _Release.left, load64(entry + _Release.left) - 1)
 
 
 @compiled
 def note_dropped(releases: int, frame: int, size: int, now_ns: int) -> None:
     """Note that the NF has dropped a packet."""
-    table, journal, seen = load64(releases + _TABLE), load64(releases + _JOURNAL), releases + _SEEN
+    table, journal, seen = (
+        load64(releases + ReleaseTable.table),
+        load64(releases + ReleaseTable.journal),
+        releases + ReleaseTable.seen,
+    )
     if read_plain(frame, size, seen) and load64(seen + PROTO) in (TCP, UDP):
         entry = flow_get(journal, table, seen, 1) or flow_get(journal, table, seen + BACK, 1)
         if not entry:
             entry = flow_add(journal, table, seen)
-            put64(journal, entry + _HISTORY, 0)
-        put64(journal, entry + _SEEN_NS, now_ns)
-        put64(journal, entry + _LEFT, _HAS_DROPS)
+            put64(journal, entry + _Release.history, 0)
+        put64(journal, entry + _Release.seen_ns, now_ns)
+        put64(journal, entry + _Release.left, _HAS_DROPS)
 
 
 class Releases:
@@ -92,9 +113,15 @@ class Releases:
         self._table: SharedFlowTable[tuple[int, ...]] = SharedFlowTable(
             RELEASED_FLOWS_MAX, journal, lambda value: _VALUE.pack(*value), _VALUE.unpack, _VALUE.size
         )
-        self._memory = SharedMemory(_SEEN + SEEN_BYTES)
+        self._memory = SharedMemory(ReleaseTable.BYTES)
         self.address = self._memory.address
-        self._memory.write(0, struct.pack("=3q", self._table.address, journal, first_packets))
+        self._memory.fill(
+            {
+                ReleaseTable.table: self._table.address,
+                ReleaseTable.journal: journal,
+                ReleaseTable.first_packets: first_packets,
+            }
+        )
 
     def add(self, key: bytes, *, after_packets: int = 0) -> None:
         """Release the connection of a flow key, once the NF has passed some more of its packets."""

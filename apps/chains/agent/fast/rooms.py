@@ -19,8 +19,3 @@ ROOM_BYTES: Final = ROOM_STRIDE - _LINES * _LINE_BYTES
 def room_at(number: int) -> int:
     """Return the offset of a room from the first, which begins a page."""
     return number * ROOM_STRIDE + (number & (_LINES - 1)) * _LINE_BYTES
-
-
-def page_up(offset: int) -> int:
-    """Return the first multiple of a page from ``offset`` on."""
-    return -(-offset // PAGE_BYTES) * PAGE_BYTES

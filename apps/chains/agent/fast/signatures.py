@@ -1,8 +1,5 @@
 """The fast path of ``engine/nfs/ids``: it passes the packets in which no pattern occurs, and leaves the rest.
 
-    index   the words below, room for the seam between two payloads, a filter, two hash tables, rows
-    row     a word of a pattern, the next row of its hash, the word's offset, the pattern's length and bytes
-
 A pattern of seven bytes or more covers an aligned 4-byte word wherever it starts, so one lookup per word finds it.
 Shorter ones take a lookup of two bytes at every position. A filter of bits spares most lookups.
 """
@@ -19,25 +16,38 @@ from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.journal import put64
 from nfvportal.plane.long_frames import has_bare_ip
 from nfvportal.plane.memory import load8, load16, load32, load64, store8
+from nfvportal.plane.records import Record, room, word
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcmp, memcpy
 
-_FLOWS, _KEPT_BYTES, _HAS_SHORT, _VALUE = range(0, 32, 8)
-_SEAM: Final = _VALUE + TAIL_BYTES
 _HASHES: Final = 1 << 16
-_FILTER: Final = _SEAM + 2 * PATTERN_BYTES_MAX + 8
-_LONG: Final = _FILTER + _HASHES
-_SHORT: Final = _LONG + 2 * _HASHES
-_ROWS: Final = _SHORT + 2 * _HASHES
-_ROW: Final = struct.Struct(f"=IHBB{PATTERN_BYTES_MAX}s")
-_NEXT, _OFFSET, _LENGTH, _PATTERN, _ROW_BYTES = 4, 6, 7, 8, _ROW.size
 _LONG_BYTES_MIN: Final = 7
 
 
+class _Index(Record):
+    flows = word()
+    kept_bytes = word()
+    has_short = word()
+    value = room(TAIL_BYTES)
+    seam = room(2 * PATTERN_BYTES_MAX + 8)  # between two payloads
+    filter = room(_HASHES)
+    long = room(2 * _HASHES)  # the first row of each hash
+    short = room(2 * _HASHES)
+    rows = room(0)
+
+
+class _Row(Record):
+    part = room(4)  # a word of the pattern
+    next = room(2, align=2)  # row of the same hash
+    offset = room(1, align=1)  # of that word
+    length = room(1, align=1)
+    pattern = room(PATTERN_BYTES_MAX)
+
+
 @inlined
-def _hash(word: int) -> int:
+def _hash(part: int) -> int:
     """Return a word's place in a hash table and in the filter, times 8, plus its bit there."""
-    return word * 0x9E3779B1 >> 13 & 8 * _HASHES - 1
+    return part * 0x9E3779B1 >> 13 & 8 * _HASHES - 1
 
 
 @inlined
@@ -45,30 +55,30 @@ def _scan(index: int, heads: int, text: int, size: int, word_bytes: int) -> int:
     """Return whether one table's patterns may occur. Text with many near misses is left to the matcher in Python."""
     tries = size // 4 + 64
     for at in range(text, text + size - word_bytes + 1, 4 if word_bytes == 4 else 1):
-        word = load32(at) if word_bytes == 4 else load16(at)
-        place = _hash(word)
-        if not load8(index + _FILTER + (place >> 3)) >> (place & 7) & 1:
+        part = load32(at) if word_bytes == 4 else load16(at)
+        place = _hash(part)
+        if not load8(index + _Index.filter + (place >> 3)) >> (place & 7) & 1:
             continue
         number = load16(heads + 2 * (place >> 3))
         while number:
-            row = index + _ROWS + number * _ROW_BYTES
-            if load32(row) == word:
-                start, length = at - load8(row + _OFFSET), load8(row + _LENGTH)
-                if text <= start <= text + size - length and not memcmp(start, row + _PATTERN, length):
+            row = index + _Index.rows + number * _Row.BYTES
+            if load32(row + _Row.part) == part:
+                start, length = at - load8(row + _Row.offset), load8(row + _Row.length)
+                if text <= start <= text + size - length and not memcmp(start, row + _Row.pattern, length):
                     return 1
             tries -= 1
             if not tries:
                 return 1
-            number = load16(row + _NEXT)
+            number = load16(row + _Row.next)
     return 0
 
 
 @compiled
 def may_occur(index: int, text: int, size: int) -> int:
     """Return 0 only if no pattern occurs in a text."""
-    if _scan(index, index + _LONG, text, size, 4):
+    if _scan(index, index + _Index.long, text, size, 4):
         return 1
-    return _scan(index, index + _SHORT, text, size, 2) if load64(index + _HAS_SHORT) else 0
+    return _scan(index, index + _Index.short, text, size, 2) if load64(index + _Index.has_short) else 0
 
 
 @inlined
@@ -77,10 +87,10 @@ def detect(journal: int, index: int, frame: int, size: int, seen: int) -> int:
     if load64(seen + PROTO) not in (TCP, UDP) or not has_bare_ip(seen):
         return ASK
     flows, kept, seam, value = (
-        load64(index + _FLOWS),
-        load64(index + _KEPT_BYTES),
-        index + _SEAM,
-        index + _VALUE,
+        load64(index + _Index.flows),
+        load64(index + _Index.kept_bytes),
+        index + _Index.seam,
+        index + _Index.value,
     )
     entry = flow_find(flows, seen)
     if entry and load8(entry + VALUE + 1):
@@ -112,25 +122,29 @@ class SignatureIndex:
 
     def __init__(self, patterns: Sequence[bytes], flows: int) -> None:
         lengths = [len(pattern) for pattern in patterns] or [_LONG_BYTES_MIN]
-        self._memory = SharedMemory(_ROWS + (4 * len(patterns) + 1) * _ROW_BYTES)
+        self._memory = SharedMemory(_Index.rows + (4 * len(patterns) + 1) * _Row.BYTES)
         self.address = self._memory.address if min(lengths) > 1 else 0
         kept = max(lengths) - 1 if patterns else 0
-        self._memory.write(0, struct.pack("=3q", flows, kept, min(lengths) < _LONG_BYTES_MIN))
+        self._memory.fill(
+            {_Index.flows: flows, _Index.kept_bytes: kept, _Index.has_short: min(lengths) < _LONG_BYTES_MIN}
+        )
         self._count = 0
         for pattern in dict.fromkeys(patterns):
             # The end, because signatures tend to start with what all traffic has, such as "GET /".
             if len(pattern) >= _LONG_BYTES_MIN:
                 for offset in range(len(pattern) - _LONG_BYTES_MIN, len(pattern) - 3):
-                    self._add(_LONG, pattern, offset, *struct.unpack_from("=I", pattern, offset))
+                    self._add(_Index.long, pattern, offset, *struct.unpack_from("=I", pattern, offset))
             elif len(pattern) > 1:
-                self._add(_SHORT, pattern, len(pattern) - 2, *struct.unpack("=H", pattern[-2:]))
+                self._add(_Index.short, pattern, len(pattern) - 2, *struct.unpack("=H", pattern[-2:]))
 
-    def _add(self, heads: int, pattern: bytes, offset: int, word: int) -> None:
+    def _add(self, heads: int, pattern: bytes, offset: int, part: int) -> None:
         self._count += 1
-        place, bit = divmod(_hash(word), 8)
-        self._memory.write(_FILTER + place, bytes((self._memory.read(_FILTER + place, 1)[0] | 1 << bit,)))
+        place, bit = divmod(_hash(part), 8)
+        self._memory.write(
+            _Index.filter + place, bytes((self._memory.read(_Index.filter + place, 1)[0] | 1 << bit,))
+        )
         head = heads + 2 * place
         (following,) = struct.unpack("=H", self._memory.read(head, 2))
-        row = _ROW.pack(word, following, offset, len(pattern), pattern)
-        self._memory.write(_ROWS + self._count * _ROW_BYTES, row)
+        row = struct.pack("=IHBB", part, following, offset, len(pattern)) + pattern
+        self._memory.write(_Index.rows + self._count * _Row.BYTES, row)
         self._memory.write(head, struct.pack("=H", self._count))

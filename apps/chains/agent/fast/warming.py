@@ -1,7 +1,7 @@
 """The kernel set of the chains' fast path. Agents run this module from a new archive before they update."""
 
 from apps.chains.agent.classifier.fast import plane as classifier
-from apps.chains.agent.server import plane as server
+from apps.chains.agent.server import forwarding as server
 from nfvportal.plane.jit.kernels import build
 
 PARTS = classifier, server  # these import all others

@@ -4,44 +4,33 @@ Functions with a compiled form share the process of their path, so a row of them
 lane of its own; merges and mirrors have records of theirs.
 """
 
-import struct
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import chain
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from apps.chains.agent.fast.arrivals import LANE, MERGE, MIRROR, FrameTable, arrive, carry, expire, settle
-from apps.chains.agent.fast.exits import (
-    ASKED,
-    DESCRIPTOR,
-    LOST,
-    NIL,
-    OWN_MAC,
-    REFUSED,
-    TABLE,
-    Desk,
-    Exit,
+from apps.chains.agent.fast.arrivals import (
+    LANE,
+    MERGE,
+    MIRROR,
+    FrameTable,
+    MirrorRecord,
+    arrive,
+    depart,
+    expire,
+    settle,
 )
-from apps.chains.agent.fast.functions import COMPILED, HostedFunction
+from apps.chains.agent.fast.exits import NIL, PROGRAM_MAX, Exit, Out, Outbox
 from apps.chains.agent.fast.lanes import Block, Lane
 from apps.chains.agent.fast.merges import CONFLICT, Merge
-from apps.chains.agent.fast.slots import JOURNAL, PROGRAM_MAX
-from apps.chains.agent.hosts.base import FunctionHost, Instance
-from apps.chains.agent.hosts.packages.host import PackageHost
-from apps.chains.agent.hosts.programs.host import ForeignHost
+from apps.chains.agent.hosts.base import Fabric, Host, HostContext, Instance
+from apps.chains.agent.hosts.kinds import host_kind
 from apps.chains.agent.hosts.programs.live import merge_live
-from apps.chains.agent.hosts.programs.third_party import is_foreign
-from apps.chains.agent.hosts.reassembly.program_host import ProgramStreamHost
-from apps.chains.agent.hosts.reassembly.python_host import PackageStreamHost, StreamHost
 from apps.chains.agent.shared.runs import Device, Emit, PathRun, trace_hop
-from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.plane.merging import Conflict
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind
-from apps.chains.formats.device_spec import NFS_MAX, NfSpec
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.frame_ring import frame_copy, give_back, left_off, receive
-from nfvportal.plane.packet_socket import PacketSocket
 from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.waiting import Waiter
 
 
 class Row(NamedTuple):
@@ -57,14 +46,14 @@ class Mirror:
 
     def __init__(self, run: PathRun, operator: Operator, exit: Exit) -> None:
         self.run, self.operator, self.exit = run, operator, exit
-        self._memory = SharedMemory(16)
+        self._memory = SharedMemory(MirrorRecord.BYTES)
         self.address = self._memory.address
-        self._memory.write(0, struct.pack("=q", exit.address))
+        self._memory.set(MirrorRecord.exit, exit.address)
         self._counted = 0
 
     def count(self) -> None:
         """Bring counters up to date."""
-        (now,) = struct.unpack("=q", self._memory.read(8, 8))
+        now = self._memory.get(MirrorRecord.arrived)
         self.exit.count(now - self._counted)
         self._counted = now
 
@@ -74,32 +63,33 @@ _KINDS: Final = {Lane: LANE, Merge: MERGE, Mirror: MIRROR}
 
 
 class ServerPlane:
-    """Processes and records of one device.
-
-    Args:
-        fabric: the socket that the device's frames come from and leave by.
+    """Processes and records of one device. The methods from ``frames`` on are for the packet loop.
 
     Attributes:
         hosts: processes by their names.
         instances: network functions by their keys.
     """
 
-    def __init__(
-        self, device: Device, fabric: Callable[[], PacketSocket], emit: Emit, waiter: Waiter
-    ) -> None:
-        self.hosts: dict[str, FunctionHost] = {}
+    def __init__(self, device: Device, context: HostContext) -> None:
+        self.hosts: dict[str, Host] = {}
         self.instances: dict[str, Instance] = {}
-        self.desk, self._table, self._bells = Desk(), FrameTable(), SharedMemory(8 + 16 * NFS_MAX)
-        self._device, self._fabric, self._emit, self._waiter = device, fabric, emit, waiter
+        self.outbox, self._table = Outbox(), FrameTable()
+        self._device, self._context = device, context
         self._records: dict[tuple[int, int, int], Record] = {}
         self._places: dict[tuple[int, int, int, int], Instance] = {}
         self._views: Mapping[str, Any] = {}
-        self.desk.put(TABLE, self._table.address)
+        self._fabric = Fabric("", 0, device.own_mac, {})
+        self.outbox.set(Out.table, self._table.address)
 
-    def apply(self, nfs: Sequence[NfSpec]) -> None:
-        """Run these functions and no others, and lead frames through them by the device's tables."""
-        self.desk.put(OWN_MAC, int.from_bytes(self._device.own_mac, "little"))
-        self.desk.put(DESCRIPTOR, self._fabric().out)
+    def apply(self, nfs: Sequence[NfSpec], descriptor: int) -> None:
+        """Run these functions and no others, and lead frames through them by the device's tables.
+
+        Args:
+            descriptor: of the socket that frames leave by.
+        """
+        self.outbox.fill(
+            {Out.own_mac: int.from_bytes(self._device.own_mac, "little"), Out.descriptor: descriptor}
+        )
         nfs = merge_live(nfs)
         known, self.instances = self.instances, {}
         for nf in nfs:
@@ -127,37 +117,28 @@ class ServerPlane:
         """Give NFs the results of their views, by instance; also those that start later."""
         self._views = views
         for instance in self.instances.values():
-            self._show_views(instance.host, instance.spec)
+            instance.host.use_views(views.get(instance.spec.instance, {}))
 
-    def _show_views(self, host: FunctionHost, nf: NfSpec) -> None:
-        if isinstance(host, PackageHost):
-            host.board.write(self._views.get(nf.instance, {}))
+    def use_fabric(self, fabric: Fabric) -> None:
+        """Follow the fabric interface and its neighbours."""
+        self._fabric = fabric
+        self.outbox.burst.bundle_for(fabric.readers)
+        for host in self.hosts.values():
+            host.use_fabric(fabric)
 
-    def use_readers(self, readers: Mapping[bytes, int]) -> None:
-        """Note the longest frame that each neighbour announced."""
-        self.desk.burst.bundle_for(readers)
+    def count(self) -> None:
+        """Bring the counters of operators and functions up to date."""
+        for record in self._records.values():
+            record.count()
+        if lost := self.outbox.get(Out.lost):
+            self._device.counters["lost_here"] = lost
 
     def _start(self, nf: NfSpec) -> Instance:
-        """Return a new network function: in the process of its path, or in one of its own."""
-        if is_foreign(nf.type, nf.code):
-            kind = ProgramStreamHost if nf.reassembly else ForeignHost
-            self.hosts[nf.key] = foreign = kind(nf, self.desk, self._emit)
-            return Instance(foreign, nf, None)
-        is_compiled = nf.type in COMPILED and (nf.writes is None or COMPILED[nf.type] <= nf.writes)
-        is_shared = is_compiled and not nf.reassembly
-        name = f"path {nf.path} {nf.route}" if is_shared else nf.key
-        host = self.hosts[name] = self.hosts.get(name) or self._python_host(name, nf, is_shared)
-        self._show_views(host, nf)
-        writes = None if is_shared else nf.writes
-        return Instance(host, nf, HostedFunction(nf.type, nf.params, host.address + JOURNAL, writes))
-
-    def _python_host(self, name: str, nf: NfSpec, is_shared: bool) -> FunctionHost:
-        is_built_in = nf.type in MAKERS
-        if nf.reassembly:
-            return (StreamHost if is_built_in else PackageStreamHost)(nf, self.desk, self._emit)
-        return (FunctionHost if is_built_in else PackageHost)(
-            name, self.desk, self._emit, is_alone=not is_shared
-        )
+        name, make = host_kind(nf)
+        host = self.hosts[name] = self.hosts.get(name) or make(name, self._context, nf)
+        host.use_views(self._views.get(nf.instance, {}))
+        host.use_fabric(self._fabric)
+        return host.add(nf)
 
     def _instance(self, run: PathRun, operator: Operator) -> Instance | None:
         if operator.kind is not OperatorKind.NF or operator.server != self._device.name:
@@ -185,7 +166,7 @@ class ServerPlane:
     def _row(self, run: PathRun, first: Operator) -> Row | None:
         """Return the functions of one process that follow each other from an operator on, if there are any."""
         row = Row([], [], (Hop(first.id),))
-        host: FunctionHost | None = None
+        host: Host | None = None
         while True:
             operator = run.by_id[row.hops[0].operator]
             part, end = self._part(run, operator)
@@ -237,77 +218,45 @@ class ServerPlane:
             return Mirror(run, operator, Exit(self._device, run, (Hop(operator.id),), rows))
         return None
 
-    def carry(self) -> bool:
-        """Carry packets until the time is over or something else is to be done."""
-        bells = [(host.end.fileno(), host.address) for host in self.hosts.values() if host.pid]
-        self._bells.write(0, struct.pack(f"={1 + 2 * len(bells)}q", len(bells), *chain(*bells)))
-        fabric = self._fabric()
-        carry(self._waiter.address, self.desk.address, fabric.ring, fabric.fileno(), self._bells.address)
-        self.finish()
-        return True
-
-    def frames(self, now_us: int) -> Iterator[bytes]:
+    def frames(self, ring: int, now_us: int) -> Iterator[bytes]:
         """Take a burst from the fabric; yield the frames that mean nothing here."""
-        ring = self._fabric().ring
         count, number = receive(ring), left_off(ring)
-        while (number := arrive(self.desk.address, ring, number, count, now_us)) < count:
+        while (number := arrive(self.outbox.address, ring, number, count, now_us)) < count:
             yield frame_copy(ring, number)
             number += 1
-        self.finish()
         give_back(ring)
 
-    def read(self, host: FunctionHost) -> None:
-        """Take out what a process has done."""
-        host.read()
-        self.finish()
+    def take_out(self, host: Host) -> Iterator[bytes]:
+        """Send the packets that a process has done; yield its answers to questions."""
+        while depart(self.outbox.address, host.control.address, time.time_ns() // 1000):
+            yield host.take_answer()
 
-    def tick(self) -> None:
-        """Give up what waits in merges for too long."""
-        for merge in self._merges():
-            if merge.depth:
-                expire(self.desk.address, merge.address, time.time_ns() // 1000)
-        self.finish()
-
-    @property
-    def is_busy(self) -> bool:
-        """Whether packets wait somewhere."""
-        hosts = self.hosts.values()
-        return any(merge.depth for merge in self._merges()) or any(
-            host.depth or host.restart_at_s is not None for host in hosts
-        )
+    def expire(self) -> bool:
+        """Give up what waits in merges for too long; return whether any packet waited."""
+        waiting = [merge for merge in self._merges() if merge.depth]
+        for merge in waiting:
+            expire(self.outbox.address, merge.address, time.time_ns() // 1000)
+        return bool(waiting)
 
     def _merges(self) -> list[Merge]:
         return [record for record in self._records.values() if isinstance(record, Merge)]
 
-    def finish(self) -> None:
-        """Do what loops left to us: merges of packets that differ, and what traced packets met."""
-        if self.desk.is_clear:
-            return
-        while self.desk.take(ASKED):
+    def finish(self, emit: Emit) -> None:
+        """Do what the fast path punted: merges of packets that differ, and what traced packets met."""
+        while self.outbox.take(Out.is_asked):
             for merge in self._merges():
                 while merge.is_asked:
                     found = merge.merge()
                     if isinstance(found, Conflict):
-                        self._emit("undeclared_write", merge.conflict(found))
+                        emit("undeclared_write", merge.conflict(found))
                         found = CONFLICT
-                    settle(self.desk.address, merge.address, found, time.time_ns() // 1000)
-        for told in self.desk.told():
-            if record := self._record_at(told.record):
+                    settle(self.outbox.address, merge.address, found, time.time_ns() // 1000)
+        for told in self.outbox.take_traced():
+            if record := next((one for one in self._records.values() if one.address == told.record), None):
                 is_nil = bool(told.flags & NIL)
                 met = [(mirror, 0.0, is_nil) for mirror, *_ in record.exit.mirrors]
                 if isinstance(record, Merge):
                     met.append((record.operator, 0.0, is_nil))
                 met += record.met(told) if isinstance(record, Lane) else ()
                 for hop in met:
-                    self._emit("trace_hop", trace_hop(record.run, told.packet_id, *hop))
-        self._fabric().dropped += self.desk.take(REFUSED)
-        if lost := self.desk.take(LOST):
-            self._device.counters["lost_here"] += lost
-
-    def _record_at(self, address: int) -> Record | None:
-        return next((record for record in self._records.values() if record.address == address), None)
-
-    def count(self) -> None:
-        """Bring the counters of operators and functions up to date."""
-        for record in self._records.values():
-            record.count()
+                    emit("trace_hop", trace_hop(record.run, told.packet_id, *hop))

@@ -5,7 +5,7 @@ import logging
 import os
 import signal
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 
 from nfvportal.linux.realtime import use_precedence
@@ -14,10 +14,13 @@ from nfvportal.linux.syscalls import die_with_parent, wait_precisely
 logger = logging.getLogger(__name__)
 
 
-def fork_worker(run: Callable[[socket.socket], None]) -> tuple[int, socket.socket]:
+def fork_worker(
+    run: Callable[[socket.socket], None], kept: Collection[int] = ()
+) -> tuple[int, socket.socket]:
     """Start ``run`` in a child of this (single-threaded) process; return its id and our end of the socket.
 
     The child ends when the socket closes or this process dies. Forking takes milliseconds, since all is imported.
+    Of this process's descriptors it has only those in ``kept``.
     """
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     parent = os.getpid()
@@ -32,19 +35,19 @@ def fork_worker(run: Callable[[socket.socket], None]) -> tuple[int, socket.socke
         use_precedence()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.signal(signal.SIGINT, signal.SIG_IGN)
-        _release_inherited(kept=theirs.fileno())
+        _release_inherited({theirs.fileno(), *kept})
         with contextlib.suppress(ConnectionError):
             run(theirs)
     except BaseException:
-        logger.exception("a network function's process failed")
+        logger.exception("a process of the forwarder failed")
     finally:
         os._exit(0)
 
 
-def _release_inherited(kept: int) -> None:
+def _release_inherited(kept: Collection[int]) -> None:
     """Let go of the parent's files, but keep their numbers taken: inherited objects close them when they are freed."""
     null = os.open(os.devnull, os.O_RDWR)
-    inherited = {int(path.name) for path in Path("/proc/self/fd").iterdir()} - {0, 1, 2, kept, null}
+    inherited = {int(path.name) for path in Path("/proc/self/fd").iterdir()} - {0, 1, 2, *kept, null}
     for descriptor in inherited:
         os.dup2(null, descriptor, inheritable=False)
     os.close(null)

@@ -20,6 +20,9 @@ an NF that reads payloads must turn it into a nil unless it has released the flo
 A stand-in with ``PIECE`` keeps its MAC addresses, and is up to eight TCP segments as one. A trailer follows it: one
 more than the index of the NF that first dropped a segment, a bit for each dropped segment, and the MSS (16 bits).
 
+A frame to operator 0 is a packet that came out of an appliance. It has no ID, and the appliance's port number in place
+of an epoch; see ``segments``. On the way to an appliance, ``PROBE`` marks the copy of a link-layer frame.
+
 Source: RFC 8300. Deviation: the service index names an operator instead of counting down; loops cannot arise since
 operator tables have none.
 """
@@ -37,6 +40,8 @@ HEADER_BYTES: Final = 14 + 24
 PATH_MAX: Final = (1 << 24) - 1
 EPOCH_MAX: Final = (1 << 16) - 1
 DROPPED_BY_UNKNOWN: Final = 255
+# In a nil, in place of an NF's index: the packet was not dropped, but has entered an appliance.
+HANDED_OVER: Final = 253
 TIME_SPAN: Final = 1 << 48
 # Version 0, TTL 63, length 6 words, MD type 1, next protocol Ethernet.
 BASE: Final = 0x0FC60103

@@ -34,8 +34,9 @@ class HereBench(SlotBench):
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.shutdown(socket.SHUT_WR)  # ends the loop, but still takes its figures and alerts
         with ours, theirs:
-            self.host.run(theirs)
-        self.host.take_out()
+            self.host.bell = theirs
+            self.host.serve(theirs)
+        self.take_out()
 
 
 @pytest.mark.parametrize("type", MAKERS)

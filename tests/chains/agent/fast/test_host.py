@@ -72,11 +72,11 @@ def test_the_state_is_that_between_the_packets_before_and_those_after(bench: Slo
 
 
 def test_a_new_process_wakes_the_forwarder_although_the_last_signal_was_never_read(bench: SlotBench) -> None:
-    assert select.select([bench.host.end], [], [], PATIENCE_S)[0]
+    assert select.select([bench.host.bell], [], [], PATIENCE_S)[0]
     bench.host.reap()
     bench.host.open()
     bench.submit(FRAMES[:10])
-    assert select.select([bench.host.end], [], [], PATIENCE_S)[0]
+    assert select.select([bench.host.bell], [], [], PATIENCE_S)[0]
 
 
 def test_closing_answers_what_was_asked(bench: SlotBench) -> None:

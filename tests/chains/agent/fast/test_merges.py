@@ -95,7 +95,7 @@ def test_who_is_silent_for_too_long_is_not_waited_for(benches: list[ServerBench]
     assert not bench.sent
 
     def is_given_up() -> bool:
-        bench.server.tick()
+        bench.server.expire()
         bench.is_empty()
         return len(bench.sent) == 2
 

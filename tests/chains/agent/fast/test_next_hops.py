@@ -93,7 +93,7 @@ def test_without_a_next_hop_a_frame_keeps_its_mac_address_unless_that_is_the_cha
     bench.through(THERE, frame("10.0.0.1", WEB, b"\xff" * 6, ROUTER))
     assert bench.reply("10.0.0.1", OTHER) == [frame(WEB, "10.0.0.1", ROUTER, OTHER)]
     assert bench.reply("10.0.0.1", ours) == bench.reply(PUBLIC, ours) == []
-    lan = bench.plane.segments[INGRESS]
+    lan = bench.plane.host_tables[INGRESS]
     assert lan.dropped() == {"no_next_hop": 1, "untranslated": 1}
     assert (lan.take_missed(), lan.take_missed()) == ([bytes((10, 0, 0, 1))], [])
 
@@ -105,7 +105,7 @@ def test_without_a_next_hop_a_frame_keeps_its_mac_address_unless_that_is_the_cha
 def test_backends_get_their_frames_while_they_are_resolved(client: str, vip: str, backend: str) -> None:
     bench, ours = Bench(THERE), own_mac(ip_address(vip).packed)
     entering, leaving = (frame(client, dst, HOST, ours) for dst in (vip, backend))
-    bench.plane.segments[EGRESS].learn(ip_address(backend).packed, OTHER)
+    bench.plane.host_tables[EGRESS].learn(ip_address(backend).packed, OTHER)
     assert bench.through(THERE, entering, leaving) == [frame(client, backend, HOST, OTHER)]
-    bench.plane.segments[EGRESS].forget(ip_address(backend).packed)
+    bench.plane.host_tables[EGRESS].forget(ip_address(backend).packed)
     assert bench.through(THERE, entering, leaving) == []

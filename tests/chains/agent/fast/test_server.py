@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from apps.chains.agent.fast.exits import Out
 from apps.chains.agent.fast.slots import FULL, SLOTS
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.nfs.registry import make_nf
@@ -126,7 +127,7 @@ def test_lone_packets_wake_nobody_overtake_nobody_and_outlive_the_process(made: 
     for burst, depth in ((frames[2:3], 0), (frames[3:5], 2), (frames[5:], 3)):
         for frame in burst:
             bench.ring.put(frame)
-        assert not list(bench.server.frames(1))
+        assert not bench.receive()
         assert host.depth == depth
     host.died("killed")
     wait_until(bench.is_empty, "slots are empty")
@@ -146,11 +147,13 @@ def test_a_process_that_stands_still_costs_its_own_packets_only(made: list[Serve
     for at in range(0, len(frames), 20):
         for frame in frames[at : at + 20]:
             bench.ring.put(frame)
-        assert not list(bench.server.frames(1))
+        assert not bench.receive()
     assert len(frames) > SLOTS
     assert host.depth == SLOTS
     os.kill(host.pid, signal.SIGCONT)
     wait_until(bench.is_empty, "slots are empty")
-    assert len(bench.sent) + bench.fabric.dropped == SLOTS, "what the interface does not take is counted"
+    assert len(bench.sent) + bench.server.outbox.get(Out.refused) == SLOTS, (
+        "what the interface does not take is counted"
+    )
     bench.server.count()
     assert next(iter(bench.server.instances.values())).counters["queue_full"] == len(frames) - FULL

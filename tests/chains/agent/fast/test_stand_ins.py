@@ -4,7 +4,7 @@ import random
 import struct
 from collections import deque
 
-from apps.chains.agent.classifier.fast.parking import FRAME, QUEUE_BYTES, oldest, park, room_for, unpark
+from apps.chains.agent.classifier.fast.parking import Parked, Parking, oldest, park, room_for, unpark
 from apps.chains.agent.fast.exits import HEADER_ONLY, STAND_IN
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.formats.device_spec import NfSpec
@@ -17,25 +17,25 @@ from tests.support.slots import SlotBench
 def step(queue: int, size: int) -> int:
     entry = room_for(queue, size) if size else oldest(queue)
     if entry and size:
-        park(queue, entry, size, 1, 1, 1, 0)
+        park(queue, entry, size, 1, 1)
     elif entry:
         unpark(queue)
     return entry
 
 
 def test_the_queue_wraps_and_fills_without_overlap():
-    memory, rng, held, rejected = SharedMemory(QUEUE_BYTES), random.Random(1), deque(), 0
+    memory, rng, held, rejected = SharedMemory(Parking.BYTES), random.Random(1), deque(), 0
     for number in range(12_000):
         size = rng.randrange(54, 65_600)
         if rng.random() < (0.7 if number // 2000 % 2 else 0.3):
             assert step(memory.address, 0) == (held.popleft()[0] if held else 0)
         elif entry := step(memory.address, size):
-            assert memory.address < entry <= memory.address + QUEUE_BYTES - FRAME - size
-            assert all(end <= entry or entry + FRAME + size <= start for start, end in held)
-            held.append((entry, entry + FRAME + size))
+            assert memory.address < entry <= memory.address + Parking.BYTES - Parked.frame - size
+            assert all(end <= entry or entry + Parked.frame + size <= start for start, end in held)
+            held.append((entry, entry + Parked.frame + size))
         else:
             rejected += 1
-            assert sum(end - start for start, end in held) > 0.95 * QUEUE_BYTES
+            assert sum(end - start for start, end in held) > 0.95 * Parking.BYTES
     assert rejected
 
 

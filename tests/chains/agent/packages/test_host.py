@@ -6,13 +6,8 @@ import time
 
 import pytest
 
-from apps.chains.agent.fast.exits import Desk
-from apps.chains.agent.fast.functions import HostedFunction
-from apps.chains.agent.fast.slots import DONE, JOURNAL
-from apps.chains.agent.hosts.base import Instance
-from apps.chains.agent.hosts.packages.host import PackageHost
+from apps.chains.agent.fast.slots import Queue
 from apps.chains.agent.hosts.packages.views import VIEWS_MAX
-from apps.chains.agent.hosts.reassembly.python_host import PackageStreamHost
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.capture_file import read_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
@@ -21,31 +16,17 @@ from tests.chains.agent.programs.test_releases import passes_probe
 from tests.chains.agent.programs.traffic import Connection
 from tests.package.installation import CHECKOUT
 from tests.support.nf_packages import BROKEN, FAULTY, write_distribution
-from tests.support.slots import SlotBench, _Taking
+from tests.support.slots import SlotBench
 from tests.support.subflows import Peers, Subflow
 from tests.support.waiting import wait_until
 
 PATIENT_S = 1000
 
 
-class Plain(_Taking, PackageHost):
-    still_s = PATIENT_S
-
-
-class Reassembling(_Taking, PackageStreamHost):
-    still_s = PATIENT_S
-
-
 class Bench(SlotBench):
     def __init__(self, spec):
-        self.events, self.count = [], 0
-        kind, first = (Reassembling, spec) if spec.reassembly else (Plain, "tested")
-        self.host = kind(first, Desk(), lambda *event: self.events.append(event))
-        self.done = self.host.done = []
-        self.nf = Instance(
-            self.host, spec, HostedFunction(spec.type, spec.params, self.host.address + JOURNAL)
-        )
-        self.host.hold([self.nf], [])
+        super().__init__(spec)
+        self.host.still_s = PATIENT_S
 
     def run(self, *frames):
         self.submit((0, one) for one in frames)
@@ -123,7 +104,7 @@ def test_state_and_counters_survive_a_kill(start):
 def test_a_hang_is_ended_and_the_nf_resumes(start):
     bench = start("filter", {"fault": "hang"})
     bench.submit([(0, GOOD), (0, BAD)])
-    bench.until(lambda: bench.host.word(DONE) == 1 and bench.host.is_ready)
+    bench.until(lambda: bench.host.memory.get(Queue.done) == 1 and bench.host.is_ready)
     bench.work()
     bench.host.still_s = 0
     bench.host.check(time.monotonic())

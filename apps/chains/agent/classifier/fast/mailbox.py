@@ -1,44 +1,52 @@
 """Packet headers that the fast path leaves for Python, each with a number. What does not fit is discarded."""
 
-import struct
-from typing import Final
-
 from nfvportal.plane.jit.kernels import inlined
 from nfvportal.plane.long_frames import HEADERS_MAX
 from nfvportal.plane.memory import load64, store64
+from nfvportal.plane.records import Record, room, word
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 
-COUNT, _CAPACITY, _ROWS = 0, 8, 16
-_ROW: Final = struct.Struct(f"=qq{HEADERS_MAX}s")
-_ROW_BYTES: Final = _ROW.size
+
+class Mail(Record):
+    """The rows that wait."""
+
+    count = word()
+    capacity = word()
+    rows = room(0)
+
+
+class _Row(Record):
+    number = word()
+    size = word()
+    headers = room(HEADERS_MAX)
 
 
 @inlined
 def post(mailbox: int, number: int, frame: int, size: int) -> None:
     """Add at most ``HEADERS_MAX`` bytes."""
-    count = load64(mailbox + COUNT)
-    if count < load64(mailbox + _CAPACITY):
-        row = mailbox + _ROWS + count * _ROW_BYTES
-        store64(row, number)
-        store64(row + 8, size)
-        memcpy(row + 16, frame, size)
-        store64(mailbox + COUNT, count + 1)
+    count = load64(mailbox + Mail.count)
+    if count < load64(mailbox + Mail.capacity):
+        row = mailbox + Mail.rows + count * _Row.BYTES
+        store64(row + _Row.number, number)
+        store64(row + _Row.size, size)
+        memcpy(row + _Row.headers, frame, size)
+        store64(mailbox + Mail.count, count + 1)
 
 
 class Mailbox:
     """``address``: what ``post`` takes."""
 
     def __init__(self, capacity: int) -> None:
-        self._memory = SharedMemory(_ROWS + capacity * _ROW_BYTES)
+        self._memory = SharedMemory(Mail.rows + capacity * _Row.BYTES)
         self.address = self._memory.address
-        self._memory.write(_CAPACITY, struct.pack("=q", capacity))
+        self._memory.set(Mail.capacity, capacity)
 
     def take(self) -> list[tuple[int, bytes]]:
         """Remove and return everything, oldest first."""
-        (count,) = struct.unpack("=q", self._memory.read(COUNT, 8))
-        if not count:
-            return []
-        self._memory.write(COUNT, bytes(8))
-        rows = _ROW.iter_unpack(self._memory.read(_ROWS, count * _ROW_BYTES))
-        return [(number, frame[:size]) for number, size, frame in rows]
+        memory = self._memory
+        rows = range(Mail.rows, Mail.rows + memory.take(Mail.count) * _Row.BYTES, _Row.BYTES)
+        return [
+            (memory.get(at + _Row.number), memory.read(at + _Row.headers, memory.get(at + _Row.size)))
+            for at in rows
+        ]

@@ -1,10 +1,6 @@
 """A frame whose destination address a chain changed leaves with the MAC address of its new next hop.
 
-    segment  the hosts on one side: their table, two counters, the IPv4 addresses that were missed, room for a key
-    notes    of one route: the segment that learns its sources, the one that has its next hops, then by packet id
-             a digest of the destination that each packet entered with
-
-Paths that translate nothing have no segments, which costs one comparison per packet. On the others, frames that keep
+Paths that translate nothing have no host tables, which costs one comparison per packet. On the others, frames that keep
 their destination address keep their bytes. A chain's address has a MAC address of its own, made of that digest, so it
 survives restarts and new hardware. No host listens to it: a frame that would leave with it is dropped.
 """
@@ -26,17 +22,33 @@ from nfvportal.plane.memory import (
     store32,
     store64,
 )
+from nfvportal.plane.records import Record, room, word
 from nfvportal.plane.shared_memory import SharedMemory
 
 HOSTS_MAX: Final = 65_536
 _MAC_PREFIX: Final = 0x0E4E  # unicast, locally administered
-_TABLE, _NO_NEXT_HOP, _UNTRANSLATED, _MISSED_COUNT, _KEY = range(0, 40, 8)
-_MISSED: Final = _KEY + KEY_BYTES
 _MISSED_MAX: Final = 64
-SOURCES, NEXT_HOPS, _DIGESTS = 0, 8, 16
 # More packets than rings and slots can hold in flight.
 _DIGEST_COUNT: Final = 1 << 16
-NOTES_BYTES: Final = _DIGESTS + 4 * _DIGEST_COUNT
+
+
+class _Hosts(Record):
+    """The hosts on one side."""
+
+    table = word()
+    no_next_hop = word()
+    untranslated = word()
+    missed_count = word()
+    key = room(KEY_BYTES)
+    missed = room(4 * _MISSED_MAX)  # IPv4 addresses
+
+
+class Notes(Record):
+    """Of one route."""
+
+    sources = word()  # the hosts that learn from its packets
+    next_hops = word()  # the hosts that it sends to
+    digests = room(4 * _DIGEST_COUNT)  # by packet ID, of the destination that a packet entered with
 
 
 @inlined
@@ -51,8 +63,8 @@ def own_mac(address: bytes) -> bytes:
     '0e:4e:cb:00:71:01'
     """
     digest = 0
-    for (word,) in struct.iter_unpack("!I", address):
-        digest = _mix(digest, word)
+    for (part,) in struct.iter_unpack("!I", address):
+        digest = _mix(digest, part)
     return struct.pack("!HI", _MAC_PREFIX, digest)
 
 
@@ -85,9 +97,9 @@ def source_digest(frame: int, size: int) -> int:
 
 
 @inlined
-def _key(segment: int, address: int, size: int) -> int:
+def _key(hosts: int, address: int, size: int) -> int:
     """Return an address as a key of the table."""
-    key = segment + _KEY
+    key = hosts + _Hosts.key
     store64(key, 0)
     store64(key + 8, 0)
     for at in range(0, size, 4):
@@ -100,11 +112,11 @@ def _key(segment: int, address: int, size: int) -> int:
 def note_entry(notes: int, packet_id: int, frame: int, size: int) -> None:
     """Remember the destination of a packet that enters its path, and the MAC address of an IPv4 source."""
     destination, length = _destination(frame, size)
-    if load64(notes + NEXT_HOPS):
-        store32(notes + _DIGESTS + 4 * (packet_id & (_DIGEST_COUNT - 1)), _digest(destination, length))
-    segment = load64(notes + SOURCES)
-    if segment and length == 4 and not load8(frame + 6) & 1:
-        table, key = load64(segment + _TABLE), _key(segment, destination - 4, 4)
+    if load64(notes + Notes.next_hops):
+        store32(notes + Notes.digests + 4 * (packet_id & (_DIGEST_COUNT - 1)), _digest(destination, length))
+    hosts = load64(notes + Notes.sources)
+    if hosts and length == 4 and not load8(frame + 6) & 1:
+        table, key = load64(hosts + _Hosts.table), _key(hosts, destination - 4, 4)
         entry = flow_get(0, table, key, 1) or flow_add(0, table, key)
         store64(entry + VALUE, load32(frame + 6) | load16(frame + 10) << 32)
 
@@ -118,19 +130,19 @@ def readdress(notes: int, packet_id: int, frame: int, size: int) -> int:
     destination, length = _destination(frame, size)
     if not length:
         return 1
-    segment = load64(notes + NEXT_HOPS)
-    entered = load32(notes + _DIGESTS + 4 * (packet_id & (_DIGEST_COUNT - 1)))
-    counter = segment + _UNTRANSLATED
+    hosts = load64(notes + Notes.next_hops)
+    entered = load32(notes + Notes.digests + 4 * (packet_id & (_DIGEST_COUNT - 1)))
+    counter = hosts + _Hosts.untranslated
     if _digest(destination, length) != entered:
-        entry = flow_get(0, load64(segment + _TABLE), _key(segment, destination, length), 1)
+        entry = flow_get(0, load64(hosts + _Hosts.table), _key(hosts, destination, length), 1)
         mac = load64(entry + VALUE) if entry else 0
         if mac:
             store32(frame, mac)
             store16(frame + 4, mac >> 32)
             return 1
-        counter = segment + _NO_NEXT_HOP
+        counter = hosts + _Hosts.no_next_hop
         if length == 4:
-            _miss(segment, load32(destination))
+            _miss(hosts, load32(destination))
     if net16(frame) != _MAC_PREFIX or net32(frame + 2) != entered:
         return 1
     store64(counter, load64(counter) + 1)
@@ -138,24 +150,24 @@ def readdress(notes: int, packet_id: int, frame: int, size: int) -> int:
 
 
 @inlined
-def _miss(segment: int, address: int) -> None:
-    count = load64(segment + _MISSED_COUNT)
+def _miss(hosts: int, address: int) -> None:
+    count = load64(hosts + _Hosts.missed_count)
     for number in range(count):
-        if load32(segment + _MISSED + 4 * number) == address:
+        if load32(hosts + _Hosts.missed + 4 * number) == address:
             return
     if count < _MISSED_MAX:
-        store32(segment + _MISSED + 4 * count, address)
-        store64(segment + _MISSED_COUNT, count + 1)
+        store32(hosts + _Hosts.missed + 4 * count, address)
+        store64(hosts + _Hosts.missed_count, count + 1)
 
 
-class Segment:
+class HostTable:
     """The MAC addresses of the hosts on one side of the classifier. ``address``: what the fast path takes."""
 
     def __init__(self) -> None:
         self._hosts = number_table(HOSTS_MAX)
-        self._memory = SharedMemory(_MISSED + 4 * _MISSED_MAX)
+        self._memory = SharedMemory(_Hosts.BYTES)
         self.address = self._memory.address
-        self._memory.write(_TABLE, struct.pack("=q", self._hosts.address))
+        self._memory.set(_Hosts.table, self._hosts.address)
 
     def learn(self, host: bytes, mac: bytes) -> None:
         """Send what is translated to ``host`` to this MAC address."""
@@ -167,11 +179,9 @@ class Segment:
 
     def take_missed(self) -> list[bytes]:
         """Return some of the IPv4 addresses that had no next hop since the last call."""
-        (count,) = struct.unpack("=q", self._memory.read(_MISSED_COUNT, 8))
-        self._memory.write(_MISSED_COUNT, bytes(8))
-        return [self._memory.read(_MISSED + 4 * number, 4) for number in range(count)]
+        count = self._memory.take(_Hosts.missed_count)
+        return [self._memory.read(_Hosts.missed + 4 * number, 4) for number in range(count)]
 
     def dropped(self) -> dict[str, int]:
         """Return how many frames to a chain's own MAC address did not leave on this side so far, by cause."""
-        no_next_hop, untranslated = struct.unpack("=2q", self._memory.read(_NO_NEXT_HOP, 16))
-        return {"no_next_hop": no_next_hop, "untranslated": untranslated}
+        return {name: self._memory.get(getattr(_Hosts, name)) for name in ("no_next_hop", "untranslated")}

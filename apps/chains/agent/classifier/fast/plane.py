@@ -4,42 +4,22 @@ This is the Python side of ``sides`` and ``routes``. Frames that are not plain, 
 back to ``classifier/loop.py`` one by one, in order.
 """
 
-import struct
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
 
 from apps.chains.agent.classifier.fast.handover import HandoverTable
 from apps.chains.agent.classifier.fast.mailbox import Mailbox
-from apps.chains.agent.classifier.fast.next_hops import Segment
+from apps.chains.agent.classifier.fast.next_hops import HostTable
 from apps.chains.agent.classifier.fast.probes import launch_probes
 from apps.chains.agent.classifier.fast.reply_punts import take_punted_reply
-from apps.chains.agent.classifier.fast.routes import RECORD_BYTES, ROUTES, Route
-from apps.chains.agent.classifier.fast.sides import FABRIC_AT, SIDE_BYTES, carry, classify, launch, release
+from apps.chains.agent.classifier.fast.routes import Fork, Route, RouteRecord
+from apps.chains.agent.classifier.fast.sides import FABRIC_AT, Side, carry, classify, launch, release
 from apps.chains.agent.classifier.fast.stacking import take_punted
-from apps.chains.agent.classifier.fast.stand_ins import (
-    CANDIDATES,
-    FAILED,
-    LONG,
-    PUNTED_BYTES,
-    SEGMENT_MAX,
-    UNTOUCHED,
-    WORKSPACE_BYTES,
-)
+from apps.chains.agent.classifier.fast.stand_ins import Workspace
 from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow, RouteFlow, Rules
 from apps.chains.agent.fast.arrivals import FrameTable
-from apps.chains.agent.fast.exits import (
-    DESCRIPTOR,
-    NIL,
-    OWN_MAC,
-    REFUSED,
-    TABLE,
-    TRACED,
-    Desk,
-    Exit,
-    Told,
-)
+from apps.chains.agent.fast.exits import NIL, TRACED, Exit, Out, Outbox, Traced
 from apps.chains.agent.fast.functions import rule_table
 from apps.chains.agent.shared.runs import Device, Emit, trace_hop
 from apps.chains.engine.packets.replies import reply_frame
@@ -49,6 +29,7 @@ from apps.chains.engine.plane.shim import (
     DROPPED_BY_UNKNOWN,
     HEADER_BYTES,
 )
+from apps.chains.formats.device_spec import Stepped
 from nfvportal.plane.bursts import FRAMES_MAX, Burst
 from nfvportal.plane.flow_table import padded
 from nfvportal.plane.frame_ring import (
@@ -64,11 +45,6 @@ from nfvportal.plane.rule_table import RuleTable
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.waiting import Waiter
 
-if TYPE_CHECKING:
-    from apps.chains.formats.device_spec import Stepped
-
-_FORK_BYTES: Final = 16_384
-
 
 class ClassifierPlane:
     """The records of all paths.
@@ -82,7 +58,7 @@ class ClassifierPlane:
         traced: path of which packets are to be traced, 0 for none; ``nonce``: who asked for that.
         untouched: frames without a path so far.
         frame_max: length of the longest frame that a path takes, at most ``PACKET_MAX``.
-        segments: the hosts at ingress and egress.
+        host_tables: the hosts at ingress and egress.
         is_offloading: whether busy flows become ``candidates``, from the next ``hold`` on.
         handover: the flows that are offloaded, or about to be.
         current: the neighbours that know pieces and probes, from the next ``use_readers`` on.
@@ -101,20 +77,22 @@ class ClassifierPlane:
         self.untouched, self.frame_max = 0, FRAME_MAX
         self.stepped: Stepped | None = None
         self._device, self._flows, self._emit = device, flows, emit
-        self.desk, self._bursts = Desk(), (Burst(), Burst())
+        self.outbox, self._bursts = Outbox(), (Burst(), Burst())
         self._table, self._cut = FrameTable(), FrameList()
-        self.desk.put(TABLE, self._table.address)
-        self._work, self._sides = SharedMemory(WORKSPACE_BYTES), SharedMemory(FABRIC_AT + SIDE_BYTES)
+        self.outbox.set(Out.table, self._table.address)
+        self._work, self._sides = SharedMemory(Workspace.BYTES), SharedMemory(FABRIC_AT + Side.BYTES)
         self.is_offloading, self._candidates, self.handover = False, Mailbox(FRAMES_MAX), HandoverTable()
-        self._work.write(CANDIDATES, struct.pack("=2q", self._candidates.address, self.handover.address))
+        self._work.fill(
+            {Workspace.candidates: self._candidates.address, Workspace.handover: self.handover.address}
+        )
         self.current: Collection[bytes] = ()
         self._bound: Sequence[PacketSocket] = ()
         self._readers: Mapping[bytes, int] = {}
         # By path and route.
         self._paths: dict[tuple[int, int], Route] = {}
-        self._forks: dict[int, SharedMemory] = defaultdict(lambda: SharedMemory(_FORK_BYTES))
-        self._closed = SharedMemory(RECORD_BYTES)
-        self.segments = (Segment(), Segment())
+        self._forks: dict[int, SharedMemory] = defaultdict(lambda: SharedMemory(Fork.BYTES))
+        self._closed = SharedMemory(RouteRecord.BYTES)
+        self.host_tables = (HostTable(), HostTable())
         self._translating: Collection[int] = ()
         self.follow((Rules(()), Rules(())))
         self.hold()
@@ -122,8 +100,7 @@ class ClassifierPlane:
     @property
     def refused(self) -> int:
         """Frames that neither side's interface took so far."""
-        (failed,) = struct.unpack("=q", self._work.read(FAILED, 8))
-        return int(failed) + sum(burst.refused for burst in self._bursts)
+        return self._work.get(Workspace.failed) + sum(burst.refused for burst in self._bursts)
 
     def follow(self, first: Sequence[Rules], second: Sequence[Rules] = (Rules(()), Rules(()))) -> None:
         """Use these rules for the first and the second layer, each by the side that frames come in at."""
@@ -145,13 +122,13 @@ class ClassifierPlane:
         self._translating = paths
         for (path, _), record in self._paths.items():
             learns = record.flow.side == INGRESS and return_number(path) in paths
-            sources, next_hops = self.segments[INGRESS], self.segments[1 - record.flow.side]
+            sources, next_hops = self.host_tables[INGRESS], self.host_tables[1 - record.flow.side]
             record.use(sources.address if learns else 0, next_hops.address if path in paths else 0)
 
     def use_readers(self, readers: Mapping[bytes, int]) -> None:
         """Note the longest frame that each neighbour announced. A path with any other server gets no stand-ins."""
         self._readers = readers
-        self.desk.burst.bundle_for(readers)
+        self.outbox.burst.bundle_for(readers)
         for record in self._paths.values():
             spec = record.run.spec
             servers = {operator.server for operator in spec.table.operators} - {self._device.name}
@@ -165,7 +142,7 @@ class ClassifierPlane:
     def hold(self) -> None:
         """Follow other epochs or addresses."""
         self.count()
-        self.desk.put(OWN_MAC, int.from_bytes(self._device.own_mac, "little"))
+        self.outbox.set(Out.own_mac, int.from_bytes(self._device.own_mac, "little"))
         before, self._paths = self._paths, {}
         records = {}
         for path, flow in self._flows.items():
@@ -185,29 +162,30 @@ class ClassifierPlane:
         self.translate(self._translating)
         self.use_readers(self._readers)
         for path, flow in self._flows.items():
-            self._forks[path].write(0, self._fork(path, flow))
+            self._write_fork(path, flow)
 
-    def _fork(self, path: int, flow: PathFlow) -> bytes:
-        """Return the fork of a path; one that lacks its table leads to a record that is never open."""
-        routes = [record for (number, _), record in self._paths.items() if number == path]
+    def _write_fork(self, path: int, flow: PathFlow) -> None:
+        """Lead a path to its routes; one that lacks its table leads to a record that is never open."""
+        routes, fork = (
+            [record for (number, _), record in self._paths.items() if number == path],
+            self._forks[path],
+        )
         addresses = [one.address for one in routes]
         if not routes and (flow.epoch or flow.wanted):
             addresses = [self._closed.address]
-        split = routes[0].run.spec.split if routes else None
-        head, buckets = struct.pack("=q", len(addresses)).ljust(ROUTES, b"\0"), b""
-        if split is not None:
-            known, buckets = flow.known.address if split.is_remembered else 0, bytes(split.buckets)
-            key_at = BACK if flow.side == EGRESS else 0
-            head = struct.pack(
-                "=5q",
-                len(addresses),
-                len(buckets),
-                known,
-                key_at,
-                split.keeps_siblings and len(addresses) > 1,
+        fork.write(0, bytes(Fork.routes) + array("q", addresses).tobytes())
+        fork.set(Fork.route_count, len(addresses))
+        if routes and (split := routes[0].run.spec.split):
+            fork.fill(
+                {
+                    Fork.bucket_count: len(split.buckets),
+                    Fork.known: flow.known.address if split.is_remembered else 0,
+                    Fork.key_at: BACK if flow.side == EGRESS else 0,
+                    Fork.keeps_siblings: split.keeps_siblings and len(addresses) > 1,
+                }
             )
-            head += padded(split.mask(4)) + padded(split.mask(16))
-        return head + struct.pack(f"={len(addresses)}q", *addresses) + buckets
+            fork.write(Fork.masks, padded(split.mask(4)) + padded(split.mask(16)))
+            fork.write(Fork.buckets, bytes(split.buckets))
 
     def count(self) -> None:
         """Bring latencies and reasons of drops up to date."""
@@ -221,8 +199,7 @@ class ClassifierPlane:
             record.give(is_open, self.stepped)
 
     def _take(self, now_us: int) -> None:
-        self.untouched += struct.unpack("=q", self._work.read(UNTOUCHED, 8))[0]
-        self._work.write(UNTOUCHED, bytes(8))
+        self.untouched += self._work.take(Workspace.untouched)
         for record in self._paths.values():
             record.take(now_us)
 
@@ -231,12 +208,14 @@ class ClassifierPlane:
         record = self._record(path, frame)
         if record is None:
             return False
-        self.desk.put(DESCRIPTOR, fabric.out)
-        self._work.write(LONG, frame)
+        self.outbox.set(Out.descriptor, fabric.out)
+        self._work.write(Workspace.long, frame)
         record.give(True, self.stepped)
-        launch(self.desk.address, record.address, self._work.address + LONG, len(frame), flags, at_us)
+        launch(
+            self.outbox.address, record.address, self._work.address + Workspace.long, len(frame), flags, at_us
+        )
         record.take(at_us)
-        fabric.dropped += self.desk.take(REFUSED)
+        fabric.dropped += self.outbox.take(Out.refused)
         if flags & TRACED:
             for mirror, *_ in record.exit.mirrors:
                 self._emit("trace_hop", trace_hop(record.run, record.numbers.next_id - 1, mirror, 0.0, False))
@@ -257,22 +236,27 @@ class ClassifierPlane:
         words = array("q", flows)
         if words:
             self._give()
-            launch_probes(self.desk.address, self._work.address, *words.buffer_info(), task, now_us)
+            launch_probes(self.outbox.address, self._work.address, *words.buffer_info(), task, now_us)
             self._take(now_us)
         return words
 
     def _bind(self, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
         """Give the fast path its sockets."""
         self._bound = sides
-        words: list[int] = []
-        for side, first, second, burst in zip(
-            sides, self._rules, self._second_rules, self._bursts, strict=True
-        ):
-            words += side.fileno(), side.ring, first.address, second.address if second else 0
-            words += side.out, burst.address, 0
-        self._sides.write(0, struct.pack("=16q", *words, fabric.fileno(), fabric.ring))
-        self._work.write(SEGMENT_MAX, struct.pack("=q", self.frame_max))
-        self.desk.put(DESCRIPTOR, fabric.out)
+        for number, side in enumerate(sides):
+            second = self._second_rules[number]
+            fields = {
+                Side.socket: side.fileno(),
+                Side.ring: side.ring,
+                Side.rules: self._rules[number].address,
+                Side.second_rules: second.address if second else 0,
+                Side.out: side.out,
+                Side.burst: self._bursts[number].address,
+            }
+            self._sides.fill(fields, number * Side.BYTES)
+        self._sides.fill({Side.socket: fabric.fileno(), Side.ring: fabric.ring}, FABRIC_AT)
+        self._work.set(Workspace.segment_max, self.frame_max)
+        self.outbox.set(Out.descriptor, fabric.out)
 
     def _record(self, path: int, frame: bytes) -> Route | None:
         """Return the record of the route that a packet takes."""
@@ -284,7 +268,7 @@ class ClassifierPlane:
         """Carry packets until the time is over or something else is to be done."""
         self._bind(fabric, sides)
         self._give()
-        carry(waiter.address, self.desk.address, self._work.address, self._sides.address)
+        carry(waiter.address, self.outbox.address, self._work.address, self._sides.address)
         now_us = waiter.time_us()
         self._settle(fabric, now_us)
         self._handle_punted(now_us)
@@ -308,8 +292,8 @@ class ClassifierPlane:
     def _settle(self, fabric: PacketSocket, now_us: int) -> None:
         """Learn what loops did, and tell what traced packets met."""
         self._take(now_us)
-        fabric.dropped += self.desk.take(REFUSED)
-        for told in self.desk.told():
+        fabric.dropped += self.outbox.take(Out.refused)
+        for told in self.outbox.take_traced():
             self._tell(told, now_us)
 
     def take_in(
@@ -318,17 +302,19 @@ class ClassifierPlane:
         """Take a burst that comes in at a side; yield what must be looked at, in order."""
         self._bind(fabric, (opened, other) if side == INGRESS else (other, opened))
         yield from self._classify(side, opened, opened.ring, receive(opened.ring), now_us)
-        fabric.dropped += self.desk.take(REFUSED)
+        fabric.dropped += self.outbox.take(Out.refused)
         give_back(opened.ring)
 
     def _classify(
         self, side: int, opened: PacketSocket, ring: int, count: int, now_us: int
     ) -> Iterator[bytes]:
         number = left_off(ring)
-        own, other = (self._sides.address + each * SIDE_BYTES for each in (side, 1 - side))
+        own, other = (self._sides.address + each * Side.BYTES for each in (side, 1 - side))
         self._give()
         while number < count:
-            number = classify(self.desk.address, self._work.address, ring, number, count, own, other, now_us)
+            number = classify(
+                self.outbox.address, self._work.address, ring, number, count, own, other, now_us
+            )
             if number < count:
                 frame = frame_copy(ring, number)
                 self._take(now_us)
@@ -351,12 +337,12 @@ class ClassifierPlane:
     ) -> Iterator[bytes]:
         """Take a burst that comes from the fabric; yield the frames that mean nothing here."""
         count, number = receive(fabric.ring), left_off(fabric.ring)
-        desk, work, sides = self.desk.address, self._work.address, self._sides.address
+        outbox, work, sides = self.outbox.address, self._work.address, self._sides.address
         self._bind(fabric, (ingress, egress))
         self._give()
         while number < count:
-            number = release(desk, work, fabric.ring, number, count, sides, now_us)
-            if any(self._work.read(PUNTED_BYTES, 8)):
+            number = release(outbox, work, fabric.ring, number, count, sides, now_us)
+            if self._work.get(Workspace.punted_bytes):
                 self._take(now_us)
                 self._handle_punted(now_us)
                 self._give()
@@ -366,11 +352,11 @@ class ClassifierPlane:
         self._settle(fabric, now_us)
         give_back(fabric.ring)
 
-    def _tell(self, told: Told, now_us: int) -> None:
+    def _tell(self, told: Traced, now_us: int) -> None:
         """Tell that a traced packet came out of its path."""
         path = next(path for (path, _), record in self._paths.items() if record.address == told.record)
         is_nil = bool(told.flags & NIL)
-        dropped_by, latency_us = struct.unpack_from("=2q", told.more)
+        dropped_by, latency_us = told.verdict, told.latency_us
         self._emit(
             "trace",
             {

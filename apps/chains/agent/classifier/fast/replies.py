@@ -1,8 +1,5 @@
 """The classifier's part of replies: it keeps the headers of packets in flight, and limits the rate of replies.
 
-    replies   whether the route's NFs may reply, a counter, the rate limit of all senders and of each, then by packet id
-              the *originals*: id, length and first bytes of each frame
-
 The limits apply before a reply is punted, so a flood of rejected packets never reaches Python. Each is the time at
 which its token bucket is full again. Senders whose addresses collide share a bucket.
 """
@@ -13,32 +10,46 @@ from apps.chains.agent.classifier.fast.next_hops import source_digest
 from apps.chains.engine.packets.replies import ORIGINAL_BYTES
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import add64, load64, store64
+from nfvportal.plane.records import Record, room, word, words
 from nfvportal.plane.system_calls import memcpy
 
 ALL_PER_S, ALL_BURST = 1000, 400
 SENDER_PER_S, SENDER_BURST = 200, 200
-MAY_REPLY, SUPPRESSED, _ALL_FULL_US, _SENDERS = range(0, 32, 8)
 _SENDER_COUNT: Final = 1021  # a prime, so that all bits of an address count
-_ORIGINALS: Final = _SENDERS + 8 * _SENDER_COUNT
-_ID, ORIGINAL_SIZE, ORIGINAL = 0, 8, 16
-_ORIGINAL_STRIDE: Final = ORIGINAL + ORIGINAL_BYTES
 # Twice what can wait for one NF.
 _ORIGINAL_COUNT: Final = 8192
-REPLIES_BYTES: Final = _ORIGINALS + _ORIGINAL_COUNT * _ORIGINAL_STRIDE
+
+
+class Original(Record):
+    """The first bytes of a frame in flight."""
+
+    packet_id = word()
+    size = word()
+    frame = room(ORIGINAL_BYTES)
+
+
+class Replies(Record):
+    """Of one route."""
+
+    may_reply = word()
+    suppressed = word()
+    all_full_us = word()
+    senders_full_us = words(_SENDER_COUNT)
+    originals = room(_ORIGINAL_COUNT * Original.BYTES)  # by packet ID
 
 
 @inlined
 def _original_at(replies: int, packet_id: int) -> int:
-    return replies + _ORIGINALS + (packet_id & (_ORIGINAL_COUNT - 1)) * _ORIGINAL_STRIDE
+    return replies + Replies.originals + (packet_id & (_ORIGINAL_COUNT - 1)) * Original.BYTES
 
 
 @compiled
 def keep_original(replies: int, packet_id: int, frame: int, size: int) -> None:
     """Keep the first bytes of a frame that enters its path."""
     entry, kept = _original_at(replies, packet_id), min(size, ORIGINAL_BYTES)
-    store64(entry + _ID, packet_id)
-    store64(entry + ORIGINAL_SIZE, kept)
-    memcpy(entry + ORIGINAL, frame, kept)
+    store64(entry + Original.packet_id, packet_id)
+    store64(entry + Original.size, kept)
+    memcpy(entry + Original.frame, frame, kept)
 
 
 @inlined
@@ -54,14 +65,14 @@ def _after_one(bucket: int, per_s: int, burst: int, now_us: int) -> int:
 def admit_reply(replies: int, packet_id: int, now_us: int) -> int:
     """Return the original of a packet that may get a reply now, or count a suppressed reply and return 0."""
     entry = _original_at(replies, packet_id)
-    if load64(entry + _ID) == packet_id:
-        digest = source_digest(entry + ORIGINAL, load64(entry + ORIGINAL_SIZE))
-        sender = replies + _SENDERS + 8 * (digest % _SENDER_COUNT)
+    if load64(entry + Original.packet_id) == packet_id:
+        digest = source_digest(entry + Original.frame, load64(entry + Original.size))
+        sender = replies + Replies.senders_full_us + 8 * (digest % _SENDER_COUNT)
         sender_full_us = _after_one(sender, SENDER_PER_S, SENDER_BURST, now_us)
-        all_full_us = _after_one(replies + _ALL_FULL_US, ALL_PER_S, ALL_BURST, now_us)
+        all_full_us = _after_one(replies + Replies.all_full_us, ALL_PER_S, ALL_BURST, now_us)
         if sender_full_us and all_full_us:
             store64(sender, sender_full_us)
-            store64(replies + _ALL_FULL_US, all_full_us)
+            store64(replies + Replies.all_full_us, all_full_us)
             return entry
-    add64(replies + SUPPRESSED, 1)
+    add64(replies + Replies.suppressed, 1)
     return 0

@@ -1,25 +1,27 @@
-"""Hands a reply that came out of a path to Python, which builds its frame. It is punted like a frame in ``stacking``.
+"""Hands a reply that came out of a path to Python, which builds its frame. See ``stacking`` for punts."""
 
-punt   the route's record, the length of the UDP payload or -1, the original's length, the original, the payload
-"""
-
-import struct
 from typing import Final, NamedTuple
 
-from apps.chains.agent.classifier.fast.replies import ORIGINAL, ORIGINAL_SIZE, admit_reply
-from apps.chains.agent.classifier.fast.routes import REPLIES
-from apps.chains.agent.classifier.fast.stand_ins import LONG, PUNTED_BYTES, PUNTED_FLAGS
+from apps.chains.agent.classifier.fast.replies import Original, admit_reply
+from apps.chains.agent.classifier.fast.routes import RouteRecord
+from apps.chains.agent.classifier.fast.stand_ins import Workspace
 from apps.chains.agent.fast.exits import REPLY, id_of
 from apps.chains.engine.packets.replies import REJECTION, Reply
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, REPLY_LENGTH_AT, REPLY_PAYLOAD_AT
 from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.memory import load8, load64, net16, store64
+from nfvportal.plane.records import Record, room, word
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 
-_IS_REPLY: Final = 4  # in PUNTED_FLAGS, after the flags of ``stacking``
-_HEAD: Final = struct.Struct("=3q")
-_HEAD_BYTES: Final = _HEAD.size
+_IS_REPLY: Final = 4  # in ``punted_flags``, after the flags of ``stacking``
+
+
+class _Punt(Record):
+    record = word()
+    payload_bytes = word()  # of a UDP reply, else -1
+    original_bytes = word()
+    data = room(0)  # the original, then the payload
 
 
 class PuntedReply(NamedTuple):
@@ -38,25 +40,25 @@ def punt_reply(work: int, record: int, shim: int, size: int, now_us: int) -> Non
         length = net16(body + REPLY_LENGTH_AT)
         if HEADER_BYTES + REPLY_PAYLOAD_AT + length > size:
             return
-    entry = admit_reply(record + REPLIES, id_of(shim), now_us)
+    entry = admit_reply(record + RouteRecord.replies, id_of(shim), now_us)
     if not entry:
         return
-    punt, kept = work + LONG, load64(entry + ORIGINAL_SIZE)
-    store64(punt, record)
-    store64(punt + 8, length)
-    store64(punt + 16, kept)
-    memcpy(punt + _HEAD_BYTES, entry + ORIGINAL, kept)
-    memcpy(punt + _HEAD_BYTES + kept, body + REPLY_PAYLOAD_AT, max(length, 0))
-    store64(work + PUNTED_BYTES, _HEAD_BYTES + kept + max(length, 0))
-    store64(work + PUNTED_FLAGS, _IS_REPLY)
+    punt, kept = work + Workspace.long, load64(entry + Original.size)
+    store64(punt + _Punt.record, record)
+    store64(punt + _Punt.payload_bytes, length)
+    store64(punt + _Punt.original_bytes, kept)
+    memcpy(punt + _Punt.data, entry + Original.frame, kept)
+    memcpy(punt + _Punt.data + kept, body + REPLY_PAYLOAD_AT, max(length, 0))
+    store64(work + Workspace.punted_bytes, _Punt.data + kept + max(length, 0))
+    store64(work + Workspace.punted_flags, _IS_REPLY)
 
 
 def take_punted_reply(work: SharedMemory) -> PuntedReply | None:
     """Remove and return what was punted, if it is a reply."""
-    size, flags = struct.unpack("=2q", work.read(PUNTED_BYTES, 16))
-    if flags != _IS_REPLY:
+    if work.get(Workspace.punted_flags) != _IS_REPLY:
         return None
-    work.write(PUNTED_BYTES, bytes(16))
-    record, length, kept = _HEAD.unpack(work.read(LONG, _HEAD_BYTES))
-    data = work.read(LONG + _HEAD_BYTES, size - _HEAD_BYTES)
-    return PuntedReply(record, data[:kept], REJECTION if length < 0 else Reply(data[kept:]))
+    work.set(Workspace.punted_flags, 0)
+    punt, size = Workspace.long, work.take(Workspace.punted_bytes)
+    data, kept = work.read(punt + _Punt.data, size - _Punt.data), work.get(punt + _Punt.original_bytes)
+    reply = REJECTION if work.get(punt + _Punt.payload_bytes) < 0 else Reply(data[kept:])
+    return PuntedReply(work.get(punt + _Punt.record), data[:kept], reply)

@@ -5,24 +5,17 @@ current values of the path's ``PathFlow``, which afterwards gets the results. Ru
 chooses among the records of its routes as ``PathFlow.route_of`` does.
 """
 
-import struct
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from apps.chains.agent.classifier.fast.next_hops import NEXT_HOPS, NOTES_BYTES, SOURCES, note_entry, readdress
-from apps.chains.agent.classifier.fast.parking import QUEUE_BYTES
-from apps.chains.agent.classifier.fast.replies import MAY_REPLY, REPLIES_BYTES, SUPPRESSED, keep_original
+from apps.chains.agent.classifier.fast.next_hops import Notes, note_entry, readdress
+from apps.chains.agent.classifier.fast.parking import Parking
+from apps.chains.agent.classifier.fast.replies import Replies, keep_original
 from apps.chains.agent.classifier.matching import BINS, EGRESS, LATENCIES_MAX, PathFlow
-from apps.chains.agent.fast.exits import (
-    NIL,
-    TRACED,
-    Exit,
-    id_of,
-    pass_on,
-    tell,
-)
+from apps.chains.agent.fast.exits import NIL, TRACED, Exit, TraceNote, id_of, pass_on, tell
 from apps.chains.agent.fast.lanes import time_of
 from apps.chains.agent.shared.runs import PathRun
 from apps.chains.engine.plane.bulk import LongFrames
+from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.engine.plane.shim import (
     DROPPED_BY_UNKNOWN,
     EPOCH_AT,
@@ -32,48 +25,75 @@ from apps.chains.engine.plane.shim import (
     TIME_AT,
 )
 from apps.chains.engine.streams.segments import MP_JOIN, MPTCP_KIND
+from apps.chains.formats.device_spec import BUCKETS_MAX, Stepped
 from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, key_crc
 from nfvportal.plane.headers import ASKED, L4, VERSION, header_bytes
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import add64, load8, load64, store64, store_net16, store_net32
+from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
 from nfvportal.plane.rule_table import rule_value
 from nfvportal.plane.shared_memory import SharedMemory
 
-if TYPE_CHECKING:
-    from apps.chains.formats.device_spec import Stepped
-
-# A record: what holds now; what was counted since the last look; how long packets took; which function dropped them.
-NEXT_ID, LAST_ID, IS_OPEN, START_US, STEP_US = range(0, 40, 8)
-IN, CAME_OUT, DROPPED, LATE, LOST, OFFLOADED, OFFLOADED_BYTES, FLOWS_SEEN, COUNTED_END = range(40, 112, 8)
-EXIT, EPOCH, IS_RETURN, LONG_FRAMES, PIECE_MAX, BUSY_PACKETS, IS_FULL = range(
-    COUNTED_END, COUNTED_END + 56, 8
-)
-NEXT_RULES: Final = IS_FULL + 8  # the rule table for packets that come out; 0 if they leave
-TIMED: Final = NEXT_RULES + 8
-DROPPED_BY = TIMED + 8
-BINS_AT = DROPPED_BY + 8 * 256
-LATENCIES_US = BINS_AT + 8 * BINS
-NOTES = LATENCIES_US + 8 * LATENCIES_MAX  # see ``next_hops``
-REPLIES: Final = NOTES + NOTES_BYTES  # see ``replies``
-PARKED: Final = REPLIES + REPLIES_BYTES
-HELD: Final = PARKED + QUEUE_BYTES  # see ``handover``
-RECORD_BYTES: Final = HELD + QUEUE_BYTES
 AS_SEGMENTS, AS_PAYLOAD, AS_HEADERS, AS_PIECES = range(4)
-# BUSY_PACKETS: a flow with this many packets within a second is worth offloading; 0 if none is. Where NFs must release
-# it first, the many short flows that they never release are not worth asking about. IS_FULL: no more may be.
+# Where NFs must release a flow first, the many short ones that they never release are not worth a probe.
 _BUSY, _BUSY_IF_RELEASED = 64, 250
 _MODES: Final = {
     LongFrames.SEGMENTS: AS_SEGMENTS,
     LongFrames.PAYLOAD: AS_PAYLOAD,
     LongFrames.HEADERS: AS_HEADERS,
 }
-_COUNTERS: Final = ("in", "out", "dropped", "late", "lost", "offloaded", "offloaded_bytes", "flows_seen")
-_WORDS: Final = struct.Struct(f"={COUNTED_END // 8}q")
-# A fork: its routes (0: frames pass by), buckets, known connections, which key counts, whether Python steers
-# Multipath TCP handshakes, its masks for IPv4 and IPv6; then the routes' records, and the route of each bucket.
-ROUTE_COUNT, BUCKET_COUNT, KNOWN, KEY_AT, KEEPS_SIBLINGS, MASKS = range(0, 48, 8)
-ROUTES: Final = MASKS + 2 * KEY_BYTES
 FOR_PYTHON: Final = -1
+
+
+class RouteRecord(Record):
+    """One route of a path."""
+
+    next_id = word()
+    last_id = word()
+    is_open = word()
+    start_us = word()  # see ``Stepped``
+    step_us = word()
+    counters = room(0)  # since Python last looked, in the order of ``_COUNTERS``
+    entered = word()
+    came_out = word()
+    dropped = word()
+    late = word()
+    lost = word()
+    offloaded = word()
+    offloaded_bytes = word()
+    flows_seen = word()
+    exit = word()
+    epoch = word()
+    is_return = word()
+    long_frames = word()
+    piece_max = word()
+    busy_packets = word()  # a flow with this many within a second is worth offloading; 0 if none is
+    is_full = word()  # no more flows may be offloaded
+    next_rules = word()  # the rule table for packets that come out; 0 if they leave
+    timed = word()
+    dropped_by = words(256)
+    bins = words(BINS)
+    latencies_us = words(LATENCIES_MAX)
+    notes = room(Notes.BYTES)
+    replies = room(Replies.BYTES)
+    parked = room(Parking.BYTES, align=LINE_BYTES)
+    held = room(Parking.BYTES, align=LINE_BYTES)  # see ``handover``
+
+
+class Fork(Record):
+    """Chooses among the routes of a path."""
+
+    route_count = word()  # 0: frames pass by
+    bucket_count = word()
+    known = word()  # the table of known connections
+    key_at = word()  # which key of a packet counts
+    keeps_siblings = word()  # Python steers Multipath TCP handshakes
+    masks = room(2 * KEY_BYTES)  # for IPv4 and IPv6
+    routes = words(ROUTES_MAX)
+    buckets = room(BUCKETS_MAX)
+
+
+_COUNTERS: Final = ("in", "out", "dropped", "late", "lost", "offloaded", "offloaded_bytes", "flows_seen")
 
 
 @inlined
@@ -96,87 +116,96 @@ def route_of(rules: int, frame: int, seen: int) -> int:
 @compiled
 def route_in(fork: int, frame: int, seen: int) -> int:
     """Like ``route_of``, for a packet whose path is known."""
-    if not fork or not load64(fork + ROUTE_COUNT):
+    if not fork or not load64(fork + Fork.route_count):
         return 0
-    count, known, connection = load64(fork + ROUTE_COUNT), load64(fork + KNOWN), seen + ASKED
-    if not load64(fork + BUCKET_COUNT):
-        return load64(fork + ROUTES)
-    if load64(fork + KEEPS_SIBLINGS) and _is_mptcp_handshake(frame, seen):
+    count, known, connection = load64(fork + Fork.route_count), load64(fork + Fork.known), seen + ASKED
+    if not load64(fork + Fork.bucket_count):
+        return load64(fork + Fork.routes)
+    if load64(fork + Fork.keeps_siblings) and _is_mptcp_handshake(frame, seen):
         return FOR_PYTHON
-    key, mask = seen + load64(fork + KEY_AT), fork + MASKS + (0 if load64(seen + VERSION) == 4 else KEY_BYTES)
+    key, mask = (
+        seen + load64(fork + Fork.key_at),
+        fork + Fork.masks + (0 if load64(seen + VERSION) == 4 else KEY_BYTES),
+    )
     for at in range(0, KEY_BYTES, 8):
         store64(connection + at, load64(key + at) & load64(mask + at))
     entry = flow_get(0, known, connection, 1) if known else 0
     route = load64(entry + VALUE) if entry else count
     if route >= count:
-        route = load8(fork + ROUTES + 8 * count + key_crc(connection) % load64(fork + BUCKET_COUNT))
+        route = load8(fork + Fork.buckets + key_crc(connection) % load64(fork + Fork.bucket_count))
         if known:
             store64((entry or flow_add(0, known, connection)) + VALUE, route)
-    return load64(fork + ROUTES + 8 * route)
+    return load64(fork + Fork.routes + 8 * route)
 
 
 @inlined
 def note_packet(record: int, frame: int, size: int) -> None:
     """Remember the addresses of the next packet, on a path that translates them or that replies."""
-    if load64(record + REPLIES + MAY_REPLY):
-        keep_original(record + REPLIES, load64(record + NEXT_ID), frame, size)
-    if load64(record + NOTES + SOURCES) | load64(record + NOTES + NEXT_HOPS):
-        note_entry(record + NOTES, load64(record + NEXT_ID), frame, size)
+    if load64(record + RouteRecord.replies + Replies.may_reply):
+        keep_original(record + RouteRecord.replies, load64(record + RouteRecord.next_id), frame, size)
+    if load64(record + RouteRecord.notes + Notes.sources) | load64(
+        record + RouteRecord.notes + Notes.next_hops
+    ):
+        note_entry(record + RouteRecord.notes, load64(record + RouteRecord.next_id), frame, size)
 
 
 @inlined
-def send_packet(desk: int, record: int, frame: int, size: int, flags: int, now_us: int) -> None:
+def send_packet(outbox: int, record: int, frame: int, size: int, flags: int, now_us: int) -> None:
     """Give a packet its number and send it to where its path begins."""
-    packet_id, step_us, shim = load64(record + NEXT_ID), load64(record + STEP_US), frame - HEADER_BYTES
-    at_us = load64(record + START_US) + packet_id * step_us if step_us else now_us
-    store64(record + NEXT_ID, packet_id + 1)
-    store_net16(shim + EPOCH_AT, load64(record + EPOCH))
+    packet_id, step_us, shim = (
+        load64(record + RouteRecord.next_id),
+        load64(record + RouteRecord.step_us),
+        frame - HEADER_BYTES,
+    )
+    at_us = load64(record + RouteRecord.start_us) + packet_id * step_us if step_us else now_us
+    store64(record + RouteRecord.next_id, packet_id + 1)
+    store_net16(shim + EPOCH_AT, load64(record + RouteRecord.epoch))
     store_net32(shim + PACKET_ID_AT, packet_id >> 16)
     store_net16(shim + PACKET_ID_AT + 4, packet_id)
     store_net16(shim + TIME_AT, at_us >> 32)
     store_net32(shim + TIME_AT + 2, at_us)
-    pass_on(desk, load64(record + EXIT), shim, HEADER_BYTES + size, flags)
+    pass_on(outbox, load64(record + RouteRecord.exit), shim, HEADER_BYTES + size, flags)
 
 
 @inlined
 def has_next_hop(record: int, packet_id: int, frame: int, size: int) -> int:
     """Address a packet to its next hop, on a path that translates destinations; return whether it goes on."""
-    if not load64(record + NOTES + NEXT_HOPS):
+    if not load64(record + RouteRecord.notes + Notes.next_hops):
         return 1
-    return readdress(record + NOTES, packet_id, frame, size)
+    return readdress(record + RouteRecord.notes, packet_id, frame, size)
 
 
 @inlined
 def count_dropped(record: int, nf_index: int, packets: int) -> None:
     """Count packets that an NF dropped."""
-    add64(record + DROPPED, packets)
-    add64(record + DROPPED_BY + 8 * nf_index, packets)
+    add64(record + RouteRecord.dropped, packets)
+    add64(record + RouteRecord.dropped_by + 8 * nf_index, packets)
 
 
 @inlined
-def came_back(desk: int, record: int, frame: int, now_us: int) -> int:
+def came_back(outbox: int, record: int, frame: int, now_us: int) -> int:
     """Note the id and latency of what came out of a path; return whether it was still expected."""
     packet_id, flags, latency_us = id_of(frame), load8(frame + FLAGS_AT), now_us - time_of(frame, now_us)
     if flags & TRACED:
-        more = tell(desk, record, frame, flags)
-        store64(more, load8(frame + HEADER_BYTES))
-        store64(more + 8, latency_us)
-    last_id = load64(record + LAST_ID)
-    if packet_id <= last_id or packet_id >= load64(record + NEXT_ID):
-        store64(record + LATE, load64(record + LATE) + 1)
+        told = tell(outbox, record, frame, flags)
+        store64(told + TraceNote.verdict, load8(frame + HEADER_BYTES))
+        store64(told + TraceNote.latency_us, latency_us)
+    last_id = load64(record + RouteRecord.last_id)
+    if packet_id <= last_id or packet_id >= load64(record + RouteRecord.next_id):
+        store64(record + RouteRecord.late, load64(record + RouteRecord.late) + 1)
         return 0
-    store64(record + LOST, load64(record + LOST) + packet_id - last_id - 1)
-    store64(record + LAST_ID, packet_id)
+    store64(record + RouteRecord.lost, load64(record + RouteRecord.lost) + packet_id - last_id - 1)
+    store64(record + RouteRecord.last_id, packet_id)
     if flags & NIL:
         return 1
     order = 0
     while order < BINS - 1 and latency_us >> (order + 1) > 0:
         order += 1
-    store64(record + BINS_AT + 8 * order, load64(record + BINS_AT + 8 * order) + 1)
-    timed = load64(record + TIMED)
+    store64(record + RouteRecord.bins + 8 * order, load64(record + RouteRecord.bins + 8 * order) + 1)
+    timed = load64(record + RouteRecord.timed)
     if timed < LATENCIES_MAX:
-        store64(record + LATENCIES_US + 8 * timed, latency_us)
-        store64(record + TIMED, timed + 1)
+        store64(record + RouteRecord.latencies_us + 8 * timed, latency_us)
+        store64(record + RouteRecord.timed, timed + 1)
     return 1
 
 
@@ -186,18 +215,24 @@ class Route:
     def __init__(self, flow: PathFlow, route: int, run: PathRun, exit: Exit, before: "Route | None") -> None:
         self.flow, self.run, self.exit = flow, run, exit
         self.numbers = flow.routes[route]
-        self._memory: SharedMemory = before._memory if before else SharedMemory(RECORD_BYTES)
+        self._memory: SharedMemory = before._memory if before else SharedMemory(RouteRecord.BYTES)
         self.address = self._memory.address
-        self._memory.write(EXIT, struct.pack("=3q", exit.address, run.spec.epoch, flow.side == EGRESS))
-        self._memory.write(REPLIES + MAY_REPLY, struct.pack("=q", run.spec.may_reply))
+        self._memory.fill(
+            {
+                RouteRecord.exit: exit.address,
+                RouteRecord.epoch: run.spec.epoch,
+                RouteRecord.is_return: flow.side == EGRESS,
+                RouteRecord.replies + Replies.may_reply: run.spec.may_reply,
+            }
+        )
 
     def use(self, sources: int, next_hops: int) -> None:
-        """Learn sources into one segment and look next hops up in another, by their addresses; 0 for neither."""
-        self._memory.write(NOTES + SOURCES, struct.pack("=2q", sources, next_hops))
+        """Learn sources into one host table and look next hops up in another, by their addresses; 0 for neither."""
+        self._memory.fill({Notes.sources: sources, Notes.next_hops: next_hops}, RouteRecord.notes)
 
     def continue_with(self, rules: int) -> None:
         """Match the packets that come out against the rule table at this address; with 0, let them leave."""
-        self._memory.write(NEXT_RULES, struct.pack("=q", rules))
+        self._memory.set(RouteRecord.next_rules, rules)
 
     def allow_stand_ins(self, piece_max: int, *, is_offloading: bool, is_current: bool) -> None:
         """Use the shortcuts of the path's spec, with stand-ins up to this length; with 0, use none.
@@ -211,26 +246,39 @@ class Route:
         busy_packets = (_BUSY if spec.is_offloadable else _BUSY_IF_RELEASED) * (
             is_offloading and is_offloadable
         )
-        words = (mode, piece_max, busy_packets) if piece_max else (AS_SEGMENTS, 0, 0)
-        self._memory.write(LONG_FRAMES, struct.pack("=3q", *words))
+        self._memory.fill(
+            {
+                RouteRecord.long_frames: mode if piece_max else AS_SEGMENTS,
+                RouteRecord.piece_max: piece_max,
+                RouteRecord.busy_packets: busy_packets if piece_max else 0,
+            }
+        )
 
     def set_full(self, is_full: bool) -> None:
         """Stop proposing flows for offload, or start again."""
-        self._memory.write(IS_FULL, struct.pack("=q", is_full))
+        self._memory.set(RouteRecord.is_full, is_full)
 
-    def give(self, is_open: bool, stepped: "Stepped | None") -> None:
+    def give(self, is_open: bool, stepped: Stepped | None) -> None:
         """Let the record know what holds now."""
-        times = (stepped.start_us, stepped.step_us) if stepped is not None else (0, 0)
-        numbers = self.numbers
-        words = _WORDS.pack(numbers.next_id, numbers.last_id, is_open, *times, *[0] * len(_COUNTERS))
-        self._memory.write(0, words)
+        self._memory.fill(
+            {
+                RouteRecord.next_id: self.numbers.next_id,
+                RouteRecord.last_id: self.numbers.last_id,
+                RouteRecord.is_open: is_open,
+                RouteRecord.start_us: stepped.start_us if stepped else 0,
+                RouteRecord.step_us: stepped.step_us if stepped else 0,
+            }
+        )
+        self._memory.write(RouteRecord.counters, bytes(8 * len(_COUNTERS)))
 
     def take(self, now_us: int) -> None:
         """Learn from the record what happened."""
-        numbers = self.numbers
+        numbers, memory = self.numbers, self._memory
         known_id = numbers.next_id
-        numbers.next_id, numbers.last_id, _, _, _, *counts = _WORDS.unpack(self._memory.read(0, COUNTED_END))
-        for name, count in zip(_COUNTERS, counts, strict=True):
+        numbers.next_id, numbers.last_id = memory.get(RouteRecord.next_id), memory.get(RouteRecord.last_id)
+        for name, count in zip(
+            _COUNTERS, memory.get_array(RouteRecord.counters, len(_COUNTERS)), strict=True
+        ):
             if count:
                 self.flow.counters[name] += count
         if numbers.next_id != known_id:
@@ -240,14 +288,15 @@ class Route:
 
     def count(self) -> None:
         """Move latencies, who dropped packets and suppressed replies to the flow."""
-        flow, size = self.flow, LATENCIES_US - TIMED
-        timed, *counts = struct.unpack(f"={size // 8}q", self._memory.read(TIMED, size))
-        for index, count in enumerate(counts[:256]):
+        flow, memory = self.flow, self._memory
+        for index, count in enumerate(memory.get_array(RouteRecord.dropped_by, 256)):
             if count:
                 flow.dropped_by[index if index != DROPPED_BY_UNKNOWN else -1] += count
-        flow.bins = [one + other for one, other in zip(flow.bins, counts[256:], strict=True)]
-        flow.latencies_us += struct.unpack(f"={timed}q", self._memory.read(LATENCIES_US, 8 * timed))
-        self._memory.write(TIMED, bytes(size))
-        if suppressed := struct.unpack("=q", self._memory.read(REPLIES + SUPPRESSED, 8))[0]:
+        flow.bins = [
+            one + other
+            for one, other in zip(flow.bins, memory.get_array(RouteRecord.bins, BINS), strict=True)
+        ]
+        flow.latencies_us += memory.get_array(RouteRecord.latencies_us, memory.get(RouteRecord.timed))
+        memory.write(RouteRecord.timed, bytes(RouteRecord.latencies_us - RouteRecord.timed))
+        if suppressed := memory.take(RouteRecord.replies + Replies.suppressed):
             flow.counters["replies_suppressed"] += suppressed
-            self._memory.write(REPLIES + SUPPRESSED, bytes(8))

@@ -4,28 +4,16 @@ A long TCP frame waits in ``parking`` while *stand-ins* take its route: its head
 as large as the fabric allows. When all have returned, the frame gets their addresses and ports and leaves whole, unless
 some of its segments were dropped. So payloads that no NF reads never cross the fabric, and nothing computes their
 checksums. A *probe* is the stand-in for packets that the kernel forwarded. A stand-in never leaves the classifier.
-
-    workspace   the words below, one frame's headers, packet counts by flow, one long frame, then the pieces to send
 """
 
 from typing import Final
 
-from apps.chains.agent.classifier.fast.handover import OTHER_FLOWS, take_result
+from apps.chains.agent.classifier.fast.handover import Handover, take_result
 from apps.chains.agent.classifier.fast.mailbox import post
 from apps.chains.agent.classifier.fast.parking import (
-    DROPPER,
-    DROPPERS,
-    FIRST_PIECE,
-    FRAME,
-    LAST_PIECE,
     NOT_DROPPED,
-    PER_PIECE,
-    RETURNED,
-    SEGMENTS,
     SEGMENTS_MAX,
-    SENT_NS,
-    SIZE,
-    TOKEN,
+    Parked,
     oldest,
     park,
     room_for,
@@ -35,24 +23,13 @@ from apps.chains.agent.classifier.fast.routes import (
     AS_HEADERS,
     AS_PIECES,
     AS_SEGMENTS,
-    BUSY_PACKETS,
-    CAME_OUT,
-    FLOWS_SEEN,
-    IN,
-    IS_FULL,
-    LAST_ID,
-    LONG_FRAMES,
-    LOST,
-    NEXT_ID,
-    NEXT_RULES,
-    PARKED,
-    PIECE_MAX,
+    RouteRecord,
     count_dropped,
     has_next_hop,
     note_packet,
     send_packet,
 )
-from apps.chains.agent.fast.exits import HEADER_ONLY, NIL, SEEN, STAND_IN, flush, id_of
+from apps.chains.agent.fast.exits import HEADER_ONLY, NIL, STAND_IN, Out, flush, id_of
 from apps.chains.agent.fast.pieces import DROPPER_SHIFT, MSS_SHIFT, PIECE, dropped_of, flags_of
 from apps.chains.engine.plane.shim import (
     BYTES_AT,
@@ -76,40 +53,56 @@ from nfvportal.plane.long_frames import (
     write_checksum,
 )
 from nfvportal.plane.memory import add64, load8, load64, store8, store64, store_net32
+from nfvportal.plane.records import Record, room, word, words
 from nfvportal.plane.rule_table import rule_value
 from nfvportal.plane.system_calls import memcpy
 
-# Packets without a path; long frames that were not read or sent; the longest segment that a path takes; a mailbox; the
-# table of ``handover``.
-UNTOUCHED, FAILED, SEGMENT_MAX, CANDIDATES, HANDOVER, _PIECES_USED = range(0, 48, 8)
-PUNTED_BYTES, PUNTED_FLAGS = 48, 56  # see ``stacking``
 # Before each frame, for the NSH header and a bundle's.
 _HEADROOM: Final = 64
-PUNTED_DROPPERS: Final = 64
-LONG_SEEN: Final = PUNTED_DROPPERS + SEGMENTS_MAX
-HEAD: Final = LONG_SEEN + SEEN_BYTES + _HEADROOM
-_FLOW_COUNTS, _FLOW_BUCKETS = HEAD + HEADERS_MAX, 65_536
-LONG: Final = _FLOW_COUNTS + 8 * _FLOW_BUCKETS + _HEADROOM
-PIECES, _PIECES_BYTES = LONG + LONG_MAX, 1 << 17
-WORKSPACE_BYTES: Final = PIECES + _PIECES_BYTES
+_FLOW_BUCKETS, _PIECES_BYTES = 65_536, 1 << 17
 NOTHING, WHOLE, SOME_SEGMENTS = range(3)
+
+
+class Workspace(Record):
+    """The counters and scratch memory of the classifier's fast path."""
+
+    untouched = word()  # packets without a path
+    failed = word()  # long frames that were not read or sent
+    segment_max = word()  # the longest segment that a path takes
+    candidates = word()  # a mailbox
+    handover = word()
+    pieces_used = word()
+    punted_bytes = word()  # see ``stacking``
+    punted_flags = word()
+    punted_droppers = room(SEGMENTS_MAX)
+    long_seen = room(SEEN_BYTES)
+    head_headroom = room(_HEADROOM)
+    head = room(HEADERS_MAX)  # the headers of a long frame
+    flow_counts = words(_FLOW_BUCKETS)
+    long_headroom = room(_HEADROOM)
+    long = room(LONG_MAX)
+    pieces = room(_PIECES_BYTES)  # that wait to be sent
 
 
 @inlined
 def note_flow(work: int, record: int, frame: int, seen: int, packets: int, now_us: int) -> None:
     """Count a flow's packets, and propose a busy flow for offloading. Flows that collide restart each other's count."""
     mixed = key_hash(seen)
-    bucket = work + _FLOW_COUNTS + 8 * (mixed >> 32 & _FLOW_BUCKETS - 1)
+    bucket = work + Workspace.flow_counts + 8 * (mixed >> 32 & _FLOW_BUCKETS - 1)
     tag = (mixed + (now_us >> 20)) << 8
     if load64(bucket) & ~0xFF == tag:
         packets += load64(bucket) & 0xFF
     else:
-        add64(record + FLOWS_SEEN, 1)
-        add64(load64(work + HANDOVER) + OTHER_FLOWS, 1)
-    if packets >= load64(record + BUSY_PACKETS):
+        add64(record + RouteRecord.flows_seen, 1)
+        add64(load64(work + Workspace.handover) + Handover.other_flows, 1)
+    if packets >= load64(record + RouteRecord.busy_packets):
         packets = 0
-        if load64(seen + PROTO) in (TCP, UDP) and has_bare_ip(seen) and not load64(record + IS_FULL):
-            post(load64(work + CANDIDATES), record, frame, header_bytes(frame, seen))
+        if (
+            load64(seen + PROTO) in (TCP, UDP)
+            and has_bare_ip(seen)
+            and not load64(record + RouteRecord.is_full)
+        ):
+            post(load64(work + Workspace.candidates), record, frame, header_bytes(frame, seen))
     store64(bucket, tag | packets)
 
 
@@ -120,14 +113,14 @@ def segments_of(frame: int, payload_bytes: int) -> int:
 
 
 @inlined
-def piece_for(desk: int, work: int, size: int) -> int:
+def piece_for(outbox: int, work: int, size: int) -> int:
     """Return memory for a frame that stays valid until it is sent."""
-    used = load64(work + _PIECES_USED)
+    used = load64(work + Workspace.pieces_used)
     if used + _HEADROOM + size > _PIECES_BYTES:
-        flush(desk)
+        flush(outbox)
         used = 0
-    store64(work + _PIECES_USED, used + _HEADROOM + size)
-    return work + PIECES + used + _HEADROOM
+    store64(work + Workspace.pieces_used, used + _HEADROOM + size)
+    return work + Workspace.pieces + used + _HEADROOM
 
 
 @inlined
@@ -149,41 +142,46 @@ def _fetch(ring: int, source: int, head: int, size: int, to: int) -> int:
 @inlined
 def _mode_for(record: int, head: int, seen: int, segments: int) -> int:
     """Return how a long frame passes its route."""
-    mode, longest = load64(record + LONG_FRAMES), header_bytes(head, seen) + mss_of(head) + TRAILER_BYTES
-    if mode == AS_PIECES and (segments > SEGMENTS_MAX or longest > load64(record + PIECE_MAX)):
+    mode, longest = (
+        load64(record + RouteRecord.long_frames),
+        header_bytes(head, seen) + mss_of(head) + TRAILER_BYTES,
+    )
+    if mode == AS_PIECES and (segments > SEGMENTS_MAX or longest > load64(record + RouteRecord.piece_max)):
         return AS_SEGMENTS
     return mode
 
 
 @compiled
-def launch_long(desk: int, work: int, record: int, ring: int, source: int, size: int, now_us: int) -> None:
-    """Read the long frame whose headers are at ``HEAD``, and send what its route needs of it.
+def launch_long(outbox: int, work: int, record: int, ring: int, source: int, size: int, now_us: int) -> None:
+    """Read the long frame whose headers are at ``Workspace.head``, and send what its route needs of it.
 
     Args:
         source: the frame's number in ``ring``, or its address if ``ring`` is 0.
     """
-    head, seen = work + HEAD, work + LONG_SEEN
+    head, seen = work + Workspace.head, work + Workspace.long_seen
     headers, mss = header_bytes(head, seen), mss_of(head)
     payload, entry, step = size - headers, 0, mss
     segments = segments_of(head, payload)
     mode = _mode_for(record, head, seen, segments)
-    add64(record + IN, segments)
+    add64(record + RouteRecord.entered, segments)
     if mode != AS_SEGMENTS:
-        discard_until(record, load64(record + LAST_ID))
-        entry = room_for(record + PARKED, size)
-    frame = entry + FRAME if entry else work + LONG
+        discard_until(record, load64(record + RouteRecord.last_id))
+        entry = room_for(record + RouteRecord.parked, size)
+    frame = entry + Parked.frame if entry else work + Workspace.long
     if not _fetch(ring, source, head, size, frame) or (mode != AS_SEGMENTS and not entry):
-        add64(record + LOST, segments)
+        add64(record + RouteRecord.lost, segments)
         return
     if entry:
-        fitting = max(1, (load64(record + PIECE_MAX) - headers - TRAILER_BYTES) // mss)
+        fitting = max(1, (load64(record + RouteRecord.piece_max) - headers - TRAILER_BYTES) // mss)
         step *= segments if mode == AS_HEADERS else min(fitting, PIECE_SEGMENTS_MAX)
-        park(record + PARKED, entry, size, load64(record + NEXT_ID), -(-payload // step), segments, 0)
-        store64(entry + PER_PIECE, step // mss if mode == AS_PIECES else 0)
+        first_id = load64(record + RouteRecord.next_id)
+        park(record + RouteRecord.parked, entry, size, first_id, first_id + (payload - 1) // step)
+        store64(entry + Parked.segments, segments)
+        store64(entry + Parked.per_piece, step // mss if mode == AS_PIECES else 0)
     for at in range(0, payload, step):
         length, flags = min(step, payload - at), 0
         piece_bytes = headers if mode == AS_HEADERS else headers + length
-        piece = piece_for(desk, work, piece_bytes + TRAILER_BYTES)
+        piece = piece_for(outbox, work, piece_bytes + TRAILER_BYTES)
         if mode == AS_HEADERS:
             memcpy(piece, frame, headers)
             flags = HEADER_ONLY
@@ -198,71 +196,78 @@ def launch_long(desk: int, work: int, record: int, ring: int, source: int, size:
             flags |= STAND_IN
         else:
             write_checksum(piece, piece_bytes, seen)
-        send_packet(desk, record, piece, piece_bytes, flags, now_us)
+        send_packet(outbox, record, piece, piece_bytes, flags, now_us)
 
 
 @inlined
 def _missing(entry: int) -> int:
-    return load64(entry + LAST_PIECE) - load64(entry + FIRST_PIECE) + 1 - load64(entry + RETURNED)
+    return (
+        load64(entry + Parked.last_id) - load64(entry + Parked.first_id) + 1 - load64(entry + Parked.returned)
+    )
 
 
 @compiled
 def discard_until(record: int, packet_id: int) -> None:
     """Count the frames as lost whose last stand-in has at most this id."""
-    entry = oldest(record + PARKED)
-    while entry and load64(entry + LAST_PIECE) <= packet_id:
+    entry = oldest(record + RouteRecord.parked)
+    while entry and load64(entry + Parked.last_id) <= packet_id:
         # Each missing stand-in was already counted as one packet.
-        add64(record + LOST, max(0, load64(entry + SEGMENTS) - _missing(entry)))
-        unpark(record + PARKED)
-        entry = oldest(record + PARKED)
+        add64(record + RouteRecord.lost, max(0, load64(entry + Parked.segments) - _missing(entry)))
+        unpark(record + RouteRecord.parked)
+        entry = oldest(record + RouteRecord.parked)
 
 
 @inlined
 def parked_for(record: int, packet_id: int) -> int:
     """Return the entry of the frame that a returning packet stands in for; 0 for an ordinary packet."""
-    if not oldest(record + PARKED):
+    if not oldest(record + RouteRecord.parked):
         return 0
     discard_until(record, packet_id - 1)
-    entry = oldest(record + PARKED)
-    return entry if entry and load64(entry + FIRST_PIECE) <= packet_id else 0
+    entry = oldest(record + RouteRecord.parked)
+    return entry if entry and load64(entry + Parked.first_id) <= packet_id else 0
 
 
 @inlined
 def _note_drops(entry: int, packet_id: int, dropped: int, dropper: int) -> None:
     """Note which segments of a returning stand-in an NF dropped."""
-    per_piece = load64(entry + PER_PIECE)
-    if per_piece and load64(entry + DROPPER) == NOT_DROPPED:
-        for at in range(entry + DROPPERS, entry + DROPPERS + SEGMENTS_MAX):
+    per_piece = load64(entry + Parked.per_piece)
+    if per_piece and load64(entry + Parked.dropper) == NOT_DROPPED:
+        for at in range(entry + Parked.droppers, entry + Parked.droppers + SEGMENTS_MAX):
             store8(at, NOT_DROPPED)
-    store64(entry + DROPPER, dropper)
-    first = (packet_id - load64(entry + FIRST_PIECE)) * per_piece
-    for number in range(min(per_piece, load64(entry + SEGMENTS) - first)):
+    store64(entry + Parked.dropper, dropper)
+    first = (packet_id - load64(entry + Parked.first_id)) * per_piece
+    for number in range(min(per_piece, load64(entry + Parked.segments) - first)):
         if dropped >> number & 1:
-            store8(entry + DROPPERS + first + number, dropper)
+            store8(entry + Parked.droppers + first + number, dropper)
 
 
 @inlined
 def _count_fates(record: int, entry: int) -> int:
     """Count the segments of a frame whose stand-ins have all returned; return how much of it goes on."""
-    passed = load64(entry + SEGMENTS)
-    if load64(entry + DROPPER) == NOT_DROPPED:
-        add64(record + CAME_OUT, passed)
+    passed = load64(entry + Parked.segments)
+    if load64(entry + Parked.dropper) == NOT_DROPPED:
+        add64(record + RouteRecord.came_out, passed)
         return WHOLE
-    if not load64(entry + PER_PIECE):
-        count_dropped(record, load64(entry + DROPPER), passed)
+    if not load64(entry + Parked.per_piece):
+        count_dropped(record, load64(entry + Parked.dropper), passed)
         return NOTHING
-    for at in range(entry + DROPPERS, entry + DROPPERS + load64(entry + SEGMENTS)):
+    for at in range(entry + Parked.droppers, entry + Parked.droppers + load64(entry + Parked.segments)):
         if load8(at) != NOT_DROPPED:
             count_dropped(record, load8(at), 1)
             passed -= 1
-    add64(record + CAME_OUT, passed)
+    add64(record + RouteRecord.came_out, passed)
     return SOME_SEGMENTS if passed else NOTHING
 
 
 @compiled
-def take_back(desk: int, work: int, record: int, entry: int, shim: int, shim_bytes: int) -> int:
-    """Take a returning stand-in; return how much of its long frame to send now, as the desk's ``SEEN`` describes it."""
-    frame, size, packet_id, seen = entry + FRAME, load64(entry + SIZE), id_of(shim), desk + SEEN
+def take_back(outbox: int, work: int, record: int, entry: int, shim: int, shim_bytes: int) -> int:
+    """Take a returning stand-in; return how much of its long frame to send now. ``Out.seen`` describes that."""
+    frame, size, packet_id, seen = (
+        entry + Parked.frame,
+        load64(entry + Parked.size),
+        id_of(shim),
+        outbox + Out.seen,
+    )
     flags = flags_of(shim, shim_bytes)
     read_plain(frame, size, seen)
     if flags & NIL:
@@ -273,19 +278,23 @@ def take_back(desk: int, work: int, record: int, entry: int, shim: int, shim_byt
         copy_flow(frame, seen, shim + HEADER_BYTES)
         if dropped_of(flags):
             _note_drops(entry, packet_id, dropped_of(flags), (flags >> DROPPER_SHIFT) - 1 & 0xFF)
-    add64(entry + RETURNED, 1)
+    add64(entry + Parked.returned, 1)
     if _missing(entry):
         discard_until(record, packet_id)
         return NOTHING
-    unpark(record + PARKED)
+    unpark(record + RouteRecord.parked)
     goes_on = _count_fates(record, entry)
     if goes_on and not has_next_hop(record, packet_id, frame, size):
         goes_on = NOTHING
-    if load64(entry + TOKEN):
-        rules = load64(record + NEXT_RULES)
+    if load64(entry + Parked.flow):
+        rules = load64(record + RouteRecord.next_rules)
         if rules and (not read_plain(frame, size, seen) or rule_value(0, rules, seen)):
             goes_on = NOTHING  # the kernel would apply only this path's result and skip the second path
-        table, flow, sent_ns = load64(work + HANDOVER), load64(entry + TOKEN), load64(entry + SENT_NS)
+        table, flow, sent_ns = (
+            load64(work + Workspace.handover),
+            load64(entry + Parked.flow),
+            load64(entry + Parked.sent_ns),
+        )
         take_result(table, flow, record, packet_id, frame if goes_on else 0, seen, sent_ns)
         return NOTHING
     return goes_on

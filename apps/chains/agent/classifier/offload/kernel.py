@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from typing import Final
 
 from apps.chains.agent.classifier.fast.handover import FLOWS_MAX
-from apps.chains.agent.classifier.fast.kernel_entries import ACTION, ENTRY_BYTES, FIRST_LEASE
+from apps.chains.agent.classifier.fast.kernel_entries import FIRST_LEASE, KernelEntry
 from apps.chains.agent.classifier.offload import programs
 from apps.chains.agent.classifier.offload.segmenter import Segmenter
 from apps.chains.engine.packets.packet import parse
@@ -55,7 +55,7 @@ class KernelFlows:
         with ExitStack() as self._resources:
             self._flows = bpf.BpfMap.create("nfv_flows", programs.KEY.size, 4, FLOWS_MAX)
             self._resources.callback(self._flows.close)
-            entries, self._entries = self._shared("nfv_entries", ENTRY_BYTES, FLOWS_MAX + 1)
+            entries, self._entries = self._shared("nfv_entries", KernelEntry.BYTES, FLOWS_MAX + 1)
             clocks, self._clocks = self._shared("nfv_clocks", 8, _CLOCK_COUNT)
             self._entries_at, self.clocks = _address_of(self._entries), _address_of(self._clocks)
             choices = self._own(bpf.per_cpu_array("nfv_choices", 4, 2))
@@ -99,8 +99,10 @@ class KernelFlows:
             self._free.appendleft(self._used)
         if not self._free:
             return None
-        at = self._free[0] * ENTRY_BYTES
-        self._entries[at : at + ACTION] = struct.pack("=2q", 0, lease).ljust(ACTION, b"\0")
+        at = self._free[0] * KernelEntry.BYTES
+        self._entries[at : at + KernelEntry.action] = struct.pack("=2q", 0, lease).ljust(
+            KernelEntry.action, b"\0"
+        )
         try:
             self._flows.set(key, struct.pack("=I", self._free[0]))
         except OSError:
@@ -109,7 +111,7 @@ class KernelFlows:
 
     def entry_at(self, entry: int) -> int:
         """Return the address of an entry."""
-        return self._entries_at + entry * ENTRY_BYTES
+        return self._entries_at + entry * KernelEntry.BYTES
 
     def end_leases(self) -> None:
         """Forward no flow until its lease is renewed."""

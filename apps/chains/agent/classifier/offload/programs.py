@@ -9,19 +9,7 @@ import socket
 import struct
 from typing import Final, NamedTuple
 
-from apps.chains.agent.classifier.fast.kernel_entries import (
-    ADDRESS_SUM,
-    BYTES,
-    IS_ACTIVE,
-    LEASE,
-    NEW_FLOW,
-    NEW_MAC,
-    PACKETS,
-    PORT_SUM,
-    PUNTED_NS,
-    SUM_AT,
-    SUM_FLAGS,
-)
+from apps.chains.agent.classifier.fast.kernel_entries import KernelEntry
 from apps.chains.agent.classifier.offload.segmenter import Segmenter
 from apps.chains.engine.packets.protocols import TCP, UDP
 from nfvportal.linux import bpf_code as op
@@ -80,7 +68,7 @@ def lookup_program(maps: Maps, side: int, segmenter: Segmenter | None) -> list[I
     code.leave(0)
     code.place("punt")
     code.do(op.LOAD_64, 1, _STACK, _NOW_NS)
-    code.do(op.STORE_64, _ENTRY, 1, PUNTED_NS)
+    code.do(op.STORE_64, _ENTRY, 1, KernelEntry.punted_ns)
     code.place("miss")
     if segmenter is not None:
         segmenter.add_to_filter(code, side)
@@ -96,22 +84,22 @@ def forward_program(maps: Maps, side: int, target: int, segmenter: Segmenter | N
     code.jump_if(op.IF_EQUAL, 1, "miss", value=0)
     code.do(op.PUT_32, 0, value=0)
     _find_entry(code, maps)
-    _store(code, 0, NEW_MAC, 6)
+    _store(code, 0, KernelEntry.new_mac, 6)
     code.do(op.LOAD_32, 1, _SKB, _PROTOCOL)
     code.jump_if(op.IF_EQUAL, 1, "ipv6", value=_IPV6)
-    _store(code, 26, NEW_FLOW, 12)
+    _store(code, 26, KernelEntry.new_flow, 12)
     code.do(op.SET, 2, value=24)
     code.do(op.SET, 5, value=0)
-    _add_to_checksum(code, _L3_SUM, ADDRESS_SUM)
+    _add_to_checksum(code, _L3_SUM, KernelEntry.address_sum)
     code.jump("transport")
     code.place("ipv6")
     # No IP checksum cancels this change in the sum that the NIC computed.
-    _store(code, 22, NEW_FLOW, 32, _RECOMPUTE_SUM)
-    _store(code, 54, NEW_FLOW + 32, 4)
+    _store(code, 22, KernelEntry.new_flow, 32, _RECOMPUTE_SUM)
+    _store(code, 54, KernelEntry.new_flow + 32, 4)
     code.place("transport")
-    for change, flags in ((ADDRESS_SUM, _PSEUDO_HEADER), (PORT_SUM, 0)):
-        code.do(op.LOAD_32, 2, _ENTRY, SUM_AT)
-        code.do(op.LOAD_32, 5, _ENTRY, SUM_FLAGS)
+    for change, flags in ((KernelEntry.address_sum, _PSEUDO_HEADER), (KernelEntry.port_sum, 0)):
+        code.do(op.LOAD_32, 2, _ENTRY, KernelEntry.sum_at)
+        code.do(op.LOAD_32, 5, _ENTRY, KernelEntry.sum_flags)
         code.do(op.ADD, 5, value=flags)
         _add_to_checksum(code, _L4_SUM, change)
     # An open bypass drops unmarked frames from the forwarder, and never sees the original of this one.
@@ -161,11 +149,11 @@ def _punt_unless_active(code: Code, maps: Maps, side: int) -> None:
     code.do(op.PUT_32, _STACK, offset=_CLOCK, value=side)
     _look_up(code, maps.clocks, _CLOCK)
     code.do(op.LOAD_64, 1, 0)
-    code.do(op.LOAD_64, 2, _ENTRY, PUNTED_NS)
+    code.do(op.LOAD_64, 2, _ENTRY, KernelEntry.punted_ns)
     code.jump_if(op.IF_AT_MOST_THAT, 1, "punt", 2)
-    code.do(op.LOAD_64, 1, _ENTRY, IS_ACTIVE)
+    code.do(op.LOAD_64, 1, _ENTRY, KernelEntry.is_active)
     code.jump_if(op.IF_EQUAL, 1, "punt", value=0)
-    code.do(op.LOAD_64, 1, _ENTRY, LEASE)
+    code.do(op.LOAD_64, 1, _ENTRY, KernelEntry.lease)
     code.do(op.STORE_32, _STACK, 1, _CLOCK)
     _look_up(code, maps.clocks, _CLOCK)
     code.do(op.LOAD_64, 1, 0)
@@ -258,10 +246,10 @@ def _count(code: Code) -> None:
     code.do(op.ADD_32, 1, 2)
     code.do(op.DIVIDE_32, 1, 2)
     code.place("counted")
-    code.do(op.ATOMIC_ADD, _ENTRY, 1, PACKETS)
+    code.do(op.ATOMIC_ADD, _ENTRY, 1, KernelEntry.packets)
     code.do(op.MULTIPLY_32, 1, _HEADER_BYTES)
     code.do(op.ADD_32, 1, _IP_BYTES)
-    code.do(op.ATOMIC_ADD, _ENTRY, 1, BYTES)
+    code.do(op.ATOMIC_ADD, _ENTRY, 1, KernelEntry.ip_bytes)
 
 
 def _store(code: Code, at: int, source: int, size: int, flags: int = 0) -> None:

@@ -9,39 +9,38 @@ import json
 import logging
 import os
 import socket
-import struct
 import sys
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, cast
 
-from apps.chains.agent.fast.exits import Desk
 from apps.chains.agent.fast.functions import HostedFunction
-from apps.chains.agent.fast.lanes import Lane
-from apps.chains.agent.fast.releases import IS_RELEASED, Releases
-from apps.chains.agent.fast.slots import DONE, JOURNAL, RELEASES, TAIL
-from apps.chains.agent.hosts.base import RESTARTS_MAX, RESTARTS_WITHIN_S, FunctionHost, Instance, say
+from apps.chains.agent.fast.lanes import Control, Lane
+from apps.chains.agent.fast.releases import Releases
+from apps.chains.agent.fast.slots import Queue
+from apps.chains.agent.hosts.base import RESTARTS_MAX, RESTARTS_WITHIN_S, HostContext, Instance, say
 from apps.chains.agent.hosts.confinement import needs_for, package_confinement
 from apps.chains.agent.hosts.confining import confine
 from apps.chains.agent.hosts.packages.shared import SharedCounters, StateTable
 from apps.chains.agent.hosts.packages.store_folders import STORE_VIEW
 from apps.chains.agent.hosts.packages.views import EXPIRE_S, DeviceViews, ViewBoard
-from apps.chains.agent.shared.runs import Emit
+from apps.chains.agent.hosts.python import PythonHost
 from apps.chains.engine.fields import WRITABLE
 from apps.chains.engine.nfs.alerts import AlertLimiter
 from apps.chains.engine.packages.function import PackagedFunction, fault_message
 from apps.chains.engine.packages.loading import HANG_S, START_WITHIN_S, class_needs, error_text, load_class
 from apps.chains.engine.packets.packet import Packet
 from apps.chains.engine.plane.bulk import releases_flows
+from apps.chains.formats.device_spec import NfSpec
 
 logger = logging.getLogger(__name__)
 SUSPEND_S, SUSPEND_MAX_S = 1.0, 60.0
 _FAULT_COUNTERS: Final = {"error": "errors", "state": "undeclared_state", "reply": "undeclared_replies"}
 
 
-class PackageHost(FunctionHost):
-    """See ``FunctionHost``.
+class PackageHost(PythonHost):
+    """See ``Host``.
 
     Attributes:
         board: the results of the NF's views.
@@ -49,10 +48,11 @@ class PackageHost(FunctionHost):
 
     still_s = HANG_S
 
-    def __init__(self, name: str, desk: Desk, emit: Emit, *, is_alone: bool = True) -> None:
-        super().__init__(name, desk, emit, is_alone=is_alone)
-        self.board = ViewBoard()
-        self._state, self._counters = StateTable(self.address + JOURNAL), SharedCounters()
+    def __init__(self, name: str, context: HostContext, spec: NfSpec) -> None:
+        super().__init__(name, context, spec)
+        with self.owned:
+            self.board = ViewBoard()
+            self._state, self._counters = StateTable(self.address + Queue.journal), SharedCounters()
         self._views_until_s: dict[str, float] = {}
         self._event_limiter = AlertLimiter()
         self._deaths_s: deque[float] = deque(maxlen=RESTARTS_MAX)
@@ -61,7 +61,10 @@ class PackageHost(FunctionHost):
         self._is_started, self._start_error = False, ""
         self._resume_at_s: float | None = None
         self._suspend_s = SUSPEND_S
-        self._releases: Releases | None = None
+
+    def use_views(self, views: Mapping[str, Any]) -> None:
+        """Show them to the NF."""
+        self.board.write(views)
 
     def hold(self, instances: Sequence[Instance], lanes: Sequence[Lane]) -> None:
         """Run this NF; restart it if its new plan allows it something else."""
@@ -75,8 +78,8 @@ class PackageHost(FunctionHost):
         nf.planned_writes, nf.may_drop = allowed
         nf.flows = cast(Any, self._state)
         if releases_flows(spec.params) and self._releases is None:
-            self._releases = Releases(self.address + JOURNAL)
-            self.memory.write(RELEASES, struct.pack("=q", self._releases.address if self.is_direct else 0))
+            with self.owned:
+                self._releases = Releases(self.address + Queue.journal)
         super().hold(instances, lanes)
 
     def open(self) -> None:
@@ -121,7 +124,7 @@ class PackageHost(FunctionHost):
     def hung(self) -> None:
         """Skip the packet, and drain those that waited behind it."""
         self.reap()
-        self._skipped = self.word(DONE)
+        self._skipped = self.memory.get(Queue.done)
         self._restart("hang", f"hung on a packet for more than {self.still_s:g} s", is_suspended=True)
 
     def died(self, reason: str) -> None:
@@ -130,7 +133,7 @@ class PackageHost(FunctionHost):
         if not self._is_started and self._resume_at_s is None:
             self._fail_start(self._start_error or f"its process {self.exit_reason}")
             return
-        if (done := self.word(DONE)) != self.word(TAIL):
+        if (done := self.memory.get(Queue.done)) != self.memory.get(Queue.tail):
             self._skipped, self._died_at = done if done == self._died_at else -1, done
         is_loop = (
             len(self._deaths_s) == RESTARTS_MAX and time.monotonic() - self._deaths_s[0] < RESTARTS_WITHIN_S
@@ -161,7 +164,9 @@ class PackageHost(FunctionHost):
         is_skipping = kind in ("error", "crash", "hang", "start")
         effect = "Affected packets pass uninspected." if self._is_passive else "Affected packets are dropped."
         advice = effect if is_skipping else "Correct the NF or its profile."
-        if kind == "start" and not self.word(TAIL):  # such as a deployment that is about to be rejected
+        if kind == "start" and not self.control.get(
+            Control.tail
+        ):  # such as a deployment that is about to be rejected
             advice = "No packet has reached it."
         if kind == "store":
             advice = "The NF keeps running with its local copy."
@@ -177,16 +182,18 @@ class PackageHost(FunctionHost):
             case b"E":
                 self._emit_about("nf_event", json.loads(told))
             case b"V":
-                self._views_until_s |= json.loads(told)
+                self._views_until_s |= {str(key): float(at_s) for key, at_s in dict(json.loads(told)).items()}
             case _:
                 super()._hear(kind, told, address)
 
     # The rest runs in the NF's process.
 
-    def _confine_at_start(self) -> None:
-        """Wait for the import, which tells what the NF needs. A suspended NF is not imported."""
-        if self._resume_at_s is not None:
-            super()._confine_at_start()
+    def run(self, end: socket.socket) -> None:
+        """Serve. Confinement waits for the import, which tells what the NF needs; a suspended NF is not imported."""
+        if self._resume_at_s is None:
+            self.serve(end)
+        else:
+            super().run(end)
 
     def _start_package(self) -> None:
         if code := self.instances[0].spec.code:
@@ -223,8 +230,10 @@ class PackageHost(FunctionHost):
         self._send_events(end)
         say(end, b"S", "")
 
-    def _process(self, function: HostedFunction, packet: Packet, at_us: int, end: socket.socket) -> bool:
-        if self._resume_at_s is not None or (self._skipped >= 0 and self._skipped == self.word(DONE)):
+    def _inspect(self, function: HostedFunction, packet: Packet, at_us: int, end: socket.socket) -> bool:
+        if self._resume_at_s is not None or (
+            self._skipped >= 0 and self._skipped == self.memory.get(Queue.done)
+        ):
             self._counters.add({"skipped_packets": 1})
             return self._is_passive or not packet.ip_version or packet.is_for_neighbours
         nf = self._nf
@@ -243,11 +252,8 @@ class PackageHost(FunctionHost):
         return is_kept
 
     def _release(self, key: bytes) -> None:
-        if self._releases:
+        if not (self._stream and self._stream.reassembler.release(key)) and self._releases:
             self._releases.add(key)
-
-    def _is_released(self, frame: bytes) -> bool:
-        return self._releases is not None and self._releases.of(frame) == IS_RELEASED
 
     def _send_faults(self, end: socket.socket) -> None:
         for (kind, detail), error in self._nf.faults.items():

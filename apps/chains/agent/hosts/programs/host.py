@@ -9,24 +9,15 @@ import logging
 import os
 import signal
 import socket
-import struct
 import threading
 import time
 from collections.abc import Sequence
 from typing import Final
 
-from apps.chains.agent.fast.exits import Desk
 from apps.chains.agent.fast.lanes import Lane
 from apps.chains.agent.fast.releases import Releases
-from apps.chains.agent.fast.slots import (
-    DONE,
-    FATE,
-    FLAGS,
-    NIL,
-    QUESTION,
-    TAIL,
-)
-from apps.chains.agent.hosts.base import OUT_OF_MEMORY, FunctionHost, Instance, say
+from apps.chains.agent.fast.slots import NIL, QUESTION, Queue, Slot
+from apps.chains.agent.hosts.base import OUT_OF_MEMORY, Host, HostContext, Instance, say
 from apps.chains.agent.hosts.confinement import NFTABLES, program_confinement
 from apps.chains.agent.hosts.confining import confine
 from apps.chains.agent.hosts.programs.collector import CollectorRelay
@@ -36,7 +27,8 @@ from apps.chains.agent.hosts.programs.proxy import Announcements, Proxy
 from apps.chains.agent.hosts.programs.supervisor import Supervisor
 from apps.chains.agent.hosts.programs.third_party import PROGRAMS, Figures, Program
 from apps.chains.agent.hosts.programs.workspace import Workspace
-from apps.chains.agent.shared.runs import Emit
+from apps.chains.agent.hosts.reassembly.programs import StreamProxy
+from apps.chains.agent.hosts.reassembly.stage import stage_for
 from apps.chains.engine.plane.bulk import releases_flows
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.linux.realtime import PRECEDENCE
@@ -48,14 +40,15 @@ logger = logging.getLogger(__name__)
 FIGURES_EVERY_S: Final = 1.0
 # After packets ended: programs that read at leisure have then read all.
 QUIET_ROUNDS: Final = 5
-_WORD: Final = struct.Struct("=q")
 
 
-class ForeignHost(FunctionHost):
+class ProgramHost(Host):
     """The forwarder's side of one such function."""
 
-    def __init__(self, spec: NfSpec, desk: Desk, emit: Emit) -> None:
-        super().__init__(spec.key, desk, emit, is_alone=True)
+    def __init__(self, name: str, context: HostContext, spec: NfSpec) -> None:
+        super().__init__(name, context)
+        with self.owned:
+            self._stream = stage_for(spec)
         self._spec = spec
         manifest = manifest_named(spec.type, spec.code)
         self._workspace = Workspace(manifest, spec) if manifest else None
@@ -98,9 +91,9 @@ class ForeignHost(FunctionHost):
         self.reap()
         if error and self.exit_reason == OUT_OF_MEMORY:
             error = f"the program {OUT_OF_MEMORY}"
-        if self._is_inline and self._done_at_failure == self.word(DONE):
+        if self._is_inline and self._done_at_failure == self.memory.get(Queue.done):
             self._drop_oldest()
-        self._done_at_failure = self.word(DONE)
+        self._done_at_failure = self.memory.get(Queue.done)
         super().died(str(error or reason))
         if error:
             self.instances[0].figures = {"program_error": error}
@@ -125,13 +118,13 @@ class ForeignHost(FunctionHost):
 
     def _drop_oldest(self) -> None:
         """Drop the packets on which the program failed twice, or one of them could stop the chain for good."""
-        first = self.word(DONE)
-        end = min(self.word(TAIL), first + INSIDE_MAX)
+        first = self.memory.get(Queue.done)
+        end = min(self.memory.get(Queue.tail), first + INSIDE_MAX)
         for slot in map(self.slot, range(first, end)):
-            if not self.word(slot + FLAGS) & (NIL | QUESTION):
-                self.memory.write(slot + FATE, _WORD.pack(0))
+            if not self.memory.get(slot + Slot.flags) & (NIL | QUESTION):
+                self.memory.set(slot + Slot.verdict, 0)
                 self.instances[0].counters["error"] += 1
-        self.memory.write(DONE, _WORD.pack(end))
+        self.memory.set(Queue.done, end)
 
     def close(self) -> None:
         """End the program and delete its files."""
@@ -139,11 +132,8 @@ class ForeignHost(FunctionHost):
         if self._workspace:
             self._workspace.remove()
 
-    def _confine_at_start(self) -> None:
-        """Wait until the namespace exists. The program then inherits this process's confinement."""
-
     def run(self, end: socket.socket) -> None:
-        """Start the program in a new namespace, and serve until the socket closes."""
+        """Start the program in a new namespace, and serve. The program inherits this process's confinement."""
         # Neighbours in a chain get different CPUs, or their parallel branches would wait for each other.
         position = self._spec.path + self._spec.route + max(self._spec.indexes.values(), default=0)
         relay = self._collector_relay()
@@ -157,10 +147,12 @@ class ForeignHost(FunctionHost):
             space.markers_probe()
             known = {"drops_known_by": space.drops_known_by}
             threading.Thread(target=_tell_figures, args=(end, program, self, known), daemon=True).start()
-        self.serve(end, space)
+        self._serve(end, space)
 
-    def serve(self, end: socket.socket, space: Space) -> None:
-        """Pass the packets in the slots through the program until the socket closes. Subclasses may replace this."""
+    def _serve(self, end: socket.socket, space: Space) -> None:
+        if self._stream:
+            StreamProxy(self, end, space, self._stream, self._new_releases()).serve(self._announced)
+            return
         writes = self._spec.writes or frozenset()
         is_suricata = self._workspace is not None and self._workspace.manifest.has_rules
         proxy = Proxy(
@@ -209,11 +201,11 @@ class ForeignHost(FunctionHost):
             supervisor.ready.wait()
 
 
-def _tell_figures(end: socket.socket, program: Program, host: FunctionHost, known: Figures) -> None:
+def _tell_figures(end: socket.socket, program: Program, host: Host, known: Figures) -> None:
     """Ask the program what it saw, as long as packets go in and a little longer, and tell the forwarder."""
     told, seen, quiet_rounds = "", -1, 0
     while True:
-        entered = host.word(DONE)
+        entered = host.memory.get(Queue.done)
         quiet_rounds, seen = quiet_rounds + 1 if seen == entered else 0, entered
         if quiet_rounds > QUIET_ROUNDS:
             time.sleep(FIGURES_EVERY_S)

@@ -14,8 +14,8 @@ from typing import Final
 
 from apps.chains.agent.fast.exits import HEADER_ONLY
 from apps.chains.agent.fast.releases import Releases
-from apps.chains.agent.fast.slots import FRAME, SIZE
-from apps.chains.agent.hosts.base import SLOT, FunctionHost, say
+from apps.chains.agent.fast.slots import Slot
+from apps.chains.agent.hosts.base import Host, say
 from apps.chains.agent.hosts.programs.crossing import (
     CLOSED,
     MUST_LOOK,
@@ -26,14 +26,14 @@ from apps.chains.agent.hosts.programs.crossing import (
     settle,
     take_out,
 )
-from apps.chains.agent.hosts.programs.namespace import FRAME_MIN, PORTS, Space
+from apps.chains.agent.hosts.programs.ports import FRAME_MIN, Ports
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.merging import undeclared_writes
 from nfvportal.linux.descriptors import readable
 from nfvportal.plane.fifo_identity import FIRST, INSIDE_MAX, NEXT, count_other, find, leave
 from nfvportal.plane.frame_ring import frame_copy, left_off, skip_frame
-from nfvportal.plane.packet_socket import FRAME_MAX, lost_between
+from nfvportal.plane.packet_socket import FRAME_MAX
 from nfvportal.plane.shared_memory import SharedMemory
 
 # Below the second that merges wait, above any pause of this process.
@@ -70,21 +70,21 @@ class Proxy:
 
     def __init__(
         self,
-        host: FunctionHost,
+        host: Host,
         end: socket.socket,
-        space: Space,
+        ports: Ports,
         writes: frozenset[Field],
         releases: Releases | None,
         *,
         normalises: bool,
         is_suricata: bool,
     ) -> None:
-        self._host, self._end, self._space, self._writes = host, end, space, writes
+        self._host, self._end, self._ports, self._writes = host, end, ports, writes
         self._releases, self._normalises = releases, normalises
         # An inline program that is merely slow loses nothing; the forwarder restarts one that hangs.
-        timeout_us, table = 0 if space.is_inline else TIMEOUT_US, releases.address if releases else 0
+        timeout_us, table = 0 if ports.is_inline else TIMEOUT_US, releases.address if releases else 0
         self._crossing = Crossing(
-            host.address, end.fileno(), space, table, timeout_us, has_writes=bool(writes)
+            host.address, host.bell.fileno(), ports, table, timeout_us, has_writes=bool(writes)
         )
         self.inside = self._crossing.inside
         if releases and is_suricata:
@@ -96,7 +96,7 @@ class Proxy:
         self._tell_at_s = 0.0
 
     def serve(self, announced: Announcements) -> None:
-        """Work until the other end closes."""
+        """Work until the bell closes."""
         announced.crossing = self._crossing
         while (reason := cross(self._crossing.address, int(self._tell_at_s * 1e9))) != CLOSED:
             if reason == MUST_PUT_IN:
@@ -123,11 +123,11 @@ class Proxy:
             crossing.slot_of(other)
         ) != frame:
             # Were one of them dropped, nobody could tell which.
-            readable([self._space], TICK_S)
+            readable([self._ports], TICK_S)
             while take_out(crossing.address):
                 self._look()
         admit(crossing.address, *where, time.monotonic_ns() // 1000)
-        self._space.put(frame)
+        self._ports.put(frame)
 
     def _print(self, place: int, fingerprint: bytes) -> int:
         """Keep a fingerprint; return its address."""
@@ -137,13 +137,13 @@ class Proxy:
     def _frame(self, number: int) -> bytes:
         """Return the packet of a slot as it goes in."""
         at = self._host.slot(number)
-        size, _, _, _, _, flags, _ = SLOT.unpack(self._host.memory.read(at, SLOT.size))
-        data = self._host.memory.read(at + FRAME, size)
+        size, flags = self._host.memory.get(at + Slot.size), self._host.memory.get(at + Slot.flags)
+        data = self._host.memory.read(at + Slot.frame, size)
         return padded(data) if flags & HEADER_ONLY else data
 
     def _look(self) -> None:
         """Settle the frame at which ``take_out`` stopped; it may be a packet that was changed."""
-        ring = self._space.exit.ring
+        ring = self._ports.exit.ring
         frame = frame_copy(ring, left_off(ring))
         skip_frame(ring)
         fingerprint = self._print(INSIDE_MAX, fingerprint_of(frame, self._writes))
@@ -153,7 +153,7 @@ class Proxy:
             self._tell_undeclared(frame)
             return
         at = self._host.slot(self._crossing.slot_of(number))
-        self._host.memory.write(at + FRAME, frame[: self._host.word(at + SIZE)])
+        self._host.memory.write(at + Slot.frame, frame[: self._host.memory.get(at + Slot.size)])
         settle(self._crossing.address, number, time.monotonic_ns())
 
     def _tell_undeclared(self, frame: bytes) -> None:
@@ -176,11 +176,11 @@ class Proxy:
         if now_s < self._tell_at_s:
             return
         self._tell_at_s = now_s + TELL_EVERY_S
-        if self._space.is_inline and self.inside.depth:
-            self._space.put_marker(self.inside.word(NEXT))  # in case the program lost the last one
+        if self._ports.is_inline and self.inside.depth:
+            self._ports.put_marker(self.inside.word(NEXT))  # in case the program lost the last one
         now = Counter(self.inside.counters())
-        now.update(refused=self._space.refused, crossing=lost_between(PORTS))
-        now["overflow"] = self._told["overflow"] + self._space.overflow_count()
+        now.update(refused=self._ports.refused, crossing=self._ports.lost_count())
+        now["overflow"] = self._told["overflow"] + self._ports.overflow_count()
         if changed := now - self._told:
             self._told = now
             say(self._end, b"C", json.dumps(changed))

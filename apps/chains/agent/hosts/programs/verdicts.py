@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from apps.chains.agent.hosts.base import STILL_S
-from apps.chains.agent.hosts.programs.namespace import FRAME_MIN, PORTS, Space
+from apps.chains.agent.hosts.programs.ports import FRAME_MIN, Ports
 from nfvportal.linux.descriptors import readable
 from nfvportal.plane.fifo_identity import INSIDE_MAX
-from nfvportal.plane.packet_socket import FRAME_MAX, lost_between
+from nfvportal.plane.packet_socket import FRAME_MAX
 
 TIMEOUT_S: Final = 3.0
 
@@ -24,8 +24,8 @@ class VerdictError(Exception):
 class Verdicts:
     """Passes batches through the program in a namespace. Nothing else may read the namespace's exit."""
 
-    def __init__(self, space: Space, timeout_s: float = TIMEOUT_S) -> None:
-        self._space, self._timeout_s = space, timeout_s
+    def __init__(self, ports: Ports, timeout_s: float = TIMEOUT_S) -> None:
+        self._ports, self._timeout_s = ports, timeout_s
         self._marker = 0
         self._lost = self._lost_count()
         self._unanswered_since_s: float | None = None
@@ -44,7 +44,7 @@ class Verdicts:
         verdicts: list[bool] = []
         for run in _without_repeats(frames):
             for frame in run:
-                self._space.put(frame)
+                self._ports.put(frame)
             passed = self._collect()
             if not passed.issuperset(run):
                 # A marker can overtake a frame in the kernel when the program moves to another CPU.
@@ -56,25 +56,25 @@ class Verdicts:
     def _collect(self) -> set[bytes | int]:
         """Send a marker, and return everything that comes out up to it."""
         self._marker += 1
-        self._space.put_marker(self._marker)
+        self._ports.put_marker(self._marker)
         started_s = time.monotonic()
         self._unanswered_since_s = self._unanswered_since_s or started_s
         passed: set[bytes | int] = set()
         while self._marker not in passed:
-            if not readable([self._space], started_s + self._timeout_s - time.monotonic()):
+            if not readable([self._ports], started_s + self._timeout_s - time.monotonic()):
                 if time.monotonic() - self._unanswered_since_s > STILL_S:
                     raise ChildProcessError("the program is unresponsive")
                 raise VerdictError("timeout")
-            passed.update(self._space.taken())
+            passed.update(self._ports.taken())
         self._unanswered_since_s = None
         return passed
 
     def _lost_count(self) -> int:
-        return self._space.refused + lost_between(PORTS)
+        return self._ports.refused + self._ports.lost_count()
 
     def _require_no_loss(self) -> None:
         before, self._lost = self._lost, self._lost_count()
-        if self._space.overflow_count() or self._lost != before:
+        if self._ports.overflow_count() or self._lost != before:
             raise VerdictError("overflow")
 
 

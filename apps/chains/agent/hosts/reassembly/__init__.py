@@ -1,1 +1,1 @@
-"""Runs stream reassembly in the process of an MPTCP-aware NF."""
+"""Stream reassembly, which any host puts around an MPTCP-aware NF."""

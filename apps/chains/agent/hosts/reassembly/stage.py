@@ -5,12 +5,14 @@ import socket
 import threading
 import time
 from collections import Counter
+from collections.abc import Callable
 from typing import Final
 
 from apps.chains.agent.hosts.base import Instance, say
 from apps.chains.engine.nfs.alerts import TokenBucket, subflow_fields
 from apps.chains.engine.streams.connection import Connection
 from apps.chains.engine.streams.reassembler import BLOCKED_FLOWS_MAX, Reassembler
+from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.flow_table import number_table
 
 REPORT_EVERY_S: Final = 0.5
@@ -31,6 +33,15 @@ class StreamStage:
         self._address, self._end = instance.address, end
         instance.alerts.connection_fields = self._fields_of_flow
         threading.Thread(target=self._report_counters, daemon=True).start()
+
+    def inspect(self, frame: bytes, at_us: int, passes: Callable[[bytes], bool]) -> bool:
+        """Show the NF what a packet adds to its stream; return whether the packet goes on."""
+        outcome = self.reassembler.take(frame, at_us)
+        for reassembled in outcome.frames:
+            if not passes(reassembled) and self.is_inline:
+                self.block(outcome.connection)
+                return False
+        return outcome.may_pass
 
     def block(self, connection: Connection | None) -> None:
         """Block the connection of a packet that the NF has dropped, and tell the portal."""
@@ -57,6 +68,11 @@ class StreamStage:
             if added := now - reported:
                 say(self._end, b"C", json.dumps(added), self._address)
             reported = now
+
+
+def stage_for(spec: NfSpec) -> StreamStage | None:
+    """Return a new stage if an NF is MPTCP-aware."""
+    return StreamStage(is_inline=spec.reassembly == "inline") if spec.reassembly else None
 
 
 def _fields(connection: Connection) -> dict[str, object]:
