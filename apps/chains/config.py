@@ -1,18 +1,23 @@
 """Configuration sections of ``chains``: NF types, attachment points, and chains with whether they are deployed."""
 
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Any
 
 from django.db.models import QuerySet
 from rest_framework import serializers
 
+from apps.chains.api.appliance_views import ApplianceSerializer
 from apps.chains.api.attachment_views import AttachmentPointSerializer
 from apps.chains.api.rule_set_views import RuleSetSerializer, SignatureOverrideSerializer
 from apps.chains.api.serializers import ChainBodySerializer, NfTypeBodySerializer
+from apps.chains.engine.appliances import IMPLEMENTATIONS
 from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import declared_profile, definition_of
-from apps.chains.models import AttachmentPoint, Chain, NfType, RuleSet, SignatureOverride
+from apps.chains.models import Appliance, AttachmentPoint, Chain, NfType, RuleSet, SignatureOverride
 from apps.chains.seeds import builtin_types
+from apps.chains.selectors.appliances import deployments_using
+from apps.chains.services.appliances import appliance_delete, appliance_save
 from apps.chains.services.attachments import attachment_delete, attachment_needs, attachment_save
 from apps.chains.services.chains import chain_create, chain_delete, chain_update
 from apps.chains.services.deployment_requests import (
@@ -59,6 +64,8 @@ class NfTypes(Section):
 
     def is_exported(self, row: NfType) -> bool:
         """Leave out the types that are as shipped, or as servers reported them."""
+        if row.implementation in IMPLEMENTATIONS:  # its instances bring it back, if it has any
+            return row.version > 1 or bool(row.updated_by) or row.slug not in self._appliance_types
         if is_discovered(row):
             return nf_type_edited(row) != declared_fields(row.slug, row.declaration)
         return not row.is_builtin or nf_type_edited(row) != {
@@ -94,8 +101,12 @@ class NfTypes(Section):
         return nf_type_update(slug=row.slug, fields=fields, actor=self.actor)
 
     def is_prunable(self, row: NfType) -> bool:
-        """Built-in types, and those that servers have reported, are never deleted."""
-        return not row.is_builtin and not is_discovered(row)
+        """Built-in types, and those of appliances or that servers have reported, are never deleted."""
+        return not row.is_builtin and not is_discovered(row) and row.slug not in self._appliance_types
+
+    @cached_property
+    def _appliance_types(self) -> set[str]:
+        return set(Appliance.objects.values_list("nf_type", flat=True))
 
     def delete(self, row: NfType) -> None:
         """Delete a type that no chain uses."""
@@ -163,6 +174,45 @@ class AttachmentPoints(Section):
                     {"skipped_networks": skipped},
                     {"skipped_networks": row.skipped_networks},
                 )
+
+
+class Appliances(Section):
+    """Virtual machines, containers and boxes that chains use, by a chain server's interfaces to them."""
+
+    serializer = ApplianceSerializer
+    reads = Role.VIEWER
+    site_paths = ("device__site",)
+    manual = "chains/appliances.md"
+    port_fields = ("lan_interface", "wan_interface")
+    labels = {"device": "Chain server"}
+    steps = (
+        Step("Appliance", ["name", "kind", "nf_type"]),
+        Step("Interfaces", ["device", "lan_interface", "wan_interface"]),
+        Step("Health probe", ["probe", "probe_source", "probe_destination", "probe_port", "probe_gateway"]),
+    )
+
+    def rows(self) -> QuerySet[Appliance]:
+        """Return all instances."""
+        return Appliance.objects.select_related("device")
+
+    def save(self, row: Appliance | None, fields: Data) -> Appliance:
+        """Create or change an instance."""
+        saved = appliance_save(row=row or Appliance(), fields=fields, actor=self.actor)
+        self._warn_of_chains(*self.rows().filter(nf_type=saved.nf_type, device=saved.device_id))
+        return saved
+
+    def delete(self, row: Appliance) -> None:
+        """Delete one that is not the last of a deployed chain."""
+        self._warn_of_chains(row)
+        appliance_delete(row=row, actor=self.actor)
+
+    def _warn_of_chains(self, *rows: Appliance) -> None:
+        for name in sorted({one.chain.name for one in deployments_using(*rows)}):
+            self.warnings.append(f"this takes effect when you plan and apply the chain {name} again")
+
+    def page_of(self, row: Appliance) -> str:
+        """Return the page of appliances."""
+        return "/chains/appliances/all/"
 
 
 class RuleSets(Section):

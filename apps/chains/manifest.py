@@ -347,6 +347,25 @@ MANIFEST = AppManifest(
             "store or broke its action profile. The message has a program's last output, and "
             "the agent's log a package's traceback. The alarm closes two minutes after the last report.",
         ),
+        "chains.appliance_down": AlarmKind(
+            "Appliance failed",
+            "critical",
+            0,
+            0,
+            "/chains/appliances/all/",
+            flaps=0,
+            description="No instance of an appliance on its server passes the health probe. The chain is blocked or "
+            "bypasses it, unless it can move to an instance on another server.",
+        ),
+        "chains.appliance_degraded": AlarmKind(
+            "Instance of an appliance failed",
+            "warning",
+            0,
+            0,
+            "/chains/appliances/all/",
+            flaps=0,
+            description="One instance does not pass its health probe, and another carries the traffic.",
+        ),
         "chains.rules_skipped": AlarmKind(
             "Rules skipped",
             "warning",
@@ -539,6 +558,7 @@ MANIFEST = AppManifest(
     config_sections={
         "chains.nf_types": "apps.chains.config:NfTypes",
         "chains.attachment_points": "apps.chains.config:AttachmentPoints",
+        "chains.appliances": "apps.chains.config:Appliances",
         "chains.rule_sets": "apps.chains.config:RuleSets",
         "chains.chains": "apps.chains.config:Chains",
         "chains.signature_overrides": "apps.chains.config:SignatureOverrides",
@@ -551,6 +571,7 @@ MANIFEST = AppManifest(
         "chains.ManagedChain": "at most one row per chain, deleted with it",
         **dict.fromkeys(
             [
+                "chains.Appliance",
                 "chains.NfType",
                 "chains.Chain",
                 "chains.ChainRevision",

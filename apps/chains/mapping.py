@@ -1,10 +1,11 @@
 """Between rows and the engine's values: the one file that knows both."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any, Final, cast
 
 from apps.chains.engine.analysis.overlap import Rule
+from apps.chains.engine.appliances import IMPLEMENTATIONS, TWO_SIDED, as_planned
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance, Server
 from apps.chains.engine.hybrid import Node
@@ -14,6 +15,7 @@ from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.engine.plane.shim import PATH_MAX
 from apps.chains.engine.streams.profile import with_reassembly
 from apps.chains.formats.definition import Definition, KnownType, chain_of
+from apps.chains.formats.device_spec import ApplianceSpec
 from apps.chains.formats.plan_json import (
     chain_from_json,
     node_from_json,
@@ -21,8 +23,9 @@ from apps.chains.formats.plan_json import (
     profile_to_json,
     service_from_json,
 )
-from apps.chains.models import Chain, ChainRevision, NfType, Plan
+from apps.chains.models import Appliance, Chain, ChainRevision, NfType, Plan
 from nfvportal.accounts.sealing import with_open_secrets, without_secrets
+from nfvportal.inputs.records import read_record
 from nfvportal.inventory.models import Device, Link
 
 FABRIC: Final = "fabric"
@@ -43,18 +46,26 @@ _BEFORE: Final[dict[str, object]] = {
 
 def known_type_of(row: NfType) -> KnownType:
     """Return what the engine needs of a catalogue row."""
-    declared = row.declared.get("attachment")
-    return KnownType(
-        profile_parse("profile", row.profile),
-        service_from_json("service", row.service),
-        row.implementation,
-        shipped_attachment(row.implementation) or (declared if declared in ("passive", "inline") else ""),
+    profile, declared = profile_parse("profile", row.profile), row.declared.get("attachment")
+    attachment = shipped_attachment(row.implementation) or (
+        declared if declared in ("passive", "inline", TWO_SIDED) else ""
+    )
+    if row.implementation in IMPLEMENTATIONS:
+        profile, attachment = as_planned(row.implementation, profile)
+    return KnownType(profile, service_from_json("service", row.service), row.implementation, attachment)
+
+
+def appliance_spec(row: Appliance) -> ApplianceSpec:
+    """Return an instance as its server gets it. Raises ``InvalidInputError``."""
+    values = {field.name: getattr(row, field.name) for field in fields(ApplianceSpec)}
+    return read_record(
+        ApplianceSpec, "", {name: value for name, value in values.items() if value is not None}
     )
 
 
 def declared_profile(row: NfType) -> dict[str, Any] | None:
     """Return the profile that a type's package or installed manifest declares; ``None`` for other types."""
-    if not row.declaration or row.implementation in shipped_types():
+    if not row.declaration or row.implementation in shipped_types() or row.implementation in IMPLEMENTATIONS:
         return None
     return dict(profile_to_json(profile_parse("profile", row.declared["profile"])))
 

@@ -133,6 +133,72 @@ class AttachmentPoint(models.Model):
         return self.device.name
 
 
+class Appliance(models.Model):
+    """One instance of an NF that runs outside the agent, such as a virtual machine. See ``services/appliances.py``."""
+
+    name = models.SlugField(max_length=63, unique=True, help_text="Of this instance, e.g. edge-fw-1.")
+    nf_type = models.SlugField(
+        "NF type",
+        max_length=63,
+        blank=True,
+        help_text="What chains call it; by default its name. Instances of the same type stand in for each other.",
+    )
+    kind = models.CharField(
+        max_length=8,
+        choices=[("bridge", "Bridge"), ("router", "Router"), ("tap", "Passive tap")],
+        default="bridge",
+        help_text="A transparent firewall or proxy is a bridge. A tap gets copies of the packets.",
+    )
+    device = models.ForeignKey(
+        Device, on_delete=models.CASCADE, related_name="+", verbose_name="chain server"
+    )
+    lan_interface = models.CharField(
+        "LAN-side interface", max_length=15, help_text="The server's NIC, VLAN, tap or veth to its LAN port."
+    )
+    wan_interface = models.CharField(
+        "WAN-side interface",
+        max_length=15,
+        blank=True,
+        help_text="Likewise. A tap may have one port for both.",
+    )
+    probe = models.CharField(
+        max_length=8,
+        blank=True,
+        choices=[
+            ("frame", "Ethernet frame"),
+            ("ping", "Ping"),
+            ("udp", "UDP datagram"),
+            ("tcp", "TCP SYN"),
+            ("carrier", "Carrier only"),
+        ],
+        help_text="What it must pass from LAN to WAN. Default: a frame for a bridge, ping for a router.",
+    )
+    probe_source = models.GenericIPAddressField(
+        protocol="IPv4",
+        blank=True,
+        null=True,
+        help_text="Ping, UDP and TCP: an unused address on its LAN side.",
+    )
+    probe_destination = models.GenericIPAddressField(
+        protocol="IPv4", blank=True, null=True, help_text="An unused address on its WAN side."
+    )
+    probe_port = models.PositiveIntegerField(
+        blank=True,
+        null=True,
+        validators=[MinValueValidator(1), MaxValueValidator(65_535)],
+        help_text="UDP and TCP.",
+    )
+    probe_gateway = models.GenericIPAddressField(
+        "router's LAN address", protocol="IPv4", blank=True, null=True, help_text="Routers only."
+    )
+
+    class Meta:
+        ordering = ("nf_type", "name")
+
+    def __str__(self) -> str:
+        return self.name
+
+
 class Chain(models.Model):
     """A service function chain as its operator drew it: the newest revision.
 
@@ -264,6 +330,7 @@ class Deployment(models.Model):
     Desired states are made from two columns: every device of the plan holds it while ``is_installed``; the classifier
     sends packets by it while ``is_active``. ``device_ids``: name in the plan -> device, also that of the classifier.
     ``told`` is what agents said of the switch: packets held, milliseconds waited, packets lost.
+    ``appliances``: NF name -> the instances on its server, as they were registered then.
     """
 
     chain = models.ForeignKey(Chain, on_delete=models.CASCADE, related_name="deployments")
@@ -278,6 +345,7 @@ class Deployment(models.Model):
     device_ids = models.JSONField(default=dict)
     devices = models.JSONField(default=dict)
     told = models.JSONField(default=dict)
+    appliances = models.JSONField(default=dict, db_default={})
     error = models.TextField(blank=True, default="")
     reason = models.CharField(max_length=300, blank=True, default="")
     job_id = models.UUIDField(null=True, blank=True)

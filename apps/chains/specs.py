@@ -24,11 +24,13 @@ from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.engine.plane.return_path import Running, replies_to, return_number, return_table
+from apps.chains.engine.plane.segments import Segment, port_numbers, split_table
 from apps.chains.engine.plane.steering import groups_of, switch_groups
 from apps.chains.engine.planning.routes import split_by
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.streams.profile import reassembly_to_json
 from apps.chains.formats.device_spec import (
+    ApplianceSpec,
     ClassifierSpec,
     LocalFabricSpec,
     NfSpec,
@@ -38,6 +40,7 @@ from apps.chains.formats.device_spec import (
     SplitSpec,
     Trace,
     mac_of,
+    segment_spec,
 )
 from apps.chains.formats.plan_json import profile_to_json
 from apps.chains.mapping import FABRIC as FABRIC
@@ -46,7 +49,7 @@ from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deploymen
 from apps.chains.rule_specs import RuleParameters
 from apps.chains.store_specs import store_views
 from nfvportal.desired import Spec, Words
-from nfvportal.inputs.records import write_record
+from nfvportal.inputs.records import read_record, write_record
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.inventory.selectors import links_of
 from nfvportal.inventory.standby import active_ids
@@ -62,7 +65,7 @@ REASSEMBLY_SINCE: Final = (0, 7)
 STACKING_SINCE: Final = (0, 9)
 REPLIES_SINCE: Final = (0, 10)
 RULE_SETS_SINCE: Final = (0, 10)
-STANDBY_SINCE = OTHER_INTERFACES_SINCE = (0, 11)
+STANDBY_SINCE = OTHER_INTERFACES_SINCE = SEGMENTS_SINCE = (0, 11)
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -117,6 +120,7 @@ class Installed:
     nfs: tuple[dict[str, Any], ...]
     split: SplitSpec | None
     replies: tuple[dict[str, Any], ...] = ()
+    segments: tuple[Segment, ...] = ()
 
     def name_of(self, server: Device) -> str:
         """Return what the operator table calls one of its servers."""
@@ -262,7 +266,11 @@ def server_spec(device: Device) -> dict[str, Any]:
                 nf = _nf_spec(row, operator.nf_index, operator.route)
                 if nf.type not in MAKERS:
                     nf = replace(nf, params=rules.of(row.chain, nf.type, nf.params))
-                key = nf.instance, nf.type, json.dumps([nf.params, nf.reassembly], sort_keys=True)
+                key = (
+                    nf.instance,
+                    nf.type,
+                    json.dumps([nf.params, nf.reassembly, nf.port, repr(nf.appliances)], sort_keys=True),
+                )
                 if known := processes.get(key):
                     indexes = {**known.indexes, **nf.indexes}
                     nf = replace(nf, indexes=indexes, return_path=nf.return_path or known.return_path)
@@ -368,23 +376,33 @@ def _installed(rows: Any, device: Device) -> list[Installed]:
 def _directions(row: Deployment, types: Mapping[str, str]) -> Iterator[Installed]:
     """Yield a deployment's way there, and its way back if it has one."""
     chain, path = planned_chain(row.plan), row.chain.path or 0
-    nfs = tuple(_nf_settings(nf, types.get(nf.type, "")) | reassembly_to_json(nf) for nf in chain.nfs)
+    ports = port_numbers(chain, row.appliances)
+    nfs = tuple(
+        _nf_settings(nf, types.get(nf.type, ""), row.appliances.get(nf.name, ()))
+        | reassembly_to_json(nf)
+        | {"port": ports.get(index, 0)}
+        for index, nf in enumerate(chain.nfs)
+    )
     names = tuple(nf.name for nf in chain.nfs)
-    there = Installed(row.chain, row, path, planned_table(row.plan), names, nfs, _split(row.plan, chain))
+    forward, segments = split_table(planned_table(row.plan), ports)
+    there = Installed(row.chain, row, path, forward, names, nfs, _split(row.plan, chain), segments=segments)
     yield there
     if table := return_table(chain, *(root for root, _ in planned_routes(row.plan))):
         running = [Running(types.get(nf.type, ""), nf.params, nf.profile) for nf in chain.nfs]
         replies = tuple(replies_to(rule_of(row.chain, row.plan).match, running))
-        yield replace(there, path=return_number(path), table=table, replies=replies)
+        table, segments = split_table(table, ports)
+        yield replace(there, path=return_number(path), table=table, replies=replies, segments=segments)
 
 
-def _nf_settings(nf: NfInstance, implementation: str) -> dict[str, Any]:
+def _nf_settings(nf: NfInstance, implementation: str, instances: Sequence[object]) -> dict[str, Any]:
     settings: dict[str, Any] = {
         "type": implementation,
         "params": dict(nf.params),
         "writes": writes_checked(nf.profile),
     }
-    if implementation and implementation not in shipped_types():
+    if instances:
+        settings["appliances"] = tuple(read_record(ApplianceSpec, "", one) for one in instances)
+    elif implementation and implementation not in shipped_types():
         settings |= {"is_plugin": True, "may_drop": nf.profile.drops, "profile": profile_to_json(nf.profile)}
     if may_reply(implementation, nf):
         settings["may_reply"] = True
@@ -447,6 +465,8 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> PathSpec:
         raise InvalidInputError(
             "", f"update the agent of {device.name}: the NF {repliers[0]} replies to senders"
         )
+    if row.segments and device.is_agent_older(SEGMENTS_SINCE):
+        raise InvalidInputError("", f"update the agent of {device.name} to use an appliance or a proxy")
     names = _names(row, device)
     macs = {names[name]: fabric.mac_of(name, pk) for name, pk in row.deployment.device_ids.items()}
     groups = groups_of(row.table, row.path, row.deployment.epoch) if fabric.replicates(row.deployment) else ()
@@ -463,6 +483,7 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> PathSpec:
         split=row.split,
         keeps_awake=row.deployment.plan.content.get("keeps_awake", False),
         may_reply=bool(repliers),
+        segments=tuple(segment_spec(one, row.nfs) for one in row.segments),
     )
 
 

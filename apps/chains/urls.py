@@ -11,6 +11,9 @@ urlpatterns = [
     path("placement/", views.placement, name="chain-placement"),
     # Two segments, so that these hide no chain's page.
     path("fabric/devices/", views.devices, name="chain-devices"),
+    path("appliances/all/", views.appliances, name="chain-appliances"),
+    path("appliances/add/", views.appliance, name="chain-appliance-add"),
+    path("appliances/<int:pk>/", views.appliance, name="chain-appliance"),
     path("demo/split-signature/", views.split_signature, name="chain-split-demo"),
     path("servers/add/", views.server_add, name="chain-server-add"),
     path("classifiers/add/", views.classifier_add, name="chain-classifier-add"),

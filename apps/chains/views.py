@@ -12,6 +12,7 @@ from apps.chains.forms import AttachmentForm, RolloutForm, ServerForm
 from apps.chains.models import AttachmentPoint
 from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.selectors import chain_get, chain_list, chain_rows, plan_data, plan_list, steering_list
+from apps.chains.selectors.appliances import appliance_rows
 from apps.chains.selectors.devices import ROLE_TITLES, chain_devices, devices_with_role
 from apps.chains.selectors.stacking import stacking_of
 from apps.chains.services import split_demo
@@ -23,6 +24,7 @@ from apps.chains.services.rollouts import rollout_begin
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.accounts.access import Role, role_required
 from nfvportal.alarms.selectors import alarm_list
+from nfvportal.changes.pages import object_page
 from nfvportal.inventory.guided_form import guided_page
 from nfvportal.inventory.models import Device
 from nfvportal.inventory.standby import standbys_with
@@ -38,6 +40,16 @@ DEVICE_COLUMNS = (
     Column("Site", "site", lambda row: str(row.device.site)),
     Column("Cores", "cores", "cores", is_number=True),
     Column("Interfaces"),
+    Column("Details"),
+)
+APPLIANCE_COLUMNS = (
+    Column("Appliance", "name", lambda row: row.appliance.name),
+    Column("Status", "status", "status"),
+    Column("NF type", "type", lambda row: row.appliance.nf_type),
+    Column("Chain", "chain", "chain"),
+    Column("Server", "server", lambda row: row.appliance.device.name),
+    Column("Interfaces"),
+    Column("Probe"),
     Column("Details"),
 )
 COPY_COLUMNS = (
@@ -83,6 +95,22 @@ def devices(request: HttpRequest) -> HttpResponse:
         choices=[Choice("Role", "role", "role", ROLE_TITLES)],
     )
     return render(request, "chains/devices.html", {"listing": listing, **_setup()})
+
+
+@role_required(Role.VIEWER)
+def appliances(request: HttpRequest) -> HttpResponse:
+    """List the instances of appliances with their health."""
+    finders = [
+        lambda row: f"{row.appliance.name} {row.appliance.nf_type} {row.appliance.device.name} {row.chain}"
+    ]
+    listing = listing_of(request, appliance_rows(), APPLIANCE_COLUMNS, find_in=finders)
+    return render(request, "chains/appliances.html", {"listing": listing})
+
+
+@role_required(Role.ADMIN)
+def appliance(request: HttpRequest, pk: int | None = None) -> HttpResponse:
+    """Add, change or delete an instance."""
+    return object_page(request, "chains.appliances", pk)
 
 
 @role_required(Role.ADMIN)

@@ -8,6 +8,7 @@ from collections.abc import Container, Iterator
 from pathlib import Path
 from typing import Final
 
+from nfvportal.plane.packet_filter import attach
 from nfvportal.plane.packet_ring import ETH_P_ALL, PACKET_STATISTICS, SOL_PACKET
 
 FRAME_MAX: Final = 2048
@@ -128,6 +129,10 @@ class PacketSocket:
     def set_filter(self, program: int) -> None:
         """Take only the frames that a loaded BPF program accepts."""
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_BPF, program)
+
+    def set_classic_filter(self, program: bytes) -> None:
+        """Take only the frames that an assembled program of classic BPF accepts."""
+        attach(self._socket, program)
 
     def clear_filter(self) -> None:
         """Take all frames again. The socket may be closed."""

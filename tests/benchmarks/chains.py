@@ -12,6 +12,7 @@ from apps.chains.engine.plane.compile import compile_plan
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.traffic_split import Refused, tail_split
 from nfvportal.bench.rows import BenchOptions, Row
+from tests.benchmarks.chains_appliances import appliance_rows
 from tests.benchmarks.chains_bulk import bulk_rows, inspection_rows
 from tests.benchmarks.chains_calibration import calibration_rows
 from tests.benchmarks.chains_differential import differential_rows
@@ -66,6 +67,7 @@ PARTS = {
     "speed": speed_rows,
     "bulk": bulk_rows,
     "inspection": inspection_rows,
+    "appliance": appliance_rows,
     "offload": offload_rows,
     "memory": memory_rows,
     "reassembly": stream_rows,

@@ -166,6 +166,8 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/chains/chains/{name}/remove/": {"POST": Rule(OPERATOR, 400)},  # it is not deployed
     "/api/v1/chains/chains/{name}/trace/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/chains/chains/{name}/rollout/": {"POST": Rule(OPERATOR, 400)},
+    "/api/v1/chains/appliances/": LISTED,
+    "/api/v1/chains/appliances/{pk}/": EDITED,
     "/api/v1/chains/attachment-points/": LISTED,
     "/api/v1/chains/attachment-points/{pk}/": EDITED,
     "/api/v1/chains/rule-sets/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
@@ -386,6 +388,9 @@ PAGES: dict[str, dict[str, Rule]] = {
     },  # a chain is installed
     "/chains/demo/split-signature/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR, 302)},
     "/chains/{name}/rollout/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+    "/chains/appliances/all/": READ,
+    "/chains/appliances/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    "/chains/appliances/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/suricata/rule-sets/": READ,
     "/chains/suricata/rule-sets/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/suricata/rule-sets/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},

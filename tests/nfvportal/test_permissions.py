@@ -13,7 +13,15 @@ from django.urls import URLPattern, URLResolver, get_resolver
 from django.utils import timezone
 
 from apps.chains.formats.definition import definition_parse
-from apps.chains.models import AttachmentPoint, ChainPlacement, Deployment, Plan, RuleSet, SignatureOverride
+from apps.chains.models import (
+    Appliance,
+    AttachmentPoint,
+    ChainPlacement,
+    Deployment,
+    Plan,
+    RuleSet,
+    SignatureOverride,
+)
 from apps.chains.services.chains import chain_create
 from apps.cluster.models import Cluster
 from apps.mptcp.models import (
@@ -188,7 +196,12 @@ def _chain_things() -> dict[str, Any]:
     placement = ChainPlacement.objects.create(is_feasible=False, content=nowhere)
     rule_set = RuleSet.objects.create(name="public")
     override = SignatureOverride.objects.create(sid=1, action="drop")
+    appliance = Appliance.objects.create(
+        name="sensor", nf_type="sensor", kind="tap", device=box, lan_interface="tap0", probe="carrier"
+    )
     return {
+        "/api/v1/chains/appliances/": appliance,
+        "/chains/appliances/": appliance,
         "/api/v1/chains/rule-sets/": rule_set,
         "/api/v1/chains/rule-set-versions/": rule_set.versions.create(
             sha256="1", content=b"", rule_count=0, skipped_count=0

@@ -1,8 +1,10 @@
 """An NF and a program that try what confinement must prevent, on files that the test made."""
 
+import ctypes
 import json
 import mmap
 import os
+import random
 import socket
 import subprocess
 import sys
@@ -10,6 +12,8 @@ import threading
 from pathlib import Path
 
 TOO_MUCH_BYTES = 300 << 20
+
+SECRET = b"the payload of another chain"
 
 
 def beyond_limit_bytes(column):
@@ -56,6 +60,7 @@ if __name__ == "__main__":
     print("succeeded", len(names), flush=True)
     socket.socket(socket.AF_PACKET, socket.SOCK_RAW).recv(1)  # it has no protocol, so this waits for good
 else:
+    from nfvportal.plane.shared_memory import writable_shared_mappings
     from nfvportal.sdk.nf import Needs, NetworkFunction, Profile, Verdict
 
     class Legacy(NetworkFunction):
@@ -75,6 +80,25 @@ else:
 
     class Declared(Legacy):
         needs = Needs(memory_mb=64)
+
+    class Overwriting(NetworkFunction):
+        """At each packet, fills all shared memory that it can write with noise, or with small or negative numbers."""
+
+        profile = Profile()
+        parameters = {"properties": {"note": {"type": "string"}}}
+
+        def process(self, packet):
+            spans = list(writable_shared_mappings())
+            with Path(self.params["note"]).open("a") as note:
+                print(
+                    sum(map(len, spans)),
+                    any(SECRET in ctypes.string_at(one.start, len(one)) for one in spans),
+                    file=note,
+                )
+            noise = random.choice([os.urandom(4096), (3).to_bytes(8, "little") * 512, b"\xff" * 4096])
+            for address in (at for span in spans for at in span[::4096]):
+                ctypes.memmove(address, noise, 4096)
+            return Verdict.PASS
 
     class Leaking(NetworkFunction):
         profile, needs = Profile(reads={"dst_port"}), Needs(memory_mb=64)

@@ -17,9 +17,12 @@ from apps.chains.engine.hybrid import Nf, Node, Parallel, Series
 from apps.chains.engine.nfs.registry import may_reply
 from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
-from apps.chains.engine.plane.operators import Operator, OperatorKind, operator_table_to_json
+from apps.chains.engine.plane.operators import Operator, OperatorKind, OperatorTable, operator_table_to_json
 from apps.chains.engine.plane.return_path import return_number, return_table
+from apps.chains.engine.plane.segments import port_numbers, split_table
 from apps.chains.engine.streams.profile import reassembly_to_json
+from apps.chains.formats.device_spec import segment_spec
+from nfvportal.inputs.records import write_record
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
 from tests.support.journal import journal_of
@@ -27,6 +30,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 SERVERS = ("dc-server-1", "dc-server-2", "dc-server-3")
 MACS = {CLASSIFIER: "02:09:00:00:01:00"} | {name: f"02:09:00:00:01:0{i}" for i, name in enumerate(SERVERS, 1)}
+
 TRAFFIC = [sys.executable, "-m", "tests.support.rack_traffic"]
 
 
@@ -36,6 +40,7 @@ class Run:
     Args:
         root: of several routes a sequence, and ``split`` among the limits.
         params: settings of a function on a route, by index and route, where they are not the chain's.
+        appliances: the instances of each, by NF name.
     """
 
     def __init__(
@@ -47,9 +52,10 @@ class Run:
         epoch: int = 1,
         has_replies: bool = False,
         params: Mapping[tuple[int, int], Mapping[str, Any]] = MappingProxyType({}),
+        appliances: Mapping[str, Any] = MappingProxyType({}),
         **limits: Any,
     ) -> None:
-        self.chain = chain
+        self.chain, self.appliances, self.ports = chain, appliances, port_numbers(chain, appliances)
         roots = (root,) if isinstance(root, Nf | Series | Parallel) else root
         self.table = compile_plan(chain, *roots)
         self.back = return_table(chain, *roots) if has_replies else None
@@ -58,13 +64,33 @@ class Run:
         self.epoch = epoch
         self.limits = limits
 
+    def settings(self) -> list[dict[str, Any]]:
+        """Return what the portal derives a path's shortcuts from, for each NF."""
+        return [
+            {
+                "type": nf.type,
+                "params": nf.params,
+                "writes": sorted(nf.profile.writes),
+                "port": self.ports.get(index, 0),
+                **reassembly_to_json(nf),
+            }
+            for index, nf in enumerate(self.chain.nfs)
+        ]
+
+    def _table_spec(self, table: OperatorTable) -> dict[str, Any]:
+        table, segments = split_table(table, self.ports)
+        return {
+            **operator_table_to_json(table),
+            "segments": [write_record(segment_spec(one, self.settings())) for one in segments],
+        }
+
     def path_spec(self) -> dict[str, Any]:
         """Return the path as devices get it."""
         return {
             "path": self.path,
             "epoch": self.epoch,
             "chain": self.chain.name,
-            **operator_table_to_json(self.table),
+            **self._table_spec(self.table),
             "peers": MACS,
             "may_reply": any(may_reply(nf.type, nf) for nf in self.chain.nfs),
             **self.limits,
@@ -76,7 +102,7 @@ class Run:
         if self.back is None:
             return [there]
         number = return_number(self.path)
-        return [there, {**there, "path": number, "is_return": True, **operator_table_to_json(self.back)}]
+        return [there, {**there, "path": number, "is_return": True, **self._table_spec(self.back)}]
 
     def nfs_on(self, server: str) -> dict[str, Operator]:
         """Return the network functions of a server, by instance."""
@@ -171,6 +197,8 @@ class Rack:
                         "route": route,
                         "return_path": return_number(run.path) if run.back else 0,
                         "indexes": {},
+                        "port": run.ports.get(index, 0),
+                        "appliances": run.appliances.get(nf.name),
                         **reassembly_to_json(nf),
                     },
                 )

@@ -4,6 +4,7 @@ from django.urls import path
 from rest_framework.routers import SimpleRouter
 
 from apps.chains.api import (
+    appliance_views,
     attachment_views,
     deprecated,
     installed_views,
@@ -17,6 +18,7 @@ router = SimpleRouter()
 router.register("nf-types", views.NfTypeViewSet, basename="nf-type")
 router.register("chains", views.ChainViewSet, basename="chain")
 router.register("attachment-points", attachment_views.AttachmentPointViewSet, basename="attachment-point")
+router.register("appliances", appliance_views.ApplianceViewSet, basename="appliance")
 router.register("plans", plan_views.PlanViewSet, basename="chain-plan")
 router.register("placements", placement_views.PlacementViewSet, basename="chain-placement")
 router.register("deployments", plan_views.DeploymentViewSet, basename="chain-deployment")

@@ -24,7 +24,7 @@ class NfType:
         provenance: where the profile is from.
         implementation: which code runs it; empty: can be planned, but not run.
         parameters: JSON Schema of ``params``; empty where the implementation validates them itself.
-        attachment: ``passive`` or ``inline`` for the program of a manifest, else empty.
+        attachment: ``passive``, ``inline`` or ``two_sided`` for the program of a manifest, else empty.
     """
 
     slug: str

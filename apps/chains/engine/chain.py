@@ -40,7 +40,7 @@ class NfInstance:
         is_mptcp_aware: whether it sees reassembled streams; ``profile`` then covers the reassembler too.
         local_hop_us: as measured for its type; ``None``: that of ``CostConstants``.
         excluded_servers: servers on which its type is not installed.
-        attachment: ``passive`` or ``inline`` for the program of a manifest, else empty.
+        attachment: ``passive``, ``inline`` or ``two_sided`` for a program or an appliance, else empty.
     """
 
     name: str
@@ -146,5 +146,7 @@ class CostConstants:
         """Return what a packet spends at a network function besides its queue and its service."""
         if nf.local_hop_us is not None:
             return nf.local_hop_us
+        if nf.attachment == "two_sided":  # it returns to the classifier before and after
+            return 2 * self.local_hop_us + 4 * self.hop_us
         # A packet passes two processes: the proxy, and the inline program behind it.
         return self.local_hop_us * (2 if nf.attachment == "inline" else 1)

@@ -12,6 +12,7 @@ from difflib import get_close_matches
 from ipaddress import ip_network
 from typing import Any, Final, NotRequired, TypedDict
 
+from apps.chains.engine.appliances import IMPLEMENTATIONS, PARAMETERS, TWO_SIDED
 from apps.chains.engine.chain import NFS_MAX, SERVERS_MAX, Chain, NfInstance, ServiceTime
 from apps.chains.engine.nfs.foreign import FOREIGN, foreign_check
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
@@ -306,6 +307,8 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
         is_mptcp_aware, option = nf.get("is_mptcp_aware", False), f"nfs[{index}].is_mptcp_aware"
         if is_mptcp_aware and definition["is_one_way"]:
             raise InvalidInputError(option, "must be off in a one-way chain: reassembly needs the replies")
+        if known.attachment == TWO_SIDED or known.implementation in IMPLEMENTATIONS:
+            _check_own_ports(definition, index, known)
         nfs.append(
             NfInstance(
                 name=nf["name"],
@@ -331,12 +334,29 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
     )
 
 
+def _check_own_ports(definition: Definition, index: int, known: KnownType) -> None:
+    """Reject the options that an appliance or a two-sided program cannot have."""
+    nf = definition["nfs"][index]
+    if definition["instances"] > 1:
+        raise InvalidInputError("instances", f"must be 1 in a chain with {nf['type']}")
+    if definition["is_one_way"] and known.attachment != "passive":
+        raise InvalidInputError("is_one_way", f"must be off: {nf['type']} needs the return traffic")
+    if nf.get("is_mptcp_aware"):
+        raise InvalidInputError(f"nfs[{index}].is_mptcp_aware", f"is not available for {nf['type']}")
+    if known.implementation in IMPLEMENTATIONS and any(
+        one["type"] == nf["type"] for one in definition["nfs"][:index]
+    ):
+        raise InvalidInputError(
+            f"nfs[{index}].type", f"the appliance {nf['type']} can be in a chain only once"
+        )
+
+
 def _unknown_type_message(name: str, known: Collection[str]) -> str:
     similar = get_close_matches(name, known, n=1)
     hint = f"; did you mean {similar[0]}?" if similar else f": {', '.join(sorted(known)) or 'none yet'}."
     return (
         f"must be a known NF type{hint} To add the type {name}, install its Python package or program manifest "
-        "on a chain server"
+        "on a chain server, or register it as an appliance"
     )
 
 
@@ -358,6 +378,8 @@ def settings_check(
             shipped_manifests()[implementation].checked(params)
         elif implementation in FOREIGN:
             foreign_check(implementation, params)
+        elif implementation in IMPLEMENTATIONS:
+            checked_params(PARAMETERS, params)
         elif schema is not None:
             checked_params(schema, params)
     except InvalidInputError as error:

@@ -2,16 +2,17 @@
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Annotated, Any, Final
 
+from apps.chains.engine.appliances import PROBES
 from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, FlowMatch, read_match
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.plane.addresses import ChainAddress, addresses_from_json
-from apps.chains.engine.plane.bulk import TABLE_MIN, LongFrames
+from apps.chains.engine.plane.bulk import TABLE_MIN, LongFrames, long_frame_fields
 from apps.chains.engine.plane.operators import (
     OPERATORS_MAX,
     ROUTES_MAX,
@@ -21,11 +22,13 @@ from apps.chains.engine.plane.operators import (
     checked_table,
     operator_from_json,
 )
+from apps.chains.engine.plane.segments import Segment
 from apps.chains.engine.plane.shim import EPOCH_MAX, PATH_MAX
 from nfvportal.inputs.config_text import interface_of
 from nfvportal.inputs.records import (
     OMIT,
     Reader,
+    address,
     choice,
     items,
     member,
@@ -51,6 +54,8 @@ MAC_ADDRESS = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 # The agent replaces interfaces with this prefix, so a spec cannot name one of the machine's own.
 LOCAL_FABRIC_PREFIX: Final = "nfv-"
 _PATH, _EPOCH, _OPERATOR = whole(1, PATH_MAX), whole(1, EPOCH_MAX), whole(1, OPERATORS_MAX)
+_PORT = whole(0, 65_535)
+INSTANCES_MAX: Final = 8
 
 
 class Mac(bytes):
@@ -107,6 +112,25 @@ class SplitSpec:
         return b"".join((b"\xff" if word in self.by else b"\0") * size for word, size in sizes.items())
 
 
+@dataclass(frozen=True, slots=True)
+class SegmentSpec:
+    """A part of a path, see ``plane/segments``. ``translates``: whether it has a NAT or a load balancer."""
+
+    entry: Annotated[int, _OPERATOR]
+    exit: Annotated[int, _OPERATOR]
+    port: Annotated[int, _PORT] = 0
+    translates: Annotated[bool, flag_of] = False
+    long_frames: Annotated[LongFrames, member(LongFrames)] = LongFrames.SEGMENTS
+    takes_pieces: Annotated[bool, flag_of] = False
+
+
+def segment_spec(segment: Segment, nfs: Sequence[Mapping[str, Any]]) -> SegmentSpec:
+    """Return the spec of a segment. ``nfs``: those of its whole chain, as for ``bulk_to_json``."""
+    met = [nfs[index] for index in segment.nf_indexes]
+    translates = any(nf["type"] in ("nat", "load_balancer") for nf in met)
+    return SegmentSpec(segment.entry, segment.exit, segment.port, translates, **long_frame_fields(met))
+
+
 @dataclass(frozen=True, kw_only=True)
 class PathSpec:
     """One epoch of one direction of a chain. For the last five fields, see ``bulk_to_json``.
@@ -116,6 +140,7 @@ class PathSpec:
         is_return: for return traffic, which enters at the egress and leaves by the ingress.
         split: needed with several routes.
         may_reply: whether one of its NFs may reply to senders.
+        segments: empty unless it has a two-sided NF. It then has a single route.
     """
 
     path: Annotated[int, _PATH]
@@ -131,6 +156,7 @@ class PathSpec:
     split: Annotated[SplitSpec | None, optional(record(SplitSpec)), OMIT] = None
     keeps_awake: Annotated[bool, flag_of] = False
     may_reply: Annotated[bool, flag_of, OMIT] = False
+    segments: Annotated[tuple[SegmentSpec, ...], _rows(SegmentSpec, OPERATORS_MAX), OMIT] = ()
     long_frames: Annotated[LongFrames, member(LongFrames)] = LongFrames.SEGMENTS
     is_offloadable: Annotated[bool, flag_of] = False
     takes_pieces: Annotated[bool, flag_of, OMIT] = False
@@ -142,8 +168,15 @@ class PathSpec:
         """Its operators by their IDs."""
         return checked_table(self.first, self.operators)
 
+    @property
+    def entries(self) -> list[int]:
+        """The operators to which the classifier sends: the first of each segment, or else of each route."""
+        return [segment.entry for segment in self.segments] or self.table.entries
+
     def check(self) -> None:
-        """Require that groups and buckets refer to the table."""
+        """Require that segments, groups and buckets refer to the table."""
+        if any(not {one.entry, one.exit} <= self.table.by_id.keys() for one in self.segments):
+            raise InvalidInputError("segments", "must name operators of the path")
         mirrors = {one.id for one in self.table.operators if one.kind is OperatorKind.MIRROR}
         if others := self.groups.keys() - mirrors:
             raise InvalidInputError(f"groups.{min(others)}", "must be the id of a mirror")
@@ -152,6 +185,34 @@ class PathSpec:
             raise InvalidInputError("split", "must be an object")
         if self.split and max(self.split.buckets) >= route_count:
             raise InvalidInputError("split.buckets", f"must be from 0 to {route_count - 1}")
+
+
+@dataclass(frozen=True, slots=True)
+class ApplianceSpec:
+    """One instance of an appliance: the server's interfaces to it, and its health probe. A tap may lack a WAN side."""
+
+    name: Annotated[str, text(64, 1)]
+    lan_interface: Annotated[str, interface_of]
+    wan_interface: Annotated[str, or_empty(interface_of)] = ""
+    probe: Annotated[str, choice(*PROBES)] = "frame"
+    probe_source: Annotated[str, or_empty(address(4)), OMIT] = ""
+    probe_destination: Annotated[str, or_empty(address(4)), OMIT] = ""
+    probe_port: Annotated[int, _PORT, OMIT] = 0
+    probe_gateway: Annotated[str, or_empty(address(4)), OMIT] = ""
+
+    @property
+    def interfaces(self) -> tuple[str, str]:
+        """The LAN side and the WAN side."""
+        return self.lan_interface, self.wan_interface or self.lan_interface
+
+    def check(self) -> None:
+        """Require what its probe needs."""
+        needed = ["probe_source", "probe_destination"] if self.probe in ("ping", "udp", "tcp") else []
+        for name in needed + ["probe_port"] * (self.probe in ("udp", "tcp")):
+            if not getattr(self, name):
+                raise InvalidInputError(name, f"is required for the probe {self.probe}")
+        if self.lan_interface == self.wan_interface:
+            raise InvalidInputError("wan_interface", "must differ from the LAN-side interface")
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,6 +227,8 @@ class NfSpec:
         reassembly: empty, or whether the reassembler before it is ``passive`` or ``inline``.
         is_plugin: whether its type was installed on the device, and so may have been removed since.
         may_drop, profile: of a plugin, as planned. Python packages are held to ``may_drop``.
+        port: its number if it is two-sided, see ``plane/segments``.
+        appliances: of an appliance, its instances on this server. The first healthy one is used.
         live: the parameters that its program reloads without a restart.
         code: the server's copy of the package or manifest that it runs; empty for what is installed.
         home: the server's state folder; empty if nothing outlives the process.
@@ -183,6 +246,8 @@ class NfSpec:
     is_plugin: Annotated[bool, flag_of, OMIT] = False
     may_drop: Annotated[bool, flag_of] = True
     profile: Annotated[Mapping[str, Any] | None, optional(object_of), OMIT] = None
+    port: Annotated[int, _PORT, OMIT] = 0
+    appliances: Annotated[tuple[ApplianceSpec, ...], _rows(ApplianceSpec, INSTANCES_MAX), OMIT] = ()
     live: Annotated[frozenset[str], items(text(200), 0, 256, frozenset), OMIT] = frozenset()
     code: Annotated[str, text(4096), OMIT] = ""
     home: Annotated[str, text(4096), OMIT] = ""
@@ -197,7 +262,7 @@ class NfSpec:
     def key(self) -> str:
         """What identifies its process: the same instance with the same settings, in any epoch."""
         fixed = {name: value for name, value in self.params.items() if name not in self.live}
-        kind = f"{self.type}{self.reassembly}{self.code}"
+        kind = f"{self.type}{self.reassembly}{self.code}{self.port or ''}{self.appliances or ''}"
         return f"{self.path} {self.instance} {kind} {json.dumps(fixed, sort_keys=True)}"
 
 

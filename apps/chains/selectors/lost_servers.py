@@ -27,10 +27,19 @@ QUIET_S: Final = 3.5
 
 @dataclass(frozen=True, slots=True)
 class ServerLoss:
-    """Lost servers, by their names in the plan. ``is_fabric_fault``: they still report, but receive no packets."""
+    """Lost servers, by their names in the plan.
+
+    Args:
+        is_fabric_fault: they still report, but receive no packets.
+        appliance: the NF that has failed there, if the server itself works.
+    """
 
     servers: list[str]
     is_fabric_fault: bool
+    appliance: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.appliance and f'{self.appliance} on '}{', '.join(self.servers)}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,10 +6,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from apps.chains.engine.appliances import IMPLEMENTATIONS
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.nfs.shipped import LEGACY_TYPES, shipped_types
 from apps.chains.formats.definition import settings_check
-from apps.chains.models import NfType, RuleSet
+from apps.chains.models import Appliance, NfType, RuleSet
 from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.inventory.models import Device
@@ -58,21 +59,26 @@ def _shown(
 
 
 def servers_lacking() -> dict[str, frozenset[str]]:
-    """Return, per type that runs, the servers on which it cannot. Two queries."""
+    """Return, per type that runs, the servers on which it cannot. Three queries at most."""
     types = list(NfType.objects.exclude(implementation=""))
     usable = {
         server["name"]: {row["name"] for row in server["types"] if not row["error"]}
         for server in installed_types(types)
     }
-    return {
-        row.slug: frozenset(name for name in usable if row.implementation not in usable[name])
-        for row in types
-    }
+    lacking = {row.slug: {name for name in usable if row.implementation not in usable[name]} for row in types}
+    if appliances := [row.slug for row in types if row.implementation in IMPLEMENTATIONS]:
+        cabled = set(Appliance.objects.values_list("nf_type", "device__name"))
+        for slug in appliances:
+            lacking[slug] |= {name for name in usable if (slug, name) not in cabled}
+    return {slug: frozenset(names) for slug, names in lacking.items()}
 
 
 def with_excluded_servers(chain: Chain, lacking: Mapping[str, frozenset[str]]) -> Chain:
     """Return a chain whose NFs avoid the servers that lack their types."""
-    nfs = (replace(nf, excluded_servers=lacking.get(nf.type, frozenset())) for nf in chain.nfs)
+    nfs = (
+        replace(nf, excluded_servers=nf.excluded_servers | lacking.get(nf.type, frozenset()))
+        for nf in chain.nfs
+    )
     return replace(chain, nfs=tuple(nfs))
 
 

@@ -10,7 +10,7 @@ from django.db.models import Q
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import prefix_parse
 from apps.chains.formats.device_spec import MAC_ADDRESS, OTHER_INTERFACES_MAX
-from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, FailurePolicy
+from apps.chains.models import Appliance, AttachmentMode, AttachmentPoint, Deployment, FailurePolicy
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
 from apps.chains.standby import peers_mark
 from nfvportal.audit.journal import recorded
@@ -70,6 +70,7 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
     point.server_prefixes = [prefix_parse("server_prefixes", prefix) for prefix in prefixes]
     _check(point)
     _check_networks(point)
+    _check_appliances(point)
     with validation_reported(point):
         fields_clean(point)
         point.save(update_fields=EDITABLE if before else None)
@@ -151,6 +152,16 @@ def _check(point: AttachmentPoint) -> None:
     if is_routed and point.propagates_link_state:
         raise InvalidInputError("propagates_link_state", "is for transparent mode only")
     _check_variables(point.variables)
+
+
+def _check_appliances(point: AttachmentPoint) -> None:
+    for appliance in Appliance.objects.filter(device=point.device):
+        for field in ("lan_interface", "wan_interface", "other_interfaces"):
+            names = point.other_interfaces if field == "other_interfaces" else [getattr(point, field)]
+            for name in (
+                name for name in (appliance.lan_interface, appliance.wan_interface) if name and name in names
+            ):
+                raise InvalidInputError(field, f"{name} belongs to the appliance {appliance.name}")
 
 
 def _check_networks(point: AttachmentPoint) -> None:

@@ -20,6 +20,7 @@ from apps.chains.engine.plane.shim import EPOCH_MAX
 from apps.chains.mapping import as_declared, planned_chain, planned_table
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentStatus, HopLatest, NfType, Plan
 from apps.chains.selectors import ports_shared_of
+from apps.chains.selectors.appliances import instances_for
 from apps.chains.selectors.attachments import classifier_of_plan, servers_reached
 from apps.chains.selectors.nf_reports import params_check
 from apps.chains.selectors.rule_sets import empty_rule_sets
@@ -73,7 +74,9 @@ def plan_check(plan: Plan) -> dict[str, int]:
         raise InvalidInputError("plan", f"needs the rule set {empty[0]}, which has no rules yet")
     if shared := ports_shared_of(plan):
         raise InvalidInputError("plan", shared[0])
-    return _devices_of(plan)
+    devices = _devices_of(plan)
+    instances_for(plan, devices)
+    return devices
 
 
 def _devices_of(plan: Plan) -> dict[str, int]:
@@ -142,6 +145,7 @@ def deployment_begin(*, plan_id: int, job_id: uuid.UUID, actor: Actor, reason: s
             status=DeploymentStatus.APPLYING,
             is_installed=True,
             device_ids=device_ids,
+            appliances=instances_for(plan, device_ids),
             reason=reason[:300],
             job_id=job_id,
             created_by=name_of(actor),

@@ -1,4 +1,4 @@
-"""Server failover: move a live chain off its lost servers.
+"""Server failover: move a live chain off its lost servers, or to another server's instance of an appliance.
 
 The classifier's samples trigger ``failover_check``, which plans and begins a deployment; the job ``chains.failover``
 completes it. While that is impossible, an alarm gives the reason and ``failovers_retry`` repeats the check.
@@ -13,12 +13,14 @@ from django.utils import timezone
 
 from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
+from apps.chains.selectors.appliances import lost_appliance
 from apps.chains.selectors.lost_servers import ServerLoss, counter_growth, server_loss
 from apps.chains.selectors.lost_state import lost_state
 from apps.chains.services.alarms import key_of
 from apps.chains.services.apply_job import deployment_carry
 from apps.chains.services.calibration import active_deployment
 from apps.chains.services.deployments import CHANGING, ChainBusyError, change_check, deployment_begin
+from apps.chains.services.nf_health import APPLIANCE_DOWN
 from apps.chains.services.plans import plan_without_servers
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.alarms.models import Alarm
@@ -56,10 +58,9 @@ def failover_trigger(chain: Chain, before: LatencySample, after: LatencySample) 
 
 
 def failovers_retry() -> None:
-    """Check the chains again that could not fail over."""
-    for_each(
-        Chain.objects.filter(name__in=_blocked().values("subject")), failover_check, task="chains.replan"
-    )
+    """Check the chains that could not fail over, and those whose appliance has failed."""
+    alarms = Alarm.objects.filter(kind__in=(BLOCKED, APPLIANCE_DOWN), lasts=True)
+    for_each(Chain.objects.filter(name__in=alarms.values("subject")), failover_check, task="chains.replan")
 
 
 def failover_check(chain: Chain) -> None:
@@ -73,6 +74,8 @@ def failover_check(chain: Chain) -> None:
             return
         live = active_deployment(chain.name)
         loss = server_loss(live) if live and definition_of(live.chain)["fails_over"] else None
+        if live and not loss and (lost := lost_appliance(live)):
+            loss = ServerLoss([lost[1]], is_fabric_fault=False, appliance=lost[0])
         if live is None or loss is None:
             alarm_clear(kind=BLOCKED, key=key_of(chain))
             return
@@ -81,9 +84,7 @@ def failover_check(chain: Chain) -> None:
                 _begin(live, loss)
         except (ChainBusyError, InvalidInputError) as error:
             cause = error.limit if isinstance(error, InvalidInputError) else str(error)
-            message = (
-                f"Cannot fail over from {', '.join(loss.servers)}; retrying. Cause: {cause.rstrip('.')}."
-            )
+            message = f"Cannot fail over from {loss}; retrying. Cause: {cause.rstrip('.')}."
             _report(BLOCKED, chain, message)
 
 
@@ -93,12 +94,11 @@ def failover_run(job: JobHandle) -> dict[str, Any]:
     if row is None:
         raise InvalidInputError("chain", "no longer exists")
     result = deployment_carry(row, job.progress, job.checkpoint)
-    servers, state = job.params["lost_servers"], job.params["lost_state"]
+    lost, state = job.params.get("lost") or ", ".join(job.params["lost_servers"]), job.params["lost_state"]
     message = (
-        f"Lost {', '.join(servers)}; the chain moved to {', '.join(row.servers)}. "
-        f"State lost: {', '.join(state) or 'none'}."
+        f"Lost {lost}; the chain moved to {', '.join(row.servers)}. State lost: {', '.join(state) or 'none'}."
     )
-    data = {**job.params, "servers": row.servers}
+    data = {name: value for name, value in job.params.items() if name != "lost"} | {"servers": row.servers}
     with transaction.atomic():
         alarms_clear_where(about=key_of(row.chain), kind=BLOCKED)
         _report(FAILED_OVER, row.chain, message)
@@ -121,9 +121,13 @@ def _begin(live: Deployment, loss: ServerLoss) -> None:
     """
     change_check(live.chain)
     lost = loss.servers
-    avoided, reason = _avoided_servers(live.chain), REASON + ", ".join(lost)
-    excluded = {*avoided, *Device.objects.filter(pk__in=[live.device_ids[name] for name in lost])}
-    plan = plan_without_servers(row=live, excluded={device.name for device in excluded}, reason=reason)
+    avoided, reason = _avoided_servers(live.chain), f"{REASON}{loss}"
+    gone = Device.objects.filter(pk__in=[] if loss.appliance else [live.device_ids[name] for name in lost])
+    excluded, moved = (
+        {device.name for device in (*avoided, *gone)},
+        (loss.appliance, lost[0]) if loss.appliance else None,
+    )
+    plan = plan_without_servers(row=live, excluded=excluded, reason=reason, moved=moved)
     if not plan.is_feasible:
         notes = [f"{device.name} {why}." for device, why in avoided.items() if device.name not in lost]
         raise InvalidInputError("", " ".join([plan.content["witness"], *notes]))
@@ -131,6 +135,7 @@ def _begin(live: Deployment, loss: ServerLoss) -> None:
     params = {
         "chain": live.chain.name,
         "lost_servers": lost,
+        **({"lost": str(loss)} if loss.appliance else {}),
         "lost_state": state,
         "is_fabric_fault": loss.is_fabric_fault,
     }

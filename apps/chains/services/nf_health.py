@@ -1,10 +1,11 @@
-"""Stores what a server reports about its running NFs, and keeps the alarms about skipped rules and failed updates."""
+"""Stores what a server reports about its running NFs, and keeps the alarms about rules, updates and appliances."""
 
 from collections.abc import Mapping
 from typing import Any, Final
 
 from django.db import transaction
 
+from apps.chains.formats.device_spec import INSTANCES_MAX
 from apps.chains.models import Chain, ServerReport
 from apps.chains.selectors.ownership import own_instances
 from apps.chains.services.alarms import key_of
@@ -14,9 +15,15 @@ from nfvportal.alarms.services import alarm_clear, alarm_report
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device
 
+APPLIANCE_DOWN: Final = "chains.appliance_down"
 # The message in a report -> its alarm.
-ALARMS: Final = {"rules": "chains.rules_skipped", "update": "chains.update_failed"}
-_TEXTS: Final = ("type", "source", *ALARMS)
+ALARMS: Final = {
+    "rules": "chains.rules_skipped",
+    "update": "chains.update_failed",
+    "down": APPLIANCE_DOWN,
+    "degraded": "chains.appliance_degraded",
+}
+_TEXTS: Final = ("type", "source", "rules", "update")
 
 
 @transaction.atomic
@@ -45,7 +52,26 @@ def nf_health_record(*, event: Event) -> None:
 
 def _row(nf: Mapping[str, Any]) -> dict[str, Any]:
     texts = {name: str(nf[name])[:1000] for name in _TEXTS if name in nf}
-    return {"type": "", "source": "", **texts, "is_mostly_skipped": nf.get("is_mostly_skipped") is True}
+    row = {"type": "", "source": "", **texts, "is_mostly_skipped": nf.get("is_mostly_skipped") is True}
+    appliance = nf.get("appliance")
+    has_instances = isinstance(appliance, dict) and isinstance(appliance.get("instances"), dict)
+    return row | _appliance_fields(nf["appliance"]) if has_instances else row
+
+
+def _appliance_fields(said: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an appliance's state, and the messages ``down`` and ``degraded`` once it has been probed."""
+    listed = list(said["instances"].items())[:INSTANCES_MAX]
+    instances = {name[:64]: None if problem is None else str(problem)[:300] for name, problem in listed}
+    active = str(said.get("active", ""))[:64]
+    causes = "; ".join(f"{name}: {problem}" for name, problem in instances.items() if problem)
+    effect = "Traffic passes without it" if said.get("is_bypassed") else "The chain's traffic is blocked"
+    fields: dict[str, Any] = {"appliance": {"active": active, "instances": instances}}
+    if instances.get(active, "") is not None:
+        fields["down"] = "" if active else f"has failed ({causes}). {effect}"
+        fields["degraded"] = (
+            f"runs on {active}; an instance has failed ({causes})" if active and causes else ""
+        )
+    return fields
 
 
 def _report_alarms(chain: Chain, name: str, device: Device, nf: Mapping[str, Any]) -> set[tuple[str, str]]:

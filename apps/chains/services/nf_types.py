@@ -7,11 +7,12 @@ from typing import Any
 from django.db import IntegrityError, transaction
 from django.http import Http404
 
+from apps.chains.engine.appliances import IMPLEMENTATIONS, PARAMETERS
 from apps.chains.engine.profiles import UNDECLARED
 from apps.chains.formats.definition import service_parse, type_slug
 from apps.chains.formats.plan_json import profile_parse, profile_to_json
 from apps.chains.mapping import declared_profile
-from apps.chains.models import Chain, NfType
+from apps.chains.models import Appliance, Chain, NfType
 from apps.chains.selectors.nf_reports import installed_types
 from apps.chains.services.chains import Actor, name_of
 from nfvportal.audit.journal import recorded
@@ -94,6 +95,9 @@ def nf_type_update(
         row = _locked(slug)
         if check is not None:
             check(row)
+        is_replaced = fields.get("implementation", row.implementation) != row.implementation
+        if is_replaced and Appliance.objects.filter(nf_type=slug).exists():
+            raise InvalidInputError("implementation", f"follows from the kind of the appliance {slug}")
         before = nf_type_edited(row)
         for name, value in fields.items():
             setattr(row, name, value)
@@ -132,6 +136,10 @@ def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> No
             raise InvalidInputError(
                 "", f"{slug} is installed on {', '.join(servers[:5])}; uninstall it first"
             )
+        if appliance := Appliance.objects.filter(nf_type=slug).first():
+            raise InvalidInputError(
+                "", f"{slug} is the type of the appliance {appliance.name}; delete that first"
+            )
         users = Chain.objects.filter(definition__nfs__contains=[{"type": slug}]).values_list(
             "name", flat=True
         )
@@ -166,8 +174,15 @@ def servers_declaring(row: NfType) -> list[str]:
     return [server["name"] for server in servers if any(one["name"] == row.slug for one in server["types"])]
 
 
+def appliance_declaration() -> str:
+    """Return the declaration of an appliance's type. It has no profile: users declare that."""
+    return json.dumps({"parameters": PARAMETERS})
+
+
 def _declaration(implementation: str) -> str:
     """Return the declaration that all types with an implementation share."""
+    if implementation in IMPLEMENTATIONS:
+        return appliance_declaration()
     return (
         NfType.objects.filter(implementation=implementation).values_list("declaration", flat=True).first()
         or ""

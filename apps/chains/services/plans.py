@@ -139,8 +139,10 @@ def plan_anew(*, row: Deployment, planned: EngineChain, known: Collection[Plan],
     return _plan_store(row.chain, version, planned, taken, answer, reason=reason)
 
 
-def plan_without_servers(*, row: Deployment, excluded: Collection[str], reason: str) -> Plan:
-    """Plan a deployed version without some servers.
+def plan_without_servers(
+    *, row: Deployment, excluded: Collection[str], reason: str, moved: tuple[str, str] | None = None
+) -> Plan:
+    """Plan a deployed version without some servers. ``moved``: an NF by name, and a server that only it must leave.
 
     NFs on other servers stay there if the rest then fits, because they keep their state. The latency target is not
     enforced: a slow chain is better than none. An NF that was upgraded on the servers gets its new profile.
@@ -150,8 +152,17 @@ def plan_without_servers(*, row: Deployment, excluded: Collection[str], reason: 
     at_hand = servers_at_hand(Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first())
     servers = tuple(server for server in at_hand if server.name not in excluded)
     free = replace(planned, slo_p99_us=None)
+    left = {at: frozenset([moved[1]]) for at, nf in enumerate(free.nfs) if moved and nf.name == moved[0]}
+    free = replace(
+        free,
+        nfs=tuple(replace(nf, excluded_servers=left.get(at, frozenset())) for at, nf in enumerate(free.nfs)),
+    )
     usable = {server.name for server in servers} if planned.instances == 1 else set()
-    kept = {leaf.index: leaf.server for leaf in leaves(planned_root(row.plan)) if leaf.server in usable}
+    kept = {
+        one.index: one.server
+        for one in leaves(planned_root(row.plan))
+        if one.server in usable and one.index not in left
+    }
     nfs = tuple(replace(nf, pinned_server=kept.get(at, nf.pinned_server)) for at, nf in enumerate(free.nfs))
     content, is_feasible = _answer(replace(free, nfs=nfs), servers)
     if kept and not is_feasible:

@@ -6,7 +6,7 @@ from functools import partial
 from django.urls import reverse
 
 from apps.chains.engine.plane.compile import CLASSIFIER
-from apps.chains.models import OPEN_STATUSES, AttachmentPoint, Chain, Deployment, DeploymentRequest
+from apps.chains.models import OPEN_STATUSES, Appliance, AttachmentPoint, Chain, Deployment, DeploymentRequest
 from apps.chains.services.chains import Actor, chain_delete
 from apps.chains.services.deployments import ChainBusyError, change_check, removal_begin, removal_finish
 from nfvportal.interfaces.contract import StateConflictError
@@ -19,6 +19,8 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
     devices = dict(site.devices.values_list("pk", "name"))
     for point in AttachmentPoint.objects.filter(device__site=site).select_related("device"):
         yield Deletion("Attachment points", point.device.name)
+    for name in Appliance.objects.filter(device__site=site).values_list("name", flat=True):
+        yield Deletion("Appliances", name)
     placed: dict[int, list[Mapping[str, int]]] = {}
     for pk, device_ids in Deployment.objects.filter(status__in=OPEN_STATUSES).values_list(
         "chain", "device_ids"

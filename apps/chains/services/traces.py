@@ -3,10 +3,12 @@
 import time
 from collections.abc import Mapping
 from datetime import timedelta
+from itertools import takewhile
 from typing import Any, Final
 
 from django.db import transaction
 
+from apps.chains.engine.appliances import TWO_SIDED
 from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.events import TraceData
 from apps.chains.mapping import planned_chain, planned_table
@@ -110,6 +112,6 @@ def _hop(row: Deployment, table: OperatorTable, said: Mapping[str, Any]) -> dict
 
 
 def _is_complete(row: Deployment, hops: list[dict[str, Any]]) -> bool:
-    """Whether a network function of each name spoke."""
-    spoke = {hop["nf"] for hop in hops}
-    return {nf.name for nf in planned_chain(row.plan).nfs} <= spoke
+    """Whether each NF spoke that a trace reaches: it ends at a two-sided one."""
+    reached = takewhile(lambda nf: nf.attachment != TWO_SIDED, planned_chain(row.plan).nfs)
+    return {nf.name for nf in reached} <= {hop["nf"] for hop in hops}

@@ -39,6 +39,7 @@ function pendingOf(type, servers) {
 /** The content of a type's status cell. */
 export function statusOf(type, servers) {
   if (!type.can_run) return [stateChip("idle", "model only")];
+  if (type.implementation.startsWith("appliance-")) return [make("a", { href: "/chains/appliances/all/" }, "appliance")];
   const ids = new Set(usableOf(type, servers).map((entry) => entry.server.id));
   const lacking = servers.filter((server) => !ids.has(server.id));
   if (!lacking.length) return [stateChip("ok", "runs"), ...pendingOf(type, servers), ...confinementOf(type, servers)];

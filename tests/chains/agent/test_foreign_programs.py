@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from apps.chains.agent.forwarder import check_nf
+from apps.chains.agent.hosts.kinds import check_nf
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check, is_foreign
 from apps.chains.engine.nfs.foreign import FOREIGN
 from apps.chains.formats.device_spec import NfSpec

@@ -9,6 +9,8 @@ from functools import partial
 from typing import Any, Final
 
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
+from apps.chains.agent.classifier.fast.routes import Route
+from apps.chains.agent.classifier.link_frames import LinkFrames, is_link_frame
 from apps.chains.agent.classifier.matching import (
     EGRESS,
     INGRESS,
@@ -20,12 +22,12 @@ from apps.chains.agent.classifier.matching import (
 )
 from apps.chains.agent.classifier.neighbours import Resolver
 from apps.chains.agent.classifier.offload.flows import FlowOffload
-from apps.chains.agent.fast.exits import TRACED
+from apps.chains.agent.fast.exits import PROBE, TRACED
 from apps.chains.agent.shared.plane import IDLE_TICK_S, PlaneContext
 from apps.chains.agent.shared.reports import OverflowShares, percentile
 from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.return_path import direction_of
-from apps.chains.engine.plane.shim import HEADER_BYTES
+from apps.chains.engine.plane.shim import HEADER_BYTES, Malformed, shim_decode
 from apps.chains.engine.streams.siblings import SiblingRoutes
 from apps.chains.formats.device_spec import ClassifierSpec, Trace, parse_classifier_spec
 from nfvportal.linux.confinement import Confinement
@@ -69,9 +71,10 @@ class ClassifierLoop:
         self._trace_left = 0
         self._overflows, self._ring_waits_until_s = 0, 0.0
         self._overflow_shares = OverflowShares()
-        self._plane = ClassifierPlane(self._device, self._flows, self._emit, self._hand_on, self._send_reply)
+        self._plane = ClassifierPlane(self._device, self._flows, self._emit, self._go_on, self._send_reply)
         self.offload = FlowOffload(self._plane, self._flows, self._waiter.time_us)
-        self._resolver = Resolver(self._plane.host_tables, self._send)
+        self._resolver = Resolver(self._plane.host_tables, self._send_link_frame)
+        self._link_frames = LinkFrames(lambda route, frame: self._launch_on(route, frame, PROBE))
         # Those of a new spec, until they are adopted with its rules.
         self._next_addresses: list[ChainAddress] | None = None
 
@@ -184,6 +187,51 @@ class ClassifierLoop:
         elif not self._resolver.take(side, frame, time.monotonic()):
             self._plane.untouched += 1
             self._pass(side, frame)
+            if self._plane.two_sided and is_link_frame(frame):
+                self._link_frames.copy(frame, self._two_sided(side))
+
+    def _two_sided(self, side: int) -> list[Route]:
+        """Return the two-sided NFs that face a side."""
+        return [route for route in self._plane.two_sided if route.flow.side == side]
+
+    def _send_link_frame(self, side: int, frame: bytes) -> None:
+        """Send one of the classifier's own out of a side, and to the NFs on the way there."""
+        self._send(side, frame)
+        self._link_frames.copy(frame, self._two_sided(1 - side))
+
+    def _take_emitted(self, frame: bytes) -> bool:
+        """Send on a frame from the fabric if it came out of a two-sided NF; return whether it did."""
+        decoded = shim_decode(frame, 0)
+        if isinstance(decoded, Malformed) or decoded[0].operator:
+            return False
+        (path, _, port, *_), packet = decoded
+        routes = [route for route in self._plane.two_sided if route.run.spec.path == path]
+        route = next((one for one in routes if one.segment and one.segment.port == port), None)
+        if route is None or len(packet) > self._plane.frame_max:
+            return False
+        if not is_link_frame(packet):
+            route.flow.counters["out"] += route.is_last
+            self._go_on(route, packet, self._waiter.time_us())
+        elif self._link_frames.is_own(packet, route) and not self._resolver.take(
+            route.flow.side, packet, time.monotonic()
+        ):
+            self._pass(route.flow.side, packet)
+            self._link_frames.copy(packet, routes[routes.index(route) + 1 :])
+        return True
+
+    def _launch_on(self, route: Route, frame: bytes, flags: int = 0) -> None:
+        if len(frame) <= self._plane.frame_max:
+            self._plane.launch_on(route, frame, self._waiter.time_us(), flags, self._fabric)
+
+    def _go_on(self, route: Route, frame: bytes, now_us: int) -> None:
+        """Send a packet that came out of a route onto its next segment, its second path, or out."""
+        side = route.flow.side
+        if following := self._plane.following(route):
+            self._launch_on(following, frame)
+        elif any(route.run.spec.path == one for one, _ in self._rules[side][0].rules):
+            self._hand_on(side, frame, now_us)
+        else:
+            self._pass(side, frame)
 
     def _hand_on(self, side: int, frame: bytes, now_us: int) -> None:
         """Send a packet that has passed the first layer onto its second path, or out."""
@@ -192,14 +240,24 @@ class ClassifierLoop:
         else:
             self._pass(side, frame)
 
-    def _send_reply(self, path: int, frame: bytes, now_us: int) -> None:
+    def _send_reply(self, route: Route, frame: bytes, now_us: int) -> None:
         """Send an NF's reply back. One from the second layer is return traffic to the first, which may translate it."""
-        side = self._flows[path].side
+        path, side = route.run.spec.path, route.flow.side
+        # The sender may be a two-sided NF, or lie behind one.
+        if ports := [one.port for one in route.run.spec.segments[: route.index] if one.port]:
+            for back in self._two_sided(1 - side):
+                if (
+                    back.segment
+                    and back.segment.port == ports[-1]
+                    and back.run.spec.chain == route.run.spec.chain
+                ):
+                    self._launch_on(back, frame)
+            return
         second = self._rules[side][1]
         if any(path == one for one, _ in second.rules):
             earlier = next(layer for layer in self._rules[1 - side] if layer.is_stacked != second.is_stacked)
-            if back := self._active_path(earlier, frame):
-                self._enter(back, frame, now_us)
+            if first := self._active_path(earlier, frame):
+                self._enter(first, frame, now_us)
                 return
         self._send(side, frame)
 
@@ -229,7 +287,8 @@ class ClassifierLoop:
             give_back(self._fabric.ring)
             return
         for frame in self._plane.fabric(self._fabric, ingress, egress, time.time_ns() // 1000):
-            self._take_stray(frame)
+            if not self._take_emitted(frame):
+                self._take_stray(frame)
         for path, flow in self._flows.items():
             if flow.epoch != flow.wanted and not flow.in_flight:
                 self._switch(path, flow)
@@ -306,7 +365,7 @@ class ClassifierLoop:
         columns: dict[str, list[object]] = {}
         self._plane.count()
         lost, offloaded_flows = self._lost(), self.offload.flow_counts()
-        processed = {path: sum(one.next_id - 1 for one in flow.routes) for path, flow in self._flows.items()}
+        processed = {path: self._processed(path, flow) for path, flow in self._flows.items()}
         unread = self._overflow_shares.update(self._overflows, {None: self._plane.untouched} | processed)
         for path, flow in self._flows.items():
             latencies = sorted(flow.latencies_us)
@@ -338,6 +397,11 @@ class ClassifierLoop:
             for name, value in row.items():
                 columns.setdefault(name, []).append(value)
         return columns
+
+    def _processed(self, path: int, flow: PathFlow) -> int:
+        """Return how many frames have entered a path."""
+        run = self._device.runs.get((path, flow.epoch))
+        return sum(one.next_id - 1 for one in flow.routes[: 1 if run and run.spec.segments else None])
 
     def _lost(self) -> int:
         """Return how many frames were lost at both sides so far: too many to read, or too long to send."""

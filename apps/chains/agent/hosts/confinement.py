@@ -18,6 +18,7 @@ from nfvportal.sdk.nf import Needs
 NEEDS_FILE_BYTES_MAX: Final = 1 << 16
 UNCONFINED: Final = "unconfined"
 BUILT_IN: Final = Confinement("chains.built-in", memory_mb=2048)
+APPLIANCE: Final = Confinement("chains.appliance", memory_mb=256)
 # It runs in a network namespace of its own.
 NFTABLES: Final = Confinement("chains.nftables", 1024, ("net_admin",), ("netfilter", "route", "inet"))
 

@@ -10,7 +10,7 @@ from apps.chains.agent.server.versions import PROFILE_DIFFERS, Row, has_own_prof
 def nf_health(
     nfs: Sequence[Row], states: Mapping[str, Mapping[str, Any]], types: Iterable[InstalledType]
 ) -> dict[str, dict[str, Any]]:
-    """Return, by instance, its ``type``, the ``source`` that it runs, and the messages ``rules`` and ``update``.
+    """Return, by instance, its ``type``, its ``source``, the messages ``rules`` and ``update``, and ``appliance``.
 
     A message is empty if all is well, and missing while the NF is starting.
 
@@ -30,6 +30,8 @@ def nf_health(
             row["update"] = f"runs with its last good configuration: {error}" if error else ""
         elif state.get("is_started"):
             row["update"] = ""
+        if "appliance" in state:
+            row["appliance"] = state["appliance"]
         if "rules_loaded" in state and "rules_error" in state:
             row["rules"] = _rules_problem(state)
             row["is_mostly_skipped"] = (

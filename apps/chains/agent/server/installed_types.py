@@ -18,6 +18,7 @@ from apps.chains.agent.hosts.programs.installed import (
     manifest_warnings,
     missing_program,
 )
+from apps.chains.engine.appliances import APPLIANCES
 from apps.chains.engine.nfs.declaration import DECLARATION_MAX, declaration_of
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.nfs.shipped import shipped_types
@@ -71,7 +72,8 @@ class TypeScanner:
             self._packages = [_package(point) for _, point in sorted(package_entry_points().items())]
             self._stamp, self._retry_at_s = stamp, time.monotonic() + RETRY_S
         built_in = [
-            InstalledType(name, "built-in", confinement=confinement_status(Needs())) for name in MAKERS
+            InstalledType(name, "built-in", confinement=confinement_status(Needs()))
+            for name in (*MAKERS, *APPLIANCES.values())
         ]
         packages = [
             _with_confinement(replace(one, error=name_error(one.name) or one.error), has_needs=has_needs)
@@ -93,7 +95,7 @@ def name_error(name: str) -> str:
     """Return why a package cannot give its NF this name; empty if it can."""
     if not TYPE_NAME.fullmatch(name):
         return "the name must be 1 to 63 lowercase letters, digits, hyphens and underscores"
-    if name in shipped_types() or name in device_manifests():
+    if name in shipped_types() or name in APPLIANCES.values() or name in device_manifests():
         return f"the type {name} already exists; choose another name"
     return ""
 
@@ -143,7 +145,7 @@ def _programs() -> Iterator[InstalledType]:
 
 
 def _unused_needs(types: list[InstalledType]) -> Iterator[InstalledType]:
-    known = {one.name for one in types} - {*MAKERS, "nftables"}
+    known = {one.name for one in types} - {*MAKERS, *APPLIANCES.values(), "nftables"}
     for name, path in needs_files().items():
         if name not in known:
             source, error = f"needs/{path.name}", "no package or manifest on this server has this type"

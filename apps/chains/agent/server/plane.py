@@ -23,7 +23,7 @@ from apps.chains.agent.fast.exits import NIL, PROGRAM_MAX, Exit, Out, Outbox
 from apps.chains.agent.fast.lanes import Block, Lane
 from apps.chains.agent.fast.merges import CONFLICT, Merge
 from apps.chains.agent.hosts.base import Fabric, Host, HostContext, Instance
-from apps.chains.agent.hosts.kinds import host_kind
+from apps.chains.agent.hosts.kinds import by_direction, host_kind
 from apps.chains.agent.hosts.programs.live import merge_live
 from apps.chains.agent.shared.runs import Device, Emit, PathRun, trace_hop
 from apps.chains.engine.plane.merging import Conflict
@@ -90,7 +90,7 @@ class ServerPlane:
         self.outbox.fill(
             {Out.own_mac: int.from_bytes(self._device.own_mac, "little"), Out.descriptor: descriptor}
         )
-        nfs = merge_live(nfs)
+        nfs = by_direction(merge_live(nfs))
         known, self.instances = self.instances, {}
         for nf in nfs:
             instance = self.instances[nf.key] = known.get(nf.key) or self._start(nf)
@@ -185,7 +185,7 @@ class ServerPlane:
         """Return the record of each operator that frames may name, from other devices or from this one."""
         name, operators = self._device.name, run.spec.table.operators
         from_others = {hop.operator for one in operators if one.server != name for hop in one.next}
-        from_others |= set(run.spec.table.entries)
+        from_others |= set(run.spec.entries)
         wanted = [one.id for one in operators if one.server == name and one.id in from_others]
         wanted += [key for key in run.spec.groups if run.by_id[key].server != name]
         rows = {one.id: row for one in operators if one.server == name and (row := self._row(run, one))}

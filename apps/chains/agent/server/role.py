@@ -15,7 +15,7 @@ from apps.chains.agent.hosts.programs.live import is_running, merge_live, params
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check, is_foreign, start_timeout_s
 from apps.chains.agent.server.files import ServerFiles
 from apps.chains.agent.server.health import nf_health
-from apps.chains.agent.server.installed_types import TypeScanner
+from apps.chains.agent.server.installed_types import InstalledType, TypeScanner
 from apps.chains.agent.shared.forwarder_role import PlaneRole
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.formats.device_spec import NfSpec, differs_only_in_views, parse_server_spec
@@ -25,7 +25,7 @@ from nfvportal.linux.commands import at_normal_priority
 from nfvportal.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)
-SCAN_EVERY_S: Final = 5.0
+SCAN_EVERY_S, HEALTH_EVERY_S = 5.0, 1.0
 PROGRESS_EVERY_S: Final = 3.0
 PROXIES_WITHIN_S: Final = 10.0
 PACKAGES_WITHIN_S: Final = 20.0
@@ -126,24 +126,33 @@ class Server(PlaneRole):
 
     async def _keep_reporting(self) -> None:
         """Report the installed NF types, and the health of the running NFs, whenever they change."""
-        scanner, reported, reported_health = TypeScanner(), None, None
+        scanner, scan_at_s = TypeScanner(), 0.0
+        found: list[InstalledType] | None = None
+        reported_health = None
         while True:
-            try:
-                found = await asyncio.to_thread(scanner.scan)
-            except Exception:  # for example, metadata that pip is still writing
-                logger.exception("could not list the installed NF types")
-            else:
-                if found != reported:
-                    self._context.emit("chains.nf_types.state", {"types": [asdict(one) for one in found]})
-                reported = found
+            if time.monotonic() >= scan_at_s:
+                found, scan_at_s = await self._scan(scanner, found), time.monotonic() + SCAN_EVERY_S
+            if found is not None:
                 health = nf_health((self._files.good or {}).get("nfs", ()), self.state.get("nfs", {}), found)
                 if health != reported_health:
                     self._context.emit("chains.nf_health.state", {"nfs": health})
                 reported_health = health
-            await asyncio.sleep(SCAN_EVERY_S)
+            await asyncio.sleep(min(SCAN_EVERY_S, HEALTH_EVERY_S))
+
+    async def _scan(
+        self, scanner: TypeScanner, reported: list[InstalledType] | None
+    ) -> list[InstalledType] | None:
+        try:
+            found = await asyncio.to_thread(scanner.scan)
+        except Exception:  # for example, metadata that pip is still writing
+            logger.exception("could not list the installed NF types")
+            return reported
+        if found != reported:
+            self._context.emit("chains.nf_types.state", {"types": [asdict(one) for one in found]})
+        return found
 
     async def _wait_until_started(self, nfs: Sequence[NfSpec]) -> None:
-        """Wait until programs and packages run: packets that come earlier would wait for longer than merges do.
+        """Wait until programs and packages run, and a probe has passed each appliance: earlier packets would be lost.
 
         One that was accepted and broke later does not count. It has its alarm, and must block neither its own removal
         nor the deployments of other chains.
@@ -160,7 +169,9 @@ class Server(PlaneRole):
             async with asyncio.timeout(within_s):
                 # The forwarder's states arrive in another task, once a second.
                 while missing := self._not_started(programs, added):
-                    self._step = f"{missing[0].instance} is loading"
+                    self._step = (
+                        f"{missing[0].instance} is {'being probed' if missing[0].appliances else 'loading'}"
+                    )
                     await asyncio.sleep(PROXIES_EVERY_S)
         except TimeoutError as error:
             cause = self._status(missing[0]).get("program_error") or "see the agent's log"

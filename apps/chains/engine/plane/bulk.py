@@ -66,7 +66,18 @@ def _takes_pieces(nf: Mapping[str, Any]) -> bool:
     """Whether an NF's result for each segment is only to pass or drop it, or is the same for all segments."""
     if nf.get("reassembly"):
         return False
-    return nf["type"] in _PAYLOAD_TYPES or (nf.get("writes") == [] and not nf.get("may_reply"))
+    return (
+        bool(nf.get("port"))
+        or nf["type"] in _PAYLOAD_TYPES
+        or (nf.get("writes") == [] and not nf.get("may_reply"))
+    )
+
+
+def long_frame_fields(nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """Return how offloaded frames pass a path or segment with these NFs."""
+    needed = LongFrames.SEGMENTS if any(nf.get("reassembly") for nf in nfs) else long_frames_for(nfs)
+    takes_pieces = needed is not LongFrames.HEADERS and all(map(_takes_pieces, nfs))
+    return {"long_frames": needed, **({"takes_pieces": True} if takes_pieces else {})}
 
 
 def bulk_to_json(
@@ -77,12 +88,9 @@ def bulk_to_json(
     A classifier uses ``takes_pieces`` and ``offloads_released`` only if all servers of the path know pieces and probes.
     """
     met = [nfs[operator.nf_index] for operator in table.operators if operator.nf_index is not None]
-    needed = LongFrames.SEGMENTS if any(nf.get("reassembly") for nf in met) else long_frames_for(met)
     others = [nf for nf in met if not is_offloadable(nf)]
-    fields: dict[str, Any] = {"long_frames": needed, "is_offloadable": offloads_flows and not others}
-    if needed is not LongFrames.HEADERS and all(map(_takes_pieces, met)):
-        fields["takes_pieces"] = True
-    if offloads_flows and all(releases_flows(nf["params"]) for nf in others):
+    fields: dict[str, Any] = {**long_frame_fields(met), "is_offloadable": offloads_flows and not others}
+    if offloads_flows and all(releases_flows(nf["params"]) and not nf.get("port") for nf in others):
         fields |= {
             "offloads_released": bool(others),
             "table_flows": min(map(table_flows, met), default=FLOWS_MAX),

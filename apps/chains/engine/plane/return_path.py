@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_address, ip_network
 from typing import Any, Final, NamedTuple
 
+from apps.chains.engine.appliances import BARRIER, ROUTER
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.fields import Field
 from apps.chains.engine.hybrid import Node, leaves
@@ -112,6 +113,12 @@ def _changed(match: Match, nf: Running) -> list[Match]:
         if not _meets(match, "dst", str(ip_address(balancer.vip))):
             return [match]
         return [match, *({**match, "dst": str(ip_address(backend))} for backend in balancer.backends)]
+    if nf.implementation == ROUTER:  # it may translate to any address, and has its own
+        return [{}]
+    if (
+        nf.profile == BARRIER
+    ):  # a bridge or a transparent proxy keeps the addresses and ports that a match names
+        return [match]
     written = {word for field, word in WORD_OF.items() if field in nf.profile.writes}
     return [{name: value for name, value in match.items() if name not in written}]
 

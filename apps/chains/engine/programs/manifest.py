@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from apps.chains.engine.appliances import TWO_SIDED
 from apps.chains.engine.catalogue import NfType
 from apps.chains.engine.programs.collector import Collector, collector_of
 from apps.chains.engine.programs.output import OutputRule
@@ -85,6 +86,12 @@ class Manifest:
     log: Log | None = None
     release_after_packets: int = 0
     collector: str = ""
+    intercept_port: str = ""
+
+    @property
+    def is_two_sided(self) -> bool:
+        """Whether it has the interfaces ``lan`` and ``wan``."""
+        return self.nf_type.attachment == TWO_SIDED
 
     @property
     def program(self) -> str:
@@ -114,12 +121,20 @@ class Manifest:
                 )
         render_command(self.command, {"params": values})
         self.collector_for(values)
+        self.intercepted_port(values)
         return values
 
     def collector_for(self, params: Mapping[str, Any]) -> Collector | None:
         """Return where the program may send its records, if anywhere. Raises ``InvalidInputError``."""
         names, text = placeholders(self.collector), render_text(self.collector, {"params": params})
         return collector_of([*names, "collector"][0], text, may_be_local=not names) if text else None
+
+    def intercepted_port(self, params: Mapping[str, Any]) -> int:
+        """Return the TCP port whose connections end at the program; 0 for none. Raises ``InvalidInputError``."""
+        field = [*placeholders(self.intercept_port), "intercept_port"][0]
+        return (
+            port_of(field, render_text(self.intercept_port, {"params": params})) if self.intercept_port else 0
+        )
 
     def restriction(self, rule: str) -> str:
         """Return why a rule of a rule set would be rejected in the parameter ``rules``; empty if it is allowed."""
@@ -136,6 +151,13 @@ class Manifest:
         messages = [" ".join(filter(None, found.groups())) or found.string for found in matches][:2]
         messages = messages or [line for line in lines if line.strip()][-1:]
         return "; ".join(message.strip().rstrip(".") for message in messages)[:MESSAGE_LENGTH_MAX]
+
+
+def port_of(field: str, text: str) -> int:
+    """Return the port in a text. Raises ``InvalidInputError``."""
+    if not re.fullmatch("[0-9]{1,5}", text) or not 0 < int(text) < 65_536:
+        raise InvalidInputError(field, "must be a port from 1 to 65535")
+    return int(text)
 
 
 def render_command(command: Sequence[Argument], values: Mapping[str, Any]) -> list[str]:

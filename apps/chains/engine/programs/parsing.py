@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator, Mapping
 from signal import Signals
 from typing import Any, Final
 
+from apps.chains.engine.appliances import BARRIER, TWO_SIDED
 from apps.chains.engine.catalogue import NfType
 from apps.chains.engine.chain import ServiceTime
 from apps.chains.engine.fields import WRITABLE, Field
@@ -20,6 +21,7 @@ from apps.chains.engine.programs.manifest import (
     Log,
     Manifest,
     Reload,
+    port_of,
 )
 from apps.chains.engine.programs.output import output_rule_of
 from apps.chains.engine.programs.templates import placeholders, regex_of, template_of
@@ -40,12 +42,17 @@ _REQUIRED: Final = ("type", "title", "attachment", "command")
 _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
     "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
-    "needs", "rule_syntax", "log", "release_after_packets", "collector",
+    "needs", "rule_syntax", "log", "release_after_packets", "collector", "intercept_port",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
-# The proxy matches each output packet to an input packet, so a program cannot create, reorder or resize them.
+# The proxy matches each output packet to an input packet, so an inline program cannot create, reorder or resize them.
 _FLAGS: Final = (Flag.BOTH_WAYS, Flag.TIME_DEPENDENT, Flag.RANDOM, Flag.WRITES_CHECKSUM)
+_PROVENANCE: Final = {
+    "passive": "Passive capture, which cannot modify packets",
+    "inline": "Declared in {}; checked at run time",
+    TWO_SIDED: "Two-sided, so it may end connections and create packets",
+}
 
 
 def manifest_of(value: object, source: str) -> Manifest:
@@ -55,8 +62,8 @@ def manifest_of(value: object, source: str) -> Manifest:
         InvalidInputError: names the field and its limit.
     """
     row = fields_of("", value, required=_REQUIRED, optional=_OPTIONAL)
-    is_inline = choice_of("attachment", row["attachment"], ("passive", "inline")) == "inline"
-    nf_type = _nf_type(row, source, is_inline)
+    attachment = choice_of("attachment", row["attachment"], ("passive", "inline", TWO_SIDED))
+    nf_type = _nf_type(row, source, attachment)
     names = tuple(nf_type.parameters.get("properties", ()))
     command = _command("command", row["command"], names)
     requires = object_of("requires", row.get("requires") or {command[0].template: command[0].template})
@@ -65,7 +72,7 @@ def manifest_of(value: object, source: str) -> Manifest:
         source=source,
         version=text_of("version", row.get("version", ""), 32),
         nf_type=nf_type,
-        is_inline=is_inline,
+        is_inline=attachment != "passive",
         normalises=flag_of("normalises", row.get("normalises", False)),
         requires={name: text_of(f"requires.{name}", package, 200, 1) for name, package in requires.items()},
         forbidden=[_forbidden(at, item, names) for at, item in _items("forbidden", row.get("forbidden", []))],
@@ -86,6 +93,9 @@ def manifest_of(value: object, source: str) -> Manifest:
         timeout_s=number_of("timeout_s", row.get("timeout_s", 30), 1, 600),
         reload=reload,
         collector=_collector(row["collector"], names, reload) if "collector" in row else "",
+        intercept_port=_intercept_port(row["intercept_port"], names, reload, attachment)
+        if "intercept_port" in row
+        else "",
         deduplicate_s=number_of("deduplicate_s", row.get("deduplicate_s", 0), 0, 3600),
         output=[
             output_rule_of(at, item, [f"params.{name}" for name in names])
@@ -119,22 +129,22 @@ def _files(row: Mapping[str, Any], field: str) -> Iterator[tuple[str, object]]:
         yield name, value
 
 
-def _nf_type(row: Mapping[str, Any], source: str, is_inline: bool) -> NfType:
+def _nf_type(row: Mapping[str, Any], source: str, attachment: str) -> NfType:
     slug = text_of("type", row["type"], 32, 1)
     if not _TYPE.fullmatch(slug):
         raise InvalidInputError("type", "must be lower-case letters, digits and _, starting with a letter")
+    if attachment == TWO_SIDED and row.get("profile"):
+        raise InvalidInputError("profile", "must be left out: a two-sided program may do anything")
     return NfType(
         slug,
         text_of("title", row["title"], 64, 1),
         text_of("description", row.get("description", ""), 500).strip(),
-        _profile(row.get("profile", {}), is_inline),
+        BARRIER if attachment == TWO_SIDED else _profile(row.get("profile", {}), attachment == "inline"),
         ServiceTime(number_of("service_us", row.get("service_us", 20), 0.1, 1e6), 0.5),
-        f"Declared in {source}; checked at run time"
-        if is_inline
-        else "Passive capture, which cannot modify packets",
+        _PROVENANCE[attachment].format(source),
         slug,
         parameters=checked_schema("parameters", row.get("parameters", {})),
-        attachment="inline" if is_inline else "passive",
+        attachment=attachment,
     )
 
 
@@ -193,6 +203,20 @@ def _collector(value: object, names: Collection[str], reload: Reload | None) -> 
         collector_of("collector", template, may_be_local=True)
     if reload and (live := used & reload.parameters):
         raise InvalidInputError("reload.parameters", f"must not list {min(live)}, which names the collector")
+    return template
+
+
+def _intercept_port(value: object, names: Collection[str], reload: Reload | None, attachment: str) -> str:
+    if attachment != TWO_SIDED:
+        raise InvalidInputError("intercept_port", f"needs the attachment {TWO_SIDED}")
+    template = template_of("intercept_port", str(value), [f"params.{name}" for name in names])
+    used = {name.removeprefix("params.") for name in placeholders(template)}
+    if not used:
+        port_of("intercept_port", template)
+    if reload and (live := used & reload.parameters):
+        raise InvalidInputError(
+            "reload.parameters", f"must not list {min(live)}, which names the intercepted port"
+        )
     return template
 
 

@@ -1,5 +1,6 @@
 """Converts a manifest's values as users type them (``no``, ``2 min``, ``Passive``) before ``parsing`` checks them."""
 
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -23,7 +24,8 @@ _READERS: Final[Mapping[str, Reader]] = {
         ("service_us", "timeout_s", "deduplicate_s", "release_after_packets", "needs.memory_mb"),
         parse_quantity,
     ),
-    **dict.fromkeys(("attachment", "profile.reads", "profile.writes", "profile.flags"), _lower),
+    **dict.fromkeys(("profile.reads", "profile.writes", "profile.flags"), _lower),
+    "attachment": lambda field, text: re.sub("[- ]", "_", _lower(field, text)),
     "profile.state": _lower,
     "reload.signal": _signal,
 }

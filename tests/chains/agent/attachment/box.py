@@ -21,7 +21,6 @@ from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import operator_table_from_json
-from apps.chains.engine.streams.profile import reassembly_to_json
 from apps.chains.formats.device_spec import SPLIT_BY
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
@@ -235,7 +234,13 @@ class Box:
 
 
 def specs_of(
-    chain: Chain, device: str, *, offloads_flows: bool = True, epoch: int = 1, root: Node | None = None
+    chain: Chain,
+    device: str,
+    *,
+    offloads_flows: bool = True,
+    epoch: int = 1,
+    root: Node | None = None,
+    appliances: Mapping[str, Any] | None = None,
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the specs of server and classifier for a chain on one device, whose fabric is ``fabric0``-``fabric1``."""
     split = {"buckets": list(range(chain.instances)), "by": list(SPLIT_BY), "keeps_siblings": True}
@@ -246,18 +251,17 @@ def specs_of(
             split=split if chain.instances > 1 else None,
             epoch=epoch,
             has_replies=True,
+            appliances=appliances or {},
             peers={**MACS, device: MACS[SERVERS[0]]},
         )
     ]
     rack = Rack(None, Path())  # type: ignore[arg-type]
     interfaces = {key: NO_CHAIN[key] for key in ("fabric", "ingress", "egress")}
     classifier = rack.classifier_spec(runs) | interfaces
-    nfs = [
-        {"type": nf.type, "params": nf.params, "writes": sorted(nf.profile.writes), **reassembly_to_json(nf)}
-        for nf in chain.nfs
-    ]
     for path in classifier["paths"]:
-        path |= bulk_to_json(operator_table_from_json(path), nfs, offloads_flows=offloads_flows)
+        path |= bulk_to_json(
+            operator_table_from_json(path), runs[0].settings(), offloads_flows=offloads_flows
+        )
     return rack.server_spec(device, runs) | {"fabric": "fabric1"}, classifier
 
 

@@ -58,7 +58,7 @@ def test_a_merge_keeps_the_reply_that_the_engine_keeps():
 
 class Limits:
     def __init__(self):
-        self.memory, self._frame = SharedMemory(replies.REPLIES_BYTES), SharedMemory(256)
+        self.memory, self._frame = SharedMemory(replies.Replies.BYTES), SharedMemory(256)
         self._ids = itertools.count(1)
 
     def keep(self, sender):
@@ -88,4 +88,4 @@ def test_a_reply_whose_original_was_overwritten_is_suppressed():
         False,
         True,
     ]
-    assert int.from_bytes(limits.memory.read(replies.SUPPRESSED, 8), "little") == 1
+    assert int.from_bytes(limits.memory.read(replies.Replies.suppressed, 8), "little") == 1

@@ -1,18 +1,17 @@
 """Whether this machine can carry an attachment point. Nothing here changes it."""
 
 import re
-import socket
 from pathlib import Path
 from typing import Final
 
 from apps.chains.agent.classifier.attachment.programs import ip_rows
 from apps.chains.agent.classifier.attachment.spec import Attachment
+from apps.chains.agent.shared.interfaces import unfitness
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import require_program
-from nfvportal.linux.netlink import Link, Netlink
+from nfvportal.linux.netlink import Netlink
 
 _CAPABILITIES: Final = {"CAP_NET_ADMIN": 12, "CAP_NET_RAW": 13}
-_MASTERS: Final = {"bridge": "bridge", "bond": "bond", "team": "team", "openvswitch": "Open vSwitch datapath"}
 
 
 def machine_check(netlink: Netlink, attachment: Attachment) -> None:
@@ -43,20 +42,6 @@ def interfaces_check(netlink: Netlink, attachment: Attachment) -> None:
     for field, name in zip(("ingress", "egress"), attachment.interfaces, strict=False):
         if problem := unfitness(name, netlink.link(name)):
             raise InvalidInputError(field, problem)
-
-
-def unfitness(name: str, link: Link | None) -> str:
-    """Return why frames cannot be taken from an interface; empty if they can."""
-    if link is None:
-        return f"{name} does not exist"
-    if link.name != name:
-        return f"{name} is an alternative name: use {link.name}"
-    if not link.is_ethernet:
-        return f"{name} is not an Ethernet interface"
-    if link.master:
-        kind = _MASTERS.get(link.master_kind, link.master_kind or "interface")
-        return f"{name} is a port of {kind} {socket.if_indextoname(link.master)}"
-    return ""
 
 
 def _privileges_check() -> None:

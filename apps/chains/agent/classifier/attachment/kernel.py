@@ -11,10 +11,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from apps.chains.agent.classifier.attachment import rules, veths
-from apps.chains.agent.classifier.attachment.checks import interfaces_check, unfitness
+from apps.chains.agent.classifier.attachment.checks import interfaces_check
 from apps.chains.agent.classifier.attachment.programs import reported, run
 from apps.chains.agent.classifier.attachment.public_addresses import public_addresses_ensure
 from apps.chains.agent.classifier.attachment.spec import Attachment
+from apps.chains.agent.shared.interfaces import unfitness
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.guard import Guard
 from nfvportal.lib.errors import InvalidInputError

@@ -7,6 +7,7 @@ back to ``classifier/loop.py`` one by one, in order.
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from statistics import median
 
 from apps.chains.agent.classifier.fast.handover import HandoverTable
 from apps.chains.agent.classifier.fast.mailbox import Mailbox
@@ -21,12 +22,15 @@ from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow, Rou
 from apps.chains.agent.fast.arrivals import FrameTable
 from apps.chains.agent.fast.exits import NIL, TRACED, Exit, Out, Outbox, Traced
 from apps.chains.agent.fast.functions import rule_table
+from apps.chains.agent.fast.senders import Sender
+from apps.chains.agent.shared.reports import bins_of
 from apps.chains.agent.shared.runs import Device, Emit, trace_hop
 from apps.chains.engine.packets.replies import reply_frame
 from apps.chains.engine.plane.operators import Hop, OperatorKind
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import (
     DROPPED_BY_UNKNOWN,
+    HANDED_OVER,
     HEADER_BYTES,
 )
 from apps.chains.formats.device_spec import Stepped
@@ -51,8 +55,8 @@ class ClassifierPlane:
 
     Args:
         flows: path -> what the classifier knows of it.
-        hand_on: takes side, packet and time of what left the first layer and needs the slow path for the second.
-        send_reply: takes path, frame and time of an NF's reply.
+        hand_on: takes route, packet and time of what came out of a route and needs the slow path to go on.
+        send_reply: likewise, an NF's reply.
 
     Attributes:
         traced: path of which packets are to be traced, 0 for none; ``nonce``: who asked for that.
@@ -61,6 +65,7 @@ class ClassifierPlane:
         host_tables: the hosts at ingress and egress.
         is_offloading: whether busy flows become ``candidates``, from the next ``hold`` on.
         handover: the flows that are offloaded, or about to be.
+        two_sided: the segments of the active epochs that are two-sided NFs, in order.
         current: the neighbours that know pieces and probes, from the next ``use_readers`` on.
     """
 
@@ -69,8 +74,8 @@ class ClassifierPlane:
         device: Device,
         flows: dict[int, PathFlow],
         emit: Emit,
-        hand_on: Callable[[int, bytes, int], None] = lambda side, frame, now_us: None,
-        send_reply: Callable[[int, bytes, int], None] = lambda path, frame, now_us: None,
+        hand_on: Callable[[Route, bytes, int], None] = lambda route, frame, now_us: None,
+        send_reply: Callable[[Route, bytes, int], None] = lambda route, frame, now_us: None,
     ) -> None:
         self._hand_on, self._send_reply = hand_on, send_reply
         self.traced, self.nonce = 0, ""
@@ -86,7 +91,6 @@ class ClassifierPlane:
             {Workspace.candidates: self._candidates.address, Workspace.handover: self.handover.address}
         )
         self.current: Collection[bytes] = ()
-        self._bound: Sequence[PacketSocket] = ()
         self._readers: Mapping[bytes, int] = {}
         # By path and route.
         self._paths: dict[tuple[int, int], Route] = {}
@@ -113,9 +117,11 @@ class ClassifierPlane:
         return rule_table(((match, self._forks[path].address) for path, match in rules.rules), 0)
 
     def _link_layers(self) -> None:
-        for (path, _), record in self._paths.items():
-            second = self._second_rules[record.flow.side]
-            record.continue_with(second.address if second and path in self._first_paths else 0)
+        for (path, index), record in self._paths.items():
+            second = self._second_rules[record.flow.side] if path in self._first_paths else None
+            record.continue_with(
+                0 if record.is_last else self._paths[path, index + 1].address, second.address if second else 0
+            )
 
     def translate(self, paths: Collection[int]) -> None:
         """Readdress frames on these paths; for a return path, learn the hosts from its forward direction."""
@@ -123,7 +129,10 @@ class ClassifierPlane:
         for (path, _), record in self._paths.items():
             learns = record.flow.side == INGRESS and return_number(path) in paths
             sources, next_hops = self.host_tables[INGRESS], self.host_tables[1 - record.flow.side]
-            record.use(sources.address if learns else 0, next_hops.address if path in paths else 0)
+            if record.segment and not record.segment.translates:
+                record.use(0, 0)
+            else:
+                record.use(sources.address if learns else 0, next_hops.address if path in paths else 0)
 
     def use_readers(self, readers: Mapping[bytes, int]) -> None:
         """Note the longest frame that each neighbour announced. A path with any other server gets no stand-ins."""
@@ -144,20 +153,32 @@ class ClassifierPlane:
         self.count()
         self.outbox.set(Out.own_mac, int.from_bytes(self._device.own_mac, "little"))
         before, self._paths = self._paths, {}
-        records = {}
+        # What the appliances of other epochs put out is discarded.
+        runs = self._device.runs.values()
+        records = {
+            (run.spec.path, 0, one.port): self._closed.address
+            for run in runs
+            for one in run.spec.segments
+            if one.port
+        }
         for path, flow in self._flows.items():
             run = self._device.runs.get((path, flow.epoch))
             if run is None:
                 continue
-            for route, entry in enumerate(run.spec.table.entries):
+            for route, entry in enumerate(run.spec.entries):
                 if route == len(flow.routes):
                     flow.routes.append(RouteFlow())
                 exit = Exit(self._device, run, (Hop(entry),))
                 self._paths[path, route] = Route(flow, route, run, exit, before.get((path, route)))
             for operator in run.spec.table.operators:
-                if operator.kind is OperatorKind.EGRESS:
+                if operator.kind is OperatorKind.EGRESS and not run.spec.segments:
                     records[path, operator.id, flow.epoch] = self._paths[path, operator.route].address
+            for index, segment in enumerate(run.spec.segments):
+                records[path, segment.exit, flow.epoch] = self._paths[path, index].address
+                if segment.port:
+                    records[path, 0, segment.port] = self._paths[path, index].address
         self._table.hold(records)
+        self.two_sided = [one for one in self._paths.values() if one.segment and one.segment.port]
         self._link_layers()
         self.translate(self._translating)
         self.use_readers(self._readers)
@@ -167,7 +188,7 @@ class ClassifierPlane:
     def _write_fork(self, path: int, flow: PathFlow) -> None:
         """Lead a path to its routes; one that lacks its table leads to a record that is never open."""
         routes, fork = (
-            [record for (number, _), record in self._paths.items() if number == path],
+            [record for (number, _), record in self._paths.items() if number == path and record.is_first],
             self._forks[path],
         )
         addresses = [one.address for one in routes]
@@ -188,9 +209,18 @@ class ClassifierPlane:
             fork.write(Fork.buckets, bytes(split.buckets))
 
     def count(self) -> None:
-        """Bring latencies and reasons of drops up to date."""
-        for record in self._paths.values():
-            record.count()
+        """Bring latencies and reasons of drops up to date. Later segments add their medians to the first one's."""
+        later_us: dict[int, float] = defaultdict(float)
+        for (path, _), record in reversed(self._paths.items()):
+            latencies_us, bins = record.count()
+            if not record.is_first:
+                later_us[path] += median(latencies_us or [0])
+                continue
+            if later_us[path] and latencies_us:
+                latencies_us = [one + round(later_us[path]) for one in latencies_us]
+                bins = bins_of(latencies_us) or bins
+            record.flow.latencies_us += latencies_us
+            record.flow.bins = [one + other for one, other in zip(record.flow.bins, bins, strict=True)]
 
     def _give(self) -> None:
         for (path, _), record in self._paths.items():
@@ -205,9 +235,16 @@ class ClassifierPlane:
 
     def launch(self, path: int, frame: bytes, at_us: int, flags: int, fabric: PacketSocket) -> bool:
         """Send one packet onto its path; return whether there is one."""
-        record = self._record(path, frame)
-        if record is None:
-            return False
+        if record := self._record(path, frame):
+            self.launch_on(record, frame, at_us, flags, fabric)
+        return record is not None
+
+    def following(self, record: Route) -> Route | None:
+        """Return the next segment of a path."""
+        return None if record.is_last else self._paths[record.run.spec.path, record.index + 1]
+
+    def launch_on(self, record: Route, frame: bytes, at_us: int, flags: int, fabric: PacketSocket) -> None:
+        """Send one packet onto a route or segment."""
         self.outbox.set(Out.descriptor, fabric.out)
         self._work.write(Workspace.long, frame)
         record.give(True, self.stepped)
@@ -219,7 +256,6 @@ class ClassifierPlane:
         if flags & TRACED:
             for mirror, *_ in record.exit.mirrors:
                 self._emit("trace_hop", trace_hop(record.run, record.numbers.next_id - 1, mirror, 0.0, False))
-        return True
 
     def candidates(self) -> list[tuple[Route, bytes]]:
         """Return the route and the headers of flows that became busy since the last call."""
@@ -242,7 +278,6 @@ class ClassifierPlane:
 
     def _bind(self, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
         """Give the fast path its sockets."""
-        self._bound = sides
         for number, side in enumerate(sides):
             second = self._second_rules[number]
             fields = {
@@ -250,8 +285,8 @@ class ClassifierPlane:
                 Side.ring: side.ring,
                 Side.rules: self._rules[number].address,
                 Side.second_rules: second.address if second else 0,
-                Side.out: side.out,
-                Side.burst: self._bursts[number].address,
+                Side.sender + Sender.descriptor: side.out,
+                Side.sender + Sender.burst: self._bursts[number].address,
             }
             self._sides.fill(fields, number * Side.BYTES)
         self._sides.fill({Side.socket: fabric.fileno(), Side.ring: fabric.ring}, FABRIC_AT)
@@ -276,18 +311,18 @@ class ClassifierPlane:
     def _handle_punted(self, now_us: int) -> None:
         """Send the reply or the frame that the fast path punted, if there is one."""
         if punted := take_punted_reply(self._work):
-            route = next(one for one in self._paths.values() if one.address == punted.record)
+            route = self._route_at(punted.record)
             frame = reply_frame(punted.original, punted.reply)
             route.flow.counters["replies_sent" if frame else "replies_suppressed"] += 1
             if frame:
-                self._send_reply(route.run.spec.path, frame, now_us)
+                self._send_reply(route, frame, now_us)
             return
-        side, is_leaving, packets = take_punted(self._work)
+        address, packets = take_punted(self._work)
         for packet in packets:
-            if is_leaving:
-                self._bound[1 - side].send(packet)
-            else:
-                self._hand_on(side, packet, now_us)
+            self._hand_on(self._route_at(address), packet, now_us)
+
+    def _route_at(self, address: int) -> Route:
+        return next(one for one in self._paths.values() if one.address == address)
 
     def _settle(self, fabric: PacketSocket, now_us: int) -> None:
         """Learn what loops did, and tell what traced packets met."""
@@ -347,15 +382,18 @@ class ClassifierPlane:
                 self._handle_punted(now_us)
                 self._give()
             elif number < count:
+                self._take(now_us)
                 yield frame_copy(fabric.ring, number)
+                self._give()
                 number += 1
         self._settle(fabric, now_us)
         give_back(fabric.ring)
 
     def _tell(self, told: Traced, now_us: int) -> None:
         """Tell that a traced packet came out of its path."""
-        path = next(path for (path, _), record in self._paths.items() if record.address == told.record)
-        is_nil = bool(told.flags & NIL)
+        record = self._route_at(told.record)
+        is_handed_over = told.verdict == HANDED_OVER if told.flags & NIL else not record.is_last
+        path, is_nil = record.run.spec.path, bool(told.flags & NIL) and not is_handed_over
         dropped_by, latency_us = told.verdict, told.latency_us
         self._emit(
             "trace",
@@ -363,7 +401,7 @@ class ClassifierPlane:
                 "nonce": self.nonce,
                 "path": path,
                 "packet_id": told.packet_id,
-                "fate": "dropped" if is_nil else "released",
+                "fate": "dropped" if is_nil else "handed over" if is_handed_over else "released",
                 "dropped_by": None if not is_nil else -1 if dropped_by == DROPPED_BY_UNKNOWN else dropped_by,
                 "latency_us": latency_us,
                 "at_us": now_us,

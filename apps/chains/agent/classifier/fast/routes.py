@@ -20,6 +20,7 @@ from apps.chains.engine.plane.shim import (
     DROPPED_BY_UNKNOWN,
     EPOCH_AT,
     FLAGS_AT,
+    HANDED_OVER,
     HEADER_BYTES,
     PACKET_ID_AT,
     TIME_AT,
@@ -70,6 +71,7 @@ class RouteRecord(Record):
     busy_packets = word()  # a flow with this many within a second is worth offloading; 0 if none is
     is_full = word()  # no more flows may be offloaded
     next_rules = word()  # the rule table for packets that come out; 0 if they leave
+    next_segment = word()  # its record, if the path goes on
     timed = word()
     dropped_by = words(256)
     bins = words(BINS)
@@ -178,6 +180,8 @@ def has_next_hop(record: int, packet_id: int, frame: int, size: int) -> int:
 @inlined
 def count_dropped(record: int, nf_index: int, packets: int) -> None:
     """Count packets that an NF dropped."""
+    if nf_index == HANDED_OVER:
+        return
     add64(record + RouteRecord.dropped, packets)
     add64(record + RouteRecord.dropped_by + 8 * nf_index, packets)
 
@@ -196,7 +200,7 @@ def came_back(outbox: int, record: int, frame: int, now_us: int) -> int:
         return 0
     store64(record + RouteRecord.lost, load64(record + RouteRecord.lost) + packet_id - last_id - 1)
     store64(record + RouteRecord.last_id, packet_id)
-    if flags & NIL:
+    if flags & NIL and load8(frame + HEADER_BYTES) != HANDED_OVER:
         return 1
     order = 0
     while order < BINS - 1 and latency_us >> (order + 1) > 0:
@@ -210,11 +214,17 @@ def came_back(outbox: int, record: int, frame: int, now_us: int) -> int:
 
 
 class Route:
-    """The record of a path's route; it takes the place of the one ``before``, to which known flows lead."""
+    """The record of a path's route or segment; it takes the place of the one ``before``, to which known flows lead."""
 
     def __init__(self, flow: PathFlow, route: int, run: PathRun, exit: Exit, before: "Route | None") -> None:
         self.flow, self.run, self.exit = flow, run, exit
-        self.numbers = flow.routes[route]
+        self.numbers, segments = flow.routes[route], run.spec.segments
+        self.index, self.segment = route, segments[route] if segments else None
+        self.is_first, self.is_last = not (segments and route), route >= len(segments) - 1
+        # A packet enters its path once, and leaves it once.
+        self._uncounted = {
+            name for name, counts in (("in", self.is_first), ("out", self.is_last)) if not counts
+        }
         self._memory: SharedMemory = before._memory if before else SharedMemory(RouteRecord.BYTES)
         self.address = self._memory.address
         self._memory.fill(
@@ -230,9 +240,9 @@ class Route:
         """Learn sources into one host table and look next hops up in another, by their addresses; 0 for neither."""
         self._memory.fill({Notes.sources: sources, Notes.next_hops: next_hops}, RouteRecord.notes)
 
-    def continue_with(self, rules: int) -> None:
-        """Match the packets that come out against the rule table at this address; with 0, let them leave."""
-        self._memory.set(RouteRecord.next_rules, rules)
+    def continue_with(self, segment: int, rules: int) -> None:
+        """Give what comes out to a record, or match it against a rule table, or with 0 for both send it."""
+        self._memory.fill({RouteRecord.next_segment: segment, RouteRecord.next_rules: rules})
 
     def allow_stand_ins(self, piece_max: int, *, is_offloading: bool, is_current: bool) -> None:
         """Use the shortcuts of the path's spec, with stand-ins up to this length; with 0, use none.
@@ -241,7 +251,8 @@ class Route:
             is_current: whether all servers of the path know pieces and probes.
         """
         spec = self.run.spec
-        mode = AS_PIECES if is_current and spec.takes_pieces else _MODES[spec.long_frames]
+        part = self.segment or spec
+        mode = AS_PIECES if is_current and part.takes_pieces else _MODES[part.long_frames]
         is_offloadable = spec.is_offloadable or (is_current and spec.offloads_released)
         busy_packets = (_BUSY if spec.is_offloadable else _BUSY_IF_RELEASED) * (
             is_offloading and is_offloadable
@@ -279,24 +290,22 @@ class Route:
         for name, count in zip(
             _COUNTERS, memory.get_array(RouteRecord.counters, len(_COUNTERS)), strict=True
         ):
-            if count:
+            if count and name not in self._uncounted:
                 self.flow.counters[name] += count
         if numbers.next_id != known_id:
             numbers.mark_sent(now_us)
             self.exit.count(numbers.next_id - known_id)
         numbers.forget_marks()
 
-    def count(self) -> None:
-        """Move latencies, who dropped packets and suppressed replies to the flow."""
+    def count(self) -> tuple[list[int], list[int]]:
+        """Move who dropped packets and suppressed replies to the flow; return the new latencies and their histogram."""
         flow, memory = self.flow, self._memory
         for index, count in enumerate(memory.get_array(RouteRecord.dropped_by, 256)):
             if count:
                 flow.dropped_by[index if index != DROPPED_BY_UNKNOWN else -1] += count
-        flow.bins = [
-            one + other
-            for one, other in zip(flow.bins, memory.get_array(RouteRecord.bins, BINS), strict=True)
-        ]
-        flow.latencies_us += memory.get_array(RouteRecord.latencies_us, memory.get(RouteRecord.timed))
+        latencies_us = memory.get_array(RouteRecord.latencies_us, memory.get(RouteRecord.timed))
+        bins = memory.get_array(RouteRecord.bins, BINS)
         memory.write(RouteRecord.timed, bytes(RouteRecord.latencies_us - RouteRecord.timed))
         if suppressed := memory.take(RouteRecord.replies + Replies.suppressed):
             flow.counters["replies_suppressed"] += suppressed
+        return latencies_us, bins

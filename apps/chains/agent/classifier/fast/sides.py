@@ -39,14 +39,15 @@ from apps.chains.agent.classifier.fast.stand_ins import (
 )
 from apps.chains.agent.fast.arrivals import NOT_MINE, record_of
 from apps.chains.agent.fast.exits import NIL, REJECT, REPLY, STAND_IN, Out, flush, id_of, open_outbox
-from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES
-from nfvportal.plane.bursts import FRAMES_MAX, put_frame, send_frames
+from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE, flags_of, mark_long
+from apps.chains.agent.fast.senders import Sender, queue_frame, send_queued
+from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PATH_AT, TRAILER_BYTES
 from nfvportal.plane.frame_ring import DONE, frame_at, frame_size, give_back, leave_off, receive
 from nfvportal.plane.headers import IP_BYTES, L3, header_bytes, read_plain
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.long_frames import mss_of, peek_long, read_long, send_long
 from nfvportal.plane.memory import add64, load8, load64, store64
-from nfvportal.plane.records import Record, word
+from nfvportal.plane.records import Record, room, word
 from nfvportal.plane.system_calls import memcpy
 from nfvportal.plane.waiting import now_ns, ready_at, time_us, wait
 
@@ -58,32 +59,15 @@ class Side(Record):
     ring = word()
     rules = word()
     second_rules = word()  # 0 if the second layer is empty
-    out = word()  # the socket for other frames
-    burst = word()
-    queued = word()  # frames in the burst
+    sender = room(Sender.BYTES)  # of other frames
 
 
 FABRIC_AT: Final = 2 * Side.BYTES
 
 
 @inlined
-def _send_queued(side: int) -> None:
-    if load64(side + Side.queued):
-        send_frames(load64(side + Side.burst), load64(side + Side.out), load64(side + Side.queued))
-        store64(side + Side.queued, 0)
-
-
-@inlined
-def _queue(side: int, frame: int, size: int) -> None:
-    if load64(side + Side.queued) == FRAMES_MAX:
-        _send_queued(side)
-    put_frame(load64(side + Side.burst), load64(side + Side.queued), frame, size)
-    add64(side + Side.queued, 1)
-
-
-@inlined
 def _send_whole(work: int, side: int, frame: int, size: int, seen: int) -> None:
-    _send_queued(side)
+    send_queued(side + Side.sender)
     add64(work + Workspace.failed, 1 - send_long(load64(side + Side.socket), frame, size, seen))
 
 
@@ -118,7 +102,7 @@ def forward_itself(work: int, flow: int, ring: int, number: int, size: int, seen
     elif is_long:
         _send_whole(work, other, frame, size, seen)
     else:
-        _queue(other, frame, size)
+        queue_frame(other + Side.sender, frame, size)
 
 
 @compiled
@@ -128,7 +112,7 @@ def send_held(outbox: int, work: int, record: int, side: int, packet_id: int) ->
     while entry and load64(entry + Parked.first_id) <= packet_id:
         frame, size = entry + Parked.frame, load64(entry + Parked.size)
         if not load64(entry + Parked.segments):
-            _queue(side, frame, size)
+            queue_frame(side + Side.sender, frame, size)
         elif read_plain(frame, size, outbox + Out.seen):
             _send_whole(work, side, frame, size, outbox + Out.seen)
         unpark(record + RouteRecord.held)
@@ -159,7 +143,7 @@ def classify(
         if not record:
             add64(work + Workspace.untouched, packets)
             if not is_long:
-                _queue(other, frame, size)
+                queue_frame(other + Side.sender, frame, size)
             elif read_long(ring, number, frame, size, work + Workspace.long):
                 _send_whole(work, other, work + Workspace.long, size, seen)
             else:
@@ -184,7 +168,7 @@ def classify(
                 note_in_chain(flow, packets)
         number += 1
     flush(outbox)
-    _send_queued(other)
+    send_queued(other + Side.sender)
     return number
 
 
@@ -201,7 +185,6 @@ def launch(outbox: int, record: int, frame: int, size: int, flags: int, now_us: 
 def _come_out(outbox: int, work: int, record: int, shim: int, size: int, side: int, now_us: int) -> None:
     """Send on one packet that came out of its path."""
     entry, flags = parked_for(record, id_of(shim)), load8(shim + FLAGS_AT)
-    is_first_layer = load64(record + RouteRecord.next_rules) != 0
     if flags & (REJECT | REPLY) and not (entry and load64(entry + Parked.flow)):  # a probe has no sender
         punt_reply(work, record, shim, size, now_us)
     if entry:
@@ -209,7 +192,7 @@ def _come_out(outbox: int, work: int, record: int, shim: int, size: int, side: i
         frame, size = entry + Parked.frame, load64(entry + Parked.size)
         if goes_on == SOME_SEGMENTS:
             punt_partly(outbox, work, record, entry)
-        elif goes_on and not (is_first_layer and hand_on(outbox, work, record, frame, size, 1, now_us)):
+        elif goes_on and not hand_on(outbox, work, record, frame, size, 1, now_us):
             _send_whole(work, side, frame, size, outbox + Out.seen)
     elif flags & NIL:
         count_dropped(record, load8(shim + HEADER_BYTES), 1)
@@ -219,8 +202,33 @@ def _come_out(outbox: int, work: int, record: int, shim: int, size: int, side: i
         add64(record + RouteRecord.came_out, 1)
         frame, size = shim + HEADER_BYTES, size - HEADER_BYTES
         goes_on = has_next_hop(record, id_of(shim), frame, size)
-        if goes_on and not (is_first_layer and hand_on(outbox, work, record, frame, size, 0, now_us)):
-            _queue(side, frame, size)
+        if goes_on and not hand_on(outbox, work, record, frame, size, 0, now_us):
+            queue_frame(side + Side.sender, frame, size)
+
+
+@compiled
+def take_emitted(outbox: int, work: int, record: int, shim: int, size: int, side: int, now_us: int) -> int:
+    """Send on a packet that came out of an appliance; return 0 if it is not plain, and so left to Python."""
+    flags, frame, seen = flags_of(shim, size), shim + HEADER_BYTES, outbox + Out.seen
+    is_long = 1 if flags & PIECE else 0
+    size -= HEADER_BYTES + is_long * TRAILER_BYTES
+    if not load64(record + RouteRecord.exit):  # the appliance of an epoch that is not active
+        return 1
+    if not read_plain(frame, size, seen):
+        return is_long
+    packets = 1
+    if is_long:
+        if not mark_long(frame, size, seen, flags >> MSS_SHIFT & 0xFFFF):
+            return 1
+        packets = segments_of(frame, size - header_bytes(frame, seen))
+    add64(record + RouteRecord.came_out, packets)
+    if hand_on(outbox, work, record, frame, size, is_long, now_us):
+        return 1
+    if is_long:
+        _send_whole(work, side, frame, size, seen)
+    else:
+        queue_frame(side + Side.sender, frame, size)
+    return 1
 
 
 @compiled
@@ -236,17 +244,24 @@ def release(outbox: int, work: int, ring: int, first: int, count: int, sides: in
         if not record:
             break
         number += 1
-        if record == NOT_MINE or not came_back(outbox, record, shim, now_us):
+        if record == NOT_MINE:
             continue
         side = sides if load64(record + RouteRecord.is_return) else sides + Side.BYTES
+        if not load8(shim + PATH_AT + 3):  # to no operator
+            if take_emitted(outbox, work, record, shim, size, side, now_us):
+                continue
+            number -= 1
+            break
+        if not came_back(outbox, record, shim, now_us):
+            continue
         if oldest(record + RouteRecord.held):  # in case what they waited for was lost
             send_held(outbox, work, record, side, load64(record + RouteRecord.last_id) - 1)
         _come_out(outbox, work, record, shim, size, side, now_us)
         if oldest(record + RouteRecord.held) and not load64(work + Workspace.punted_bytes):
             send_held(outbox, work, record, side, load64(record + RouteRecord.last_id))
     flush(outbox)
-    _send_queued(sides + Side.BYTES)
-    _send_queued(sides)
+    send_queued(sides + Side.BYTES + Side.sender)
+    send_queued(sides + Side.sender)
     return number
 
 

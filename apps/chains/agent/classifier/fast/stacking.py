@@ -1,4 +1,4 @@
-"""Hands a packet that came out of a first-layer path to the second layer; see ``matching.layers_of``.
+"""Hands a packet that came out of a route to its path's next segment, or to the second layer of ``layers_of``.
 
 What the fast path cannot hand on is *punted*: copied to ``Workspace.long``, for Python. There is room for one
 frame, so the caller returns to Python at once, which also keeps the packets in order. So is a long frame of which NFs
@@ -22,29 +22,32 @@ from nfvportal.plane.memory import add64, load64, store64
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import memcpy
 
-_IS_RETURN, _IS_LONG, _HAS_DROPS, _IS_LEAVING = 1, 2, 8, 16
+_IS_LONG, _HAS_DROPS = 2, 8
 
 
 @compiled
 def hand_on(outbox: int, work: int, record: int, frame: int, size: int, is_long: int, now_us: int) -> int:
-    """Send a frame that left ``record`` onto its second path, or punt it; return 0 if it has no second path.
+    """Send a frame that left ``record`` onto its next segment or second path, or punt it; return 0 for neither.
 
     The outbox's ``seen`` has the layout of a long frame, and still has it if the result is 0.
     """
-    seen, second = work + Workspace.long_seen, FOR_PYTHON
+    seen, second = work + Workspace.long_seen, load64(record + RouteRecord.next_segment)
+    if not second and not load64(record + RouteRecord.next_rules):
+        return 0
     if is_long:
         memcpy(seen, outbox + Out.seen, SEEN_BYTES)
-    if read_plain(frame, size, seen):
-        second = route_of(load64(record + RouteRecord.next_rules), frame, seen)
-    if not second:
-        return 0
-    if second == FOR_PYTHON or not load64(second + RouteRecord.is_open):
+    if not second:  # a segment is always open: an epoch must be able to empty
+        rules = load64(record + RouteRecord.next_rules)
+        second = route_of(rules, frame, seen) if read_plain(frame, size, seen) else FOR_PYTHON
+        if not second:
+            return 0
+        if second != FOR_PYTHON and not load64(second + RouteRecord.is_open):
+            second = FOR_PYTHON
+    if second == FOR_PYTHON:
         memcpy(work + Workspace.long - OFFLOAD_BYTES, frame - OFFLOAD_BYTES, OFFLOAD_BYTES + size)
         store64(work + Workspace.punted_bytes, size)
-        store64(
-            work + Workspace.punted_flags,
-            load64(record + RouteRecord.is_return) * _IS_RETURN + is_long * _IS_LONG,
-        )
+        store64(work + Workspace.punted_record, record)
+        store64(work + Workspace.punted_flags, is_long * _IS_LONG)
     elif is_long:
         memcpy(
             work + Workspace.head - OFFLOAD_BYTES,
@@ -69,12 +72,9 @@ def punt_partly(outbox: int, work: int, record: int, entry: int) -> None:
     memcpy(work + Workspace.long_seen, outbox + Out.seen, SEEN_BYTES)
     memcpy(work + Workspace.long - OFFLOAD_BYTES, entry + Parked.frame - OFFLOAD_BYTES, OFFLOAD_BYTES + size)
     memcpy(work + Workspace.punted_droppers, entry + Parked.droppers, SEGMENTS_MAX)
-    flags = load64(record + RouteRecord.is_return) * _IS_RETURN | _IS_LONG | _HAS_DROPS
     store64(work + Workspace.punted_bytes, size)
-    store64(
-        work + Workspace.punted_flags,
-        flags if load64(record + RouteRecord.next_rules) else flags | _IS_LEAVING,
-    )
+    store64(work + Workspace.punted_record, record)
+    store64(work + Workspace.punted_flags, _IS_LONG | _HAS_DROPS)
 
 
 @compiled
@@ -90,17 +90,17 @@ def cut_punted(work: int, size: int, number: int) -> int:
     return headers + length
 
 
-def take_punted(work: SharedMemory) -> tuple[int, bool, list[bytes]]:
-    """Remove the punted frame; return the side that it came in at, whether it has passed all layers, and its packets.
+def take_punted(work: SharedMemory) -> tuple[int, list[bytes]]:
+    """Remove the punted frame; return the record that it came out of, and its packets.
 
     The outbox must be flushed.
     """
     size, flags = work.take(Workspace.punted_bytes), work.take(Workspace.punted_flags)
     if not size:
-        return 0, False, []
-    side = flags & _IS_RETURN
+        return 0, []
+    record = work.get(Workspace.punted_record)
     if not flags & _IS_LONG:
-        return side, False, [work.read(Workspace.long, size)]
+        return record, [work.read(Workspace.long, size)]
     packets: list[bytes] = []
     while length := cut_punted(work.address, size, len(packets)):
         packets.append(work.read(Workspace.pieces, length))
@@ -109,4 +109,4 @@ def take_punted(work: SharedMemory) -> tuple[int, bool, list[bytes]]:
         packets = [
             packet for packet, dropper in zip(packets, droppers, strict=True) if dropper == NOT_DROPPED
         ]
-    return side, bool(flags & _IS_LEAVING), packets
+    return record, packets

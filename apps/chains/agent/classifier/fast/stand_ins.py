@@ -74,6 +74,7 @@ class Workspace(Record):
     pieces_used = word()
     punted_bytes = word()  # see ``stacking``
     punted_flags = word()
+    punted_record = word()
     punted_droppers = room(SEGMENTS_MAX)
     long_seen = room(SEEN_BYTES)
     head_headroom = room(_HEADROOM)

@@ -1,7 +1,4 @@
-"""The identity proxy: the process of a network function that is not ours.
-
-It moves into a namespace of its own, starts the foreign program there, and runs ``proxy.py``.
-"""
+"""The process of a third-party NF: it starts the program in a new namespace, and passes packets through it."""
 
 import contextlib
 import json
@@ -17,7 +14,9 @@ from typing import Final
 from apps.chains.agent.fast.lanes import Lane
 from apps.chains.agent.fast.releases import Releases
 from apps.chains.agent.fast.slots import NIL, QUESTION, Queue, Slot
-from apps.chains.agent.hosts.base import OUT_OF_MEMORY, Host, HostContext, Instance, say
+from apps.chains.agent.hosts.appliances.relay import PortRelay
+from apps.chains.agent.hosts.appliances.relay_loop import HAND_OVER
+from apps.chains.agent.hosts.base import OUT_OF_MEMORY, Fabric, Host, HostContext, Instance, say
 from apps.chains.agent.hosts.confinement import NFTABLES, program_confinement
 from apps.chains.agent.hosts.confining import confine
 from apps.chains.agent.hosts.programs.collector import CollectorRelay
@@ -26,6 +25,7 @@ from apps.chains.agent.hosts.programs.namespace import Space
 from apps.chains.agent.hosts.programs.proxy import Announcements, Proxy
 from apps.chains.agent.hosts.programs.supervisor import Supervisor
 from apps.chains.agent.hosts.programs.third_party import PROGRAMS, Figures, Program
+from apps.chains.agent.hosts.programs.two_sided import TwoSidedSpace
 from apps.chains.agent.hosts.programs.workspace import Workspace
 from apps.chains.agent.hosts.reassembly.programs import StreamProxy
 from apps.chains.agent.hosts.reassembly.stage import stage_for
@@ -59,6 +59,25 @@ class ProgramHost(Host):
         self._done_at_failure: int | None = None
         self._first_packets = manifest.release_after_packets if manifest else 0
         self._announced = Announcements()
+        self._intercept_port = manifest.intercepted_port(manifest.checked(spec.params)) if manifest else 0
+        self._relay = (
+            PortRelay(self, intercept_port=self._intercept_port)
+            if manifest and manifest.is_two_sided
+            else None
+        )
+
+    def use_fabric(self, fabric: Fabric) -> None:
+        """Tell the relay of a two-sided program, which restarts if the interface is a new one."""
+        if self._relay:
+            is_replaced = fabric.ifindex != self._relay.fabric.ifindex
+            self._relay.follow(fabric)
+            if is_replaced and self.pid:
+                self.reap()
+                self.open()
+
+    def status(self) -> dict[str, object]:
+        """Return the counters of a two-sided program's ports."""
+        return {**self._relay.counters()} if self._relay else {}
 
     @property
     def is_ready(self) -> bool:
@@ -71,6 +90,8 @@ class ProgramHost(Host):
         if self._workspace:
             self._workspace.want(self._spec)
         super().hold(instances, lanes)
+        if self._relay:
+            self._relay.follow()
 
     def open(self) -> None:
         """Start a process, and restore the working directory if the system has removed it."""
@@ -137,6 +158,12 @@ class ProgramHost(Host):
         # Neighbours in a chain get different CPUs, or their parallel branches would wait for each other.
         position = self._spec.path + self._spec.route + max(self._spec.indexes.values(), default=0)
         relay = self._collector_relay()
+        if self._relay and self._workspace:
+            self._relay.open_fabric()
+            two_sided = TwoSidedSpace(self._intercept_port)
+            self._start_supervised(end, two_sided, self._workspace, relay)
+            self._relay.serve(HAND_OVER, two_sided.rings)
+            return
         space = Space(is_inline=self._is_inline, cpu_number=position)
         if self._workspace:
             self._start_supervised(end, space, self._workspace, relay)
@@ -177,11 +204,15 @@ class ProgramHost(Host):
         return Releases(0, self._first_packets) if releases_flows(self._spec.params) else None
 
     def _start_supervised(
-        self, end: socket.socket, space: Space, workspace: Workspace, relay: CollectorRelay | None
+        self,
+        end: socket.socket,
+        space: Space | TwoSidedSpace,
+        workspace: Workspace,
+        relay: CollectorRelay | None,
     ) -> None:
         os.setpgid(0, 0)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # the new group may still log to a terminal
-        if not self._is_inline:
+        if isinstance(space, Space) and not self._is_inline:
             space.markers_probe()
         if relay:
             relay.listen()

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from apps.chains.agent.hosts.programs.event_log import EventLog
 from apps.chains.agent.hosts.programs.launch import launch, write_files
+from apps.chains.agent.hosts.programs.two_sided import is_listening
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Manifest
 from apps.chains.engine.programs.output import Deduplicator, OutputParser
@@ -43,7 +44,7 @@ class ProgramProcess:
         on_release: Callable[[bytes], None] = lambda key: None,
     ) -> None:
         self._manifest, self._directory, self._on_alert = manifest, directory, on_alert
-        self._on_release = on_release
+        self._on_release, self._intercept_port = on_release, manifest.intercepted_port(params)
         self._parser = OutputParser(manifest.output, params)
         self._recent = Deduplicator(manifest.deduplicate_s)
         self._log: deque[str] = deque(maxlen=_LINES_KEPT)
@@ -71,8 +72,12 @@ class ProgramProcess:
         return self._manifest.error_message(self._first_errors)
 
     def is_ready(self) -> bool:
-        """Whether it has printed its ``ready`` line or, without one, captures packets."""
-        return self._awaited is None if self._manifest.ready else is_listened_to("in")
+        """Whether it has printed its ``ready`` line or, without one, captures packets or listens."""
+        if self._manifest.ready:
+            return self._awaited is None
+        if self._intercept_port:
+            return is_listening(self._intercept_port)
+        return is_listened_to("lan" if self._manifest.is_two_sided else "in")
 
     def require_alive(self) -> None:
         """Raise ``ChildProcessError``, with the program's last error, if it has exited."""

@@ -17,6 +17,7 @@ from apps.chains.agent.hosts.programs.installed import programs_folder
 from apps.chains.agent.hosts.programs.launch import validate
 from apps.chains.agent.hosts.programs.namespace import Space
 from apps.chains.agent.hosts.programs.process import ProgramProcess
+from apps.chains.agent.hosts.programs.two_sided import TwoSidedSpace
 from apps.chains.agent.hosts.programs.workspace import Configuration, Workspace
 from apps.chains.engine.nfs.alerts import Alert
 from nfvportal.lib.errors import InvalidInputError
@@ -38,7 +39,7 @@ class Supervisor(threading.Thread):
     def __init__(
         self,
         workspace: Workspace,
-        space: Space,
+        space: Space | TwoSidedSpace,
         on_alert: Callable[[Alert, bool], None],
         report: Callable[[dict[str, Any]], None],
         on_release: Callable[[bytes], None],
@@ -81,11 +82,11 @@ class Supervisor(threading.Thread):
                 self._on_release,
             )
             process.wait_until(process.is_ready, "start")
-        if self._manifest.is_inline:
+        if isinstance(self._space, Space) and self._manifest.is_inline:
             process.wait_until(
                 self._space.markers_probe, "forward a frame of EtherType 0x88b5 from in to out"
             )
-        self._figures["drops_known_by"] = self._space.drops_known_by
+        self._figures["drops_known_by"] = self._space.drops_known_by if isinstance(self._space, Space) else ""
         self._adopt(process, configuration)
         self.ready.set()
         return process
@@ -132,7 +133,7 @@ class Supervisor(threading.Thread):
                 self._report(reported := figures)
             if self._manifest.reload:
                 self._reload_if_changed(process)
-            if not self._manifest.is_inline:
+            if isinstance(self._space, Space) and not self._manifest.is_inline:
                 self._space.put_heartbeat()
             time.sleep(TICK_S)
 

@@ -1,0 +1,1 @@
+"""Appliances, and the relay to the ports of any two-sided NF."""

@@ -1,0 +1,283 @@
+"""Unmodified bridges, routers, taps and proxies in a chain, with a real agent and real clients."""
+
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from apps.chains.engine.appliances import ROUTER as ROUTING
+from apps.chains.engine.appliances import TAP
+from apps.chains.engine.chain import NfInstance
+from apps.chains.engine.fields import FIVE_TUPLE
+from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
+from apps.chains.engine.packets.resolution import request_frame
+from apps.chains.engine.profiles import ActionProfile
+from apps.chains.engine.programs.library import read_manifest, shipped_manifests
+from nfvportal.lab.bring_up import require_tools
+from nfvportal.linux.descriptors import readable
+from nfvportal.linux.syscalls import inside_network
+from nfvportal.plane.packet_socket import PacketSocket, received_by
+from tests.chains.agent.appliances.bed import (
+    FILE,
+    FILE_DIGEST,
+    Machine,
+    appliance,
+    between,
+    curl,
+    serve,
+    wait_for_health,
+)
+from tests.chains.agent.attachment.box import (
+    CLIENT,
+    CLIENT_6,
+    DENIED_PORT,
+    OPEN_PORT,
+    ROUTER,
+    SERVER,
+    SERVER_6,
+    UPLINK,
+    _socket,
+    running_box,
+)
+from tests.chains.agent.attachment.test_inline import NAT, PUBLIC
+from tests.chains.agent.foreign_bed import skip_without_rewriting, with_tool
+from tests.nfvportal.agent.in_namespace import ip
+from tests.support.rack import SERVERS, loops_ensure
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.lab
+PASSES, TIMES_OUT, IS_REFUSED = (0, FILE_DIGEST, ""), (28, "", ""), (7, "", "")
+WEB = f"http://{SERVER}"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _prerequisites():
+    if reason := require_tools():
+        pytest.skip(reason)
+    loops_ensure()
+
+
+def outcome(box, requests):
+    """Return what curl gets: a download, an upload, the denied port, and the way in; and whom the server saw."""
+    box.wait_passes()
+    with ThreadPoolExecutor() as pool:
+        denied = pool.submit(curl, box.client, f"{WEB}:{DENIED_PORT}/", timeout_s=1)
+        inbound = pool.submit(curl, box.server, f"http://{CLIENT}/", timeout_s=1)
+        passed = curl(box.client, WEB), curl(box.client, WEB, "--data-binary", "@-", body=FILE)
+    return *passed, denied.result(), inbound.result(), requests[-1][0]
+
+
+def counts(box, column):
+    return box.samples().get(column, [0, 0])
+
+
+def arp_copies(box):
+    """Return how often one ARP request from the client arrives at the server."""
+    with inside_network(box.server):
+        receiver = PacketSocket("eth0", 0x0806)
+    with inside_network(box.client):
+        sender = PacketSocket("eth0", 0)
+    sender.send(frame := request_frame(bytes((10, 1, 0, 77)), sender.mac, bytes((10, 1, 0, 78))))
+    arrived = []
+    while readable([receiver], 0.3 if frame in arrived else 30):
+        arrived += receiver.frames()
+    return arrived.count(frame)
+
+
+@with_tool("nft")
+def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        requests, machine = serve(box.server, 80, 81, DENIED_PORT), Machine("one")
+        serve(box.client, 80)
+        with machine.cabled_directly():
+            cabled = outcome(box, requests)
+        assert cabled == (PASSES, PASSES, TIMES_OUT, TIMES_OUT, CLIENT)
+        instances = {"box": [machine.spec]}
+        box.deploy(between(appliance()), appliances=instances)
+        assert outcome(box, requests) == cabled
+        assert curl(box.client, f"http://[{SERVER_6}]/") == PASSES
+        assert arp_copies(box) == 1
+        with _socket(box.client, SERVER) as sender, _socket(box.server, SERVER) as receiver:
+            receiver.bind(("", 4000))
+            sender.sendto(FILE[:5000], (SERVER, 4000))  # in fragments
+            sender.setsockopt(socket.SOL_UDP, 103, 1000)  # UDP_SEGMENT
+            sender.sendto(FILE[:2000], (SERVER, 4000))
+            assert [receiver.recv(9000) for _ in range(3)] == [FILE[:5000], FILE[:1000], FILE[1000:2000]]
+        wait_until(lambda: min(counts(box, "out")) > 2000, "both directions are counted")
+        assert counts(box, "dropped") == counts(box, "timed_out") == counts(box, "offloaded") == [0, 0]
+
+        rejecting = "last", "firewall", {"default": "allow", "rules": [{"action": "reject", "dst_port": 81}]}
+        with ThreadPoolExecutor() as pool:
+            download = pool.submit(curl, box.client, WEB, "--limit-rate", "1500k")
+            box.deploy(between(appliance(on_failure="bypass"), last=rejecting), appliances=instances)
+        assert download.result() == PASSES
+        assert curl(box.client, f"{WEB}:81/") == IS_REFUSED, "the reset has passed the appliance backwards"
+        assert box.arrivals(SERVER) == [CLIENT]
+
+        for order in ({"first": NAT}, {"last": NAT}):
+            box.deploy(between(appliance(), **order), appliances=instances)
+            assert curl(box.client, WEB) == PASSES
+            assert requests[-1][0] == PUBLIC
+
+
+@with_tool("nft")
+def test_another_instance_takes_over_and_then_the_failure_policy(tmp_path, capfd):
+    with running_box(tmp_path, is_router=False) as box:
+        one, two = Machine("one"), Machine("two")
+        probe = {
+            "probe": "tcp",
+            "probe_source": "10.1.0.250",
+            "probe_destination": "192.0.2.250",
+            "probe_port": 443,
+        }
+        instances = {"box": [one.spec | probe, two.spec]}
+        box.deploy(between(appliance()), appliances=instances)
+        wait_for_health(tmp_path, active="one", instances={"one": "", "two": ""})
+        box.wait_passes()
+        one.hang()
+        wait_for_health(
+            tmp_path,
+            active="two",
+            instances={"one": "the tcp probe does not pass from one-lan to one-wan", "two": ""},
+        )
+        box.wait_passes()
+        assert not box.arrivals(SERVER, DENIED_PORT)
+        one.resume()
+        wait_for_health(tmp_path, active="two", instances={"one": "", "two": ""})
+
+        one.hang()
+        two.unplug()
+        wait_for_health(tmp_path, active="", is_bypassed=False)
+        assert not box.arrivals(SERVER)
+        two.plug()  # as when a virtual machine starts again
+        box.wait_passes()
+
+        box.deploy(between(appliance(on_failure="bypass")), appliances=instances)
+        assert not box.arrivals(SERVER, DENIED_PORT)
+        two.hang()
+        wait_for_health(tmp_path, active="", is_bypassed=True)
+        box.wait_passes(port=DENIED_PORT)
+        assert arp_copies(box) == 1
+
+        one.resume()
+        box.stop()
+        box.start()
+        wait_for_health(tmp_path, active="one")
+        box.wait_passes()
+        assert not box.arrivals(SERVER, DENIED_PORT)
+
+        ip("address add 10.9.9.9/24 dev one-lan")
+        spec = box.stored_spec("chains.server")
+        next(nf for nf in spec["nfs"] if nf["appliances"])["appliances"] = [one.spec]
+        box.want(spec, "chains.server")
+        cause = "did not start: one: one-lan has the server's address 10.9.9.9"
+        wait_until(lambda: cause in capfd.readouterr().err, "it is rejected")
+
+
+@with_tool("nft")
+def test_a_router_with_nat_works_as_if_cabled(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        requests, one, two = (
+            serve(box.server, 80, DENIED_PORT),
+            Machine("one", "router"),
+            Machine("two", "router"),
+        )
+        serve(box.client, 80)
+        for host, gateway in ((box.client, ROUTER), (box.server, UPLINK)):
+            with inside_network(host):
+                ip(f"route replace default via {gateway}")
+        with one.cabled_directly():
+            cabled = outcome(box, requests)
+        assert cabled == (PASSES, PASSES, TIMES_OUT, TIMES_OUT, UPLINK)
+        for host in (box.client, box.server, one.space):
+            with inside_network(host):
+                ip("neighbour flush all")
+        probe = {
+            "probe": "ping",
+            "probe_source": "10.1.0.250",
+            "probe_destination": "192.0.2.250",
+            "probe_gateway": ROUTER,
+        }
+        box.deploy(between(appliance(ROUTING)), appliances={"box": [one.spec | probe, two.spec | probe]})
+        assert outcome(box, requests) == cabled
+        wait_for_health(tmp_path, active="one", instances={"one": "", "two": ""})
+        one.hang()
+        wait_for_health(tmp_path, active="two")
+        assert curl(box.client, WEB) == PASSES
+
+
+@with_tool("nft")
+def test_a_declared_bridge_runs_beside_a_tap_and_its_undeclared_writes_are_detected(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        requests, machine, sensor = (
+            serve(box.server, 80, DENIED_PORT),
+            Machine("one"),
+            Machine("tap", "tap", ""),
+        )
+        serve(box.client, 80)
+        declared = appliance(declared=ActionProfile(reads=FIVE_TUPLE, drops=True))
+        block = Parallel((Nf(1, SERVERS[0]), Nf(2, SERVERS[0])), (Copy.SHARED, Copy.SHARED), SERVERS[0])
+        box.deploy(
+            between(appliance(TAP, name="sensor"), declared),
+            root=Series((Nf(0, SERVERS[0]), block, Nf(3, SERVERS[0]))),
+            appliances={"box": [machine.spec], "sensor": [sensor.spec | {"probe": "carrier"}]},
+        )
+        assert outcome(box, requests) == (PASSES, PASSES, TIMES_OUT, TIMES_OUT, CLIENT)
+        with inside_network(sensor.space):
+            assert min(received_by(side)[0] for side in ("lan", "wan")) > len(FILE)
+            ip("link set lan down")
+        wait_for_health(tmp_path, "sensor", instances={"tap": "tap-lan has no carrier"})
+        assert curl(box.client, WEB) == PASSES
+        assert not box.events("chains.undeclared_write")
+        skip_without_rewriting()
+        machine.load(f"insert rule inet wall forward udp dport {OPEN_PORT} ip dscp set 10")
+        assert not box.arrivals(SERVER)
+        (write,) = wait_until(lambda: box.events("chains.undeclared_write"), "the write is reported")
+        assert (write["nf"], write["field"]) == ("tested/box", "ip_tos")
+
+
+def program(manifest, **params):
+    made = manifest.nf_type
+    return NfInstance("program", made.slug, made.profile, made.service, params, attachment=made.attachment)
+
+
+@pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
+@with_tool("nginx")
+def test_the_caching_proxy_serves_the_second_request_itself(tmp_path, is_router):
+    with running_box(tmp_path, is_router=is_router) as box:
+        requests = serve(box.server, 80, 81)
+        serve(box.client, 80)
+        box.deploy(between(program(shipped_manifests()["nginx_cache"])))
+        box.wait_passes()
+        for server, client in ((WEB, CLIENT), (f"http://[{SERVER_6}]", CLIENT_6)):
+            results = [
+                curl(box.client, f"{server}/{path}") for path in ("a%2Fb?c", "a%2Fb?c", "private", "private")
+            ]
+            assert results == [(0, FILE_DIGEST, status) for status in ("MISS", "HIT", "MISS", "MISS")]
+            assert requests[-3:] == [(client, "/a%2Fb?c"), (client, "/private"), (client, "/private")]
+        assert curl(box.client, f"{WEB}/a%2Fb?c", "-H", "Cache-Control: no-cache")[2] == "BYPASS"
+        assert curl(box.client, WEB, "--data-binary", "@-", body=FILE) == PASSES
+        assert curl(box.client, f"{WEB}:81/") == curl(box.server, f"http://{CLIENT}/") == PASSES
+        wait_until(
+            lambda: any(
+                (row or {}).get("cache_hits") == 2 for row in box.samples("chains.server")["nf_counters"]
+            ),
+            "the hits are counted",
+        )
+
+
+@with_tool("nft")
+def test_a_two_sided_program_gets_each_direction_at_its_own_side(tmp_path, monkeypatch):
+    script = "ip link add br0 up type bridge; ip link set lan master br0; ip link set wan master br0"
+    rule = "table bridge t { chain c { type filter hook forward priority 0; iif wan udp dport 8080 drop; }; }"
+    text = f"""{{type: wall, title: Wall, attachment: Two-sided, ready: ^up,
+      command: [sh, -c, "{script}; nft '{rule}'; echo up; exec sleep 900"]}}"""
+    (tmp_path / "programs").mkdir()
+    (tmp_path / "programs/wall.yaml").write_text(text)
+    monkeypatch.setenv("NFV_PROGRAMS_FOLDER", str(tmp_path / "programs"))
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(between(program(read_manifest(text, "wall.yaml"))))
+        box.wait_passes()
+        box.transfer()
+        assert box.arrivals(CLIENT, OPEN_PORT + 1, is_inbound=True) == [SERVER]
+        assert not box.arrivals(CLIENT, is_inbound=True)
