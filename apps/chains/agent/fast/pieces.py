@@ -9,11 +9,10 @@ Inside a device the trailer is not part of the frame, but the bits of its *flags
 from typing import Final
 
 from apps.chains.engine.plane.shim import FLAGS_AT, PIECE_SEGMENTS_MAX, TRAILER_BYTES, ShimFlag
-from nfvportal.plane.headers import IP_BYTES, L3, PROTO, TCP, VERSION, header_bytes
+from nfvportal.plane.headers import IP_BYTES, L3, header_bytes
 from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.long_frames import HEADERS_MAX, OFFLOAD_BYTES, cut_long, has_bare_ip, write_checksum
-from nfvportal.plane.memory import load8, load64, net32, store16, store64
-from nfvportal.plane.offloads import TCP_4, TCP_6
+from nfvportal.plane.long_frames import cut_long, write_checksum
+from nfvportal.plane.memory import load8, load64, net32
 
 PIECE: Final = int(ShimFlag.PIECE)
 MSS_SHIFT, DROPPED_SHIFT, DROPPER_SHIFT = 16, 32, 40
@@ -71,17 +70,3 @@ def cut_segment(frame: int, size: int, seen: int, flags: int, number: int, to: i
     cut_long(frame, size, seen, mss, number * mss, length - headers, to)
     write_checksum(to, length, seen)
     return length
-
-
-@inlined
-def mark_long(frame: int, size: int, seen: int, mss: int) -> bool:
-    """Make a plain packet a long frame, by the header before it; return false unless it is TCP with some payload."""
-    if not mss or load64(seen + PROTO) != TCP or not has_bare_ip(seen):
-        return False
-    if load64(seen + L3) + load64(seen + IP_BYTES) != size or header_bytes(frame, seen) >= min(
-        size, HEADERS_MAX
-    ):
-        return False
-    store64(frame - OFFLOAD_BYTES, (TCP_4 if load64(seen + VERSION) == 4 else TCP_6) << 8 | mss << 32)
-    store16(frame - 2, 0)
-    return True

@@ -177,6 +177,8 @@ def test_another_instance_takes_over_and_then_the_failure_policy(tmp_path, capfd
 @with_tool("nft")
 def test_a_router_with_nat_works_as_if_cabled(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
+        for fabric in ("fabric0", "fabric1"):
+            ip(f"link set {fabric} mtu 1600")  # every piece has a single segment
         requests, one, two = (
             serve(box.server, 80, DENIED_PORT),
             Machine("one", "router"),

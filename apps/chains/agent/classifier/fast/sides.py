@@ -38,8 +38,9 @@ from apps.chains.agent.classifier.fast.stand_ins import (
     take_back,
 )
 from apps.chains.agent.fast.arrivals import NOT_MINE, record_of
+from apps.chains.agent.fast.coalescing import Joined, finish_joined, join_piece
 from apps.chains.agent.fast.exits import NIL, REJECT, REPLY, STAND_IN, Out, flush, id_of, open_outbox
-from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE, flags_of, mark_long
+from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE, flags_of
 from apps.chains.agent.fast.senders import Sender, queue_frame, send_queued
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PATH_AT, TRAILER_BYTES
 from nfvportal.plane.frame_ring import DONE, frame_at, frame_size, give_back, leave_off, receive
@@ -206,22 +207,30 @@ def _come_out(outbox: int, work: int, record: int, shim: int, size: int, side: i
             queue_frame(side + Side.sender, frame, size)
 
 
+@inlined
+def _side_behind(record: int, sides: int) -> int:
+    return sides if load64(record + RouteRecord.is_return) else sides + Side.BYTES
+
+
+@inlined
+def _is_emitted(record: int, shim: int) -> bool:
+    """Whether a frame came out of an appliance: it names no operator."""
+    return record > 0 and not load8(shim + PATH_AT + 3)
+
+
 @compiled
-def take_emitted(outbox: int, work: int, record: int, shim: int, size: int, side: int, now_us: int) -> int:
-    """Send on a packet that came out of an appliance; return 0 if it is not plain, and so left to Python."""
-    flags, frame, seen = flags_of(shim, size), shim + HEADER_BYTES, outbox + Out.seen
-    is_long = 1 if flags & PIECE else 0
-    size -= HEADER_BYTES + is_long * TRAILER_BYTES
+def send_emitted(
+    outbox: int, work: int, record: int, frame: int, size: int, is_long: int, sides: int, now_us: int
+) -> int:
+    """Send on a frame that came out of an appliance; return 0 if it is not plain, and so left to Python."""
+    seen, side = outbox + Out.seen, _side_behind(record, sides)
     if not load64(record + RouteRecord.exit):  # the appliance of an epoch that is not active
         return 1
     if not read_plain(frame, size, seen):
-        return is_long
-    packets = 1
-    if is_long:
-        if not mark_long(frame, size, seen, flags >> MSS_SHIFT & 0xFFFF):
-            return 1
-        packets = segments_of(frame, size - header_bytes(frame, seen))
-    add64(record + RouteRecord.came_out, packets)
+        return 0
+    add64(
+        record + RouteRecord.came_out, segments_of(frame, size - header_bytes(frame, seen)) if is_long else 1
+    )
     if hand_on(outbox, work, record, frame, size, is_long, now_us):
         return 1
     if is_long:
@@ -232,33 +241,53 @@ def take_emitted(outbox: int, work: int, record: int, shim: int, size: int, side
 
 
 @compiled
+def send_joined(outbox: int, work: int, sides: int, now_us: int) -> None:
+    """Send on the pieces from an appliance that have gathered."""
+    joined = work + Workspace.joined
+    record, size = load64(joined + Joined.owner), finish_joined(joined)
+    send_emitted(outbox, work, record, joined + Joined.frame, abs(size), 1 if size > 0 else 0, sides, now_us)
+    send_queued(_side_behind(record, sides) + Side.sender)  # the next piece overwrites the frame
+
+
+@compiled
 def release(outbox: int, work: int, ring: int, first: int, count: int, sides: int, now_us: int) -> int:
     """Send on what came out of its path; return the number of a frame that belongs to none, or ``count``.
 
     After punting a frame, it returns the number of the next one.
     """
-    number = first
+    number, joined = first, work + Workspace.joined
     while number < count and not load64(work + Workspace.punted_bytes):
         shim, size = frame_at(ring, number), frame_size(ring, number)
         record = record_of(load64(outbox + Out.table), shim, size, load64(outbox + Out.own_mac))
+        frame, flags = shim + HEADER_BYTES, flags_of(shim, size) if _is_emitted(record, shim) else 0
+        if flags & PIECE and join_piece(
+            joined, record, frame, size - HEADER_BYTES - TRAILER_BYTES, flags >> MSS_SHIFT & 0xFFFF
+        ):
+            number += 1
+            continue
+        if load64(joined + Joined.size):
+            send_joined(outbox, work, sides, now_us)
+            continue
+        if _is_emitted(record, shim):
+            if not flags & PIECE and not send_emitted(
+                outbox, work, record, frame, size - HEADER_BYTES, 0, sides, now_us
+            ):
+                break
+            number += 1
+            continue
         if not record:
             break
         number += 1
-        if record == NOT_MINE:
+        if record == NOT_MINE or not came_back(outbox, record, shim, now_us):
             continue
-        side = sides if load64(record + RouteRecord.is_return) else sides + Side.BYTES
-        if not load8(shim + PATH_AT + 3):  # to no operator
-            if take_emitted(outbox, work, record, shim, size, side, now_us):
-                continue
-            number -= 1
-            break
-        if not came_back(outbox, record, shim, now_us):
-            continue
+        side = _side_behind(record, sides)
         if oldest(record + RouteRecord.held):  # in case what they waited for was lost
             send_held(outbox, work, record, side, load64(record + RouteRecord.last_id) - 1)
         _come_out(outbox, work, record, shim, size, side, now_us)
         if oldest(record + RouteRecord.held) and not load64(work + Workspace.punted_bytes):
             send_held(outbox, work, record, side, load64(record + RouteRecord.last_id))
+    if load64(joined + Joined.size):
+        send_joined(outbox, work, sides, now_us)
     flush(outbox)
     send_queued(sides + Side.BYTES + Side.sender)
     send_queued(sides + Side.sender)

@@ -29,6 +29,7 @@ from apps.chains.agent.classifier.fast.routes import (
     note_packet,
     send_packet,
 )
+from apps.chains.agent.fast.coalescing import Joined
 from apps.chains.agent.fast.exits import HEADER_ONLY, NIL, STAND_IN, Out, flush, id_of
 from apps.chains.agent.fast.pieces import DROPPER_SHIFT, MSS_SHIFT, PIECE, dropped_of, flags_of
 from apps.chains.engine.plane.shim import (
@@ -83,6 +84,7 @@ class Workspace(Record):
     long_headroom = room(_HEADROOM)
     long = room(LONG_MAX)
     pieces = room(_PIECES_BYTES)  # that wait to be sent
+    joined = room(Joined.BYTES)  # those from an appliance
 
 
 @inlined

@@ -3,6 +3,7 @@
 import ctypes
 from collections.abc import Sequence
 
+from apps.chains.agent.fast.coalescing import Joined
 from apps.chains.agent.fast.senders import Sender
 from apps.chains.agent.hosts.appliances.intercept import PAIRS_MAX, Intercept
 from apps.chains.agent.hosts.appliances.relay_loop import (
@@ -78,7 +79,10 @@ class PortRelay:
         memory, bell, is_read = self._memory, self._host.bell.fileno(), mode == HAND_OVER
         memory.fill({Relay.queue: self._host.address, Relay.bell: bell, Relay.mode: mode})
         for side in (LAN, WAN):
-            memory.fill({Port.ring: 0, Port.sender + Sender.queued: 0}, port_offset(side))
+            memory.fill(
+                {Port.ring: 0, Port.sender + Sender.queued: 0, Port.joined + Joined.size: 0},
+                port_offset(side),
+            )
         memory.set(Relay.fabric + Sender.queued, 0)
         for side, port in enumerate(ports):
             memory.fill(

@@ -1,19 +1,20 @@
 """The fast path between a queue and the two ports of an NF, and from those ports to the classifier.
 
 Forward packets enter at the LAN port and return traffic at the WAN port. What a port puts out goes on in the direction
-that it faces, see ``plane/segments``. Offloaded TCP frames cross the fabric in pieces, and stay offloaded.
+that it faces, see ``plane/segments``. Offloaded TCP frames cross the fabric in pieces, which are joined again.
 """
 
 from typing import Final
 
+from apps.chains.agent.fast.coalescing import Joined, finish_joined, join_piece
 from apps.chains.agent.fast.exits import PROBE
-from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE, cut_segment, dropped_of, mark_long
+from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE, cut_segment, dropped_of
 from apps.chains.agent.fast.senders import Sender, queue_frame, send_queued
 from apps.chains.agent.fast.slots import NIL, QUESTION, TAKEN, Queue, Slot, answer, fall_asleep, slot_at
 from apps.chains.agent.hosts.appliances.intercept import Intercept, find_pair, restore_header, strip_header
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PATH_AT, PIECE_SEGMENTS_MAX, TRAILER_BYTES
 from nfvportal.plane.frame_ring import DONE, HELD_MAX, frame_at, frame_size, give_back, leave_off, receive
-from nfvportal.plane.headers import L4_SUM, SEEN_BYTES, header_bytes, read_plain
+from nfvportal.plane.headers import SEEN_BYTES, header_bytes, read_plain
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.long_frames import (
     HEADERS_MAX,
@@ -23,7 +24,6 @@ from nfvportal.plane.long_frames import (
     peek_long,
     read_long,
     send_long,
-    write_checksum,
 )
 from nfvportal.plane.memory import (
     add64,
@@ -32,7 +32,6 @@ from nfvportal.plane.memory import (
     load64,
     load_shared,
     store8,
-    store16,
     store64,
     store_net32,
 )
@@ -57,6 +56,7 @@ class Port(Record):
     ring = word()  # 0 if nothing is read
     sender = room(Sender.BYTES)
     shim = room(HEADER_BYTES)  # of what it puts out
+    joined = room(Joined.BYTES)
 
 
 class _Buffer(Record):
@@ -110,19 +110,35 @@ def _buffer(relay: int) -> int:
 
 
 @compiled
+def send_joined(relay: int, port: int) -> None:
+    """Send the pieces that wait at a port, behind its other frames."""
+    joined, sender = port + Port.joined, port + Port.sender
+    if not load64(joined + Joined.size):
+        return
+    frame, size = joined + Joined.frame, finish_joined(joined)
+    if size < 0:
+        queue_frame(sender, frame, -size)
+    send_queued(sender)
+    if size > 0:
+        add64(
+            relay + Relay.refused,
+            1 - send_long(load64(port + Port.socket), frame, size, joined + Joined.seen),
+        )
+
+
+@compiled
 def send_to_port(relay: int, port: int, frame: int, size: int, flags: int) -> None:
-    """Send the packet or piece of a slot, and leave its bytes as they were."""
-    sender, seen = port + Port.sender, relay + Relay.seen
-    if not flags & PIECE:
+    """Send the packet or piece of a slot."""
+    sender, seen, mss = port + Port.sender, relay + Relay.seen, flags >> MSS_SHIFT & 0xFFFF
+    is_whole_piece = flags & PIECE != 0 and not dropped_of(flags)
+    if is_whole_piece and join_piece(port + Port.joined, 0, frame, size, mss):
+        return
+    send_joined(relay, port)
+    if is_whole_piece:
+        add64(relay + Relay.refused, 1 - join_piece(port + Port.joined, 0, frame, size, mss))
+    elif not flags & PIECE:
         queue_frame(sender, frame, size)
-    elif not read_plain(frame, size, seen):
-        add64(relay + Relay.refused, 1)
-    elif not dropped_of(flags) and mark_long(frame, size, seen, flags >> MSS_SHIFT & 0xFFFF):
-        send_queued(sender)
-        checksum = load16(frame + load64(seen + L4_SUM))
-        add64(relay + Relay.refused, 1 - send_long(load64(port + Port.socket), frame, size, seen))
-        store16(frame + load64(seen + L4_SUM), checksum)
-    else:
+    elif read_plain(frame, size, seen):
         for number in range(PIECE_SEGMENTS_MAX):
             segment = _buffer(relay)
             length = cut_segment(frame, size, seen, flags, number, segment)
@@ -164,6 +180,8 @@ def take_slots(relay: int) -> int:
             _take_slot(relay, slot)
         store64(slot + Slot.done_ns, at_ns)
     if end > first:
+        for side in (LAN, WAN):
+            send_joined(relay, relay + port_offset(side))
         flush_relay(relay)
         answer(queue, load64(relay + Relay.bell), end)
     return end - first
@@ -208,9 +226,7 @@ def _emit_long(relay: int, side: int, size: int) -> None:
     for at in range(0, size - headers, step):
         length, piece = min(step, size - headers - at), _buffer(relay)
         cut_long(frame, size, seen, mss, at, length, piece)
-        if length <= mss:
-            write_checksum(piece, headers + length, seen)
-        emit(relay, side, piece, headers + length, mss if length > mss else 0)
+        emit(relay, side, piece, headers + length, mss)
 
 
 @compiled
