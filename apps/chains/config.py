@@ -11,13 +11,12 @@ from apps.chains.api.appliance_views import ApplianceSerializer
 from apps.chains.api.attachment_views import AttachmentPointSerializer
 from apps.chains.api.rule_set_views import RuleSetSerializer, SignatureOverrideSerializer
 from apps.chains.api.serializers import ChainBodySerializer, NfTypeBodySerializer
-from apps.chains.engine.appliances import IMPLEMENTATIONS
 from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import declared_profile, definition_of
 from apps.chains.models import Appliance, AttachmentPoint, Chain, NfType, RuleSet, SignatureOverride
 from apps.chains.seeds import builtin_types
 from apps.chains.selectors.appliances import deployments_using
-from apps.chains.services.appliances import appliance_delete, appliance_save
+from apps.chains.services.appliances import appliance_delete, appliance_save, default_type_fields
 from apps.chains.services.attachments import attachment_delete, attachment_needs, attachment_save
 from apps.chains.services.chains import chain_create, chain_delete, chain_update
 from apps.chains.services.deployment_requests import (
@@ -64,8 +63,8 @@ class NfTypes(Section):
 
     def is_exported(self, row: NfType) -> bool:
         """Leave out the types that are as shipped, or as servers reported them."""
-        if row.implementation in IMPLEMENTATIONS:  # its instances bring it back, if it has any
-            return row.version > 1 or bool(row.updated_by) or row.slug not in self._appliance_types
+        if kind := self._appliance_kinds.get(row.slug):  # its instances create it again
+            return nf_type_edited(row) != default_type_fields(row.slug, kind)
         if is_discovered(row):
             return nf_type_edited(row) != declared_fields(row.slug, row.declaration)
         return not row.is_builtin or nf_type_edited(row) != {
@@ -102,11 +101,11 @@ class NfTypes(Section):
 
     def is_prunable(self, row: NfType) -> bool:
         """Built-in types, and those of appliances or that servers have reported, are never deleted."""
-        return not row.is_builtin and not is_discovered(row) and row.slug not in self._appliance_types
+        return not row.is_builtin and not is_discovered(row) and row.slug not in self._appliance_kinds
 
     @cached_property
-    def _appliance_types(self) -> set[str]:
-        return set(Appliance.objects.values_list("nf_type", flat=True))
+    def _appliance_kinds(self) -> dict[str, str]:
+        return dict(Appliance.objects.values_list("nf_type", "kind"))
 
     def delete(self, row: NfType) -> None:
         """Delete a type that no chain uses."""

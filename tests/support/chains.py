@@ -7,7 +7,7 @@ from typing import Any
 from django.utils import timezone
 
 from apps.chains.formats.definition import definition_parse
-from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan
+from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
 from apps.chains.services.attachments import attachment_save
 from apps.chains.services.chains import chain_create
 from apps.chains.services.deployments import deployment_activate, deployment_begin, deployment_finish
@@ -63,6 +63,15 @@ def box_make(name: str, site: str = "", **point: Any) -> Device:
     fields = {"device": device, "lan_interface": "lan0", "wan_interface": "wan0", **point}
     attachment_save(point=AttachmentPoint(), fields=fields, actor=None)
     return device
+
+
+def servers_report(*types):
+    """Let all chain servers say that they have these implementations."""
+    rows = [
+        {"name": name, "kind": "built-in", "source": "", "error": "", "declaration": ""} for name in types
+    ]
+    for device in Device.objects.filter(roles__contains=["chains.server"]):
+        ServerReport.objects.update_or_create(device=device, defaults={"types": rows})
 
 
 def plan_of(chain: Chain) -> Plan:

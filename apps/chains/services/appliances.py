@@ -138,18 +138,23 @@ def _type_ensure(row: Appliance) -> None:
         raise InvalidInputError("nf_type", f"{row.nf_type} is another NF type already; choose another name")
     if other := Appliance.objects.filter(nf_type=row.nf_type).exclude(pk=row.pk).first():
         raise InvalidInputError("kind", f"must be {other.kind}, as for {other.name} of the same type")
+    fields = default_type_fields(row.nf_type, row.kind) | ({"title": known.title} if known else {})
     NfType.objects.update_or_create(
-        slug=row.nf_type,
-        defaults={
-            "title": known.title if known else row.nf_type,
-            "description": f"An appliance that works as a {row.kind}. See Chains, Appliances.",
-            "profile": profile_to_json(default_profile(implementation)),
-            "service": {"mean_us": 3.0, "scv": 1.0, "is_waiting": False},
-            "provenance": "Assumed. Declare the profile of a bridge to let it run in parallel",
-            "implementation": implementation,
-            "declaration": appliance_declaration(),
-        },
+        slug=row.nf_type, defaults={**fields, "declaration": appliance_declaration()}
     )
+
+
+def default_type_fields(slug: str, kind: str) -> dict[str, Any]:
+    """Return the editable fields with which the first instance creates its NF type."""
+    return {
+        "slug": slug,
+        "title": slug,
+        "description": f"An appliance that works as a {kind}. See Chains, Appliances.",
+        "profile": profile_to_json(default_profile(APPLIANCES[kind])),
+        "service": {"mean_us": 3.0, "scv": 1.0, "is_waiting": False},
+        "provenance": "Assumed. Declare the profile of a bridge to let it run in parallel",
+        "implementation": APPLIANCES[kind],
+    }
 
 
 def _type_release(slug: str) -> None:

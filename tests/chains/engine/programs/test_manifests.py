@@ -43,6 +43,9 @@ def manifest(**fields: object) -> Manifest:
         ({"reload": {"signal": "SIGHUP", "parameters": ["text"]}}, "part of the command"),
         ({"output": [{"regex": "a", "add": {"pid": 1}}]}, "reserved counter name pid"),
         ({"output": [{"regex": "a", "alert": {"signature": "a"}}]}, "alert.proto.*required"),
+        ({"intercept_port": 80}, "intercept_port.*needs the attachment two_sided"),
+        ({"attachment": "two_sided", "intercept_port": 70000}, "intercept_port.*65535"),
+        ({"attachment": "two_sided", "profile": {"drops": True}}, "profile.*must be left out"),
         ({"extends": "snort"}, "extends.*suricata_ids"),
     ],
 )
