@@ -18,6 +18,7 @@ from apps.chains.services.calibration import tried_now
 from apps.chains.services.chains import chain_create
 from apps.chains.services.nf_types import profiles_follow
 from apps.chains.services.plans import plan_make
+from apps.chains.services.split_demo import has_suricata
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.inventory.answers import answers_of
 from nfvportal.inventory.models import Device
@@ -91,9 +92,24 @@ INSPECTION: Functions = (
 HYBRID, SEQUENTIAL = "inspection", "inspection-sequential"
 # TABLE: the chains that the topology ``demo`` deploys: name -> title, clients. Each gets about a sixth of the packets.
 LIVE_CHAINS = {
-    HYBRID: ("Inspection with sleeping NFs, hybrid", "10.1.128.0/18"),
-    SEQUENTIAL: ("Inspection with sleeping NFs, sequential", "10.1.64.0/18"),
+    HYBRID: ("Example with sleeping NFs, hybrid", "10.1.128.0/18"),
+    SEQUENTIAL: ("Example with sleeping NFs, sequential", "10.1.64.0/18"),
 }
+# The main chain, where Suricata is installed. Its first rule set is on trial, and only alerts.
+SURICATAS = "dual-suricata"
+TWO_RULE_SETS: Functions = (
+    ("firewall", "firewall", EDGE),
+    (
+        "trial-rules",
+        "suricata_inline_ids",
+        {"rules": 'alert tcp any any -> any any (msg:"Shadow file"; content:"/etc/shadow"; sid:1000001;)'},
+    ),
+    (
+        "enforced-rules",
+        "suricata_ips",
+        {"rules": 'drop tcp any any -> any any (msg:"Password file"; content:"/etc/passwd"; sid:1000002;)'},
+    ),
+)
 # The rate changes whenever a page opens or closes, and a new plan would make the baseline hybrid.
 LIVE_SETTINGS: dict[str, Any] = {"rate_pps": 175.0, "slo_p99_ms": 50.0, "replan": "off"}
 # Where a trial fails, the catalogue's service times have to do.
@@ -109,7 +125,7 @@ def seed_demo() -> None:
 
 
 def demo_setup() -> bool:
-    """Deploy a hybrid chain and its sequential baseline once the devices are ready; return whether that is done."""
+    """Deploy the demo's chains once the devices are ready; return whether that is done."""
     classifier = devices_with_role(CLASSIFIER_ROLE).filter(name="dc-classifier").first()
     if classifier and seed_once("chains.attachment:dc-classifier"):
         attachment_save(
@@ -117,7 +133,10 @@ def demo_setup() -> bool:
         )
     for name, (title, clients) in LIVE_CHAINS.items():
         _chain_seed(name, title, INSPECTION, {**LIVE_SETTINGS, "match": {"src": clients}})
-    untouched = Chain.objects.filter(name__in=LIVE_CHAINS, version=1, updated_by="")
+    if has_suricata():
+        settings = {**LIVE_SETTINGS, "match": {"src": "10.1.192.0/18"}}
+        _chain_seed(SURICATAS, "Two Suricata rule sets in parallel", TWO_RULE_SETS, settings)
+    untouched = Chain.objects.filter(name__in=[*LIVE_CHAINS, SURICATAS], version=1, updated_by="")
     waiting = [chain for chain in untouched if _needs_deployment(chain)]
     if waiting and _are_devices_ready():
         for chain in waiting:

@@ -6,7 +6,6 @@ The two graphs take turns with the same processes. The planner has the costs of 
 import contextlib
 import json
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -31,13 +30,12 @@ PAPER_SAVING_PERCENT = 37.7
 RULE_COUNT = 10_000
 ROUNDS, QUICK_ROUNDS = 16, 6
 CONNECTIONS = 6
-AUDIT_MANIFEST = Path(__file__).parents[2] / "examples/programs/suricata_audit.yaml"
 # The types of a chain, and how many cores the machine may use.
 CASES = (
-    (("suricata_audit", "suricata_ips"), 2),
-    (("suricata_audit", "suricata_audit", "suricata_ips"), 2),
+    (("suricata_inline_ids", "suricata_ips"), 2),
+    (("suricata_inline_ids", "suricata_inline_ids", "suricata_ips"), 2),
     (("ids", "suricata_ips"), 2),
-    (("suricata_audit", "suricata_ips"), 1),
+    (("suricata_inline_ids", "suricata_ips"), 1),
     (
         ("suricata_ips", "suricata_ips"),
         2,
@@ -70,9 +68,8 @@ def _measure(options: BenchOptions) -> list[Row]:
 
 @contextlib.contextmanager
 def _programs_folder() -> Iterator[None]:
-    """Install the example manifest, and a different rule file for each position in a chain."""
+    """Install a different rule file for each position in a chain."""
     with tempfile.TemporaryDirectory() as folder, patch.dict("os.environ", NFV_PROGRAMS_FOLDER=folder):
-        shutil.copyfile(AUDIT_MANIFEST, Path(folder, AUDIT_MANIFEST.name))
         Path(folder, "suricata").mkdir()
         for index in range(max(len(slugs) for slugs, _ in CASES)):
             Path(folder, f"suricata/{index}.rules").write_text(web_rules(RULE_COUNT, seed=index))

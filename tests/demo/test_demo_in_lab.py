@@ -12,6 +12,8 @@ import pytest
 from markdown_it import MarkdownIt
 from playwright.sync_api import expect
 
+from apps.chains.seeds import HYBRID, SURICATAS
+from apps.chains.services.split_demo import has_suricata
 from nfvportal.manual.pages import DOCS_DIR
 from nfvportal.supervise.check import RoundTrip
 from tests.browser.watch import watched_page
@@ -29,7 +31,8 @@ def test_demo_starts_with_a_hybrid_chain_and_without_an_alarm(portal: WholePorta
         SELECT DISTINCT c.name FROM chains_hoplatest h JOIN chains_chain c ON c.id = h.chain_id
         WHERE counters->>'kind' = 'merge' AND (counters->>'out')::bigint > 0
     """
-    assert wait_until(lambda: portal.ask(merging), "packets pass a merge", every_s=0.5) == [("inspection",)]
+    parallel = {(HYBRID,), (SURICATAS,)} if has_suricata() else {(HYBRID,)}
+    wait_until(lambda: set(portal.ask(merging)) == parallel, "packets pass the merges", every_s=0.5)
     assert alarms_opened(portal.ask) == []
 
 

@@ -12,7 +12,7 @@ LIVE = {
         AND 2 = (SELECT count(*) FROM wan_linkstate WHERE wan_link_id = l.wan_link_id AND state IN ('up', 'pausing'))
     """,
     "chains": f"""
-        SELECT count(DISTINCT chain_id) = 2 FROM chains_latencysample
+        SELECT count(DISTINCT chain_id) >= 2 FROM chains_latencysample
         WHERE at > {RECENTLY} AND latency_us_p50 IS NOT NULL
     """,
     "mptcp": f"""

@@ -16,7 +16,7 @@ _STATE: Final = {
     "rate_limiter": "token buckets",
     "nftables": "rule counters",
     **dict.fromkeys(("ids", "ips", "dpi", "ndpi"), "inspection state of open flows"),
-    **dict.fromkeys(("suricata_ids", "suricata_ips"), "flows and stream reassembly"),
+    **dict.fromkeys(("suricata_ids", "suricata_ips", "suricata_inline_ids"), "flows and stream reassembly"),
 }
 
 

@@ -67,12 +67,19 @@ def _live_chain(job: JobHandle, name: str) -> Chain:
     return chain
 
 
+def has_suricata() -> bool:
+    """Whether the lab's servers have Suricata. They run on this machine."""
+    try:
+        find_program("suricata")
+    except ProgramMissingError:
+        return False
+    return True
+
+
 def demo_definition(name: str) -> dict[str, Any]:
     """Return one of the two chains: with Suricata if it is installed, otherwise with the built-in IPS."""
     nf: dict[str, Any] = {"name": "suricata", "type": "suricata_ips", "params": {"rules": _RULE}}
-    try:
-        find_program("suricata")  # the lab's servers run on this machine
-    except ProgramMissingError:
+    if not has_suricata():
         signature = {"name": "Test marker", "pattern": MARKER, "severity": "high"}
         nf = {"name": "ips", "type": "ips", "params": {"signatures": [signature]}}
     return {

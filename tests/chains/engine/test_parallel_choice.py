@@ -1,7 +1,6 @@
 """The planner runs NFs in parallel only where the benchmark part ``parallel`` measures a gain."""
 
 from dataclasses import asdict, replace
-from pathlib import Path
 
 import pytest
 
@@ -11,8 +10,7 @@ from apps.chains.engine.placement.demand import structure_of
 from apps.chains.engine.planning.blocks import parallel, series, with_copies
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.prediction import predict
-from apps.chains.engine.programs.library import read_manifest
-from apps.chains.formats.definition import KnownType, chain_of, definition_parse
+from apps.chains.formats.definition import chain_of, definition_parse
 from apps.chains.formats.plan_json import (
     chain_from_json,
     chain_to_json,
@@ -23,14 +21,12 @@ from apps.chains.formats.plan_json import (
 from apps.chains.formats.planning import known_types
 from tests.chains.engine.valid_root import is_valid_root
 
-AUDIT = Path(__file__).parents[3] / "examples/programs/suricata_audit.yaml"
 # Before any self-test, and as self-tests find them on a virtual machine.
 CONSTANTS = (CostConstants(), CostConstants(hop_us=40, local_hop_us=130, wake_us=130))
 
 
 def chain_with(slugs: str, **options: object) -> Chain:
-    audit = read_manifest(AUDIT.read_bytes(), AUDIT.name).nf_type
-    types = known_types({audit.slug: KnownType(audit.profile, audit.service, attachment=audit.attachment)})
+    types = known_types({})
     nfs = [{"name": f"nf-{index}", "type": slug, **options} for index, slug in enumerate(slugs.split())]
     return chain_of(definition_parse({"name": "c", "nfs": nfs, "rate_pps": 200}), types)
 
@@ -46,13 +42,17 @@ def plan_on(chain: Chain, *servers: Server, constants: CostConstants = CONSTANTS
 @pytest.mark.parametrize(
     ("slugs", "cores", "expected"),
     [
-        ("suricata_audit suricata_ips", 2, "(suricata_audit ∥ suricata_ips)"),
-        ("suricata_audit suricata_audit suricata_ips", 2, "(suricata_audit ∥ suricata_audit ∥ suricata_ips)"),
+        ("suricata_inline_ids suricata_ips", 2, "(suricata_inline_ids ∥ suricata_ips)"),
+        (
+            "suricata_inline_ids suricata_inline_ids suricata_ips",
+            2,
+            "(suricata_inline_ids ∥ suricata_inline_ids ∥ suricata_ips)",
+        ),
         ("ndpi suricata_ids", 2, "ndpi → suricata_ids"),
         ("ndpi suricata_ips", 2, "ndpi → suricata_ips"),
         ("ids ngrep", 2, "ids → ngrep"),
-        ("ndpi suricata_audit suricata_ips", 2, "ndpi → (suricata_audit ∥ suricata_ips)"),
-        ("suricata_audit suricata_ips", 1, "suricata_audit → suricata_ips"),
+        ("ndpi suricata_inline_ids suricata_ips", 2, "ndpi → (suricata_inline_ids ∥ suricata_ips)"),
+        ("suricata_inline_ids suricata_ips", 1, "suricata_inline_ids → suricata_ips"),
         ("ids dpi proxy waiter waiter", 1, "ids → dpi → proxy → (waiter ∥ waiter)"),
     ],
 )
@@ -76,10 +76,12 @@ def test_two_inline_programs_that_drop_stay_in_sequence_even_with_advisory_state
 
 def test_a_server_with_more_cores_is_preferred_unless_the_chain_is_pinned() -> None:
     servers = Server("small", 1), Server("large", 4)
-    plan = plan_on(chain_with("suricata_audit suricata_ips"), *servers)
+    plan = plan_on(chain_with("suricata_inline_ids suricata_ips"), *servers)
     assert plan.obligations
     assert {leaf.server for leaf in leaves(plan.root)} == {"large"}
-    assert not plan_on(chain_with("suricata_audit suricata_ips", pinned_server="small"), *servers).obligations
+    assert not plan_on(
+        chain_with("suricata_inline_ids suricata_ips", pinned_server="small"), *servers
+    ).obligations
 
 
 @pytest.mark.parametrize(("cores", "turns"), [(0.5, 4), (1, 4), (2, 2), (3, 2), (4, 1), (float("inf"), 1)])

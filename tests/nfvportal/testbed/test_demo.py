@@ -12,8 +12,9 @@ from django.conf import settings
 from django.core.management import call_command
 from django.utils import timezone
 
+from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.models import Chain, Deployment, Plan
-from apps.chains.seeds import APPLY_ATTEMPTS_MAX, HYBRID, SEQUENTIAL
+from apps.chains.seeds import APPLY_ATTEMPTS_MAX, HYBRID, SEQUENTIAL, SURICATAS
 from apps.chains.services.baselines import baseline_pair
 from apps.chains.services.chains import chain_delete
 from apps.chains.services.deployments import deployment_activate, deployment_begin, deployment_finish
@@ -33,6 +34,7 @@ from nfvportal.live import publish
 from nfvportal.plugins.registry import registry
 from nfvportal.testbed.demo import demo_reconcile
 from nfvportal.testbed.models import HeavyTraffic
+from tests.support.chains import servers_report
 from tests.support.people import token_client
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
@@ -42,6 +44,7 @@ API = "/api/v1/lab/traffic/"
 @pytest.fixture(autouse=True)
 def _own_lab(settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     settings.LAB_TOPOLOGY, settings.AGENTS_DIR, settings.LAB_SOCKET = "demo", tmp_path, tmp_path / "lab.sock"
+    monkeypatch.setattr("apps.chains.seeds.has_suricata", lambda: True)
     # Other tests leave subscriptions behind.
     monkeypatch.setattr(publish, "EVENT_CHANNEL", f"{tmp_path.name}:{os.getpid()}:")
 
@@ -71,6 +74,7 @@ def _sending() -> tuple[bool, float]:
 
 
 def _devices_get_ready() -> None:
+    servers_report(*shipped_types())
     marked_reconcile()
     Device.objects.update(status="online")
     DesiredState.objects.update(
@@ -112,7 +116,7 @@ def test_parts_of_the_demo_run_as_before_and_gain_the_rest_later(settings, tmp_p
     Sensor.objects.update(sampling_ratio=0.5)
     settings.LAB_TOPOLOGY = "demo"
     call_command("seed", demo=True, verbosity=0)
-    assert (Cluster.objects.get().name, Chain.objects.count()) == ("quorum", 5)
+    assert (Cluster.objects.get().name, Chain.objects.count()) == ("quorum", 6)
     assert (SitePair.objects.get().probe_interval_ms, Sensor.objects.get().sampling_ratio) == (100, 0.5)
 
 
@@ -146,12 +150,15 @@ def test_chains_are_deployed_once_when_the_devices_are_ready(demo: None) -> None
     _devices_get_ready()
     for _ in range(2):
         demo_reconcile()
-    assert Job.objects.count() == 2
+    assert Job.objects.count() == 3
     for job in Job.objects.all():
         row = deployment_begin(plan_id=job.params["plan"], job_id=job.pk, actor=None)
         deployment_activate(row)
         deployment_finish(row, {})
-    assert Plan.objects.get(chain__name=HYBRID).content["obligations"], "some functions run in parallel"
+    assert {plan.chain.name for plan in Plan.objects.all() if plan.content["obligations"]} == {
+        HYBRID,
+        SURICATAS,
+    }
     assert {baseline_pair(chain) for chain in Chain.objects.all()} == {(HYBRID, SEQUENTIAL), None}
     Job.objects.all().delete()
     Deployment.objects.update(status="removed", is_active=False, is_installed=False)
@@ -161,7 +168,8 @@ def test_chains_are_deployed_once_when_the_devices_are_ready(demo: None) -> None
 
 
 def test_deployment_that_fails_is_tried_a_few_times(demo: None) -> None:
-    chain_delete(name=SEQUENTIAL, actor=None)
+    for name in (SEQUENTIAL, SURICATAS):
+        chain_delete(name=name, actor=None)
     _devices_get_ready()
     for _ in range(APPLY_ATTEMPTS_MAX + 2):
         demo_reconcile()

@@ -15,7 +15,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, declares_release
 
 MANIFEST_BYTES_MAX: Final = 1 << 20
-SHIPPED: Final = ("suricata_ids", "suricata_ips", "ndpi", "ngrep", "nginx_cache")
+SHIPPED: Final = ("suricata_ids", "suricata_ips", "suricata_inline_ids", "ndpi", "ngrep", "nginx_cache")
 # A manifest that extends another adds to these fields, and replaces all others.
 _MERGED: Final = ("files", "links", "profile")
 

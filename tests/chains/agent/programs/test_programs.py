@@ -237,10 +237,9 @@ def test_only_live_parameters_share_a_process_between_epochs() -> None:
 
 
 @with_tool("suricata")
-def test_the_audit_example_reports_drop_rules_and_passes_everything(folder: Path) -> None:
-    shutil.copyfile(EXAMPLE.with_name("suricata_audit.yaml"), folder / "suricata_audit.yaml")
+def test_the_inline_ids_reports_drop_rules_and_passes_everything() -> None:
     bed = Bed(
-        "suricata_audit", {"rules": 'drop ip any any -> any any (msg:"found"; content:"MARKER"; sid:1;)'}
+        "suricata_inline_ids", {"rules": 'drop ip any any -> any any (msg:"found"; content:"MARKER"; sid:1;)'}
     )
     connection, retransmitted = Connection(5000), Connection(5000)
     retransmitted.handshake()

@@ -1,11 +1,9 @@
-# Suricata in the packet path, without dropping: for rules that only alert, or that are on trial before they may drop.
-# Unlike suricata_ids, it does not skip packets under load. Unlike suricata_ips, it can run in parallel with later NFs.
-# To install it, copy this file to /etc/nfvportal/programs on each server.
 extends: suricata_ips
-type: suricata_audit
-title: Suricata audit (inline)
-description: Passes all traffic through Suricata and reports alerts; never drops. Requires Suricata 7 on the server.
-version: "1.0"
+type: suricata_inline_ids
+title: Suricata IDS (inline)
+description: >-
+  Passes all traffic through Suricata and reports alerts; never drops. It skips no packet under load, and can run in
+  parallel with a later Suricata IPS. Requires Suricata 7 on the server.
 needs: {memory_mb: 4096, reads: [/etc/suricata, /var/lib/suricata]}
 profile: {drops: false}
 normalises: false
