@@ -141,6 +141,9 @@ AGENT_ENVIRONMENT: Final = {
         "the script; `sudo` does not pass it on.",
         "`/opt/nfvportal-agent`",
     ),
+    "NFV_CHECK_BOUNDS": Described(
+        "For developers: `1` puts inaccessible pages around the packet plane's shared memory, so that an overrun crashes."
+    ),
     "NFV_PROGRAMS_FOLDER": Described(
         "Where the agent finds [program manifests](../chains/programs.md) and Suricata's rule files. Set it in the "
         "agent's service.",
