@@ -19,8 +19,9 @@ from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import DesiredState, Device, Interface
 from nfvportal.jobs import services as jobs
+from nfvportal.jobs.runner import run_job
 from nfvportal.lib.errors import InvalidInputError
-from tests.support.chains import box_make, deployed, runnable, servers_report
+from tests.support.chains import agent_event, box_make, deployed, runnable, servers_report
 from tests.support.configuration import apply, assert_no_change, exported
 from tests.support.people import session_client, token_client
 
@@ -125,6 +126,18 @@ def test_an_appliance_runs_on_its_server_and_an_edit_waits_for_the_next_plan(adm
         live("other", match={"dst_port": [80], "proto": "tcp"})
     with pytest.raises(InvalidInputError, match="delete that first"):
         nf_type_delete(slug="wall", actor=None)
+
+
+def test_a_trace_says_that_it_ends_at_the_appliance(admin):
+    register(admin)
+    row = live()
+    job = jobs.job_start(kind="chains.trace", params={"chain": "edge"}, user=None)
+    agent_event("chains.trace_hop", path=row.chain.path, packet_id=7, operator=1, fate="passed")
+    agent_event("chains.trace", nonce=str(job.pk), packet_id=7)
+    run_job(str(job.pk))
+    job.refresh_from_db()
+    fates = [(hop["nf"], hop["fate"]) for hop in job.result["hops"]]
+    assert fates == [("firewall", "passed"), ("wall", "cannot be traced further")]
 
 
 def test_the_last_instance_takes_an_unused_type_with_it(admin):

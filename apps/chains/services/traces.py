@@ -72,6 +72,7 @@ def _wait(job: JobHandle, row: Deployment, nonce: str) -> TraceData:
             hops = trace_hops(row, told)
             if _is_complete(row, hops) or time.monotonic() > late_s:
                 packet_id = told.data.get("packet_id")
+                hops += _last_hop(row, hops)
                 return {"nonce": nonce, "packet_id": packet_id, "hops": hops, "at_s": told.at.timestamp()}
         elif time.monotonic() > deadline_s:
             raise InvalidInputError("", f"no packet matched {row.chain.name} within {TRACE_WITHIN_S:.0f} s")
@@ -109,6 +110,18 @@ def _hop(row: Deployment, table: OperatorTable, said: Mapping[str, Any]) -> dict
         "took_us": said.get("took_us"),
         "fate": str(said.get("fate", ""))[:32],
     }
+
+
+def _last_hop(row: Deployment, hops: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return a hop for the two-sided NF at which a trace ends: its output is not matched with its input."""
+    nfs, table = planned_chain(row.plan).nfs, planned_table(row.plan)
+    index = next((at for at, nf in enumerate(nfs) if nf.attachment == TWO_SIDED), None)
+    if index is None or any(hop["fate"] == "dropped" for hop in hops):
+        return []
+    last = next(one for one in table.operators if one.nf_index == index)
+    return [
+        _hop(row, table, {"operator": last.id, "server": last.server, "fate": "cannot be traced further"})
+    ]
 
 
 def _is_complete(row: Deployment, hops: list[dict[str, Any]]) -> bool:

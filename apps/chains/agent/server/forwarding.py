@@ -112,14 +112,17 @@ class ServerForwarding:
 
     def state(self) -> dict[str, Any]:
         """Return the status of each NF."""
-        instances = self._plane.instances.values()
+        nfs: dict[str, dict[str, Any]] = {}
+        for one in self._plane.instances.values():  # the newest of a name is the last
+            status = {"pid": one.host.pid, "queue": one.host.depth, **one.status()}
+            older = nfs.get(one.spec.instance, {})
+            if "appliance" in older and not status.get("is_started", True):  # the older one has the traffic
+                status["appliance"] = older["appliance"]
+            nfs[one.spec.instance] = status
         return {
             "fabric_dropped": self._plane.outbox.get(Out.refused)
             + (self._fabric.dropped if self._fabric else 0),
-            "nfs": {
-                one.spec.instance: {"pid": one.host.pid, "queue": one.host.depth, **one.status()}
-                for one in instances
-            },
+            "nfs": nfs,
         }
 
     def close(self) -> None:

@@ -149,10 +149,11 @@ def test_another_instance_takes_over_and_then_the_failure_policy(tmp_path, capfd
         two.unplug()
         wait_for_health(tmp_path, active="", is_bypassed=False)
         assert not box.arrivals(SERVER)
-        two.plug()  # as when a virtual machine starts again
-        box.wait_passes()
-
         box.deploy(between(appliance(on_failure="bypass")), appliances=instances)
+        box.wait_passes(port=DENIED_PORT)
+        two.plug()  # as when a virtual machine starts again
+        wait_for_health(tmp_path, active="two")
+        box.wait_passes()
         assert not box.arrivals(SERVER, DENIED_PORT)
         two.hang()
         wait_for_health(tmp_path, active="", is_bypassed=True)
@@ -166,9 +167,15 @@ def test_another_instance_takes_over_and_then_the_failure_policy(tmp_path, capfd
         box.wait_passes()
         assert not box.arrivals(SERVER, DENIED_PORT)
 
-        ip("address add 10.9.9.9/24 dev one-lan")
         spec = box.stored_spec("chains.server")
-        next(nf for nf in spec["nfs"] if nf["appliances"])["appliances"] = [one.spec]
+        wall = next(nf for nf in spec["nfs"] if nf["appliances"])
+        missing = {**wall, "indexes": {"99": 1}, "appliances": [one.spec | {"lan_interface": "missing"}]}
+        box.want({**spec, "nfs": [*spec["nfs"], missing]}, "chains.server")
+        wait_until(lambda: "missing does not exist" in capfd.readouterr().err, "the edit is rejected")
+        assert box.events("chains.server.state")[-1]["nfs"]["tested/box"]["appliance"]["active"] == "one"
+
+        ip("address add 10.9.9.9/24 dev one-lan")
+        wall["appliances"] = [one.spec]
         box.want(spec, "chains.server")
         cause = "did not start: one: one-lan has the server's address 10.9.9.9"
         wait_until(lambda: cause in capfd.readouterr().err, "it is rejected")

@@ -120,5 +120,5 @@ def _own_use(name: str, fabric: str) -> str:
             return f"{name} carries the server's interface {row['ifname']}"
         for info in row.get("addr_info", ()) if row.get("ifname") == name else ():
             if info.get("family") == "inet" or info.get("scope") != "link":
-                return f"{name} has the server's address {info.get('local')}"
+                return f"{name} has the server's address {info.get('local')}; use an interface without one"
     return ""

@@ -82,7 +82,7 @@ class ApplianceHost(Host):
         failures = "; ".join(f"{one.spec.name}: {one.problem}" for one in instances if one.problem)
         return {
             **self._relay.counters(),
-            "is_started": active is not None and active.has_passed,
+            "is_started": any(one.has_passed for one in instances),
             "start_error": failures if all(one.unfit for one in instances) else "",
             "program_error": failures,
             "appliance": {
