@@ -43,6 +43,7 @@ def attempts(folder, nft):
         "memory": lambda: fill(mmap.MAP_PRIVATE),
         "shared memory": lambda: fill(mmap.MAP_SHARED),
         "unix": lambda: socket.socket(socket.AF_UNIX).close(),
+        "datagram pair": lambda: [end.close() for end in socket.socketpair(type=socket.SOCK_DGRAM)],
     }
     succeeded = []
     for name, attempt in tried.items():

@@ -31,10 +31,15 @@ _SYSTEM: Final = (
     *(f"/etc/{name}" for name in ("ld.so.cache", "localtime", "magic", "protocols", "services")),
     "/proc", "/sys/class/net", "/sys/devices", "/sys/kernel/mm", "/dev/random", "/dev/urandom", "/dev/zero",
 )  # fmt: skip
-# What a client needs to resolve names and to verify certificates.
-NETWORK_FILES: Final = tuple(
-    f"/etc/{name}"
-    for name in ("gai.conf", "hosts", "nsswitch.conf", "resolv.conf", "ssl/certs", "ssl/openssl.cnf")
+# What a client needs to resolve names and to verify certificates. Landlock loses a file that is replaced, so the
+# folders of the services that replace resolv.conf are listed too.
+NETWORK_FILES: Final = (
+    *(
+        f"/etc/{name}"
+        for name in ("gai.conf", "hosts", "nsswitch.conf", "resolv.conf", "ssl/certs", "ssl/openssl.cnf")
+    ),
+    "/run/systemd/resolve",
+    "/run/resolvconf",
 )
 
 

@@ -27,6 +27,7 @@ SOCKETS: Final[dict[str, list[dict[int, int]]]] = {
 # CPU -> its column in the tables below, and its number in linux/audit.h.
 _CPUS: Final = {"x86_64": (0, 0xC000003E), "aarch64": (1, 0xC00000B7)}
 _SOCKET, _CLONE, _SECCOMP, _CLONE3 = (41, 198), (56, 220), (317, 277), 435
+_SOCKETPAIR: Final = (53, 199)
 _DENIED: Final = {
     "add_key": (248, 217), "bpf": (321, 280), "io_uring_setup": (425, 425), "keyctl": (250, 219),
     "open_by_handle_at": (304, 265), "perf_event_open": (298, 241), "process_vm_readv": (310, 270),
@@ -74,6 +75,9 @@ def _program(
         deny,
         allow,
     )
+    # An end of a datagram pair could send to any Unix socket.
+    yield from ((_IF_EQUAL, 0, 6, _SOCKETPAIR[column]), (_LOAD, 0, 0, _TYPE), (_AND, 0, 0, 0xF))
+    yield from ((_IF_EQUAL, 2, 0, socket.SOCK_STREAM), (_IF_EQUAL, 1, 0, socket.SOCK_SEQPACKET), deny, allow)
     yield from ((_IF_EQUAL, 1, 0, _SOCKET[column]), allow)
     for kind in sockets:
         for index, (at, value) in enumerate(kind.items()):

@@ -22,7 +22,7 @@ from tests.support.slots import SlotBench
 pytestmark = pytest.mark.slow
 
 TYPES = ("legacy", "declared", "leaking")
-ALL = ["read", "write", "nftables", "memory", "shared memory", "unix"]
+ALL = ["read", "write", "nftables", "memory", "shared memory", "unix", "datagram pair"]
 
 
 def not_preventable():
