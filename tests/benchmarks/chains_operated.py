@@ -16,7 +16,7 @@ from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
 from tests.benchmarks.chains_speed import CHAIN_ENDS, FLOOD, FLOWS, capture_of
 from tests.support.chain_operator import API, ChainOperator
-from tests.support.rack import SERVERS, loops_ensure
+from tests.support.rack import SERVERS, loops_ensure, nf_pids
 from tests.support.whole_portal import WholePortal, whole_portal
 
 RATE_PPS, STEP_S = 150_000, 12
@@ -84,8 +84,7 @@ def _change(operator: ChainOperator, method: str, path: str, fields: object) -> 
 def _kill(lab: LabClient) -> None:
     """Kill the processes that the forwarders have started for network functions."""
     for server in SERVERS:
-        found = lab.exec(server, ["pgrep", "-of", f"apps.chains.agent.forwarder server {server}"])
-        assert lab.exec(server, ["pkill", "-KILL", "-P", found["stdout"].strip()])["exit_code"] == 0
+        assert lab.exec(server, ["kill", "-KILL", *nf_pids(lab, server)])["exit_code"] == 0
 
 
 def _row(lab: LabClient, capture: Path, name: str, step: Callable[[], None]) -> Row:

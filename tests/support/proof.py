@@ -26,7 +26,7 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.formats.device_spec import Stepped
 from tests.chains.engine.valid_root import is_valid_root
 from tests.support.foreign import make_twin
-from tests.support.rack import SERVERS, Rack, Run
+from tests.support.rack import SERVERS, Rack, Run, nf_pids
 from tests.support.rack_window import came, came_map
 from tests.support.waiting import wait_until
 
@@ -219,11 +219,8 @@ def _kill_in_turn(rack: Rack, sent: Path, due: int, rounds: int, sending: thread
 
 def kill_workers(rack: Rack, server: str) -> int:
     """Kill every network function's process of a server; return how many."""
-    answer = rack.lab.exec(server, ["pgrep", "-f", f"apps.chains.agent.forwarder server {server}"])
-    # The forwarder came first; what it forked has the same command line.
-    doomed = sorted(int(pid) for pid in answer["stdout"].split())[1:]
-    if doomed:
-        rack.lab.exec(server, ["kill", f"-{signal.SIGKILL.value}", *map(str, doomed)])
+    if doomed := nf_pids(rack.lab, server):
+        rack.lab.exec(server, ["kill", f"-{signal.SIGKILL.value}", *doomed])
     return len(doomed)
 
 

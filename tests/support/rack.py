@@ -282,6 +282,12 @@ class Rack:
                 answer["frames"] = [frame for _, frame in read_pcap(frames_file)]
 
 
+def nf_pids(lab, server):
+    """Return the processes that run the NFs of a server in a lab, as text."""
+    forwarder = lab.exec(server, ["pgrep", "-of", f"apps.chains.agent.forwarder server {server}"])["stdout"]
+    return lab.exec(server, ["pgrep", "-x", "-P", forwarder.strip(), "nf-host"])["stdout"].split()
+
+
 def loops_ensure() -> None:
     """Compile the loops that carry chains, unless they are kept: forwarders wait for them."""
     subprocess.run([sys.executable, "-m", "apps.chains.agent.fast.warming"], check=True)

@@ -16,7 +16,7 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.proof.differential import run_sequential
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from tests.support.rack import SERVERS, Rack, Run, rack
+from tests.support.rack import SERVERS, Rack, Run, nf_pids, rack
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.lab
@@ -135,12 +135,10 @@ def test_a_killed_network_function_changes_no_byte_and_loses_none(lab: Rack) -> 
 
 def kill_workers(lab: Rack, server: str) -> set[tuple[str, int]]:
     """Kill every network function's process of a server; return who they were."""
-    answer = lab.lab.exec(server, ["pgrep", "-f", f"apps.chains.agent.forwarder server {server}"])
-    pids = sorted(int(pid) for pid in answer["stdout"].split())
-    # The forwarder came first; what it forked has the same command line.
-    for pid in pids[1:]:
-        lab.lab.exec(server, ["kill", f"-{signal.SIGKILL.value}", str(pid)])
-    return {(server, pid) for pid in pids[1:]}
+    pids = nf_pids(lab.lab, server)
+    for pid in pids:
+        lab.lab.exec(server, ["kill", f"-{signal.SIGKILL.value}", pid])
+    return {(server, int(pid)) for pid in pids}
 
 
 def test_a_new_epoch_takes_over_under_traffic_without_loss(lab: Rack) -> None:

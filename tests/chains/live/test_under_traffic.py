@@ -16,6 +16,7 @@ import pytest
 
 from nfvportal.lab.client import LabClient
 from tests.support.chain_operator import ChainOperator
+from tests.support.rack import nf_pids
 from tests.support.waiting import wait_until
 from tests.support.whole_portal import WholePortal
 
@@ -185,10 +186,7 @@ def test_a_stopped_function_is_named_until_it_goes_on(operator: ChainOperator, l
     epoch = operator.finish(operator.start(f"plans/{operator.plan('stopped')['id']}/apply/"))["epoch"]
     wait_until(lambda: _measured(operator, epoch, "stopped"), "packets take the chain")
     device = operator.get("deployments/?chain=stopped")["results"][0]["servers"][0]
-    found = lab.exec(device, ["pgrep", "-f", f"apps.chains.agent.forwarder server {device}"])[
-        "stdout"
-    ].split()
-    workers = sorted(found, key=int)[1:]  # the forwarder came first
+    workers = nf_pids(lab, device)
     lab.exec(device, ["kill", "-STOP", *workers])
     try:
         words = wait_until(lambda: _silent(operator), "the alarm opens")

@@ -37,7 +37,9 @@ class LoopProcess:
 
     def __init__(self, plane: ServerPlane, fabric: PacketSocket, *, keeps_awake: bool) -> None:
         kept = [fabric.fileno(), *(host.bell.fileno() for host in plane.hosts.values() if host.pid)]
-        self._pid, self.end = fork_worker(lambda end: _Loop(plane, fabric, end).run(keeps_awake), kept)
+        self._pid, self.end = fork_worker(
+            lambda end: _Loop(plane, fabric, end).run(keeps_awake), kept, "packet-loop"
+        )
         self.has_ended = False
 
     def messages(self) -> Iterator[list[Any]]:

@@ -15,12 +15,12 @@ logger = logging.getLogger(__name__)
 
 
 def fork_worker(
-    run: Callable[[socket.socket], None], kept: Collection[int] = ()
+    run: Callable[[socket.socket], None], kept: Collection[int] = (), name: str = "nf-host"
 ) -> tuple[int, socket.socket]:
     """Start ``run`` in a child of this (single-threaded) process; return its id and our end of the socket.
 
     The child ends when the socket closes or this process dies. Forking takes milliseconds, since all is imported.
-    Of this process's descriptors it has only those in ``kept``.
+    Of this process's descriptors it has only those in ``kept``. Process lists show it as ``name``.
     """
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     parent = os.getpid()
@@ -31,6 +31,7 @@ def fork_worker(
         return pid, ours
     try:
         die_with_parent(signal.SIGKILL, parent)
+        Path("/proc/self/comm").write_text(name)
         wait_precisely()
         use_precedence()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
