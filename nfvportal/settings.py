@@ -71,6 +71,7 @@ PORTAL_URL = setting(
 ).rstrip("/")
 # Internal networks that webhooks may go to, e.g. 10.1.2.0/24,192.0.2.7; the public internet they may always.
 WEBHOOK_NETWORKS = [ip_network(text) for text in setting("WEBHOOK_NETWORKS").split(",") if text]
+DOWNLOAD_PROXY = setting("DOWNLOAD_PROXY")
 LAB_ENABLED = flag("LAB_ENABLED", default=False)
 LAB_TOPOLOGY = setting("LAB_TOPOLOGY", "demo")
 LAB_SOCKET = Path(setting("LAB_SOCKET", str(PATHS.run / "lab.sock")))

@@ -530,6 +530,7 @@ class RuleSet(models.Model):
     )
     candidate_chains = models.JSONField(default=list, blank=True, editable=False)
     fetched_at = models.DateTimeField(null=True, blank=True, editable=False)
+    validators = models.JSONField(default=dict, blank=True, editable=False)  # of the last download
     error = models.TextField(blank=True, default="", editable=False)
 
     class Meta:

@@ -18,7 +18,7 @@ from contextlib import closing, contextmanager
 from datetime import datetime, timedelta
 from functools import cache
 from threading import Timer
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
 from django.conf import settings
@@ -32,13 +32,22 @@ RETRY_FIRST_S: Final = 1.0
 RETRY_CAP_S: Final = 300.0
 # Who sends has marked its row until then: longer than any message takes, so that nobody sends it twice.
 CLAIM: Final = timedelta(seconds=60)
+_INTERNAL_DOMAINS: Final = (".localhost", ".local", ".localdomain", ".internal", ".home.arpa")
 URL_LIMIT: Final = (
     "must be http:// or https:// with a host, no user, and a port from 1 to 65535 if any, in at most 500 characters, "
     "e.g. https://hooks.example:8443/alarms"
 )
 
 
-def webhook_check(url: str) -> None:
+class Proxy(NamedTuple):
+    """An HTTP proxy that the portal's administrator has set, and the headers that it needs."""
+
+    host: str
+    port: int
+    headers: dict[str, str]
+
+
+def webhook_check(url: str, length_max: int = 500) -> None:
     """Refuse what can be no webhook; where a name leads to is looked up when something is sent.
 
     Raises:
@@ -49,7 +58,7 @@ def webhook_check(url: str) -> None:
         is_good = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
     except ValueError:  # a port beyond 65535, half an IPv6 address
         is_good = False
-    if not is_good or parts.username or len(url) > 500 or not url.isprintable() or " " in url:
+    if not is_good or parts.username or len(url) > length_max or not url.isprintable() or " " in url:
         raise InvalidInputError("url", URL_LIMIT)
     try:
         ipaddress.ip_address(parts.hostname or "")
@@ -103,17 +112,22 @@ def retry_at(failure_count: int) -> datetime:
 
 
 @contextmanager
-def checked_connection(parts: SplitResult, deadline_s: float) -> Iterator[http.client.HTTPConnection]:
+def checked_connection(
+    parts: SplitResult, deadline_s: float, proxy: Proxy | None = None
+) -> Iterator[http.client.HTTPConnection]:
     """Connect to an address that was checked; whatever the other end does, the connection is dead at the deadline."""
     host, is_tls = parts.hostname or "", parts.scheme == "https"
     kind = http.client.HTTPSConnection if is_tls else http.client.HTTPConnection
     port = parts.port or kind.default_port
-    plain = _socket(host, port, deadline_s)
+    left_s = max(0.001, deadline_s - time.monotonic())
+    plain = socket.create_connection(proxy[:2], left_s) if proxy else _socket(host, port, deadline_s)
     with closing(kind(host, port)) as connection, closing(plain), closing(plain.dup()) as guarded:
         # A time-out of the socket begins anew with each byte.
         guard = Timer(max(0.0, deadline_s - time.monotonic()), guarded.shutdown, [socket.SHUT_RDWR])
         guard.start()
         try:
+            if proxy and is_tls:
+                _tunnel(plain, f"[{host}]:{port}" if ":" in host else f"{host}:{port}", proxy)
             connection.sock = _tls().wrap_socket(plain, server_hostname=host) if is_tls else plain
             yield connection
         finally:
@@ -121,10 +135,37 @@ def checked_connection(parts: SplitResult, deadline_s: float) -> Iterator[http.c
             guard.join()
 
 
+def _tunnel(link: socket.socket, target: str, proxy: Proxy) -> None:
+    headers = "".join(f"{name}: {value}\r\n" for name, value in {"Host": target, **proxy.headers}.items())
+    link.sendall(f"CONNECT {target} HTTP/1.1\r\n{headers}\r\n".encode("ascii"))
+    with closing(http.client.HTTPResponse(link, method="CONNECT")) as response:
+        response.begin()
+        if response.status != http.client.OK:
+            raise InvalidInputError("url", f"the proxy responded with HTTP status {response.status}")
+
+
+def is_external(host: str, deadline_s: float) -> bool:
+    """Whether a proxy may be asked for a host: it has only public addresses, or a full name that is unknown here."""
+    try:
+        return all(_parsed(address).is_global for address in _addresses(host, 0, deadline_s))
+    except socket.gaierror:
+        name = host.rstrip(".")
+        return "." in name and not name.endswith(_INTERNAL_DOMAINS)
+
+
+def _addresses(host: str, port: int, deadline_s: float) -> list[str]:
+    asked = _resolver().submit(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
+    return [str(row[4][0]) for row in asked.result(max(0.0, deadline_s - time.monotonic()))]
+
+
+def _parsed(address: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+    ip = ipaddress.ip_address(address.partition("%")[0])
+    return getattr(ip, "ipv4_mapped", None) or ip
+
+
 def _socket(host: str, port: int, deadline_s: float) -> socket.socket:
     """Look a name up once and connect to what was checked, not to what the name says a moment later."""
-    asked = _resolver().submit(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
-    found = [str(row[4][0]) for row in asked.result(max(0.0, deadline_s - time.monotonic()))]
+    found = _addresses(host, port, deadline_s)
     allowed = [address for address in found if _is_allowed(address)]
     if not allowed:
         raise InvalidInputError("url", _forbidden(found[0]))
@@ -139,8 +180,7 @@ def _socket(host: str, port: int, deadline_s: float) -> socket.socket:
 
 def _is_allowed(address: str) -> bool:
     """Whether an address is of the public internet, or of a network that the settings name."""
-    ip = ipaddress.ip_address(address.partition("%")[0])
-    ip = getattr(ip, "ipv4_mapped", None) or ip
+    ip = _parsed(address)
     return (ip.is_global and not ip.is_multicast) or any(
         ip in network for network in settings.WEBHOOK_NETWORKS
     )

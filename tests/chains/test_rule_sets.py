@@ -2,6 +2,7 @@
 
 import gzip
 import http.server
+import socket
 import threading
 import time
 from datetime import timedelta
@@ -200,10 +201,19 @@ def test_a_servers_report_opens_and_closes_alarms(sites):
 @pytest.fixture
 def vendor(settings):
     class Handler(http.server.BaseHTTPRequestHandler):
-        content, missing_bytes, location = rules(10), 0, "/open.rules"
+        content, missing_bytes, location = rules(10), 0, f"/open.rules?{'x' * 900}"
+        requests = []
+
+        def do_CONNECT(self):
+            self.requests.append((self.path, self.headers["Proxy-Authorization"]))
+            self.send_error(403)
 
         def do_GET(self):
-            self.send_response(302 if self.path == "/subscription-code" else 200)
+            tag = str(hash(self.content))
+            status = 200 if self.headers["If-None-Match"] != tag or self.missing_bytes else 304
+            self.requests.append((self.path, status))
+            self.send_response(302 if self.path.endswith("/subscription-code") else status)
+            self.send_header("ETag", tag)
             self.send_header("Location", self.location)
             self.send_header("Content-Length", str(len(self.content) + self.missing_bytes))
             self.end_headers()
@@ -218,8 +228,8 @@ def vendor(settings):
         server.shutdown()
 
 
-def next_night():
-    RuleSet.objects.update(fetched_at=timezone.now() - timedelta(hours=24))
+def next_night(hours=24):
+    RuleSet.objects.update(fetched_at=timezone.now() - timedelta(hours=hours))
     for _ in range(2):  # the second time, nothing is due
         rule_set_job.rule_sets_advance()
         for job in Job.objects.filter(finished_at=None):
@@ -228,10 +238,13 @@ def next_night():
     return row.current.rule_count, row.error
 
 
-def test_nightly_fetches_never_replace_good_rules_with_bad_ones(vendor, admin):
+def test_nightly_fetches_never_replace_good_rules_with_bad_ones(vendor, admin, monkeypatch):
+    monkeypatch.setattr(rule_set_job, "LARGE_SET_RULES", 10)
     assert (next_night(), next_night(), Job.objects.count()) == ((10, ""), (10, ""), 2)
+    assert vendor.requests[-1][1] == 304
     for name, value, error in (
         ("content", b"<html>", "has no Suricata rule"),
+        ("content", b"# none today", "has no Suricata rule"),
         ("content", rules(4), "has 4 rules instead of 10"),
         ("missing_bytes", 1, "the response is incomplete"),
         ("location", "http://127.0.0.2/", "127.0.0.2 is an internal address"),
@@ -240,10 +253,35 @@ def test_nightly_fetches_never_replace_good_rules_with_bad_ones(vendor, admin):
         count, message = next_night()
         assert (count, error in message) == (10, True), message
     vendor.content, vendor.missing_bytes, vendor.location = rules(11), 0, "/open.rules"
-    assert next_night() == (11, "")
+    assert next_night(hours=1) == (11, "")
     first = RuleSet.objects.get().versions.last()
     job = admin.post(f"/api/v1/chains/rule-set-versions/{first.pk}/rollout/").json()
     assert admin.post(f"/api/v1/chains/rule-sets/{first.rule_set_id}/fetch/").status_code == 409
     run_job(job["id"])
     assert next_night() == (10, "")
     assert "/subscription-code" not in session_client("viewer").get("/chains/suricata/rule-sets/").text
+
+
+def test_a_small_feed_may_shrink_to_nothing(vendor):
+    assert next_night() == (10, "")
+    for vendor.content, count in ((rules(1), 1), (b"# none today\n", 0)):
+        assert next_night() == (count, "")
+
+
+def test_a_proxy_is_used_for_external_hosts_only(vendor, settings, monkeypatch):
+    def resolve(host, *args, real=socket.getaddrinfo, **options):
+        if not host.startswith("127."):
+            raise socket.gaierror("unknown")
+        return real(host, *args, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    settings.DOWNLOAD_PROXY = RuleSet.objects.get().url.replace("//", "//a:b@")
+    RuleSet.objects.update(url="http://rules.test/subscription-code")
+    assert (next_night(), vendor.requests[0][0]) == ((10, ""), "http://rules.test/subscription-code")
+    for vendor.location, cause in (
+        ("http://127.0.0.2/", "is an internal address"),
+        ("http://intranet/", "unknown"),
+        ("https://rules.test/", "the proxy responded with HTTP status 403"),
+    ):
+        assert cause in next_night()[1]
+    assert vendor.requests[-1] == ("rules.test:443", "Basic YTpi")

@@ -40,6 +40,11 @@ STORED: Final = {
             "Private or loopback networks that webhooks may be sent to, such as `10.1.2.0/24,192.0.2.7`. Public "
             "addresses are always allowed."
         ),
+        "DOWNLOAD_PROXY": Described(
+            "HTTP proxy for rule sets, such as `http://USER:PASSWORD@proxy.example:3128`. Internal hosts and those in "
+            "`no_proxy` are reached directly.",
+            "`https_proxy` or `http_proxy` in the environment",
+        ),
         "LOG_LEVEL": Described("`DEBUG`, `INFO`, `WARNING` or `ERROR`."),
         "DEBUG": Described("Django's debug mode. Error pages then expose code and settings."),
     },

@@ -10,13 +10,24 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from apps.chains.engine.programs.library import shipped_manifests
-from apps.chains.engine.programs.rule_text import RULE_BYTES_MAX, RuleLine, rule_lines
+from apps.chains.engine.programs.rule_text import (
+    FILE_MARK,
+    RULE_BYTES_MAX,
+    RuleLine,
+    flow_bits,
+    rule_lines,
+    sid_of,
+    with_action,
+)
 from nfvportal.inputs.compression import open_expanded
 from nfvportal.inputs.text import check_size, decode
 from nfvportal.lib.errors import InvalidInputError
 
 TEXT_BYTES_MAX: Final = 200_000_000
 _INDENTED: Final = re.compile(r"^[ \t]+(?=(?:alert|drop|pass|reject\w*)[ \t]+\S[^(\n]*\()", re.MULTILINE)
+_COMMENTED_SETTER: Final = re.compile(
+    r"^#[ \t]*(alert[ \t].*flowbits[ \t]*:[ \t]*set\b.*\))[ \t]*$", re.MULTILINE
+)
 
 
 class ReadRules(NamedTuple):
@@ -28,29 +39,56 @@ class ReadRules(NamedTuple):
     first_skipped: str
 
 
-def read_rule_set(data: bytes, source: str) -> ReadRules:
+def read_rule_set(data: bytes, source: str, *, may_be_empty: bool = False) -> ReadRules:
     """Return the rules in a file. Those of a single file keep their line numbers.
+
+    A commented rule that sets a flow bit which others test is kept without its alert, as ``suricata-update`` does.
+
+    Args:
+        may_be_empty: accept a file that has only comments.
 
     Raises:
         InvalidInputError: it is damaged, too large, or has no rule that may be used.
     """
     lines: list[str] = []
     skipped: list[str] = []
+    commented: list[str] = []
     try:
         for name, content in _files(data, source):
-            offset = len(lines)
-            for rule in rule_lines(_INDENTED.sub("", _text(content, name))):
+            if name != source:
+                lines.append(FILE_MARK + _printable(name.rpartition("/")[2]))
+            offset, text = len(lines), _text(content, name)
+            commented += _COMMENTED_SETTER.findall(text)
+            for rule in rule_lines(_INDENTED.sub("", text)):
                 if reason := _restriction(rule):
                     skipped.append(f"{name} line {rule.number}: {reason}")
                 else:
                     lines += [""] * (offset + rule.number - 1 - len(lines)) + [rule.text]
     except (EOFError, tarfile.TarError, zipfile.BadZipFile, zlib.error, RuntimeError) as error:
         raise InvalidInputError(source, f"cannot be unpacked: {error}") from error
-    first = "".join(letter if letter.isprintable() else " " for letter in "".join(skipped[:1])[:400])
-    if not lines:
+    first, rules = _printable("".join(skipped[:1])), [line for line in lines if line and line[0] != "#"]
+    if not rules and (skipped or not data or not may_be_empty):
         raise InvalidInputError(source, "has no Suricata rule that can be used" + (first and f"; {first}"))
-    text = "\n".join([*lines, ""]).encode(errors="surrogateescape")
-    return ReadRules(gzip.compress(text, 6, mtime=0), sum(map(bool, lines)), len(skipped), first)
+    added = _needed_setters(rules, commented)
+    content = "\n".join([*lines, *added, ""]).encode(errors="surrogateescape")
+    return ReadRules(gzip.compress(content, 6, mtime=0), len(rules) + len(added), len(skipped), first)
+
+
+def _printable(text: str) -> str:
+    return "".join(letter if letter.isprintable() else " " for letter in text[:400])
+
+
+def _needed_setters(rules: list[str], commented: list[str]) -> list[str]:
+    """Return the commented rules that set the bits which the rules test, or which those added test in turn."""
+    sids = set(map(sid_of, rules)) if commented else set()
+    left = {sid_of(rule): rule for rule in commented if sid_of(rule) not in sids}
+    left = {sid: rule for sid, rule in left.items() if not _restriction(RuleLine(0, rule))}
+    added: list[str] = []
+    while left and (tested := {bit for rule in rules for bit in flow_bits(rule, "isset", "isnotset")}):
+        found = [left.pop(sid) for sid in list(left) if flow_bits(left[sid], "set") & tested]
+        rules = [silent for rule in found if (silent := with_action(rule, "disabled"))]
+        added += rules
+    return added
 
 
 def _restriction(rule: RuleLine) -> str:

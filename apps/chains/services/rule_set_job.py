@@ -32,6 +32,9 @@ from nfvportal.notices.downloads import download
 
 UPDATE_FAILED: Final = "chains.rule_set_failed"
 RETRY_FETCH_AFTER: Final = timedelta(hours=1)
+_CANNOT_FETCH: Final = "Cannot fetch from"
+# A smaller set may be a list of addresses, which can shrink to nothing from one day to the next.
+LARGE_SET_RULES: Final = 1000
 # The share of dropped packets is compared with that of this time before a stage, if both have so many packets.
 BASELINE, PACKETS_MIN = timedelta(minutes=5), 100
 
@@ -45,7 +48,7 @@ def rule_sets_advance() -> None:
         return
     for row in RuleSet.objects.exclude(url=""):
         every = timedelta(hours=row.fetch_every_h)
-        if row.error and row.current_id is None:
+        if row.error.startswith(_CANNOT_FETCH) or (row.error and row.current_id is None):
             every = RETRY_FETCH_AFTER
         if row.fetched_at is None or timezone.now() >= row.fetched_at + every:
             rollout_start(row=row, version=None, user=None)
@@ -84,19 +87,22 @@ def _note(row: RuleSet, version: RuleSetVersion | None, error: str) -> None:
 
 
 def _fetch(job: JobHandle, row: RuleSet) -> RuleSetVersion | None:
-    """Return the version at the URL; ``None`` if an administrator has replaced it, or cancelled its rollout."""
+    """Return the version at the URL; ``None`` if it is unchanged, or an administrator has replaced it."""
     host, started = host_of(row.url), timezone.now()
     job.progress(0, f"fetching from {host}")
     RuleSet.objects.filter(pk=row.pk).update(fetched_at=started)
-    try:
-        rules = read_rule_set(download(row.url, settings.MAX_RULE_SET_BYTES), "the download")
-    except InvalidInputError as error:
-        raise InvalidInputError(
-            "", f"Cannot fetch from {host}: {str(error).removeprefix('url: ')}"
-        ) from error
-    version = version_store(row, rules, host, job.user)
     current = version_list().filter(pk=row.current_id or 0).first()
-    if current and 2 * version.rule_count < current.rule_count:
+    is_large = current is not None and current.rule_count >= LARGE_SET_RULES
+    known = row.validators if current and job.user is None and job.attempt == 1 and not row.error else {}
+    try:
+        if (fetched := download(row.url, settings.MAX_RULE_SET_BYTES, known)) is None:
+            return None
+        rules = read_rule_set(fetched.body, "the download", may_be_empty=not is_large)
+    except InvalidInputError as error:
+        raise InvalidInputError("", f"{_CANNOT_FETCH} {host}: {str(error).removeprefix('url: ')}") from error
+    version = version_store(row, rules, host, job.user)
+    RuleSet.objects.filter(pk=row.pk, url=row.url).update(validators=fetched.validators)
+    if current and is_large and 2 * version.rule_count < current.rule_count:
         limit = f"The download has {version.rule_count:,} rules instead of {current.rule_count:,}"
         RuleSetVersion.objects.filter(pk=version.pk).update(error=limit)
         raise InvalidInputError("", f"{limit}. If that is intended, roll it out on the page Rule sets")

@@ -55,7 +55,7 @@ def rule_set_save(*, row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> R
     if fields.get("url", row.url) != row.url:
         if fields["url"]:
             webhook_check(fields["url"])
-        fields = {**fields, "fetched_at": None, "error": ""}
+        fields = {**fields, "fetched_at": None, "error": "", "validators": {}}
         alarms_clear_where(about=key_of(row))
     _save(row, fields, RULE_SET_FIELDS, "rule_set", actor)
     return row

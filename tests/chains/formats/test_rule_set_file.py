@@ -51,7 +51,23 @@ def test_a_file_keeps_its_rules_and_their_line_numbers(encoding, newline, pack):
 
 @pytest.mark.parametrize("make", [tar, zipped])
 def test_an_archive_gives_its_rule_files(make):
-    assert lines(make()) == [ONE.encode(), TWO.encode()]
+    assert lines(make()) == [b"# file: a.rules", ONE.encode(), b"# file: b.rules", TWO.encode()]
+
+
+def test_commented_rules_set_the_bits_that_others_test():
+    def rule(sid, bits):
+        return f"alert ip any any -> any any ({bits} sid:{sid};)"
+
+    used = rule(1, "flowbits:isset,a|z;")
+    commented = (
+        "flowbits:set,a; flowbits:isset,b;",
+        "flowbits:set,b;",
+        "flowbits:set,c;",
+        "flowbits:set,a; lua:x;",
+    )
+    text = "\n#".join([used, *(rule(*one) for one in enumerate(commented, 2))])
+    added = [rule(sid, f"noalert; {commented[sid - 2]}") for sid in (2, 3)]
+    assert [line.decode() for line in lines(text.encode())] == [used, *added]
 
 
 def test_other_bytes_indented_and_continued_rules_are_read():

@@ -1,7 +1,7 @@
 """Suricata's rule syntax, as far as it takes to filter rules and to change their actions. Suricata validates them."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 # Suricata reads lines in pieces of this size, and would take the rest of a longer one for another rule.
@@ -10,6 +10,11 @@ _RULE: Final = re.compile(r"(alert|drop|pass|reject\w*|config)[ \t]+\S[^(]*\(")
 _OPTION: Final = re.compile(r"\s*([^\s:;]+)\s*(?::((?:\\.|[^\\;])*))?;")
 _SID: Final = re.compile(r"(?<!\\)[;(]\s*sid\s*:\s*(\d+)\s*[;)]", re.IGNORECASE)
 _STATED_SEVERITY: Final = re.compile(r"(?:^|,)\s*signature_severity\s+(\w+)", re.IGNORECASE)
+_CLASS: Final = re.compile(
+    r"^\s*config\s+classification\s*:\s*([^,\s]+)\s*,.*,\s*(\d{1,3})\s*$", re.MULTILINE
+)
+# In a rule set, this comment and a name precede the rules of each file of its archive.
+FILE_MARK: Final = "# file: "
 _SEVERITIES: Final = {"critical": "high", "major": "high", "minor": "medium", "informational": "low"}
 # Suricata may check a rule that has no other keyword only at the start of a flow.
 _FLOW_KEYWORDS: Final = frozenset({
@@ -79,6 +84,35 @@ def stated_severity(rule: str) -> str:
         return ""
     found = _STATED_SEVERITY.search(",".join(value for keyword, value in options if keyword == "metadata"))
     return _SEVERITIES.get(found[1].lower(), "") if found else ""
+
+
+def class_priorities(config: str) -> dict[str, int]:
+    """Return the priority of each class in a ``classification.config``."""
+    return {name.lower(): int(priority) for name, priority in _CLASS.findall(config)}
+
+
+def severity_of(rule: str, classes: Mapping[str, int]) -> str:
+    """Return the severity that a rule's alerts have.
+
+    >>> severity_of("alert ip any any -> any any (classtype:trojan; sid:1;)", {"trojan": 1})
+    'high'
+    """
+    options = dict(options_of(rule))
+    priority = options.get("priority") or str(classes.get(options.get("classtype", "").lower(), 3))
+    return stated_severity(rule) or {"1": "high", "2": "medium"}.get(priority, "low")
+
+
+def is_silent(rule: str) -> bool:
+    """Whether a rule only prepares others or releases flows, so that its match is no finding."""
+    return _NO_ALERT.search(rule) is not None or has_bypass(rule)
+
+
+def flow_bits(rule: str, *commands: str) -> set[str]:
+    """Return the flow bits on which a rule uses one of some commands."""
+    if "flowbits" not in rule:
+        return set()
+    uses = (value.partition(",") for keyword, value in options_of(rule) if keyword == "flowbits")
+    return {name.strip() for verb, _, names in uses if verb.strip() in commands for name in names.split("|")}
 
 
 def with_action(rule: str, action: str) -> str:

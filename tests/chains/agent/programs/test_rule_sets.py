@@ -110,6 +110,31 @@ def test_signatures_are_disabled_or_switched(folder):
 
 
 @with_tool("suricata")
+def test_alert_rules_drop_by_set_file_or_severity(folder, tmp_path):
+    (folder / "suricata/classification.config").write_text("config classification: bad,Bad, very,1\n")
+    options = {
+        "CLASS": "classtype:bad;",
+        "MINOR": "metadata:signature_severity Minor;",
+        "LOW": "",
+        "QUIET": "noalert;",
+    }
+    rules = [
+        rule(word, sid, more).replace("drop", "alert") for sid, (word, more) in enumerate(options.items(), 1)
+    ]
+    text = f"# file: a.rules\n{''.join(rules[:2])}# file: b.rules\n{''.join(rules[2:])}"
+    bed = Bed("suricata_ips", {"rule_sets": [downloaded(tmp_path, text)]}, home=str(tmp_path))
+    for params, words in (
+        ({"drop_severity": "high"}, ["CLASS"]),
+        ({"drop_severity": "medium", "signature_actions": {"1": "alert"}}, ["MINOR"]),
+        ({"drop_rules": ["b.*"]}, ["LOW"]),
+        ({"drop_rules": ["public"]}, ["CLASS", "MINOR", "LOW"]),
+    ):
+        change(bed, **{"drop_severity": "none", "signature_actions": {}, **params})
+        assert (dropped(bed, *options), bed.nf.figures["rules_dropping"]) == (words, len(words))
+    bed.close()
+
+
+@with_tool("suricata")
 @pytest.mark.parametrize("is_on", [True, False])
 def test_a_new_drop_rule_reaches_open_flows(is_on):
     bed = Bed("suricata_ips", {"applies_to_open_flows": is_on})

@@ -3,6 +3,7 @@
 Files are read in a child process, because the supervisor shares an interpreter with the loop that forwards packets.
 """
 
+import contextlib
 import gzip
 import hashlib
 import json
@@ -13,6 +14,7 @@ import tempfile
 import zlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -26,6 +28,8 @@ from nfvportal.lib.errors import InvalidInputError
 FOLDER_PREFIX: Final = "rules-"
 # The drop rules that every flow of the running program has met at its start.
 _INITIAL: Final = ".initial-rules"
+_OWN, _RULE_SET = "portal.rules", "rule set "
+_SEVERITIES: Final = ("none", "high", "medium", "low")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +51,7 @@ class RuleRequest:
 
 
 def prepare_rules(request: RuleRequest) -> dict[str, Any]:
-    """Return the parameters with which to write the program's files, and under ``skipped`` the rules left out.
+    """Return the parameters with which to write the program's files, and the other fields of a ``Configuration``.
 
     Raises:
         InvalidInputError: a file is missing or holds no rules, or the disk is full.
@@ -89,6 +93,7 @@ class _Rewriter:
 
     Attributes:
         skipped: why each rule was left out.
+        drop_count: the rules that drop.
         unchanged: digests of the drop rules that stay as they are, because all flows have met them.
     """
 
@@ -101,6 +106,11 @@ class _Rewriter:
             sid: "alert" if action == "drop" and not manifest.is_inline else action
             for sid, action in params.get("signature_actions", {}).items()
         }
+        self._drop_patterns = params.get("drop_rules", ()) if manifest.nf_type.profile.drops else ()
+        lowest = params.get("drop_severity", "none") if manifest.nf_type.profile.drops else "none"
+        self._drop_severities = _SEVERITIES[1 : _SEVERITIES.index(lowest) + 1]
+        self._classes = _class_priorities(manifest) if self._drop_severities else {}
+        self.drop_count = 0
         self.skipped: list[str] = []
         self.unchanged: set[str] = set()
 
@@ -109,21 +119,36 @@ class _Rewriter:
         lines, rules = [""] * (text.count("\n") + 1), list(rule_text.rule_lines(text))
         if rules and not any(rule.is_rule for rule in rules):
             raise InvalidInputError("", f"{name} is not a rule file: line {rules[0].number} is no rule")
+        files = _files_by_line(text)
         for number, rule in rules:
             if reason := "" if is_trusted else self._manifest.restriction(rule):
                 self.skipped.append(f"{reason}; {name} at line {number}")
                 continue
-            changed = self._changed(rule)
+            is_chosen = name != _OWN and self._is_chosen(
+                rule, name.removeprefix(_RULE_SET), files[number - 1]
+            )
+            changed = self._changed(rule, "drop" if is_chosen else "")
             if self._releases_flows and self._manifest.is_inline:
                 changed = rule_text.without_bypass_after_drop(changed)
             if len(changed.encode(errors="surrogateescape")) > rule_text.RULE_BYTES_MAX:
                 self.skipped.append(f"it is too long; {name} at line {number}")
             else:
                 lines[number - 1] = changed
+                self.drop_count += changed.startswith(("drop", "reject"))
         return "\n".join(lines) + "\n"
 
-    def _changed(self, rule: str) -> str:
-        if self._actions and (action := self._actions.get(rule_text.sid_of(rule))):
+    def _is_chosen(self, rule: str, *names: str) -> bool:
+        """Whether the operator wants an alert rule to drop, by its severity or the names of its set and file."""
+        if not (self._drop_patterns or self._drop_severities) or not rule.startswith("alert"):
+            return False
+        is_named = any(fnmatch(name, pattern) for name in names if name for pattern in self._drop_patterns)
+        is_severe = (
+            self._drop_severities and rule_text.severity_of(rule, self._classes) in self._drop_severities
+        )
+        return bool(is_named or is_severe) and not rule_text.is_silent(rule)
+
+    def _changed(self, rule: str, chosen: str) -> str:
+        if action := (self._actions and self._actions.get(rule_text.sid_of(rule))) or chosen:
             rule = rule_text.with_action(rule, action)
         if self._releases_flows:
             rule = rule_text.announcing(rule)
@@ -136,6 +161,23 @@ class _Rewriter:
         return rule_text.for_each_packet(rule) if self._is_for_open_flows else rule
 
 
+def _files_by_line(text: str) -> list[str]:
+    """Return for each line of a rule set the file of its archive that it came from; empty if that is not known."""
+    files, name = [], ""
+    for line in text.split("\n"):
+        name = line.removeprefix(rule_text.FILE_MARK) if line.startswith(rule_text.FILE_MARK) else name
+        files.append(name)
+    return files
+
+
+def _class_priorities(manifest: Manifest) -> dict[str, int]:
+    """Read the classification file that Suricata will use."""
+    for name in manifest.links.get("classification.config", ()):
+        with contextlib.suppress(OSError):
+            return rule_text.class_priorities((programs_folder() / name).read_text(errors="replace"))
+    return {}
+
+
 def _prepared(request: RuleRequest) -> dict[str, Any]:
     directory, manifest = request.directory, request.manifest
     try:
@@ -144,18 +186,23 @@ def _prepared(request: RuleRequest) -> dict[str, Any]:
         rewriter = _Rewriter(manifest, request.params, initial)
         params = dict(request.params)
         if "rules" in params:
-            params["rules"] = rewriter.rewrite("portal.rules", params["rules"], is_trusted=True)
+            params["rules"] = rewriter.rewrite(_OWN, params["rules"], is_trusted=True)
             if releases_flows(params):
                 added = rule_text.release_rules(
                     1000 * params.get("stream_depth_kb", 0), is_inline=manifest.is_inline
                 )
-                params["rules"] += rewriter.rewrite("portal.rules", added, is_trusted=True)
+                params["rules"] += rewriter.rewrite(_OWN, added, is_trusted=True)
         if request.rule_sets or params.get("rule_files"):
             params["rule_files"] = _write(directory, rewriter, _sources(request))
         record.write_text("\n".join(rewriter.unchanged))
     except (OSError, EOFError, zlib.error) as error:
         raise InvalidInputError("", f"cannot prepare the rule files: {error}") from error
-    return {"params": params, "skipped": [len(rewriter.skipped), "".join(rewriter.skipped[:1])]}
+    skipped = [len(rewriter.skipped), "".join(rewriter.skipped[:1])]
+    return {
+        "params": params,
+        "skipped": skipped,
+        "drop_count": rewriter.drop_count if manifest.nf_type.profile.drops else 0,
+    }
 
 
 def _sources(request: RuleRequest) -> Iterator[tuple[str, bytes, bool]]:
@@ -167,7 +214,7 @@ def _sources(request: RuleRequest) -> Iterator[tuple[str, bytes, bool]]:
         except OSError as error:
             raise InvalidInputError("", f"cannot read the rule file {path}: {error.strerror}") from error
     for reference, file in request.rule_sets.items():
-        yield f"rule set {reference.partition('@')[0]}", gzip.decompress(file.read_bytes()), False
+        yield f"{_RULE_SET}{reference.partition('@')[0]}", gzip.decompress(file.read_bytes()), False
 
 
 def _write(directory: Path, rewriter: _Rewriter, sources: Iterator[tuple[str, bytes, bool]]) -> list[str]:

@@ -120,6 +120,7 @@ class Supervisor(threading.Thread):
         if self._manifest.has_rules:
             count, reason = configuration.skipped
             self._figures |= {"rules_rejected": count, "rules_error": process.load_error or reason}
+            self._figures["rules_dropping"] = configuration.drop_count
 
     def _reject(self, digest: str, error: InvalidInputError) -> None:
         logger.warning("%s keeps its previous configuration: %s", self._manifest.program, error.limit)

@@ -34,6 +34,7 @@ class Configuration(NamedTuple):
     digest: str
     params: dict[str, Any]
     skipped: list[Any]
+    drop_count: int = 0
 
 
 def rule_set_path(home: str | Path, reference: str) -> Path:

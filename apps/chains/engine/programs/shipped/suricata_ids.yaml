@@ -48,6 +48,20 @@ parameters:
       title: New drop rules stop open flows
       description: IPS only. Otherwise, a new rule that names only addresses, ports or a protocol stops only flows that start later.
       default: false
+    drop_severity:
+      type: string
+      title: Drop from severity
+      description: IPS only. Alert rules in rule sets and rule files drop if they have at least this severity.
+      enum: [none, high, medium, low]
+      default: none
+    drop_rules:
+      type: array
+      title: Drop all rules of
+      description: IPS only. Rule sets, their files or rule files whose alert rules all drop. * matches any text.
+      items: {type: string, minLength: 1, maxLength: 100}
+      maxItems: 100
+      default: []
+      examples: [[feodo, emerging-malware.rules, "botcc*"]]
     signature_actions:
       type: object
       title: Signature actions
@@ -98,7 +112,7 @@ ready: '^Notice: .*Engine started'
 errors: '^Error: (?:error parsing signature ".*" from file (?:.*/)?(.*)|(.*))|^Warning: (No rule files match.*)'
 timeout_s: 600
 reload:
-  parameters: [rules, rule_sets, rule_files, home_net, applies_to_open_flows, signature_actions]
+  parameters: [rules, rule_sets, rule_files, home_net, applies_to_open_flows, drop_severity, drop_rules, signature_actions]
   watch: [suricata/*]
   signal: SIGUSR2
   done: '^Notice: rule reload complete'
