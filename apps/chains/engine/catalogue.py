@@ -145,12 +145,7 @@ _TYPES: Final = (
         "url_filter",
         "URL filter",
         "Blocks listed domains and paths, by HTTP request or TLS server name (SNI).",
-        ActionProfile(
-            reads=_CONNECTION | _PAYLOAD,
-            drops=True,
-            drop_reads=_CONNECTION | _PAYLOAD,
-            state=StateScope.FLOW,
-        ),
+        ActionProfile(reads=_INSPECTED, drops=True, drop_reads=_INSPECTED, state=StateScope.FLOW),
         ServiceTime(30.0, 1.0),
         _OURS,
         "url_filter",

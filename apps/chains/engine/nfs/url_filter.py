@@ -1,113 +1,144 @@
-"""URL filter: drops requests to blocked hosts and paths, by HTTP request or by the server name in a TLS greeting.
+"""URL filter: drops the connections that ask for blocked hosts and paths, by HTTP request or TLS server name.
 
-Parameters: ``blocked``: list of texts: ``example.com`` (with all below it), ``example.com/private`` (paths that begin
-so; HTTP only); ``flows_max`` (16384). The packet with the request and all later ones of the flow in that direction
-are dropped. Requests are recognised in the first packet that carries them; one that is split over packets passes.
-
-Source: RFC 9112 section 3, RFC 8446 section 4.1.2, RFC 6066 section 3.
+It cannot hold packets. A server acts only on a complete request, so the start of one passes, and the packet that names
+a blocked target is dropped with all later ones. Data beyond a gap is dropped until the client has filled the gap.
 """
 
 from collections.abc import Mapping
+from typing import Final, NamedTuple
 
+from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable
 from apps.chains.engine.nfs.settings import Settings
-from apps.chains.engine.packets.packet import WITH_PORTS, Packet
+from apps.chains.engine.nfs.web_requests import Phase, Target, host_name, normal_path, scan
+from apps.chains.engine.packets.packet import Packet
+from apps.chains.engine.packets.protocols import TCP, UDP
 
-BLOCKED_MAX = 65_536
-FLOWS_MAX = 16_384
-_METHODS = (b"GET ", b"POST ", b"HEAD ", b"PUT ", b"DELETE ", b"OPTIONS ", b"PATCH ", b"CONNECT ")
+BLOCKED_MAX: Final = 65_536
+FLOWS_MAX: Final = 16_384
+# Incomplete requests are kept in blocks.
+BLOCK_BYTES, BLOCKS_MAX, KEPT_BYTES_MAX = 2048, 2048, 16_384
+# A client that repeats the data behind a gap so often has sent the gap another way, e.g. while the chain failed open.
+_REPEATS_MAX: Final = 3
+# Data further away belongs to another connection.
+_WINDOW_MAX: Final = 1 << 26
+_SYN: Final = 0x02
+_QUIC_INITIAL_BYTES: Final = 1200
+# Versions 1 and 2 (RFC 9000, RFC 9369), and the start of the drafts'.
+_QUIC_VERSIONS: Final = (b"\0\0\0\1", bytes.fromhex("6b3343cf"), b"\xff\0\0")
 
 
-def http_target(payload: bytes) -> tuple[str, str] | None:
-    """Return host and path of an HTTP request at the start of a payload, ``None`` when there is none.
+class _Stream(NamedTuple):
+    """What a client has sent. Positions are sequence numbers that do not wrap.
 
-    >>> http_target(b"GET /a?b HTTP/1.1\\r\\nHost: Example.com:80\\r\\n\\r\\n")
-    ('example.com', '/a?b')
+    Args:
+        end: of the last segment.
+        wanted: the next byte to read; bodies are skipped.
+        gap_end, repeats: where the first segment beyond ``wanted`` began, and how often it came again.
     """
-    if not payload.startswith(_METHODS):
-        return None
-    head = payload.partition(b"\r\n\r\n")[0].split(b"\r\n")
-    words = head[0].split(b" ")
-    if len(words) != 3 or not words[2].startswith(b"HTTP/"):
-        return None
-    host, path = b"", words[1]
-    if path.lower().startswith(b"http://"):
-        host, _, path = path[7:].partition(b"/")
-        path = b"/" + path
-    elif words[0] == b"CONNECT":
-        host, path = path, b"/"
-    for line in head[1:]:
-        if not host and line[:5].lower() == b"host:":
-            host = line[5:].strip()
-    return (_host_name(host), path.decode("latin-1")) if host else None
 
-
-def _host_name(host: bytes) -> str:
-    name = host.decode("latin-1").lower()
-    if not name.startswith("["):
-        name = name.partition(":")[0]
-    return name.rstrip(".")
-
-
-def tls_server_name(payload: bytes) -> str | None:
-    """Return the server name of a TLS ClientHello at the start of a payload, ``None`` when there is none."""
-    if len(payload) < 44 or payload[0] != 22 or payload[5] != 1:
-        return None
-    at = 43
-    at += 1 + payload[at]
-    at += 2 + int.from_bytes(payload[at : at + 2], "big")
-    at += 1 + (payload[at] if at < len(payload) else 0)
-    end = min(at + 2 + int.from_bytes(payload[at : at + 2], "big"), len(payload))
-    at += 2
-    while at + 4 <= end:
-        kind = int.from_bytes(payload[at : at + 2], "big")
-        size = int.from_bytes(payload[at + 2 : at + 4], "big")
-        at += 4
-        if kind == 0 and size >= 5 and at + size <= end and payload[at + 2] == 0:
-            length = int.from_bytes(payload[at + 3 : at + 5], "big")
-            return _host_name(payload[at + 5 : min(at + 5 + length, at + size)]) or None
-        at += size
-    return None
+    phase: int
+    end: int
+    wanted: int
+    kept_bytes: int = 0
+    gap_end: int = 0
+    repeats: int = 0
 
 
 class UrlFilter(FlowFunction):
-    """See the module. Attributes: ``counters``: ``passed, blocked``."""
+    """See the module. ``flows`` has the blocked ones."""
+
+    tables = ("flows", "datagrams", "streams", "blocks")
 
     def __init__(self, params: Mapping[str, object]) -> None:
         super().__init__()
-        settings = Settings(params, "params", ("blocked", "flows_max"))
+        settings = Settings(params, "params", ("blocked", "blocks_quic", "flows_max"))
         self._hosts: set[str] = set()
         self._paths: dict[str, list[str]] = {}
         for item in settings.items("blocked", BLOCKED_MAX):
             if not isinstance(item, str) or not 1 <= len(item) <= 512 or item.startswith("/"):
                 settings.refuse("blocked", "must hold hosts such as example.com, or example.com/path")
-            host, slash, path = item.partition("/")
-            host = host.lower().removeprefix("*.").rstrip(".")
-            if slash and path:
-                self._paths.setdefault(host, []).append("/" + path)
-            else:
-                self._hosts.add(host)
+            self._block(item)
+        self._blocks_quic = settings.flag("blocks_quic", False)
         self.flows: FlowTable[bool] = FlowTable(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
+        self.streams: FlowTable[list[int]] = FlowTable(self.flows.size_max)
+        self.blocks: FlowTable[bytes] = FlowTable(BLOCKS_MAX)
+
+    def _block(self, item: str) -> None:
+        scheme, _, rest = item.strip().partition("://")
+        host, _, path = (rest if scheme.lower() in ("http", "https") else item.strip()).partition("/")
+        host = host.removeprefix("*").removeprefix(".")
+        try:
+            name = host_name(host.encode("idna"))
+        except UnicodeError:  # it matches no valid name either
+            name = host.lower()
+        if path:
+            self._paths.setdefault(name, []).append(normal_path(path.encode(errors="replace")))
+        else:
+            self._hosts.add(name)
 
     def process(self, packet: Packet, at_us: int) -> bool:
         """Drop blocked flows from the request on."""
-        key, _ = self.flow_of(packet)
-        is_passing = not (key and (self.flows.touch(key) or self._is_blocked(packet, key)))
-        self.counters["passed" if is_passing else "blocked"] += 1
-        return is_passing
+        key, has_ports = self.flow_of(packet)
+        result = "passed"
+        if has_ports and packet.proto == TCP:
+            result = self._inspect(packet, key)
+        elif has_ports and packet.proto == UDP and self._blocks_quic and _is_quic_initial(packet):
+            result = "quic_blocked"
+        self.counters[result] += 1
+        return result == "passed"
 
-    def _is_blocked(self, packet: Packet, key: bytes) -> bool:
-        if packet.proto not in WITH_PORTS or not packet.l4 or packet.payload == packet.end:
-            return False
-        payload = bytes(packet.data[packet.payload : packet.end])
-        target = http_target(payload)
-        if target is None:
-            name = tls_server_name(payload)
-            target = (name, "") if name else None
-        if target is None or not self.is_refused(*target):
-            return False
+    def _inspect(self, packet: Packet, key: bytes) -> str:
+        """Return the counter of a TCP packet."""
+        sequence, flags = packet.get(Field.TCP_SEQ), packet.get(Field.TCP_FLAGS)
+        if isinstance(sequence, int) and isinstance(flags, int) and flags & _SYN:
+            sequence += 1
+            if self.flows.get(key):
+                self.flows.put(key, False)
+            self.streams.put(key, list(_Stream(Phase.START.value, sequence, sequence)))
+        if self.flows.touch(key):
+            return "blocked"
+        known = self.streams.touch(key)
+        if packet.payload == packet.end or (known and known[0] == Phase.ENCRYPTED):
+            return "passed"
+        data = bytes(packet.data[packet.payload : packet.end])
+        if known and known[0] == Phase.OTHER:  # a request can still start a segment, as after STARTTLS
+            return self._verdict(key, scan(Phase.START, data).targets)
+        if not isinstance(sequence, int):  # a later fragment
+            sequence = _Stream(*known).end if known else 0
+        stream = _Stream(*known) if known else _Stream(Phase.START.value, sequence, sequence)
+        start = stream.end + (sequence - stream.end + 2**31) % 2**32 - 2**31
+        repeats = stream.repeats + (stream.wanted < start == stream.gap_end)
+        if abs(start - stream.end) > _WINDOW_MAX or repeats >= _REPEATS_MAX:
+            stream = _Stream(Phase.START.value, start, start)
+        elif start > stream.wanted:
+            self.streams.put(key, list(stream._replace(gap_end=stream.gap_end or start, repeats=repeats)))
+            return "out_of_order"
+        return self._read(key, stream._replace(end=start + len(data)), data[stream.wanted - start :])
+
+    def _read(self, key: bytes, stream: _Stream, data: bytes) -> str:
+        """Follow a stream with the part of a segment that is new."""
+        if not data:
+            self.streams.put(key, list(stream))
+            return "passed"
+        names = [key + bytes((number,)) for number in range(-(-stream.kept_bytes // BLOCK_BYTES))]
+        kept = b"".join(self.blocks.touch(name) or b"" for name in names)
+        found = scan(Phase(stream.phase), kept + data)
+        if len(kept) != stream.kept_bytes or len(found.kept) > KEPT_BYTES_MAX:
+            self.flows.put(key, True)
+            return "unreadable"
+        for number, at in enumerate(range(0, len(found.kept), BLOCK_BYTES)):
+            self.blocks.touch(key + bytes((number,)))
+            self.blocks.put(key + bytes((number,)), found.kept[at : at + BLOCK_BYTES])
+        after = _Stream(found.phase.value, stream.end, stream.end + found.skipped, len(found.kept))
+        self.streams.put(key, list(after))
+        return self._verdict(key, found.targets)
+
+    def _verdict(self, key: bytes, targets: list[Target]) -> str:
+        if not any(self.is_refused(*target) for target in targets):
+            return "passed"
         self.flows.put(key, True)
-        return True
+        return "blocked"
 
     def is_refused(self, host: str, path: str) -> bool:
         """Whether a host, one above it, or a path on either is blocked."""
@@ -117,3 +148,10 @@ class UrlFilter(FlowFunction):
                 return True
             name = name.partition(".")[2]
         return False
+
+
+def _is_quic_initial(packet: Packet) -> bool:
+    """Whether a datagram can open a QUIC connection, on any port. Browsers then use TCP."""
+    start = bytes(packet.data[packet.payload : packet.payload + 5])
+    is_long = not packet.is_later_fragment and packet.end - packet.payload >= _QUIC_INITIAL_BYTES
+    return is_long and start[0] & 0x80 != 0 and start[1:].startswith(_QUIC_VERSIONS)

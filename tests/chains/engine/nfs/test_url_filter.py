@@ -1,0 +1,152 @@
+"""The URL filter decides on whole requests, however they are split, ordered or encoded."""
+
+import struct
+from itertools import pairwise
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from apps.chains.engine.fields import Field
+from apps.chains.engine.nfs.url_filter import UrlFilter
+from apps.chains.engine.nfs.web_requests import Phase, scan
+from apps.chains.engine.packets.protocols import UDP
+from tests.chains.engine.nfs.making import packet
+
+BLOCKED = {"blocked": ["bad.example", "https://news.example/private", "bücher.example"]}
+FIRST = 2**32 - 40  # sequence numbers wrap
+
+
+def hello(name: bytes) -> bytes:
+    """Return a TLS ClientHello with one server name (RFC 8446 section 4.1.2, RFC 6066 section 3)."""
+    entry = b"\0" + struct.pack("!H", len(name)) + name
+    names = struct.pack("!H", len(entry)) + entry
+    extensions = struct.pack("!HH", 10, 2) + b"\0\0" + struct.pack("!HH", 0, len(names)) + names
+    body = (
+        b"\x03\x03"
+        + bytes(32)
+        + b"\x04sess"
+        + b"\0\x02\x13\x01"
+        + b"\x01\0"
+        + struct.pack("!H", len(extensions))
+        + extensions
+    )
+    handshake = b"\x01" + len(body).to_bytes(3, "big") + body
+    return b"\x16\x03\x01" + struct.pack("!H", len(handshake)) + handshake
+
+
+def in_records(record, size):
+    parts = [record[at : at + size] for at in range(5, len(record), size)]
+    return b"".join(record[:3] + len(part).to_bytes(2) + part for part in parts)
+
+
+def get(host, path="/", more=""):
+    return f"GET {path} HTTP/1.1\r\n{more}Host: {host}\r\n\r\n".encode()
+
+
+def post(body, more):
+    return b"POST / HTTP/1.1\r\nHost: good.example\r\n%s\r\n\r\n%s" % (more, body)
+
+
+def passes(nf, offset, data, flags=0x10):
+    segment = packet("10.0.0.1", "192.0.2.1", payload=data)
+    segment.set(Field.TCP_SEQ, (FIRST + offset) % 2**32)
+    segment.set(Field.TCP_FLAGS, flags)
+    return nf.process(segment, 0)
+
+
+def connected():
+    nf = UrlFilter(BLOCKED)
+    assert passes(nf, -1, b"", 0x02)
+    return nf
+
+
+BODY = get("bad.example")
+STREAMS = {
+    "TLS": lambda host: hello(host.encode()),
+    "TLS in small records": lambda host: in_records(hello(host.encode()), 7),
+    "TLS after an alert": lambda host: b"\x15\3\1\0\2\1\x70" + hello(host.encode()),
+    "TLS through a proxy": lambda host: b"CONNECT 192.0.2.1:443 HTTP/1.1\r\n\r\n" + hello(host.encode()),
+    "long cookies": lambda host: get(host, more=f"Cookie: {'a' * 30_000}\r\n"),
+    "bare newlines": lambda host: f"\nPROPFIND  / HTTP/1.0\nhOst:{host.upper()}.:80\n\n".encode(),
+    "absolute form": lambda host: get("good.example", f"HTTP://user@{host}/"),
+    "after a body": lambda host: post(BODY, b"Content-Length: %d" % len(BODY)) + get(host),
+    "after chunks": lambda host: (
+        post(b"%x;a\r\n%s\r\n0\r\nA: b\r\n\r\n" % (len(BODY), BODY), b"Transfer-Encoding: chunked")
+        + get(host)
+    ),
+}
+
+
+@pytest.mark.parametrize("stream", STREAMS.values(), ids=STREAMS)
+@given(st.lists(st.integers(1, 200), max_size=6), st.randoms(use_true_random=False))
+def test_a_server_gets_the_whole_request_only_if_it_is_allowed(stream, cuts, rng):
+    for host in ("good.example", "www.bad.example"):
+        nf, data = connected(), stream(host)
+        ends = sorted({*range(0, len(data), 1400), *(max(0, len(data) - cut) for cut in cuts), len(data)})
+        segments = list(pairwise(ends))
+        sent = rng.sample(segments, len(segments)) + segments  # in any order, then retransmitted
+        arrived = {(start, end) for start, end in sent if passes(nf, start, data[start:end])}
+        assert (arrived == set(segments)) == (host == "good.example")
+
+
+@pytest.mark.parametrize(
+    ("host", "path", "is_passing"),
+    [
+        ("news.example", "/public", True),
+        ("news.example", "/private/../public", True),
+        ("news.example", "/%70rivate", False),
+        ("news.example", "//a/.././private?x", False),
+        ("xn--bcher-kva.example", "/", False),
+    ],
+)
+def test_encodings_of_a_target(host, path, is_passing):
+    assert passes(connected(), 0, get(host, path)) == is_passing
+
+
+def test_blocked_hosts_and_paths() -> None:
+    nf = UrlFilter({"blocked": ["*.ads.example", "news.example/private"]})
+    for host, path, is_refused in (
+        ("ads.example", "/", True),
+        ("x.y.ads.example", "", True),
+        ("bads.example", "/", False),
+        ("news.example", "/private/1", True),
+        ("www.news.example", "/private", True),
+        ("news.example", "/public", False),
+        ("news.example", "", False),
+    ):
+        assert nf.is_refused(host, path) == is_refused, (host, path)
+
+
+def test_a_blocked_connection_stays_blocked_until_its_ports_are_used_again():
+    nf = connected()
+    assert [passes(nf, 0, data) for data in (hello(b"bad.example"), hello(b"good.example"), b"")] == [
+        False
+    ] * 3
+    assert passes(nf, 999, b"", 0x02)
+    assert passes(nf, 1000, hello(b"good.example"))
+
+
+@pytest.mark.parametrize("start", [b"SSH-2.0-x\r\n", b"EHLO a\r\n", b"\0\0\0\x08", hello(b"good.example")])
+def test_other_protocols_may_have_gaps(start):
+    nf = connected()
+    assert [passes(nf, 0, start), passes(nf, 5000, b"later")] == [True, True]
+
+
+def test_a_gap_that_went_another_way_stalls_no_connection():
+    nf = connected()
+    assert [passes(nf, 100, get("good.example")) for _ in range(4)] == [False, False, False, True]
+
+
+@given(st.sampled_from(Phase), st.binary(max_size=120), st.integers(0, 120))
+def test_no_bytes_raise(phase, noise, at):
+    for start in (b"", hello(b"a.example")[:at], post(b"", b"Content-Length: 1")[:at]):
+        assert len(scan(phase, start + noise).kept) <= len(start + noise)
+
+
+@pytest.mark.parametrize("blocks_quic", [False, True])
+def test_quic_is_blocked_on_request(blocks_quic):
+    nf = UrlFilter({"blocks_quic": blocks_quic})
+    payloads = b"\xc3\0\0\0\1".ljust(1200), b"\x80\x60\0\1".ljust(1200), b"\xc3\0\0\0\1"
+    results = [nf.process(packet("10.0.0.1", "192.0.2.1", 5, 8443, one, UDP), 0) for one in payloads]
+    assert results == [not blocks_quic, True, True]
