@@ -8,6 +8,7 @@ well, or the few numbers that are their state: whoever follows a dead process go
 import marshal
 import struct
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any, Final
 from zlib import crc32
 
@@ -22,6 +23,7 @@ from apps.chains.engine.nfs.monitor import Monitor
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.engine.nfs.network_function import FlowFunction
 from apps.chains.engine.nfs.registry import maker_of
+from apps.chains.engine.nfs.url_filter import BLOCK_BYTES, UrlFilter
 from apps.chains.engine.packets.protocols import ICMP, TCP, UDP
 from apps.chains.engine.plane.shim import BYTES_AT, PACKETS_AT, ShimFlag
 from nfvportal.plane.flow_table import (
@@ -67,6 +69,7 @@ class Function(Record):
     kind = word()
     flows = word()
     rules = word()  # of a firewall, or of header enrichment
+    generation = word()  # of a firewall's rules, or a load balancer's backends
     is_stateful = word()
     backends = word()  # of a load balancer, as are the next five
     backend_count = word()
@@ -86,6 +89,11 @@ class _Backend(Record):
     address = room(16)
     crc = word()
     weight = word()
+
+
+class _Balanced(Record):
+    backend = room(16)
+    generation = word()
 
 
 _score = inlined(backend_score)
@@ -154,16 +162,20 @@ def _monitor(journal: int, flows: int, seen: int, packets: int, size: int, at_us
 @inlined
 def _firewall(journal: int, instance: int, seen: int) -> int:
     flows, is_stateful = load64(instance + Function.flows), load64(instance + Function.is_stateful)
+    generation = load64(instance + Function.generation)
     if is_stateful:
-        entry = flow_find(flows, seen)
-        if not entry:
-            entry = flow_find(flows, seen + BACK)
-        if entry:
+        forward = flow_find(flows, seen)
+        if entry := forward or flow_find(flows, seen + BACK):
+            if abs(load64(entry + VALUE)) != generation:
+                return ASK
             flow_touch(journal, flows, entry)
-            return PASS
+            if load64(entry + VALUE) > 0:
+                return PASS
+            if not forward and load64(seen + PROTO) == TCP:
+                return DROP
     verdict = rule_value(journal, load64(instance + Function.rules), seen)
     if verdict == PASS and is_stateful:
-        flow_add(journal, flows, seen)
+        put64(journal, flow_add(journal, flows, seen) + VALUE, generation)
     return verdict
 
 
@@ -239,6 +251,7 @@ def _choose(journal: int, instance: int, seen: int) -> int:
     entry = flow_add(journal, load64(instance + Function.flows), seen)
     put64(journal, entry + VALUE, load64(best + _Backend.address))
     put64(journal, entry + VALUE + 8, load64(best + _Backend.address + 8))
+    put64(journal, entry + VALUE + _Balanced.generation, load64(instance + Function.generation))
     return entry
 
 
@@ -262,6 +275,8 @@ def _balancer(journal: int, instance: int, frame: int, seen: int) -> int:
     ports = seen + 2 * size
     if _is_vip(instance, seen + size) and (port == 0 or port == net16(ports + 2)):
         entry = flow_find(flows, seen) or _choose(journal, instance, seen)
+        if load64(entry + VALUE + _Balanced.generation) != load64(instance + Function.generation):
+            return ASK
         flow_touch(journal, flows, entry)
         write_address(journal, frame, seen, 1, entry + VALUE)
     elif port == 0 or port == net16(ports):
@@ -302,6 +317,7 @@ class HostedFunction:
     Args:
         journal: address of the journal of the process that runs it.
         writes: fields that it may write; ``None`` when that is not checked.
+        older: the same NF with its former parameters, in the same process. Both then share its tables, if they fit.
 
     Attributes:
         nf: the twin.
@@ -314,14 +330,20 @@ class HostedFunction:
     """
 
     def __init__(
-        self, type: str, params: Mapping[str, object], journal: int, writes: frozenset[Field] | None = None
+        self,
+        type: str,
+        params: Mapping[str, object],
+        journal: int,
+        writes: frozenset[Field] | None = None,
+        older: "HostedFunction | None" = None,
     ) -> None:
         self.nf = maker_of(type)(params)
         self.writes, self.told = writes, set[Field]()
         self._count = 0
         self._memory = SharedMemory(Function.BYTES)
         self.instance = self._memory.address
-        flows, value_bytes = 0, VALUE_BYTES
+        is_continued = older and isinstance(self.nf, FlowFunction) and self.nf.can_continue(older.nf)
+        share, value_bytes = partial(self._share, older if is_continued else None, journal), VALUE_BYTES
         settings: dict[int, int] = {}
         codec: Codec | None
         self._rules: RuleTable | SharedMemory
@@ -333,21 +355,22 @@ class HostedFunction:
                 self._rules = rule_table(
                     ((rule.match, _VERDICTS[rule.action]) for rule in self.nf.rules), DROP
                 )
-                settings = {Function.rules: self._rules.address, Function.is_stateful: self.nf.is_stateful}
+                settings = {
+                    Function.rules: self._rules.address,
+                    Function.is_stateful: self.nf.is_stateful,
+                    Function.generation: self.nf.generation,
+                }
             case HeaderEnrichment():
                 kind, codec = ENRICHMENT, None
                 self._rules = rule_table(((match, dscp) for _, match, dscp in self.nf.rules), UNMARKED)
                 settings = {Function.rules: self._rules.address}
             case LoadBalancer():
-                size = len(self.nf.vip)
-                kind, codec = BALANCER, (bytes, lambda value: value[:size])
+                kind, codec = BALANCER, (bytes, lambda value: value[: _Balanced.BYTES])
                 settings = self._balance(self.nf)
             case Nat():
                 kind, codec = NAT, _NUMBER
-                owners: Any = SharedFlowTable(self.nf.flows.size_max, journal, bytes, lambda value: value[:7])
-                self.nf.owners = owners
                 settings = {
-                    Function.owners: owners.address,
+                    Function.owners: share("owners", (bytes, lambda value: value[:7])),
                     Function.port_low: self.nf.port_low,
                     Function.inside: self.nf.inside.network,
                     Function.inside_mask: self.nf.inside.mask,
@@ -355,19 +378,33 @@ class HostedFunction:
                 self._memory.write(Function.public, self.nf.public)
             case SignatureDetector():
                 kind, codec, value_bytes = OTHER, _TAIL, TAIL_BYTES
+            case UrlFilter():
+                kind, codec = OTHER, _ANY
+                share("streams", _ANY, _ANY_BYTES)
+                share("blocks", _ANY, BLOCK_BYTES + 8)
             case FlowFunction():
                 kind, codec, value_bytes = OTHER, _ANY, _ANY_BYTES
             case _:
                 kind, codec = OTHER, None
-        twin: Any = self.nf
         if isinstance(self.nf, FlowFunction):
-            twin.datagrams = SharedFlowTable(twin.datagrams.size_max, journal, bytes, lambda ports: ports[:4])
-        if codec is not None:
-            twin.flows = SharedFlowTable(twin.flows.size_max, journal, *codec, value_bytes)
-            flows = twin.flows.address
-        self.kind, self.flows = kind, flows
-        self._memory.fill({Function.kind: kind, Function.flows: flows, **settings})
+            share("datagrams", (bytes, lambda ports: ports[:4]))
+        self.kind, self.flows = kind, share("flows", codec, value_bytes) if codec else 0
+        self._memory.fill({Function.kind: kind, Function.flows: self.flows, **settings})
         self._memory.write(Function.numbers, self.numbers())
+
+    def _share(
+        self,
+        older: "HostedFunction | None",
+        journal: int,
+        name: str,
+        codec: Codec,
+        value_bytes: int = VALUE_BYTES,
+    ) -> int:
+        """Replace a table of the twin by one in shared memory; return its address."""
+        size_max = getattr(self.nf, name).size_max
+        table = getattr(older.nf, name) if older else SharedFlowTable(size_max, journal, *codec, value_bytes)
+        setattr(self.nf, name, table)
+        return int(table.address)
 
     def _balance(self, nf: LoadBalancer) -> dict[int, int]:
         """Lay out the addresses of a load balancer; return its settings."""
@@ -377,6 +414,7 @@ class HostedFunction:
             backends.fill({_Backend.crc: crc32(address), _Backend.weight: weight}, number * _Backend.BYTES)
         self._memory.write(Function.vip, nf.vip)
         return {
+            Function.generation: nf.generation,
             Function.backends: backends.address,
             Function.backend_count: len(nf.backends),
             Function.vip_version: 4 if len(nf.vip) == 4 else 6,

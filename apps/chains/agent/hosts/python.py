@@ -45,7 +45,9 @@ class PythonHost(Host):
 
     def _function_for(self, spec: NfSpec) -> HostedFunction:
         writes = spec.writes if self.is_alone else None
-        return HostedFunction(spec.type, spec.params, self.address + Queue.journal, writes)
+        running = {(one.spec.instance, one.spec.type): one.function for one in self.instances}
+        older = running.get((spec.instance, spec.type))
+        return HostedFunction(spec.type, spec.params, self.address + Queue.journal, writes, older)
 
     def run(self, end: socket.socket) -> None:
         """Serve, confined."""

@@ -13,13 +13,21 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, FlowMatch, read_match, rule_name
-from apps.chains.engine.nfs.network_function import FLOWS_MAX, FlowFunction, FlowTable, reverse_key
+from apps.chains.engine.nfs.network_function import (
+    FLOWS_MAX,
+    FlowFunction,
+    FlowTable,
+    generation_of,
+    reverse_key,
+)
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import WITH_PORTS, Packet
+from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.packets.replies import REJECTION
 
 RULES_MAX = 4096
 _VERDICTS_MAX = 65_536
+_IPV4_KEY_BYTES = 13
 _ACTIONS = ("allow", "deny", "reject")
 
 
@@ -34,6 +42,7 @@ class Rule:
 
 _KNOWN: Final = Rule("established flows", ANY, "allow")
 _STRAY: Final = Rule("unrelated ICMP errors: deny", ANY, "deny")
+_ENDED: Final = Rule("flows that new rules deny", ANY, "deny")
 _HIDDEN: Final = Rule("unreadable ports: deny", ANY, "deny")
 
 
@@ -57,6 +66,7 @@ class Firewall(FlowFunction):
             for index, row in enumerate(settings.objects("rules", RULES_MAX, ("action", *MATCH_FIELDS)))
         ]
         self.rules.append(Rule(f"default: {default}", ANY, default))
+        self.generation = generation_of([(rule.match, rule.action) for rule in self.rules])
         self.is_stateful = settings.flag("is_stateful", True)
         self.flows: FlowTable[int] = FlowTable(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
         self.counters.update({rule.name: 0 for rule in self.rules})
@@ -76,8 +86,13 @@ class Firewall(FlowFunction):
         return is_passing
 
     def _rule_for(self, packet: Packet, key: bytes, has_ports: bool) -> Rule:
-        if self.is_stateful and any(self.flows.touch(one) is not None for one in (key, reverse_key(key))):
-            return _KNOWN
+        for known in (key, reverse_key(key)) if self.is_stateful else ():
+            if (mark := self.flows.touch(known)) is not None:
+                if self._is_still_allowed(known, mark, has_ports):
+                    return _KNOWN
+                if known != key and key[-1] == TCP:  # or the server's next packet could open it again
+                    return _ENDED
+                break
         if self.is_stateful and packet.quote:
             return _STRAY
         rule = self._verdicts.get((key, has_ports))
@@ -87,8 +102,17 @@ class Firewall(FlowFunction):
                 self._verdicts.clear()
             self._verdicts[key, has_ports] = rule
         if rule.action == "allow" and self.is_stateful:
-            self.flows.put(key, 0)
+            self.flows.put(key, self.generation)
         return rule
+
+    def _is_still_allowed(self, key: bytes, mark: int, has_ports: bool) -> bool:
+        """Check a flow against the rules if they have changed. Its mark is their generation; negative if denied."""
+        if abs(mark) != self.generation:
+            is_allowed = (
+                self._judge(4 if len(key) == _IPV4_KEY_BYTES else 6, key, has_ports).action == "allow"
+            )
+            self.flows.put(key, mark := self.generation if is_allowed else -self.generation)
+        return mark > 0
 
     def _judge(self, version: int, key: bytes, has_ports: bool) -> Rule:
         is_hidden = not has_ports and key[-1] in WITH_PORTS

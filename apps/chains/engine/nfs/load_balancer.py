@@ -2,17 +2,24 @@
 
 Parameters: ``vip``; ``port`` (0: any) and ``proto`` (any) that belong to it; ``backends``: list of
 ``{address, weight}`` (weight 1..100); ``flows_max`` (65536). A new flow goes to the backend with the highest weighted
-hash, so that a changed list of backends moves few flows; known flows keep theirs.
+hash, so that a changed list of backends moves few flows; known flows keep theirs while it is listed.
 
 Source: weighted rendezvous hashing, Schindelhauer and Schomaker (2005), the logarithmic method.
 """
 
 import math
+import struct
 from collections.abc import Mapping
 from zlib import crc32
 
 from apps.chains.engine.fields import Field
-from apps.chains.engine.nfs.network_function import FLOWS_MAX, FlowFunction, FlowTable, reverse_key
+from apps.chains.engine.nfs.network_function import (
+    FLOWS_MAX,
+    FlowFunction,
+    FlowTable,
+    generation_of,
+    reverse_key,
+)
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import Packet
 
@@ -46,7 +53,11 @@ class LoadBalancer(FlowFunction):
                 item.refuse("address", "must differ from the vip and all other backends")
             self.backends.append(address)
             self.weights.append(item.integer("weight", 1, 100, 1))
-        self._known = frozenset(self.backends)
+        self.generation = generation_of(self.backends)
+        # A flow's entry: its backend in 16 bytes, and the generation in which that was last seen to exist.
+        self._entries = {
+            one: one.ljust(16, b"\0") + struct.pack("=q", self.generation) for one in self.backends
+        }
         self._vip_value = int.from_bytes(self.vip, "big")
         self.flows: FlowTable[bytes] = FlowTable(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
 
@@ -59,7 +70,7 @@ class LoadBalancer(FlowFunction):
         elif key[size : 2 * size] == self.vip and self._is_port(key[-3:-1]):
             packet.set(Field.IP_DST, int.from_bytes(self._backend(key), "big"))
             self.counters["forward"] += 1
-        elif key[:size] in self._known and self._is_port(key[-5:-3]) and self._is_reply(key):
+        elif self._is_port(key[-5:-3]) and self._is_reply(key):
             packet.set(Field.IP_SRC, self._vip_value)
             self.counters["reply"] += 1
         else:
@@ -70,10 +81,12 @@ class LoadBalancer(FlowFunction):
         return self.port == 0 or int.from_bytes(port, "big") == self.port
 
     def _backend(self, key: bytes) -> bytes:
-        backend = self.flows.touch(key)
-        if backend is None:
+        entry = self.flows.touch(key) or b""
+        backend = entry[: len(self.vip)]
+        if backend not in self._entries:
             backend = self._choose(key)
-            self.flows.put(key, backend)
+        if entry != self._entries[backend]:
+            self.flows.put(key, self._entries[backend])
         return backend
 
     def _choose(self, key: bytes) -> bytes:
@@ -85,7 +98,7 @@ class LoadBalancer(FlowFunction):
         back = reverse_key(key)
         size = len(self.vip)
         forward = back[:size] + self.vip + back[2 * size :]
-        if self.flows.get(forward) != key[:size]:
+        if (self.flows.get(forward) or b"")[:size] != key[:size]:
             return False
         self.flows.move_to_end(forward)
         return True

@@ -13,7 +13,7 @@ needed. Ports keep neither parity nor range (REQ-4 and its kin are recommendatio
 """
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
 
 from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable
@@ -43,6 +43,10 @@ class Nat(FlowFunction):
         # Inside address, port and protocol to public port, and back.
         self.flows: FlowTable[int] = FlowTable(self.port_high - self.port_low + 1)
         self.owners: FlowTable[bytes] = FlowTable(self.flows.size_max)
+
+    def can_continue(self, older: Any) -> bool:
+        """Mappings stay valid as long as the public address and its ports do."""
+        return super().can_continue(older) and (self.public, self.port_low) == (older.public, older.port_low)
 
     def process(self, packet: Packet, at_us: int) -> bool:
         """Rewrite source address and port outwards, destination address and port inwards."""

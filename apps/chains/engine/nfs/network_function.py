@@ -54,6 +54,11 @@ def canonical_state(state: Mapping[str, object]) -> bytes:
     return json.dumps(state, sort_keys=True, separators=(",", ":")).encode()
 
 
+def generation_of(settings: object) -> int:
+    """Return a positive number that stands for some settings. A flow notes the one under which it was last decided."""
+    return int.from_bytes(hashlib.sha256(repr(settings).encode()).digest()[:7]) + 1
+
+
 def state_digest(state: Mapping[str, object]) -> tuple[bytes, int]:
     """Return SHA-256 and size in bytes of the canonical form: what a device tells of a state."""
     form = canonical_state(state)
@@ -147,6 +152,10 @@ class FlowFunction(BaseFunction):
     def __init__(self) -> None:
         super().__init__()
         self.datagrams: FlowTable[bytes] = FlowTable(DATAGRAMS_MAX)
+
+    def can_continue(self, older: Any) -> bool:
+        """Whether the tables of an NF of the same type, but with other parameters, are valid for this one."""
+        return all(getattr(self, name).size_max == getattr(older, name).size_max for name in self.tables)
 
     def flow_of(self, packet: Packet) -> tuple[bytes, bool]:
         """Return the flow key, and whether its ports are known, see ``Packet.flow_key``."""
