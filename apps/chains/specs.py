@@ -17,6 +17,7 @@ from apps.chains.engine.analysis.pairs import decrements_ttl
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
+from apps.chains.engine.nfs.directions import device_params
 from apps.chains.engine.nfs.registry import MAKERS, may_reply
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.plane.addresses import addresses_of
@@ -66,6 +67,7 @@ STACKING_SINCE: Final = (0, 9)
 REPLIES_SINCE: Final = (0, 10)
 RULE_SETS_SINCE: Final = (0, 10)
 STANDBY_SINCE = OTHER_INTERFACES_SINCE = SEGMENTS_SINCE = (0, 11)
+_PARAMETERS_OF_0_11: Final = ("blocks_quic", "drop_rules", "drop_severity")
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -266,6 +268,7 @@ def server_spec(device: Device) -> dict[str, Any]:
                 nf = _nf_spec(row, operator.nf_index, operator.route)
                 if nf.type not in MAKERS:
                     nf = replace(nf, params=rules.of(row.chain, nf.type, nf.params))
+                nf = _for_agent(nf, device)
                 key = (
                     nf.instance,
                     nf.type,
@@ -286,6 +289,18 @@ def server_spec(device: Device) -> dict[str, Any]:
         or device.name == DEMO_TRIAL_SERVER,
     )
     return write_record(spec)
+
+
+def _for_agent(nf: NfSpec, device: Device) -> NfSpec:
+    """Leave out the parameters that an older agent would reject. Raises ``InvalidInputError`` if one is in use."""
+    is_known = nf.is_plugin or not device.is_agent_older(SEGMENTS_SINCE)
+    if is_known or nf.params.keys().isdisjoint(_PARAMETERS_OF_0_11):
+        return nf
+    if used := [name for name in _PARAMETERS_OF_0_11 if nf.params.get(name) not in (None, False, [], "none")]:
+        raise InvalidInputError("", f"update the agent of {device.name} to use {used[0]}")
+    return replace(
+        nf, params={name: one for name, one in nf.params.items() if name not in _PARAMETERS_OF_0_11}
+    )
 
 
 def _views(device: Device, nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
@@ -397,7 +412,7 @@ def _directions(row: Deployment, types: Mapping[str, str]) -> Iterator[Installed
 def _nf_settings(nf: NfInstance, implementation: str, instances: Sequence[object]) -> dict[str, Any]:
     settings: dict[str, Any] = {
         "type": implementation,
-        "params": dict(nf.params),
+        "params": device_params(implementation, nf.params),
         "writes": writes_checked(nf.profile),
     }
     if instances:

@@ -340,7 +340,11 @@ def test_warning_about_functions_that_need_settings(page: Page, slug: str) -> No
     except InvalidInputError:
         assert words == "needs parameters"
     else:
-        assert words == ("drops all traffic: no allow rule" if slug == "firewall" else "")
+        assert words == {
+            "firewall": "drops all traffic: no allow rule",
+            "monitor": "sees no return traffic: both_directions is not set",
+            "url_filter": "HTTP/3 passes: blocks_quic is not set",
+        }.get(slug, "")
 
 
 def test_flow_says_whether_packets_come_out(page: Page) -> None:

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from apps.chains.agent.classifier.matching import PathFlow
+from apps.chains.agent.hosts.kinds import by_direction
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.formats.device_spec import parse_classifier_spec, parse_server_spec
@@ -18,7 +19,7 @@ from nfvportal import __version__
 from nfvportal.desired import spec_summary
 from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
-from tests.support.chains import deployed, plan_of, runnable
+from tests.support.chains import chain_make, deployed, plan_of, runnable
 from tests.support.devices import desired_spec
 
 pytestmark = pytest.mark.slow
@@ -134,3 +135,26 @@ def test_a_chain_that_replies_needs_current_agents(fabric: Devices) -> None:
     for name, spec_of in (("dc-classifier", classifier_spec), (row.servers[0], server_spec)):
         with pytest.raises(InvalidInputError, match=f"update the agent of {name}: the NF firewall replies"):
             spec_of(Device.objects.get(name=name))
+
+
+def test_both_directions_puts_an_nf_on_the_return_path(fabric):
+    both = {"rate_bps": 10**7, "both_directions": True}
+    nfs = [{"name": "limit", "type": "rate_limiter", "params": both}, {"name": "count", "type": "monitor"}]
+    row = deployed(chain_make("edge", nfs=[{**nf, "pinned_server": "dc-server-1"} for nf in nfs]))
+    count, limit = parse_server_spec(server_spec(fabric["dc-server-1"])).nfs
+    assert (count.return_path, limit.return_path) == (0, return_number(row.chain.path))
+    assert limit.params == {"rate_bps": 10**7}, "older agents would reject it"
+    assert len({nf.key for nf in by_direction([limit])}) == 2
+
+
+def test_an_older_agent_gets_no_parameter_that_it_rejects(fabric):
+    server = fabric["dc-server-1"]
+    for name, blocks_quic in (("off", False), ("on", True)):
+        nf = {"name": "urls", "type": "url_filter", "params": {"blocks_quic": blocks_quic}}
+        match = {"src": f"10.{blocks_quic:d}.0.0/16"}
+        deployed(chain_make(name, nfs=[{**nf, "pinned_server": server.name}], match=match))
+        server.agent_version = "0.10.0"
+        if not blocks_quic:
+            assert server_spec(server)["nfs"][0]["params"] == {}
+    with pytest.raises(InvalidInputError, match="update the agent of dc-server-1 to use blocks_quic"):
+        server_spec(server)

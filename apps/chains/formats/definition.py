@@ -14,6 +14,7 @@ from typing import Any, Final, NotRequired, TypedDict
 
 from apps.chains.engine.appliances import IMPLEMENTATIONS, PARAMETERS, TWO_SIDED
 from apps.chains.engine.chain import NFS_MAX, SERVERS_MAX, Chain, NfInstance, ServiceTime
+from apps.chains.engine.nfs.directions import with_directions
 from apps.chains.engine.nfs.foreign import FOREIGN, foreign_check
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.nfs.settings import PROTOCOLS
@@ -309,11 +310,12 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
             raise InvalidInputError(option, "must be off in a one-way chain: reassembly needs the replies")
         if known.attachment == TWO_SIDED or known.implementation in IMPLEMENTATIONS:
             _check_own_ports(definition, index, known)
+        profile = with_directions(known.implementation, nf["params"], known.profile)
         nfs.append(
             NfInstance(
                 name=nf["name"],
                 type=nf["type"],
-                profile=with_reassembly(option, known.profile) if is_mptcp_aware else known.profile,
+                profile=with_reassembly(option, profile) if is_mptcp_aware else profile,
                 service=service,
                 params=nf["params"],
                 pinned_server=nf["pinned_server"],

@@ -33,10 +33,13 @@ def host_kind(nf: NfSpec) -> tuple[str, MakeHost]:
 
 
 def by_direction(nfs: Iterable[NfSpec]) -> list[NfSpec]:
-    """Split each appliance whose output is matched with its input: order holds only within one direction."""
+    """Split the NFs that need a process per direction.
+
+    A rate limiter has a bucket for each. An appliance's output is matched with its input, whose order holds only there.
+    """
     found = []
     for nf in nfs:
-        if nf.type == BRIDGE and not nf.port and nf.return_path:
+        if nf.type in (BRIDGE, "rate_limiter") and not nf.port and nf.return_path:
             found += [replace(nf, path=nf.return_path, return_path=0), replace(nf, return_path=0)]
         else:
             found.append(nf)

@@ -13,6 +13,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from apps.chains.engine.nfs.directions import BOTH_DIRECTIONS
 from apps.chains.engine.nfs.settings import Settings
 from nfvportal.lib.errors import InvalidInputError
 
@@ -36,7 +37,8 @@ def nftables_ruleset(params: Mapping[str, object]) -> str:
     ...
     nfvportal.lib.errors.InvalidInputError: params.ruleset: must not contain "include" statements
     """
-    settings = Settings(params, "params", ("ruleset",))
+    settings = Settings(params, "params", ("ruleset", BOTH_DIRECTIONS))
+    settings.flag(BOTH_DIRECTIONS, False)
     text = settings.text("ruleset", RULESET_BYTES_MAX)
     if len(text.encode()) > RULESET_BYTES_MAX:
         settings.refuse("ruleset", f"must be at most {RULESET_BYTES_MAX} bytes")

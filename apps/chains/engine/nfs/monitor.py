@@ -6,6 +6,7 @@ IP lengths as headers tell them, so copies without payload count right.
 
 from collections.abc import Mapping
 
+from apps.chains.engine.nfs.directions import BOTH_DIRECTIONS
 from apps.chains.engine.nfs.network_function import FLOWS_MAX, FlowFunction, FlowTable, State
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import Packet
@@ -16,7 +17,8 @@ class Monitor(FlowFunction):
 
     def __init__(self, params: Mapping[str, object]) -> None:
         super().__init__()
-        settings = Settings(params, "params", ("flows_max",))
+        settings = Settings(params, "params", ("flows_max", BOTH_DIRECTIONS))
+        settings.flag(BOTH_DIRECTIONS, False)
         # Per flow: packets, bytes, first and last microsecond.
         self.flows: FlowTable[list[int]] = FlowTable(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
 

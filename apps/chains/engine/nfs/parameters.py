@@ -28,6 +28,8 @@ _MATCH: Final = (
     Parameter("rules[].dst_port", _PORTS, "any", "Destination port."),
 )
 
+_BOTH_DIRECTIONS: Final = Parameter("both_directions", _FLAG, "`false`", "Also count return traffic.")
+
 
 def _flows_max(default: int) -> Parameter:
     description = "Size of the flow table. When it is full, the least recently used flow is evicted."
@@ -63,7 +65,7 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
         Parameter("is_stateful", _FLAG, "`true`", "Allow the replies and ICMP errors of allowed flows."),
         _flows_max(65536),
     ),
-    "monitor": (_flows_max(65536),),
+    "monitor": (_flows_max(65536), _BOTH_DIRECTIONS),
     "ids": _SIGNATURES,
     "ips": _SIGNATURES,
     "dpi": _SIGNATURES,
@@ -95,11 +97,15 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
             "empty",
             "`example.com` blocks a domain and its subdomains; `example.com/private` blocks a path prefix (HTTP only).",
         ),
+        Parameter(
+            "blocks_quic", _FLAG, "`false`", "Block QUIC, so that browsers use TCP. Otherwise HTTP/3 passes."
+        ),
         _flows_max(16384),
     ),
     "rate_limiter": (
         Parameter("rate_bps", "1000 to 1000000000000", REQUIRED, "Rate limit in bit/s of IP packets."),
         Parameter("burst_bytes", "64 to 1073741824", "100000", "Size of the token bucket."),
+        _BOTH_DIRECTIONS._replace(description="Also limit return traffic, with a bucket of its own."),
     ),
     "header_enrichment": (
         Parameter("rules", "list of up to 1024", "empty", "The first matching rule applies."),
@@ -118,6 +124,7 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
             REQUIRED,
             "`nft` rules in tables of the `bridge` family. They may match header fields, count, accept and drop.",
         ),
+        _BOTH_DIRECTIONS._replace(description="Also filter return traffic. It enters at the port `in` too."),
     ),
     "ngrep": (
         Parameter("pattern", "up to 512 characters", REQUIRED, "Regular expression to find in payloads."),

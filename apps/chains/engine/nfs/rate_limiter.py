@@ -7,6 +7,7 @@ is counted in millionths of a bit, so that whole microseconds give whole numbers
 from collections import Counter
 from collections.abc import Mapping
 
+from apps.chains.engine.nfs.directions import BOTH_DIRECTIONS
 from apps.chains.engine.nfs.network_function import State
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import Packet
@@ -18,7 +19,8 @@ class RateLimiter:
     """See the module. Attributes: ``counters``: ``passed, dropped``. Complexity: O(1)."""
 
     def __init__(self, params: Mapping[str, object]) -> None:
-        settings = Settings(params, "params", ("rate_bps", "burst_bytes"))
+        settings = Settings(params, "params", ("rate_bps", "burst_bytes", BOTH_DIRECTIONS))
+        settings.flag(BOTH_DIRECTIONS, False)
         self.rate_bps = settings.integer("rate_bps", 1_000, 10**12)
         self._full = settings.integer("burst_bytes", 64, 1 << 30, 100_000) * _PER_BYTE
         self.counters: Counter[str] = Counter()
