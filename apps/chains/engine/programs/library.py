@@ -83,8 +83,15 @@ def _extended(value: object) -> Mapping[str, Any]:
     if "extends" not in row:
         return row
     base = _shipped(choice_of("extends", row["extends"], SHIPPED))
+    inherited = {key: value for key, value in base.items() if key != "needs"}  # the derived one may need more
+    if "parameters" in row and "reload" in base:  # it may be older than some of the base's parameters
+        own = object_of(
+            "parameters.properties", object_of("parameters", row["parameters"]).get("properties", {})
+        )
+        live = [name for name in base["reload"].get("parameters", ()) if name in own]
+        inherited["reload"] = {**base["reload"], "parameters": live}
     return {
-        **{key: value for key, value in base.items() if key != "needs"},  # the derived one may need more
+        **inherited,
         **row,
         **{key: {**base.get(key, {}), **object_of(key, row.get(key, {}))} for key in _MERGED},
     }

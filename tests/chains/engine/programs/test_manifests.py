@@ -125,3 +125,10 @@ def test_counters_named_by_output_are_bounded() -> None:
     for line in lines + [json.dumps({"name": f"n{number}", "count": 2}) for number in range(1000)] * 2:
         parser.parse(line)
     assert parser.counters == {f"n{number}": 4 for number in range(COUNTERS_MAX)}
+
+
+def test_a_manifest_with_the_parameters_of_an_older_suricata_type_still_loads():
+    current = shipped_manifests()["suricata_ips"].nf_type.parameters["properties"]
+    older = {name: schema for name, schema in current.items() if not name.startswith("drop_")}
+    text = json.dumps({"extends": "suricata_ips", "type": "mine", "parameters": {"properties": older}})
+    assert "rules" in read_manifest(text, "mine.yaml").live
