@@ -95,7 +95,8 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
             "blocked",
             "list of up to 65536",
             "empty",
-            "`example.com` blocks a domain and its subdomains; `example.com/private` blocks a path prefix (HTTP only).",
+            "`example.com` blocks a domain and its subdomains; `example.com/private` blocks a path prefix (HTTP only). "
+            "A scheme or port is ignored.",
         ),
         Parameter(
             "blocks_quic", _FLAG, "`false`", "Block QUIC, so that browsers use TCP. Otherwise HTTP/3 passes."

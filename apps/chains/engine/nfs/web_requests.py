@@ -10,7 +10,9 @@ from urllib.parse import unquote_to_bytes
 
 Target = tuple[str, str]
 _REQUEST_LINE: Final = re.compile(rb"([A-Za-z_-]{1,32})[ \t]+(\S+)[ \t]+HTTP/\d\.\d[ \t]*\r?")
-_REQUEST_START: Final = re.compile(rb"[A-Za-z_-]{1,32}(?:[ \t]+(?:[^\s\0]+(?:[ \t]+[HTP/.\d \t\r]*)?)?)?")
+_REQUEST_START: Final = re.compile(
+    rb"[A-Za-z_-]{1,32}(?:[ \t]++(?:(?:(?:/|(?i:https?:))[^\s\0]*+|[^\s\0]{1,300}+)(?:[ \t][HTP/.\d \t\r]*+)?)?)?"
+)
 _ABSOLUTE: Final = re.compile(rb"https?://(?:[^/?#]*@)?([^/?#]*)(.*)", re.IGNORECASE)
 _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,15}")

@@ -127,10 +127,18 @@ def test_a_blocked_connection_stays_blocked_until_its_ports_are_used_again():
     assert passes(nf, 1000, hello(b"good.example"))
 
 
-@pytest.mark.parametrize("start", [b"SSH-2.0-x\r\n", b"EHLO a\r\n", b"\0\0\0\x08", hello(b"good.example")])
+@pytest.mark.parametrize(
+    "start", [b"SSH-2.0-x\r\n", b"EHLO a\r\n", b"SET " + b"a" * 400, b"\0\0\0\x08", hello(b"good.example")]
+)
 def test_other_protocols_may_have_gaps(start):
     nf = connected()
     assert [passes(nf, 0, start), passes(nf, 5000, b"later")] == [True, True]
+
+
+def test_a_request_line_that_is_too_long_to_check_is_dropped():
+    nf, data = connected(), get("good.example", "/" + "a" * 17_000)
+    assert [passes(nf, at, data[at : at + 8500]) for at in (0, 8500)] == [True, False]
+    assert nf.counters["unreadable"] == 1
 
 
 def test_a_gap_that_went_another_way_stalls_no_connection():
