@@ -2,7 +2,8 @@
 
 import pytest
 
-from apps.chains.agent.classifier.attachment.spec import _name
+from apps.chains.agent.classifier.attachment.spec import parse_attachment
+from apps.chains.formats.device_spec import ApplianceSpec
 from apps.mptcp.agent.sensor import parse_sensor_spec
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.formats.host_settings import host_settings
@@ -14,7 +15,8 @@ from nfvportal.inventory.services import entity_save
 from nfvportal.lib.errors import InvalidInputError
 
 READERS = [
-    lambda name: _name("ingress", name),
+    lambda name: parse_attachment({"fabric": "fabric", "mode": "routed", "ingress": name, "egress": "wan0"}),
+    lambda name: read_record(ApplianceSpec, "", {"name": "a", "lan_interface": name}),
     lambda name: parse_sensor_spec({"interface": name}),
     lambda name: parse_host_spec({"interface": name, "addresses": []}),
     lambda name: read_record(Tunnel, "", {"underlay": name, "port": 40000}),
