@@ -82,7 +82,7 @@ def test_specs_name_interfaces_peers_operators_and_each_function_once(fabric: De
         path = spec["paths"][0]
         assert path.keys() == {
             "path", "epoch", "chain", "operators", "first", "peers", "groups", "timeout_us", "is_checked",
-            "keeps_awake", "split",
+            "keeps_awake", "split", "long_frames", "is_offloadable",
         }  # fmt: skip
         assert path["peers"]["classifier"] == "02:00:00:00:00:01"
         assert set(path["peers"]) == {"classifier", *row.servers}
@@ -94,6 +94,7 @@ def test_specs_name_interfaces_peers_operators_and_each_function_once(fabric: De
     assert balancer == {
         "instance": "web-vpn/load-balancer", "type": "load_balancer", "params": PARAMS["load_balancer"],
         "path": row.chain.path, "indexes": {"1": 3, "2": 3}, "writes": ["ip_src", "ip_dst"],
+        "may_drop": True,
     }  # fmt: skip
     assert {nf["type"]: nf["writes"] for nf in instances}["vpn"] == ["payload"]
     assert (classifier()["ingress"], classifier()["egress"]) == ("ingress", "egress")

@@ -12,8 +12,9 @@ import pytest
 from django.db import transaction
 
 from apps.chains.formats.definition import definition_parse
-from apps.chains.models import Chain, RuleSet, SignatureOverride
+from apps.chains.models import Appliance, Chain, RuleSet, SignatureOverride
 from apps.chains.seeds import catalogue_seed
+from apps.chains.services.appliances import appliance_save
 from apps.chains.services.chains import chain_create
 from apps.chains.services.nf_types import nf_type_create, nf_type_parse, nf_type_update
 from apps.chains.services.rule_sets import override_save, rule_set_save
@@ -193,7 +194,11 @@ def chains_fill(actor):
         skipped_networks=["guests"],
         other_interfaces=["eth1.20"],
     )
-    box_make("wire", "dc", propagates_link_state=True, server_prefixes=["10.2.0.0/24"])
+    wire = box_make("wire", "dc", propagates_link_state=True, server_prefixes=["10.2.0.0/24"])
+    ports = {"device": wire, "lan_interface": "fw-lan", "wan_interface": "fw-wan"}
+    probe = {"probe": "tcp", "probe_source": "10.1.0.9", "probe_destination": "192.0.2.9", "probe_port": 443}
+    router = {"name": "fw", "nf_type": "wall", "kind": "router", "probe_gateway": "10.1.0.1"}
+    appliance_save(row=Appliance(), fields=router | ports | probe, actor=actor)
     draft = {
         "name": "draft",
         "copy_of": "secure",

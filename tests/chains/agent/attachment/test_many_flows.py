@@ -5,6 +5,7 @@ import signal
 from collections import defaultdict
 from dataclasses import replace
 from functools import cache
+from itertools import pairwise
 
 import pytest
 
@@ -40,7 +41,8 @@ def test_a_flow_that_never_pauses_moves_without_reordering(tmp_path):
             wait_until(lambda: wire.receive() and len(wire.found[0]) == 2500, "all arrive", every_s=0.001)
             found[port] = [int.from_bytes(frame[-4:]) for frame in wire.found[0]]
             wire.found[0].clear()
-        assert all(numbers == list(range(2500)) for numbers in found.values())
+        jumps = {port: [two for two in pairwise(one) if two[1] != two[0] + 1] for port, one in found.items()}
+        assert not any(jumps.values()), {port: pairs[:5] for port, pairs in jumps.items() if pairs}
         wait_until(lambda: sum(box.samples()["offloaded"]) > 10_000, "many have skipped the chain")
 
 
