@@ -66,7 +66,7 @@ def test_models_and_test_types_are_behind_a_switch(board: Page) -> None:
     expect(board.locator('.palette-item[data-type="firewall"]')).to_be_visible()
     for type_ in ("vpn", "waiter", "cache"):
         expect(board.locator(f'.palette-item[data-type="{type_}"]')).to_be_hidden()
-    board.get_by_role("searchbox", name="Network functions").fill("cache")
+    board.get_by_role("searchbox", name="Network functions").fill("compression")
     board.keyboard.press("Enter")
     expect(board.get_by_text("Only a model or test type matches.")).to_be_visible()
     expect(cards(board)).to_have_count(0)
@@ -417,7 +417,7 @@ def test_models_are_listed_apart_and_vpn_is_labelled(board: Page, watched: Watch
     expect(board.locator('#types [data-type="vpn"]')).to_contain_text(label)
     expect(board.locator("#types")).not_to_contain_text("model only")
     expect(board.locator('#model-types [data-type="cache"]')).to_be_visible()
-    board.get_by_label("Filter").fill("cache")
+    board.get_by_label("Filter").fill("compression")
     expect(board.locator("#types tr")).to_have_count(0)
 
 

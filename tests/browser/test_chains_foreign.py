@@ -26,6 +26,7 @@ def test_a_rule_set_is_text_with_errors_beside_it(board: Page, watched: WatchedP
     rules, json = board.get_by_label("Rule set (nft)"), board.get_by_label("Parameters (JSON)")
     expect(rules).to_be_visible()
     expect(json).to_be_hidden()
+    expect(board.get_by_role("checkbox", name="Both directions")).to_be_checked()
     expect(board.locator("strong.field-warning")).to_contain_text("needs parameters")
     rules.fill("table inet filter {\n}\n")
     board.get_by_role("textbox", name="Name", exact=True).fill(NAME)
@@ -40,6 +41,7 @@ def test_a_rule_set_is_text_with_errors_beside_it(board: Page, watched: WatchedP
     board.wait_for_url(f"**/chains/{NAME}/")
     stored = call(board, "GET", f"chains/{NAME}/")
     assert stored["nfs"][0]["params"]["ruleset"].count("\n") >= 5
+    assert stored["nfs"][0]["params"]["both_directions"] is True
     chain_delete(board, NAME)
 
 

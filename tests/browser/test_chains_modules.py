@@ -342,8 +342,8 @@ def test_warning_about_functions_that_need_settings(page: Page, slug: str) -> No
     else:
         assert words == {
             "firewall": "drops all traffic: no allow rule",
-            "monitor": "sees no return traffic: both_directions is not set",
-            "url_filter": "HTTP/3 passes: blocks_quic is not set",
+            "monitor": "sees no return traffic",
+            "url_filter": "lets HTTP/3 pass",
         }.get(slug, "")
 
 

@@ -24,19 +24,22 @@ export const SETTINGS = {
 /** Settings that are text of several lines and have a field of their own: implementation -> name -> label. */
 export const TEXTS = { nftables: { ruleset: "Rule set (nft)" } };
 
-const BOTH = { both_directions: true };
-const PRESELECTED = { monitor: BOTH, rate_limiter: BOTH, nftables: BOTH, url_filter: { blocks_quic: true } };
+/** The setting of an implementation that has a checkbox, which is ticked for a new NF. without: what it does otherwise. */
+const BOTH = { name: "both_directions", label: "Both directions", without: "sees no return traffic" };
+export const SWITCHES = { monitor: BOTH, rate_limiter: BOTH, nftables: BOTH, url_filter: { name: "blocks_quic", label: "Block QUIC", without: "lets HTTP/3 pass" } };
 
 /** The parameters of a new NF that differ from the defaults, which stored chains rely on. */
-export const preselected = (type) => (type?.profile.drops && type.parameters?.properties?.applies_to_open_flows ? { applies_to_open_flows: true } : { ...PRESELECTED[type?.implementation] });
+export function preselected(type) {
+  if (type?.profile.drops && type.parameters?.properties?.applies_to_open_flows) return { applies_to_open_flows: true };
+  return SWITCHES[type?.implementation] ? { [SWITCHES[type.implementation].name]: true } : {};
+}
 
 /** What an operator must know before packets meet it; "" for nothing. */
 export function warningOf(nf, type) {
   const runs = type?.implementation;
-  const isEmpty = Object.keys(nf.params).every((name) => name in BOTH);
+  const isEmpty = Object.keys(nf.params).every((name) => name === SWITCHES[runs]?.name);
   if (runs === "firewall" && nf.params.default !== "allow" && !nf.params.rules?.length) return "drops all traffic: no allow rule";
   if (runs && isEmpty && ["load_balancer", "nat", "vpn", "rate_limiter", "nftables", "ngrep"].includes(runs)) return "needs parameters";
-  const unset = Object.keys(PRESELECTED[runs] ?? {}).find((name) => !(name in nf.params));
-  if (unset) return `${unset === "blocks_quic" ? "HTTP/3 passes" : "sees no return traffic"}: ${unset} is not set`;
+  if (SWITCHES[runs] && !(SWITCHES[runs].name in nf.params)) return SWITCHES[runs].without;
   return requiredOf(type?.parameters).some((name) => !(name in nf.params)) ? "needs parameters" : "";
 }

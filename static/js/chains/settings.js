@@ -3,7 +3,7 @@
 import { find, make, setText } from "../dom.js";
 import { parseJson } from "../text_input.js";
 import { PROTOCOLS, REPLANS, changeChain, changeMatch, changeNf, isSame, numberOf, portsOf } from "./model.js";
-import { SETTINGS, TEXTS, warningOf } from "./params.js";
+import { SETTINGS, SWITCHES, TEXTS, warningOf } from "./params.js";
 import { schemaFields } from "./schema_fields.js";
 
 const asNumber = (low, words) => (text) => {
@@ -74,6 +74,11 @@ function nfFields(index, types, servers, parameters) {
     { field: `${at}.service.is_waiting`, label: "Waits without using CPU", isSwitch: true, get: (draft) => serviceOf(draft).is_waiting, set: setService("is_waiting") },
     { field: `${at}.is_state_advisory`, label: "Advisory state", isSwitch: true, get: (draft) => nfOf(draft).is_state_advisory, set: set("is_state_advisory"), help: "Lets it run in parallel with an NF that drops. Its counters may then include dropped packets." },
     ...schemaFields(index, parameters),
+    ...[...new Set(parameters ? [] : Object.values(SWITCHES))].map(({ name, label }) => ({
+      field: `${at}.params.${name}`, label, switchName: name, isSwitch: true,
+      get: (draft) => nfOf(draft).params[name] === true,
+      set: (draft, isOn) => changeNf(draft, index, { params: { ...nfOf(draft).params, [name]: isOn } }),
+    })),
     ...Object.entries(parameters ? {} : TEXTS).flatMap(([runs, names]) => Object.entries(names).map(([name, label]) => ({
       field: `${at}.params.${name}`, label, runs, isLong: true, parse: asIs,
       get: (draft) => nfOf(draft).params[name] ?? "",
@@ -194,8 +199,9 @@ export class Settings {
   showTexts(nf, runs) {
     const names = Object.keys(TEXTS[runs] ?? {});
     for (const row of this.nfRows) {
-      if (row.row.runs) row.element.hidden = row.row.runs !== runs;
-      else if (row.row.isLong) row.element.hidden = names.length > 0 && Object.keys(nf.params).every((name) => names.includes(name));
+      if (row.row.switchName) row.element.hidden = row.row.switchName !== SWITCHES[runs]?.name;
+      else if (row.row.runs) row.element.hidden = row.row.runs !== runs;
+      else if (row.row.isLong) row.element.hidden = names.length > 0 && Object.keys(nf.params).every((name) => names.includes(name) || name === SWITCHES[runs]?.name);
     }
   }
 
