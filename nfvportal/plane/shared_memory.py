@@ -21,7 +21,7 @@ _open_groups: "list[MemoryGroup]" = []
 
 
 class SharedMemory:
-    """Zeros, until somebody writes; only what was touched takes room. Python cannot reach beyond it.
+    """Zero-filled; only touched pages use memory. Python cannot reach beyond it.
 
     Args:
         size_bytes: at least 1.

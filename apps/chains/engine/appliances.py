@@ -38,7 +38,7 @@ _PASSIVE: Final = ActionProfile(
 
 
 def default_profile(implementation: str) -> ActionProfile:
-    """Return the profile of an appliance until somebody declares what it does."""
+    """Return the profile of an appliance that has no declared one."""
     return _PASSIVE if implementation == TAP else BARRIER
 
 

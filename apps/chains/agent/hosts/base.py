@@ -223,7 +223,7 @@ class Host(ABC):
         self._reset_queue()
 
     def _reset_queue(self) -> None:
-        """Write the queue's header anew, whatever the last process left there."""
+        """Reset the queue's header, whatever the last process left there."""
         out, tail = self.control.get(Control.out), self.control.get(Control.tail)
         done = max(out, min(self.memory.get(Queue.done), tail))
         self.memory.write(0, bytes(Queue.journal))

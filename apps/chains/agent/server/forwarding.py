@@ -88,7 +88,7 @@ class ServerForwarding:
         assert self._loop is not None
         self._take(list(self._loop.messages()))
         if self._loop is not None and self._loop.has_ended:
-            raise ChildProcessError("the packet loop has ended")  # in any state, so all starts anew
+            raise ChildProcessError("the packet loop has ended")  # its state is unknown, so restart
 
     def _take(self, messages: Iterable[list[Any]]) -> None:
         for message in messages:

@@ -34,7 +34,7 @@ class InstanceHealth:
         self._recheck_at_s, self._without_carrier = 0.0, ""
 
     def check_links(self, netlink: Netlink, fabric: str, now_s: float) -> None:
-        """Follow its interfaces, which a virtual machine creates anew at each start."""
+        """Follow its interfaces, which a virtual machine recreates at each start."""
         names = self.spec.interfaces
         links = [link for name in names if (link := netlink.link(name))]
         indexes = tuple(link.index for link in links)
