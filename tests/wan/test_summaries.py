@@ -200,7 +200,7 @@ def test_steering_reacts_before_the_next_summary_and_holds_without_fast_samples(
         assert ("voice=fiber" in SitePair.objects.get().shortfalls) == is_avoided
 
 
-def test_volumes_and_usage_count_once_whether_watched_or_not(start):
+def test_volumes_and_usage_count_once_whether_watched_or_not_and_through_a_lost_connection(start):
     gateway = start()
     LanSettings.objects.create(gateway=gateway.device, counts_usage=True)
     for step in range(100):
@@ -209,6 +209,9 @@ def test_volumes_and_usage_count_once_whether_watched_or_not(start):
             gateway.telemetry.lease(ROLE, SITE_LEASE, 30)
         gateway.sample(pair="branch-hq", link="fiber", name="voice", tx_bps=8, dropped_count=0, sent_bytes=7)
         gateway.sample(interval_s=5, hosts=[["10.1.1.9", 3, 1]], destinations=[])
+        if step == 72:
+            assert gateway.outbox.take() and gateway.telemetry.spool.take()  # sent, but never received
+            gateway.telemetry.spool.reconnected()
         gateway.run(5)
     gateway.reporter.summarise(is_last=True)
     gateway.deliver()

@@ -3,7 +3,7 @@
 | samples of | while watched | otherwise |
 |---|---|---|
 | links | all, and a summary a minute | that summary, changes of state, and all samples around an incident |
-| traffic classes | all | their volumes once a minute |
+| traffic classes | all rates, and the volumes once a minute | those volumes |
 | the TCP proxy | all | none |
 | usage | all | a sum every five minutes |
 | DHCP leases | changes | changes |
@@ -13,7 +13,8 @@
 | anything else | all | all |
 
 A site pair is watched under a lease, or by its setting. Its links are also watched while it has a reservation.
-The gateway's load is summarised once a minute.
+The gateway's load is summarised once a minute. Volumes are repeated until the portal acknowledges them: the connection
+to the portal may run over a link that has just failed.
 """
 
 import asyncio
@@ -195,12 +196,11 @@ class Reporter:
 
     def _take_classes(self, rows: list[Row]) -> None:
         watched = self._watched()
-        self._send(row for row in rows if row["pair"] in watched)
         self._newest["classes"] = [row | {"sent_bytes": 0} for row in rows]
+        self._send(row for row in self._newest["classes"] if row["pair"] in watched)
         for row in rows:
             self._load.add_drops(row)
-            if row["pair"] not in watched:
-                self._volumes[row["link"], row["name"]] += row["sent_bytes"]
+            self._volumes[row["link"], row["name"]] += row["sent_bytes"]
 
     def _take_proxy(self, rows: list[Row]) -> None:
         self._newest["proxy"], watched = rows, self._watched()
@@ -212,7 +212,7 @@ class Reporter:
             self._load.add_usage(row)
         if SITE_LEASE in self._watched():
             self._keep(self._usage.take(keep_count=1))
-            self._send(self._usage.take())
+            self._keep(self._usage.take())
 
     def _take_dhcp(self, rows: list[Row]) -> None:
         self._keep([row for row in rows if self._dhcp.is_due(row)])
