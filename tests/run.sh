@@ -8,9 +8,9 @@ PYTEST="$BIN/python -m pytest"
 PARALLEL='--dist loadgroup --no-loadscope-reorder -n'
 LOGS=.pytest_cache/logs
 # The tiers, as marker expressions. tests/architecture/test_tiers.py checks that each test is in exactly one.
-TEST='smoke or not (slow or lab or browser or timed or scenario or exhaustive or vm)'
-INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or exhaustive or vm)'
-SCENARIOS='(scenario or exhaustive) and not vm'
+TEST='smoke or not (slow or lab or browser or timed or scenario or background or vm)'
+INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or background or vm)'
+SCENARIOS='(scenario or background) and not vm'
 started_s=$(date +%s)
 failed=''
 background=''
@@ -51,12 +51,22 @@ run_linters() {
     step mypy $BIN/mypy
 }
 
-# start_timed NAME EXPRESSION [FOLDER]: run a tier's timed tests in the background, one at a time.
+# start_at NICENESS NAME EXPRESSION [FOLDER]: run tests in the background, one at a time.
+start_at() {
+    # Linux shares CPU time between sessions. Only root can raise the share of one.
+    start "$2" setsid sh -c '{ echo "$0" >/proc/self/autogroup; } 2>/dev/null; exec "$@"' "$1" \
+        $PYTEST -m "$3" --junitxml "$LOGS/$2.xml" ${4:-}
+}
+
+# start_timed NAME EXPRESSION [FOLDER]: a tier's timed tests generate traffic, so they get a larger share.
 start_timed() {
     rm -f "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
-    # Linux shares CPU time between sessions. As root, the one that generates timed traffic gets a larger share.
-    start "$1-timed" setsid sh -c '{ echo -10 >/proc/self/autogroup; } 2>/dev/null; exec "$@"' sh \
-        $PYTEST -m "($2) and timed" --junitxml "$LOGS/$1-timed.xml" ${3:-}
+    start_at -10 "$1-timed" "($2) and timed" ${3:-}
+}
+
+# start_background NAME EXPRESSION: tests that only compute get a smaller one.
+start_background() {
+    start_at 6 "$1" "($2) and not timed"
 }
 
 # run_untimed NAME EXPRESSION [OPTIONS]
@@ -103,9 +113,10 @@ scenarios)
     # Two portals at a time. With a third, real-time agents leave the portals too little of two cores.
     start_timed scenarios "$SCENARIOS"
     timed=$!
-    run_untimed scenarios "$SCENARIOS and not exhaustive"
-    # The timed scenarios take longer. These use the free core meanwhile, in a process without a browser's event loop.
-    run_untimed exhaustive "$SCENARIOS and exhaustive"
+    start_background background "$SCENARIOS and background"
+    computing=$!
+    run_untimed scenarios "$SCENARIOS and not background"
+    collect background $computing
     collect scenarios-timed $timed
     show_slowest scenarios
     ;;

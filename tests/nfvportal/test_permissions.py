@@ -68,7 +68,7 @@ from tests.support.demo import failed_event, failover_make
 from tests.support.people import session_client, token_client
 from tests.support.routes import Route, routes
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow, pytest.mark.exhaustive]
+pytestmark = [pytest.mark.django_db, pytest.mark.slow, pytest.mark.background]
 
 
 Address = Callable[[str, Client], str]

@@ -1,4 +1,4 @@
-"""Pytest plugin: which tests share a worker, and which start first.
+"""Pytest plugin: which tests share a worker, which start first, and which run in the background.
 
 A worker runs a whole file, or all files that have the same ``xdist_group`` mark, so shared fixtures start once.
 """
@@ -7,6 +7,28 @@ import pytest
 from xdist.scheduler import LoadGroupScheduling
 
 LONG = {"scenario", "slow", "lab", "browser"}
+# Beginnings of paths whose slow tests only compute. One that waits for a process or a timer does not belong here.
+BACKGROUND = {
+    "architecture": "test_imports test_sizes test_tiers",
+    "chains": "engine/ management/ test_alarms test_attachments test_config test_drift test_failover test_specs"
+    " test_stacking test_telemetry",
+    "changes": "test_history test_many_sites test_tasks",
+    "cluster": "engine/ test_p4_switches test_protections test_repair_results",
+    "compatibility": "test_interfaces",
+    "mptcp": "engine/",
+    "nfvportal": "inventory/test_admin inventory/test_every_role inventory/test_ownership"
+    " inventory/test_site_removal notices/test_notices overview/ testbed/test_demo",
+    "plugins": "test_app_configuration",
+    "wan": "engine/ test_alarms test_lan.",
+}
+_BACKGROUND = tuple(
+    f"tests/{folder}/{each}" for folder, names in BACKGROUND.items() for each in names.split()
+)
+
+
+def pytest_itemcollected(item):
+    if item.nodeid.startswith(_BACKGROUND) and {mark.name for mark in item.iter_markers()} & LONG == {"slow"}:
+        item.add_marker("background")
 
 
 def unit_of(item):
