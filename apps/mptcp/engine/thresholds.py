@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 # --- Is it the same use of a 4-tuple? (subflows/port_reuse.py) ---
-QUIET_US: Final = 2_000_000  # a pause after which numbers are asked; a SYN is sent again after 1 s and 3 s
+QUIET_US: Final = 2_000_000  # a pause after which a use may be over; a SYN is sent again after 1 s and 3 s
 JUMP_BYTES_32: Final = 1 << 27  # other numbers are as near by chance in 1 of 16 cases
 IDLE_BYTES_32: Final = 1 << 24  # after the idle time: in 1 of 128
 OUTLIER_BYTES: Final = 1 << 38  # at 64 bit: in 1 of 2^25; an hour at 600 Gbit/s

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from apps.mptcp.engine.packets.records import Has, TcpFlag
 from apps.mptcp.engine.subflows import fallback, layout
 from apps.mptcp.engine.subflows.fallback import is_unmapped
-from apps.mptcp.engine.subflows.port_reuse import is_new_epoch
+from apps.mptcp.engine.subflows.port_reuse import has_jumped, is_new_epoch
 from apps.mptcp.engine.subflows.sequence_numbers import add_ack, add_data_fin, add_mapping, forget
 from apps.mptcp.engine.thresholds import QUIET_US
 from nfvportal.plane.jit.kernels import compiled, inlined
@@ -296,7 +296,11 @@ def run_plain(table: Any, packets: Rows, first: int, bits: Any, quiet_us: int, n
         if place < 0:
             break
         row = rows[np.uint64(slots[place])]
-        if packet.at_us - row.last_us > quiet_us or row.flags & layout.CLOSED != 0:
+        if (
+            packet.at_us - row.last_us > quiet_us
+            or row.flags & layout.CLOSED != 0
+            or has_jumped(row, side, packet)
+        ):
             break
         row.observers |= np.uint64(1) << np.uint64(bits[packet.observer])
         row.touched_us = now_us
