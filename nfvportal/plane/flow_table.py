@@ -16,10 +16,12 @@ from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.journal import put64
 from nfvportal.plane.memory import load8, load64
 from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.plane.system_calls import memcpy
 
 Entry = TypeVar("Entry")
-SIZE_MAX, USED, NEWEST, OLDEST, MASK, FORGOTTEN, FIRST, ENTRY_BYTES = range(0, 64, 8)
-_HEADER: Final = 64
+# ``FREE``: the list of removed entries; ``FREED``: its length.
+SIZE_MAX, USED, NEWEST, OLDEST, MASK, FORGOTTEN, FIRST, ENTRY_BYTES, FREE, FREED = range(0, 80, 8)
+_HEADER: Final = 128
 NEXT, NEWER, OLDER, KEY, VALUE = 0, 8, 16, 24, 64
 KEY_BYTES: Final = 40
 VALUE_BYTES: Final = 32
@@ -98,20 +100,43 @@ def flow_touch(journal: int, table: int, entry: int) -> None:
         _follow(journal, table, entry)
 
 
+@inlined
+def _unlink(journal: int, table: int, entry: int) -> None:
+    _leave(journal, table, entry)
+    place = bucket_of(table, entry + KEY)
+    while load64(place) != entry:
+        place = load64(place)
+    put64(journal, place, load64(entry))
+
+
+@inlined
+def flow_count(table: int) -> int:
+    """Return how many entries a table has."""
+    return load64(table + USED) - load64(table + FREED)
+
+
+@compiled
+def flow_remove(journal: int, table: int, entry: int) -> None:
+    """Remove an entry. Its key and value stay readable until the next ``flow_add``."""
+    _unlink(journal, table, entry)
+    put64(journal, entry, load64(table + FREE))
+    put64(journal, table + FREE, entry)
+    put64(journal, table + FREED, load64(table + FREED) + 1)
+
+
 @compiled
 def flow_add(journal: int, table: int, key: int) -> int:
     """Return a new entry as the newest, its value undefined; the oldest is forgotten if there is no room."""
-    used = load64(table + USED)
-    if used < load64(table + SIZE_MAX):
+    used, entry = load64(table + USED), load64(table + FREE)
+    if entry:
+        put64(journal, table + FREE, load64(entry))
+        put64(journal, table + FREED, load64(table + FREED) - 1)
+    elif used < load64(table + SIZE_MAX):
         put64(journal, table + USED, used + 1)
         entry = load64(table + FIRST) + used * load64(table + ENTRY_BYTES)
     else:
         entry = load64(table + OLDEST)
-        _leave(journal, table, entry)
-        place = bucket_of(table, entry + KEY)
-        while load64(place) != entry:
-            place = load64(place)
-        put64(journal, place, load64(entry))
+        _unlink(journal, table, entry)
         put64(journal, table + FORGOTTEN, load64(table + FORGOTTEN) + 1)
     for at in range(0, KEY_BYTES, 8):
         put64(journal, entry + KEY + at, load64(key + at))
@@ -141,6 +166,28 @@ def flow_put(journal: int, table: int, key: int, value: int) -> None:
         put64(journal, entry + VALUE + at, load64(value + at))
 
 
+@compiled
+def flow_dump(table: int, first: int, entry_bytes: int, size_max: int, to: int, most: int) -> int:
+    """Copy keys and values, oldest first; return how many. No address in the table is trusted."""
+    entry, count = load64(table + OLDEST), 0
+    while count < most and 0 <= entry - first <= (size_max - 1) * entry_bytes:
+        memcpy(to + count * (entry_bytes - KEY), entry + KEY, entry_bytes - KEY)
+        entry, count = load64(entry + NEWER), count + 1
+    return count
+
+
+@compiled
+def flow_load(table: int, source: int, size: int) -> None:
+    """Put what ``flow_dump`` copied."""
+    for key in range(source, source + size, load64(table + ENTRY_BYTES) - KEY):
+        flow_put(0, table, key, key + KEY_BYTES)
+
+
+def address_of(data: bytes) -> int:
+    """Return where a kernel can read some bytes, as long as the caller holds them."""
+    return ctypes.cast(ctypes.c_char_p(data), ctypes.c_void_p).value or 0
+
+
 class SharedFlowTable(Generic[Entry]):
     """A table of flows as network functions use it.
 
@@ -166,7 +213,7 @@ class SharedFlowTable(Generic[Entry]):
         self._asked = _HEADER + hash_bytes + size_max * entry_bytes
         self._memory = SharedMemory(self._asked + KEY_BYTES + value_bytes)
         self.address = self._memory.address
-        first = self.address + _HEADER + hash_bytes
+        self._first = first = self.address + _HEADER + hash_bytes
         self._memory.write(0, struct.pack("=8q", size_max, 0, 0, 0, buckets - 1, 0, first, entry_bytes))
 
     def _key(self, key: bytes) -> int:
@@ -197,6 +244,41 @@ class SharedFlowTable(Generic[Entry]):
 
     __setitem__ = put
 
+    def __delitem__(self, key: bytes) -> None:
+        if not (entry := flow_find(self.address, self._key(key))):
+            raise KeyError(key)
+        flow_remove(self.journal, self.address, entry)
+
+    @property
+    def record_bytes(self) -> int:
+        """The size of a key and its value in a dump."""
+        return KEY_BYTES + self._value_bytes
+
+    def dump(self) -> bytes:
+        """Return all records, oldest first. Safe whatever another process has written, or is writing."""
+        most = len(self)
+        records = ctypes.create_string_buffer(most * self.record_bytes)
+        layout = self.address, self._first, VALUE + self._value_bytes, self.size_max
+        return ctypes.string_at(
+            records, flow_dump(*layout, ctypes.addressof(records), most) * self.record_bytes
+        )
+
+    def load(self, records: bytes) -> None:
+        """Add the records of a dump, before any other process uses the table."""
+        flow_load(self.address, address_of(records), len(records) - len(records) % self.record_bytes)
+
+    def dumped_items(self) -> Iterator[tuple[bytes, Entry]]:
+        """Like ``items``, for a table that an untrusted process writes."""
+        records = self.dump()
+        for at in range(KEY_BYTES, len(records), self.record_bytes):
+            key = records[at - KEY_BYTES : at]
+            yield key[: key[-1]], self._decode(records[at : at + self._value_bytes])
+
+    def entries(self) -> bytes:
+        """Return the memory of all entries. Unlike a dump, it is complete while another process reorders them."""
+        used = min(max(0, self._memory.get(USED)), self.size_max)
+        return self._memory.read(self._first - self.address, used * (VALUE + self._value_bytes))
+
     @property
     def forgotten_count(self) -> int:
         """Flows forgotten for others."""
@@ -221,7 +303,7 @@ class SharedFlowTable(Generic[Entry]):
         return entry
 
     def __len__(self) -> int:
-        return int(struct.unpack("=q", self._memory.read(USED, 8))[0])
+        return min(max(0, self._memory.get(USED) - self._memory.get(FREED)), self.size_max)
 
     def __iter__(self) -> Iterator[bytes]:
         return (key for key, _ in self.items())

@@ -1,10 +1,10 @@
 """Headers of plain packets, read and changed by compiled loops.
 
 Plain is what nearly all packets are: up to two VLAN tags, IPv4 without options or IPv6 without extension headers, but
-for one of authentication; not a fragment, no neighbour discovery, a whole header of TCP, UDP or ICMP (over IPv4 only
-questions and answers, whose identifier stands for the port of who asks), no checksum of 0xFFFF. Tunnels of IPsec and
-GRE are plain too, and have no ports. Whatever else comes is for Python, which must read and change plain packets in the
-same way.
+for one of authentication; not a fragment, no neighbour discovery or ICMPv6 error, a whole header of TCP, UDP or ICMP
+(over IPv4 only questions and answers, whose identifier stands for the port of who asks), no checksum of 0xFFFF. Tunnels
+of IPsec and GRE are plain too, and have no ports. Whatever else comes is for Python, which must read and change plain
+packets in the same way.
 
 What was found lies in ``seen``: the flow's key, that of the other direction, then the numbers below.
 """
@@ -30,6 +30,7 @@ from nfvportal.plane.memory import (
 ICMP, TCP, UDP, GRE, ESP, AH, ICMPV6 = 1, 6, 17, 47, 50, 51, 58
 # Types of ICMPv6 that are to IPv6 what ARP is to IPv4.
 NEIGHBOUR_FIRST, NEIGHBOUR_LAST = 133, 137
+_LAST_ERROR_6: Final = 4
 # Types of ICMP over IPv4 with an identifier.
 ECHO, ECHO_REPLY, TIMESTAMP, TIMESTAMP_REPLY = 8, 0, 13, 14
 BACK: Final = KEY_BYTES
@@ -87,7 +88,7 @@ def read_plain(frame: int, size: int, seen: int) -> int:
             return 0
         kind = load8(frame + l4)
         if version == 6:
-            if NEIGHBOUR_FIRST <= kind <= NEIGHBOUR_LAST:
+            if 1 <= kind <= _LAST_ERROR_6 or NEIGHBOUR_FIRST <= kind <= NEIGHBOUR_LAST:
                 return 0
             l4_sum = l4 + 2  # IPv4's addresses are no part of it
         elif kind in (ECHO, TIMESTAMP):
@@ -118,9 +119,15 @@ def header_bytes(frame: int, seen: int) -> int:
 
 
 @inlined
+def tcp_flags(frame: int, seen: int) -> int:
+    """Return the TCP flags of a plain packet; 0 for other protocols."""
+    return load8(frame + load64(seen + L4) + 13) if load64(seen + PROTO) == TCP else 0
+
+
+@inlined
 def is_syn(frame: int, seen: int) -> int:
     """Whether a plain packet is a TCP SYN or SYN-ACK."""
-    return load8(frame + load64(seen + L4) + 13) & 2 if load64(seen + PROTO) == TCP else 0
+    return tcp_flags(frame, seen) & 2
 
 
 @inlined

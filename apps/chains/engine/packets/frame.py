@@ -6,9 +6,9 @@ then TCP, UDP, ICMP or anything. What cannot be parsed is marked, never raised: 
 extension header is cut or impossible, ``is_broken`` says so and nothing counts as payload: a network function that
 rewrites payloads could otherwise make a header of it.
 
-ICMP over IPv4 belongs to flows as well (RFC 5508). The identifier of a question is the port of who asks. An error is
-a packet of the flow that would answer the one it quotes: its addresses and ports are those in the quoted headers, from
-the other side. The quoted headers count as header.
+ICMP over IPv4 belongs to flows as well (RFC 5508). The identifier of a question is the port of who asks. An error, also
+of ICMPv6, is a packet of the flow that would answer the one it quotes: its addresses and ports are those in the quoted
+headers, from the other side. The quoted headers count as header.
 
 Deviation: the payload of later fragments is not covered by any checksum we can reach, so writing it leaves the
 checksum in the first fragment as it was. IPv4 source routes are not followed for the pseudo header.
@@ -17,7 +17,17 @@ checksum in the first fragment as it was. IPv4 source routes are not followed fo
 from typing import Final
 
 from apps.chains.engine.packets.checksum import MODULUS, word_sum
-from apps.chains.engine.packets.protocols import AH, ANSWERS, ERRORS, ICMP, ICMPV6, QUESTIONS, TCP, UDP
+from apps.chains.engine.packets.protocols import (
+    AH,
+    ANSWERS,
+    ERRORS,
+    ERRORS_6,
+    ICMP,
+    ICMPV6,
+    QUESTIONS,
+    TCP,
+    UDP,
+)
 
 _FRAGMENT: Final = 44
 _ROUTING: Final = 43
@@ -28,6 +38,7 @@ _ONLY_AH: Final = frozenset({AH})
 _SHORT: Final = {4: frozenset({UDP, ICMP}), 6: frozenset({UDP, ICMPV6})}
 # Where checksums are in transport headers.
 _SUM_AT: Final = {ICMP: 2, TCP: 16, UDP: 6}
+_SUM_AT_6: Final = {ICMPV6: 2, TCP: 16, UDP: 6}
 
 
 class Frame:
@@ -183,8 +194,7 @@ class Frame:
             self.payload = at + 8
             if proto != UDP:
                 self._take_sum(at + 2)
-                if proto == ICMP:
-                    self.ports = self._icmp_ports(at, end)
+                self.ports = self._icmp_ports(at, end) if proto == ICMP else self._icmpv6_ports(at, end)
                 return
             self.ports = (at, at + 2)
             if data[at + 6] or data[at + 7]:
@@ -214,6 +224,25 @@ class Frame:
         # Eight bytes of the transport header are always there (RFC 792), TCP's checksum where there are more.
         self.payload = inner + (18 if proto == TCP and end >= inner + 18 else 8)
         return ports
+
+    def _icmpv6_ports(self, at: int, end: int) -> tuple[int, int]:
+        """Take in what an error quotes, unless that has extension headers; return where its ports are."""
+        data, quote, inner = self.data, at + 8, at + 48
+        if data[at] not in ERRORS_6 or self.datagram >= 0 or end < inner + 8 or data[quote] >> 4 != 6:
+            return 0, 0
+        proto = data[quote + 6]
+        if proto not in _SUM_AT_6 or data[quote + 8 : quote + 24] != data[self.l3 + 24 : self.l3 + 40]:
+            return 0, 0
+        self.quote = quote
+        self.payload = inner + (18 if proto == TCP and end >= inner + 18 else 8)
+        return (0, 0) if proto == ICMPV6 else (inner + 2, inner)
+
+    @property
+    def quoted(self) -> tuple[int, int, int]:
+        """Of the packet that an ICMP error quotes: offset and size of its source address, and its protocol."""
+        if self.ip_version == 4:
+            return self.quote + 12, 4, self.data[self.quote + 9]
+        return self.quote + 8, 16, self.data[self.quote + 6]
 
     def _take_sum(self, at: int) -> None:
         data = self.data
@@ -267,11 +296,14 @@ class Frame:
     def write_quoted(self, at: int, size: int, value: int) -> None:
         """Write an address or a port in the headers that an ICMP error quotes; all checksums follow."""
         data, quote = self.data, self.quote
-        inner, proto, is_address = quote + (data[quote] & 15) * 4, data[quote + 9], size == 4
-        total = inner + _SUM_AT[proto]
+        proto, is_address = self.quoted[2], size > 2
+        if self.ip_version == 4:
+            total = quote + (data[quote] & 15) * 4 + _SUM_AT[proto]
+        else:
+            total = quote + 40 + _SUM_AT_6[proto]
         old = int.from_bytes(data[at : at + size], "big")
         self.replace(at, size, value)
-        if is_address:
+        if size == 4:
             known = int.from_bytes(data[quote + 10 : quote + 12], "big")
             self.replace(quote + 10, 2, (known + old - value) % MODULUS)
         known = int.from_bytes(data[total : total + 2], "big")

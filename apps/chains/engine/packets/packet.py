@@ -34,6 +34,11 @@ class Packet(Frame):
         is_icmp = self.ip_version == 6 and self.proto == ICMPV6 and self.l4 > 0
         return is_icmp and NEIGHBOUR_FIRST <= self.data[self.l4] <= NEIGHBOUR_LAST
 
+    @property
+    def tcp_flags(self) -> int:
+        """Its TCP flags; 0 without a TCP header."""
+        return self.data[self.l4 + 13] if self.proto == TCP and self.l4 else 0
+
     def addresses(self) -> bytes:
         """Return source and destination address, 8 or 32 bytes; empty without IP."""
         at = self.l3
@@ -46,9 +51,10 @@ class Packet(Frame):
 
         An ICMP error has the key of an answer to the packet that it quotes.
         """
-        data, at, quote, proto = self.data, self.l3, self.quote, self.proto
-        if quote:
-            addresses, proto = data[quote + 16 : quote + 20] + data[quote + 12 : quote + 16], data[quote + 9]
+        data, at, proto = self.data, self.l3, self.proto
+        if self.quote:
+            at, size, proto = self.quoted
+            addresses = data[at + size : at + 2 * size] + data[at : at + size]
         elif self.ip_version == 4:
             addresses = data[at + 12 : at + 20]
         elif self.ip_version:

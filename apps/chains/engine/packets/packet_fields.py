@@ -42,7 +42,10 @@ def _set_vlan(frame: Frame, value: Value) -> None:
 
 
 def _get_src(frame: Frame) -> Value | None:
-    at = frame.quote + 4 if frame.quote else frame.l3
+    if frame.quote:
+        at, size, _ = frame.quoted
+        return int.from_bytes(frame.data[at + size : at + 2 * size], "big")
+    at = frame.l3
     if frame.ip_version == 4:
         return int.from_bytes(frame.data[at + 12 : at + 16], "big")
     return int.from_bytes(frame.data[at + 8 : at + 24], "big") if frame.ip_version else None
@@ -60,14 +63,16 @@ def _set_src(frame: Frame, value: Value) -> None:
     if frame.quote:
         if value == _get_src(frame):
             return  # a router on the way keeps its own
-        frame.write_quoted(frame.quote + 16, 4, value & 0xFFFFFFFF)
+        at, size, _ = frame.quoted
+        frame.write_quoted(at + size, size, value % (1 << 8 * size))
     frame.set_address(12, 8, value, True)
 
 
 def _set_dst(frame: Frame, value: Value) -> None:
     assert isinstance(value, int)
     if frame.quote:
-        frame.write_quoted(frame.quote + 12, 4, value & 0xFFFFFFFF)
+        at, size, _ = frame.quoted
+        frame.write_quoted(at, size, value % (1 << 8 * size))
     frame.set_address(16, 24, value, frame.is_dst_summed)
 
 
