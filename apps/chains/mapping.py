@@ -129,6 +129,11 @@ def planned_routes(plan: Plan) -> list[tuple[Node, float]]:
     return [(node_from_json(route["root"]), route["rate_pps"]) for route in routes]
 
 
+def instance_name(chain: str, nf: str, route: int) -> str:
+    """Return what servers call an NF's instance on a route."""
+    return f"{chain}/{nf}{f'.{route + 1}' if route else ''}"
+
+
 def planned_table(plan: Plan) -> OperatorTable:
     """Return what devices do with packets."""
     return compile_plan(planned_chain(plan), *(root for root, _ in planned_routes(plan)))

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from django.db.models import Q
 from django.template.defaultfilters import pluralize
 
 from apps.chains.coverage import coverage_of
 from apps.chains.engine.analysis.pairs import decrements_ttl
-from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.directions import device_params
@@ -27,7 +27,6 @@ from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.engine.plane.return_path import Running, replies_to, return_number, return_table
 from apps.chains.engine.plane.segments import Segment, port_numbers, split_table
 from apps.chains.engine.plane.steering import groups_of, switch_groups
-from apps.chains.engine.planning.routes import split_by
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.streams.profile import reassembly_to_json
 from apps.chains.formats.device_spec import (
@@ -45,9 +44,10 @@ from apps.chains.formats.device_spec import (
 )
 from apps.chains.formats.plan_json import profile_to_json
 from apps.chains.mapping import FABRIC as FABRIC
-from apps.chains.mapping import planned_chain, planned_routes, planned_table, rule_of
-from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
+from apps.chains.mapping import instance_name, planned_chain, planned_routes, planned_table, rule_of
+from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deployment, NfType, ServerReport
 from apps.chains.rule_specs import RuleParameters
+from apps.chains.split_specs import pool_params, split_spec
 from apps.chains.store_specs import store_views
 from nfvportal.desired import Spec, Words
 from nfvportal.inputs.records import read_record, write_record
@@ -67,7 +67,7 @@ STACKING_SINCE: Final = (0, 9)
 REPLIES_SINCE: Final = (0, 10)
 RULE_SETS_SINCE: Final = (0, 10)
 STANDBY_SINCE = OTHER_INTERFACES_SINCE = SEGMENTS_SINCE = (0, 11)
-_PARAMETERS_OF_0_11: Final = ("blocks_quic", "drop_rules", "drop_severity")
+_PARAMETERS_OF_0_11: Final = ("blocks_quic", "checks_backends", "collector", "drop_rules", "drop_severity")
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -123,6 +123,7 @@ class Installed:
     split: SplitSpec | None
     replies: tuple[dict[str, Any], ...] = ()
     segments: tuple[Segment, ...] = ()
+    is_current: bool = True  # no agent of it is older than ``SEGMENTS_SINCE``
 
     def name_of(self, server: Device) -> str:
         """Return what the operator table calls one of its servers."""
@@ -173,7 +174,9 @@ def classifier_spec(device: Device) -> dict[str, Any]:
         paths=tuple(
             replace(
                 _path_spec(row, fabric, device),
-                **bulk_to_json(row.table, row.nfs, offloads_flows=point.offloads_flows),
+                **bulk_to_json(
+                    row.table, row.nfs, offloads_flows=point.offloads_flows, is_current=row.is_current
+                ),
             )
             for row in rows
         ),
@@ -296,7 +299,9 @@ def _for_agent(nf: NfSpec, device: Device) -> NfSpec:
     is_known = nf.is_plugin or not device.is_agent_older(SEGMENTS_SINCE)
     if is_known or nf.params.keys().isdisjoint(_PARAMETERS_OF_0_11):
         return nf
-    if used := [name for name in _PARAMETERS_OF_0_11 if nf.params.get(name) not in (None, False, [], "none")]:
+    if used := [
+        name for name in _PARAMETERS_OF_0_11 if nf.params.get(name) not in (None, False, [], "", "none")
+    ]:
         raise InvalidInputError("", f"update the agent of {device.name} to use {used[0]}")
     return replace(
         nf, params={name: one for name, one in nf.params.items() if name not in _PARAMETERS_OF_0_11}
@@ -385,10 +390,15 @@ def _installed(rows: Any, device: Device) -> list[Installed]:
     machines[device.principal(CLASSIFIER_ROLE).pk] = device.pk
     for row in ordered:
         row.device_ids = {name: machines[pk] for name, pk in row.device_ids.items()}
-    return [one for row in ordered for one in _directions(row, types)]
+    devices = Device.objects.filter(Q(pk__in=machines) | Q(standby_for__in=machines)) if ordered else ()
+    older = {each.standby_for_id or each.pk for each in devices if each.is_agent_older(SEGMENTS_SINCE)}
+    older |= {machines[pk] for pk in older}
+    return [
+        one for row in ordered for one in _directions(row, types, older.isdisjoint(row.device_ids.values()))
+    ]
 
 
-def _directions(row: Deployment, types: Mapping[str, str]) -> Iterator[Installed]:
+def _directions(row: Deployment, types: Mapping[str, str], is_current: bool) -> Iterator[Installed]:
     """Yield a deployment's way there, and its way back if it has one."""
     chain, path = planned_chain(row.plan), row.chain.path or 0
     ports = port_numbers(chain, row.appliances)
@@ -400,7 +410,10 @@ def _directions(row: Deployment, types: Mapping[str, str]) -> Iterator[Installed
     )
     names = tuple(nf.name for nf in chain.nfs)
     forward, segments = split_table(planned_table(row.plan), ports)
-    there = Installed(row.chain, row, path, forward, names, nfs, _split(row.plan, chain), segments=segments)
+    split = split_spec(row.plan, chain, is_current=is_current)
+    there = Installed(
+        row.chain, row, path, forward, names, nfs, split, segments=segments, is_current=is_current
+    )
     yield there
     if table := return_table(chain, *(root for root, _ in planned_routes(row.plan))):
         running = [Running(types.get(nf.type, ""), nf.params, nf.profile) for nf in chain.nfs]
@@ -424,16 +437,6 @@ def _nf_settings(nf: NfInstance, implementation: str, instances: Sequence[object
     return settings
 
 
-def _split(plan: Plan, chain: EngineChain) -> SplitSpec | None:
-    """Return how the classifier spreads connections; it remembers them on a single route too, for when more follow."""
-    split = plan.content.get("split") or {"buckets": [0], "by": split_by(chain)}
-    is_remembered = any(nf.profile.remembers for nf in chain.nfs)
-    if not plan.content.get("split") and not (is_remembered and split["by"]):
-        return None
-    keeps_siblings = any(nf.is_mptcp_aware for nf in chain.nfs)
-    return SplitSpec(tuple(split["buckets"]), tuple(split["by"]), is_remembered, keeps_siblings)
-
-
 def _fabric(rows: Sequence[Installed]) -> Fabric:
     """Return where the devices of some deployments are, by the inventory's interfaces and links."""
     devices = {pk for row in rows for pk in row.deployment.device_ids.values()}
@@ -455,13 +458,16 @@ def _ports(switch_id: int) -> dict[int, str]:
 
 
 def _nf_spec(row: Installed, index: int, route: int) -> NfSpec:
+    settings = {name: value for name, value in row.nfs[index].items() if name != "may_reply"}
+    if settings["type"] == "nat":
+        settings["params"] = settings["params"] | pool_params(row.split, route, len(row.table.entries))
     return NfSpec(
-        f"{row.chain.name}/{row.names[index]}{f'.{route + 1}' if route else ''}",
+        instance_name(row.chain.name, row.names[index], route),
         path=row.chain.path or 0,
         indexes={row.deployment.epoch: index},
         return_path=row.path if row.replies else 0,
         route=route,
-        **{name: value for name, value in row.nfs[index].items() if name != "may_reply"},
+        **settings,
     )
 
 

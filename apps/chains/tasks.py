@@ -116,8 +116,9 @@ def replan() -> None:
 
 @shared_task(name="chains.check_load")
 def check_load() -> None:
-    """Compare the load of every deployed chain with its number of instances."""
-    for_each(Chain.objects.filter(deployments__is_active=True), scaling.load_check, task="chains.check_load")
+    """Compare the load of every deployed chain with its number of instances, and remove those that have drained."""
+    for check in (scaling.drain_check, scaling.load_check):
+        for_each(Chain.objects.filter(deployments__is_active=True), check, task="chains.check_load")
 
 
 @shared_task(name="chains.ingest_server_samples")

@@ -54,7 +54,7 @@ async def _main(options: AgentOptions) -> Path | None:
     """Run the agent; return the archive that should take over, if any."""
     agent = Agent(options, Random())  # noqa: S311  jitter, not secrets
     loop = asyncio.get_running_loop()
-    loop.add_signal_handler(signal.SIGTERM, agent.stop)
+    loop.add_signal_handler(signal.SIGTERM, lambda: agent.stop(may_come_back=True))
     loop.add_signal_handler(signal.SIGINT, agent.stop)
     loop.add_signal_handler(signal.SIGHUP, agent.reload)
     await agent.run()

@@ -68,6 +68,14 @@ class LastingRole(Role, Protocol):
 
 
 @runtime_checkable
+class DetachingRole(Role, Protocol):
+    """A role whose processes can keep working while the agent restarts."""
+
+    async def detach(self, *, is_certain: bool) -> None:
+        """Called instead of ``close`` if the agent may come back soon; ``is_certain``: it will."""
+
+
+@runtime_checkable
 class VerifyingRole(Role, Protocol):
     """A role that notices when it stops working. It then counts as failed, and is applied again until it works."""
 

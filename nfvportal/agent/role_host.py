@@ -16,6 +16,7 @@ from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.desired import Desired
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.role import (
+    DetachingRole,
     ExplainingRole,
     LastingRole,
     PreviewingRole,
@@ -149,14 +150,17 @@ class RoleHost:
             raise InvalidInputError("", f"it does not run {name} yet")
         return await role.run_tool(tool, arguments)
 
-    async def close(self) -> None:
-        """Stop all roles; what they made on the device stays."""
+    async def close(self, *, comes_back: bool | None = False) -> None:
+        """Stop all roles; what they made on the device stays. ``comes_back``: the agent; ``None`` if unknown."""
         for task in self._tasks.values():
             task.cancel()
         await asyncio.gather(*self._tasks.values(), return_exceptions=True)
         for name, role in self._roles.items():
             try:
-                await role.close()
+                if comes_back is not False and isinstance(role, DetachingRole):
+                    await role.detach(is_certain=bool(comes_back))
+                else:
+                    await role.close()
             except Exception:
                 logger.exception("role %s did not close", name)
 

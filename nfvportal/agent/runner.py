@@ -29,6 +29,7 @@ from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.agent.questions import Questions
 from nfvportal.agent.role_host import Applied, HostedContext, RoleHost
 from nfvportal.agent.roles import MAKING, ROLLING_BACK
+from nfvportal.agent.service import is_restarting
 from nfvportal.agent.spool import Spool
 from nfvportal.agent.telemetry import Telemetry
 from nfvportal.lib import wire
@@ -77,7 +78,7 @@ class Agent:
         self._questions = Questions(self._host.facts_of, self._host.preview, self._host.run_tool)
         guarded = ROLLING_BACK if options.portal and not options.portal.is_local else ()
         self._guard = ChangeGuard(options.state_dir / "rollback.json", guarded, self._host.want, self._report)
-        self._stop = asyncio.Event()
+        self._stop, self._may_come_back = asyncio.Event(), False
         self._told_states: set[str] = set()
         self._events_file = options.state_dir / "events.json"
         self._kept_ids: list[int] = []
@@ -124,12 +125,18 @@ class Agent:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
             self._outbox.wake = self._spool.wake = lambda: None
-            await self._host.close()
+            await self._host.close(comes_back=await self._comes_back())
             if options.portal:
                 self._save_events()
 
-    def stop(self) -> None:
+    async def _comes_back(self) -> bool | None:
+        if self.next_archive:
+            return True
+        return await asyncio.to_thread(is_restarting) if self._may_come_back else False
+
+    def stop(self, *, may_come_back: bool = False) -> None:
         """End ``run``; what the roles made on the device stays."""
+        self._may_come_back = may_come_back
         self._stop.set()
 
     def reload(self) -> None:

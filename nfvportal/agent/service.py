@@ -252,6 +252,15 @@ def service_prepare(archive: Path | None) -> None:
             logger.error("could not update the system service: %s", error)
 
 
+def is_restarting() -> bool | None:
+    """Whether systemd stops the agent in order to restart it; ``None`` if systemd has not asked it to stop."""
+    if SYSTEMD.exists() and f"/{AGENT}" in Path("/proc/self/cgroup").read_text():
+        with contextlib.suppress(OSError):
+            job = run_command(["systemctl", "list-jobs", "--no-legend", AGENT], timeout_s=5).split()
+            return "stop" not in job if job else None
+    return None
+
+
 def _write(path: Path, text: str) -> None:
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     replace_text(path, text)

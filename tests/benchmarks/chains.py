@@ -26,6 +26,7 @@ from tests.benchmarks.chains_plane import plane_rows
 from tests.benchmarks.chains_planner import planner_rows
 from tests.benchmarks.chains_programs import program_rows
 from tests.benchmarks.chains_proof import proof_rows
+from tests.benchmarks.chains_restarts import restart_rows
 from tests.benchmarks.chains_speed import mixed_rows, speed_rows
 from tests.benchmarks.chains_split import split_rows
 from tests.benchmarks.chains_steps import step_rows
@@ -71,6 +72,7 @@ PARTS = {
     "offload": offload_rows,
     "memory": memory_rows,
     "reassembly": stream_rows,
+    "restarts": restart_rows,
     "programs": program_rows,
     "parallel": parallel_rows,
     "mixed": mixed_rows,

@@ -288,7 +288,7 @@ def test_a_program_gets_pieces_and_may_let_the_kernel_have_its_released_flows(pa
     }  # fmt: skip
     for needs_segments in ({"writes": ["ip_tos"]}, {"may_reply": True}, {"reassembly": "inline"}):
         assert "takes_pieces" not in bulk_to_json(
-            table, [nfs[0], nfs[1] | needs_segments], offloads_flows=is_on
+            table, [nfs[0], nfs[1] | needs_segments], offloads_flows=is_on, is_current=False
         )
 
 

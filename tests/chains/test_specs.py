@@ -7,6 +7,8 @@ import pytest
 
 from apps.chains.agent.classifier.matching import PathFlow
 from apps.chains.agent.hosts.kinds import by_direction
+from apps.chains.engine.packets.packet import parse
+from apps.chains.engine.packets.protocols import SYN
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.formats.device_spec import parse_classifier_spec, parse_server_spec
@@ -92,7 +94,8 @@ def test_connections_of_one_instance_are_known_when_a_second_comes(fabric: Devic
         list(TrafficSource(TrafficMix(flow_count=100_000, zipf_exponent=0), 1).frames(100)),
     )
     assert {flow.route_of(alone, frame) for frame in frames[:50]} == {0}
-    assert {flow.route_of(later, frame) for frame in frames[:50]} == {0}
+    open_ones = [frame for frame in frames[:50] if parse(frame).tcp_flags != SYN]
+    assert {flow.route_of(later, frame) for frame in open_ones} == {0}
     assert {flow.route_of(later, frame) for frame in frames[50:]} == {0, 1}
 
 

@@ -4,21 +4,15 @@ Its gateway is ``b1-gw``, whose LAN ports have no addresses. This kernel may lac
 ``b2`` is another branch, and ``dc`` the second headquarters.
 """
 
-import signal
-from contextlib import suppress
-from functools import partial
-from pathlib import Path
-
 import pytest
 
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.linux.daemons import process_end
 from tests.internet.conftest import InternetOperator
 from tests.internet.network import attach, make_internet
 from tests.sites.conftest import pytest_itemcollected, pytest_runtest_makereport  # noqa: F401  # hooks
 from tests.sites.network import PREFIX, inside, ip, run, wire
 from tests.sites.site_operator import entered_sites, with_numba
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import wait_until
 
 BACKUP = "203.0.113.6"
 # Arguments of env: in the checkout, Python would import that instead of the archive.
@@ -55,22 +49,6 @@ class ShopOperator(InternetOperator):
             self.change_pair(site, probe_interval_ms=100, hold_max_s=3)
             self.join(f"{site}-gw", line, *((*FROM_ARCHIVE, *with_numba()) if site == "b2" else ()))
         self.wait_up()
-
-    def agent_folder(self, device):
-        return self._folder / device
-
-    def stop_agent(self, device, number=signal.SIGTERM):
-        """Return a function that starts it again."""
-        for pid in run("ip", "netns", "pids", f"{PREFIX}{device}").split():
-            with suppress(OSError):
-                command, variables = (
-                    Path("/proc", pid, name).read_text().split("\0")[:-1] for name in ("cmdline", "environ")
-                )
-                if command[1:3] == ["-m", "nfvportal.agent"]:
-                    folder = str(Path("/proc", pid, "cwd").readlink())
-                    assert process_end(int(pid), number, PATIENCE_S)
-                    return partial(self.start, device, "env", "-C", folder, *variables, *command)
-        raise AssertionError(f"{device} has no agent")
 
     def apply_states(self, device):
         (row,) = (row for row in self.browser.rows("/api/v1/inventory/devices/") if row["name"] == device)

@@ -9,14 +9,16 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from nfvportal.lab.launch import LabForbidden
+from nfvportal.linux.daemons import process_end
 from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.supervise.check import RoundTrip
-from tests.sites.network import LANS, PORTAL_ADDRESS, SITES, inside, network, second_gateway_wire
+from tests.sites.network import LANS, PORTAL_ADDRESS, PREFIX, SITES, inside, network, run, second_gateway_wire
 from tests.support.portal_client import PortalClient
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
@@ -152,6 +154,23 @@ class SiteOperator(PortalClient):
             name, sys.executable, "-m", "nfvportal.agent", "--device", name, "--token-file", str(token),
             "--portal", self.portal.url.replace("http:", "ws:"), "--state-dir", str(self._folder / name),
         )  # fmt: skip
+
+    def agent_folder(self, device: str) -> Path:
+        """Return where a device's agent is installed."""
+        return self._folder / device
+
+    def stop_agent(self, device: str, number: int = signal.SIGTERM) -> Callable[[], Path]:
+        """Return a function that starts it again."""
+        for pid in run("ip", "netns", "pids", f"{PREFIX}{device}").split():
+            with suppress(OSError):
+                command, variables = (
+                    Path("/proc", pid, name).read_text().split("\0")[:-1] for name in ("cmdline", "environ")
+                )
+                if command[1:3] == ["-m", "nfvportal.agent"]:
+                    folder = str(Path("/proc", pid, "cwd").readlink())
+                    assert process_end(int(pid), number, PATIENCE_S)
+                    return partial(self.start, device, "env", "-C", folder, *variables, *command)
+        raise AssertionError(f"{device} has no agent")
 
     def token_of(self, device: dict[str, Any]) -> str:
         """Give a device a new token and return it."""

@@ -2,7 +2,10 @@
 
 import html
 import json
+import random
 import re
+import select
+import signal
 import sys
 import time
 from urllib.parse import urlencode
@@ -10,12 +13,13 @@ from urllib.parse import urlencode
 import pytest
 
 from apps.wan.engine.pair_verdict import WORKING
+from tests.sites.held_connections import held_connections
 from tests.sites.network import box_wire, dropped, inside, run, shop_wire
 from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic, with_numba
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
-WEB, HEADQUARTERS = "198.51.100.10", "10.20.0.10"
+WEB, VIP, HEADQUARTERS = "198.51.100.10", "192.0.2.80", "10.20.0.10"
 OPEN, CLOSED = "8080", "8023"
 DENY = {"action": "deny", "proto": "tcp", "dst_port": [int(CLOSED)]}
 BOX = {"site": "shop", "name": "box", "lan_interface": "lan0", "wan_interface": "wan0"}
@@ -79,6 +83,114 @@ def box(operator):
     operator.start("box-web", sys.executable, str(TRAFFIC), "mirror")
     enrol(operator, **BOX)
     return wait_ready(operator, "box")
+
+
+class Changes:
+    """What an operator does to two live chains: ``out`` with a NAT, and ``shop`` with a load balancer."""
+
+    def __init__(self, operator, rng):
+        self.operator, self.rng = operator, rng
+        self.denied, self.backends, self.instances = [int(CLOSED)], [11, 12], {"out": 1, "shop": 1}
+        for name in self.instances:
+            operator.post("/api/v1/chains/chains/", self._definition(name))
+            self.replan(name)
+
+    def _definition(self, name):
+        rules = [{"action": "deny", "dst_port": self.denied}, {"src": "10.1.0.0/24"}]
+        backends = [{"address": f"198.51.100.{last}"} for last in self.backends]
+        address, type_, params = {
+            "out": (WEB, "nat", {"inside": "10.1.0.0/24", "public": "203.0.113.1"}),
+            "shop": (VIP, "load_balancer", {"vip": VIP, "backends": backends, "checks_backends": True}),
+        }[name]
+        nfs = [
+            {"name": "wall", "type": "firewall", "params": {"rules": rules}},
+            {"name": "nf", "type": type_, "params": params},
+        ]
+        fixed = {"attachment": "box", "rate_pps": 1000, "replan": "off", "match": {"dst": address}}
+        return {"name": name, "nfs": nfs, "instances": self.instances[name], **fixed}
+
+    def replan(self, name):
+        body = json.dumps(self._definition(name)).encode()
+        assert (
+            self.operator.browser.request(
+                "PUT", f"/api/v1/chains/chains/{name}/", body, "application/json", "*"
+            )[0]
+            == 200
+        )
+        self.operator.run_job(
+            f"chains/plans/{self.operator.run_job(f'chains/chains/{name}/plan')['plan']}/apply"
+        )
+
+    def edit_rules(self, name):
+        self.denied.append(self.rng.randrange(100, 1000))
+        self.replan(name)
+
+    def add_backend(self, _):
+        self.backends.insert(0, max(self.backends) + 1)
+        self.replan("shop")
+
+    def scale(self, name):
+        self.instances[name] = 3 - self.instances[name]
+        self.replan(name)
+
+    def restart(self, number):
+        self.operator.stop_agent("box", number)()
+
+    def update(self, _):
+        for note in self.operator.agent_folder("box").glob("state/*/forwarder.json"):
+            note.write_text(json.dumps(json.loads(note.read_text()) | {"code": "older"}))
+        self.restart(signal.SIGTERM)
+
+    def connections(self, name):
+        """Return the established connections of each instance of a chain's second NF."""
+        hops = self.operator.browser.get_json(f"/api/v1/chains/chains/{name}/hops/")["hops"]
+        counts = (hop.get("nf_counters") or {} for hop in hops if "/nf" in f"/{hop.get('nf')}")
+        return [one["connections_established"] for one in counts if "connections_established" in one]
+
+
+def test_connections_outlive_random_edits_scaling_and_restarts(operator: SiteOperator, box):
+    on(
+        "box-web",
+        "ip address add 10.1.0.1/24 dev eth0",
+        *(f"ip route add {one} dev eth0" for one in ("203.0.113.1", VIP)),
+    )
+    on("box-web", "ip address add 198.51.100.0/24 dev lo")
+    changes = Changes(operator, rng := random.Random(repetitions(1, long=time.time_ns())))
+    steps = [(changes.scale, name) for name in ("out", "out", "shop", "shop")]
+    steps += [(changes.edit_rules, "out"), (changes.add_backend, None), (changes.update, None)]
+    steps += [(changes.restart, number) for number in (signal.SIGKILL, signal.SIGINT)]
+    with held_connections(WEB, int(CLOSED)) as held:
+        for address in (WEB, VIP):
+            held.open(address, 8505, 100)
+        for step, argument in rng.sample(steps, len(steps), counts=[repetitions(1, long=5)] * len(steps)):
+            print(step.__name__, argument)
+            step(argument)
+            held.check()
+            for address in (WEB, VIP):
+                held.open(address, 8505, 20)
+        for name in changes.instances:
+            wait_until(
+                lambda name=name: len(changes.connections(name)) == 2,
+                "both instances have connections",
+                every_s=0.3,
+            )
+            assert sum(changes.connections(name)) >= 100
+        (ended,) = held.open(WEB, 8506, 1)
+        changes.denied.append(8506)
+        changes.replan("out")
+        held.pairs.remove(ended)
+        for end in ended:
+            end.sendall(b"denied")
+        held.check()
+        assert select.select(ended, [], [], 0.3)[0] == []
+    for name in changes.instances:
+        operator.run_job(f"chains/chains/{name}/remove")
+    on(
+        "box-web",
+        "ip address flush dev eth0",
+        "ip address delete 198.51.100.0/24 dev lo",
+        "ip route flush dev eth0",
+    )
 
 
 @pytest.mark.parametrize(("mode", "public"), [("transparent", "203.0.113.1"), ("routed", "192.0.2.9")])

@@ -45,7 +45,7 @@ def restart_agent(operator, device=DEVICE):
 
     commands = {pid: Path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1] for pid in processes()}
     ((pid, command),) = [one for one in commands.items() if "nfvportal.agent" in one[1]]
-    os.kill(int(pid), signal.SIGTERM)
+    os.kill(int(pid), signal.SIGINT)  # with SIGTERM, its NFs would keep running
     wait_until(lambda: not processes(), "the agent ends")
     archive = operator._folder / device / "agent.zip"
     operator.start(device, "env", *variables(Path(command[0])), f"PYTHONPATH={archive}", *command)

@@ -1,35 +1,38 @@
-"""The process that moves packets on a device: ``python -m apps.chains.agent.forwarder KIND NAME FD``.
+"""The process that moves packets on a device: ``python -m apps.chains.agent.forwarder KIND NAME FD LISTENER TABLES``.
 
-The role in the agent tells it what to do and hears what happened, as lines of JSON over one socket:
+The role in the agent tells it what to do and hears what happened, see ``shared/control``:
 
-    to it    {"spec": {...}, "number": n}
+    to it    {"spec": {...}, "number": n, "is_rehearsal": bool}   {"linger_s": seconds}
     from it  {"applied": n, "error": null | [field, limit]}   {"event": name, "data": {...}}
              {"samples": {...}}   {"state": {...}}
 
-It is single-threaded, and drives its role through the interface ``Plane``.
+The agent of the next version reads these too. It is single-threaded, and drives its role through the interface
+``Plane``.
 """
 
 import contextlib
 import gc
-import json
+import os
 import signal
 import socket
 import sys
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Any, BinaryIO, Final
 
 from apps.chains.agent.classifier.loop import ClassifierLoop
 from apps.chains.agent.hosts.confining import confine
 from apps.chains.agent.server.forwarding import ServerForwarding
+from apps.chains.agent.shared.control import Control
 from apps.chains.agent.shared.plane import BUSY_TICK_S, IDLE_TICK_S, Plane, PlaneContext, Poller
 from apps.chains.agent.shared.runs import Device
+from apps.chains.agent.shared.saved_tables import tables_save, tables_take
 from apps.chains.engine.plane.shim import ETHER_TYPE, PROTOCOL_VERSION, Malformed, shim_decode
 from apps.chains.formats.device_spec import FABRIC_MTU
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.mapped_files import release_startup_memory
 from nfvportal.linux.realtime import use_precedence
-from nfvportal.linux.syscalls import die_with_parent, wait_precisely
+from nfvportal.linux.syscalls import wait_precisely
 from nfvportal.plane.bundles import Neighbours, hello, is_bundle
 from nfvportal.plane.frame_ring import RingSocket
 from nfvportal.plane.jit.builds import wait_until_ready
@@ -37,7 +40,6 @@ from nfvportal.plane.jit.kernels import load_all
 from nfvportal.plane.packet_socket import PacketSocket, mtu_ensure
 
 REPORT_EVERY_S: Final = 1.0
-SLOW_READS_MAX: Final = 16_000_000
 PLANES: Final[Mapping[str, Callable[[PlaneContext], Plane[Any]]]] = {
     "classifier": ClassifierLoop,
     "server": ServerForwarding,
@@ -50,28 +52,39 @@ class Forwarder:
     Args:
         kind: ``server`` or ``classifier``.
         name: this device in operator tables.
-        control: connected to the role.
+        control, listener: connected to the role, and for the next agent.
+        tables: see ``saved_tables``.
     """
 
-    def __init__(self, kind: str, name: str, control: socket.socket) -> None:
-        self._control = control
-        self._buffer = b""
+    def __init__(
+        self, kind: str, name: str, control: socket.socket, listener: socket.socket, tables: BinaryIO
+    ) -> None:
+        self._tables = tables
         self._poller, self._device = Poller(), Device(name)
         self._plane = PLANES[kind](PlaneContext(self._device, self._poller, self._emit, self._take_stray))
         self._fabric: PacketSocket | None = None
         self._neighbours = Neighbours()
         self._applied: dict[str, Any] | None = None
         self._is_running = True
-        self._poller.watch(control.fileno(), self._read_control)
+        self._control = Control(control, listener, self._poller, self._take_message, self._on_connect)
+        self._tell = self._control.tell
+        self._rehearsal: int | None = None
+
+    def stop(self, *_: object) -> None:
+        """End ``run``."""
+        self._is_running = False
 
     def run(self) -> None:
-        """Work until the role closes the socket."""
+        """Work until it is stopped or its agent stays away; then save the tables."""
         confine(self._plane.confinement)
         next_tick_s = next_report_s = time.monotonic()
-        while self._is_running:
+        while self._is_running and not self._control.is_abandoned:
             now_s = time.monotonic()
             if now_s >= next_tick_s:
                 self._plane.tick(now_s)
+                if self._rehearsal is not None and self._plane.is_rehearsed:
+                    self._tell({"applied": self._rehearsal, "error": None})
+                    self._rehearsal = None
                 next_tick_s = now_s + (BUSY_TICK_S if self._plane.is_busy else IDLE_TICK_S)
             if now_s >= next_report_s:
                 self._report()
@@ -79,6 +92,11 @@ class Forwarder:
             pause_s = max(0.0, min(next_tick_s, next_report_s) - now_s)
             self._poller.poll(0.0 if self._plane.carry(pause_s) else pause_s)
         self._plane.close()
+        if self._applied is not None:
+            tables_save(self._tables, self._plane.tables())
+
+    def _on_connect(self) -> None:
+        self._tell({"state": self._state()})
 
     def _take_stray(self, frame: bytes) -> None:
         if is_bundle(frame):
@@ -93,34 +111,28 @@ class Forwarder:
         else:
             self._device.counters["unknown_operator"] += 1
 
-    def _read_control(self) -> None:
+    def _take_message(self, message: dict[str, Any]) -> None:
+        error: list[str] | None = None
         try:
-            data = self._control.recv(1 << 20)
-        except BlockingIOError:
-            return
-        except OSError:
-            data = b""
-        if not data or len(self._buffer) > SLOW_READS_MAX:
-            self._is_running = False
-            return
-        *lines, self._buffer = (self._buffer + data).split(b"\n")
-        for line in lines:
-            message = json.loads(line)
-            error: list[str] | None = None
-            try:
-                self._apply(message["spec"])
-            except InvalidInputError as problem:
-                error = [problem.field, problem.limit]
-            except OSError as problem:
-                names = (message["spec"].get(key) for key in ("ingress", "egress"))
-                error = ["", f"cannot use one of the interfaces {', '.join(filter(None, names))}: {problem}"]
-            self._tell({"state": self._state()})
-            self._tell({"applied": message["number"], "error": error})
+            if message["is_rehearsal"]:
+                self._plane.rehearse(message["spec"])
+                self._rehearsal = message["number"]
+                return
+            self._apply(message["spec"])
+        except InvalidInputError as problem:
+            error = [problem.field, problem.limit]
+        except OSError as problem:
+            names = (message["spec"].get(key) for key in ("ingress", "egress"))
+            error = ["", f"cannot use one of the interfaces {', '.join(filter(None, names))}: {problem}"]
+        self._tell({"state": self._state()})
+        self._tell({"applied": message["number"], "error": error})
 
     def _apply(self, raw: dict[str, Any]) -> None:
         if (spec := self._plane.prepare(raw, self._applied)) is not None:
             fabric = self._open_fabric(spec.fabric)
             self._device.install(spec.paths)
+            if self._applied is None:
+                self._plane.restore(tables_take(self._tables))
             self._plane.apply(spec, fabric)
             self._greet()
         self._applied = raw
@@ -184,29 +196,23 @@ class Forwarder:
             **self._plane.state(),
         }
 
-    def _tell(self, message: dict[str, Any]) -> None:
-        try:
-            self._control.sendall(json.dumps(message).encode() + b"\n")
-        except OSError:
-            self._is_running = False
-
 
 def main() -> None:
     """Serve until the role goes away."""
-    kind, name, descriptor = sys.argv[1], sys.argv[2], int(sys.argv[3])
-    die_with_parent(signal.SIGKILL)
+    kind, name, control, listener, tables = sys.argv[1:]
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     wait_precisely()
-    control = socket.socket(fileno=descriptor)
-    control.setblocking(True)
     wait_until_ready("apps.chains.agent.fast.warming")
     load_all()
     release_startup_memory()
-    forwarder = Forwarder(kind, name, control)
+    sockets = socket.socket(fileno=int(control)), socket.socket(fileno=int(listener))
+    forwarder = Forwarder(kind, name, *sockets, os.fdopen(int(tables), "a+b", buffering=0))
+    signal.signal(signal.SIGTERM, forwarder.stop)
     gc.freeze()
     # Traffic can keep this loop busy, and commands must still run. ``match_tunnel_priority`` is the one exception.
     use_precedence()
     forwarder.run()
+    os._exit(0)  # its successor waits, and the interpreter's own exit is slow
 
 
 if __name__ == "__main__":

@@ -71,6 +71,47 @@ ALARMS = {
         flaps=0,
         description="One instance does not pass its health probe, and another carries the traffic.",
     ),
+    "chains.table_filling": AlarmKind(
+        "Connection table is filling",
+        "warning",
+        0,
+        0,
+        "/chains/{chain}/",
+        flaps=0,
+        description="Established connections fill over 70 % of the table of a firewall, NAT or load balancer. "
+        "Hosts with many connections may get no more. Check the named host, or raise `flows_max` "
+        "or the NAT's port pool.",
+    ),
+    "chains.backend_down": AlarmKind(
+        "Backend does not answer",
+        "warning",
+        0,
+        0,
+        "/chains/{chain}/",
+        flaps=0,
+        description="A load balancer leaves out a backend. "
+        "The alarm closes when that backend answers a trial connection.",
+    ),
+    "chains.all_backends_down": AlarmKind(
+        "No backend answers",
+        "critical",
+        0,
+        0,
+        "/chains/{chain}/",
+        flaps=0,
+        description="All backends of a load balancer fail their check, so it uses all of them. Check the service, "
+        "and that replies return through the chain.",
+    ),
+    "chains.export_failed": AlarmKind(
+        "Flow export failed",
+        "warning",
+        0,
+        0,
+        "/chains/{chain}/",
+        flaps=0,
+        description="A monitor cannot send to its IPFIX collector. Check the route from the chain server, and that the "
+        "collector listens.",
+    ),
     "chains.rules_skipped": AlarmKind(
         "Rules skipped",
         "warning",

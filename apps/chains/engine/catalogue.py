@@ -71,7 +71,7 @@ _TYPES: Final = (
     NfType(
         "monitor",
         "Flow monitor",
-        "Counts packets and bytes per flow. It does not export flow records.",
+        "Counts packets and bytes per flow, and exports them as IPFIX.",
         ActionProfile(reads=_CONNECTION | {Field.LENGTH}, state=StateScope.FLOW),
         ServiceTime(15.0, 0.3),
         _NFP,
@@ -100,7 +100,7 @@ _TYPES: Final = (
     NfType(
         "load_balancer",
         "Load balancer",
-        "Distributes connections to a virtual address over weighted backends, without health checks.",
+        "Distributes connections to a virtual address over weighted backends, and can check them.",
         ActionProfile(
             reads=_CONNECTION, writes=_IPS, flags=_BOTH | {Flag.WRITES_CHECKSUM}, state=StateScope.FLOW
         ),

@@ -91,6 +91,15 @@ def _empty() -> Any:
 
 
 @dataclass(frozen=True, slots=True)
+class PoolSpec:
+    """A NAT's public address and ports, of which each route has a part; see ``nfs/nat``."""
+
+    public: Annotated[str, address(4)]
+    port_low: Annotated[int, whole(1, 65_535)]
+    size: Annotated[int, whole(1, 65_535)]
+
+
+@dataclass(frozen=True, slots=True)
 class SplitSpec:
     """Which connections take which route.
 
@@ -99,12 +108,14 @@ class SplitSpec:
         by: the words of ``MATCH_FIELDS`` that select a connection's bucket. No NF of the chain changes them.
         is_remembered: whether known connections stay on their route when their bucket moves.
         keeps_siblings: whether a Multipath TCP subflow takes the route of its connection.
+        pool: if set, the NAT changes ``by``, and a translated connection takes the route of its port.
     """
 
     buckets: Annotated[tuple[int, ...], items(whole(0, ROUTES_MAX - 1), 1, BUCKETS_MAX)]
     by: Annotated[tuple[str, ...], items(choice(*SPLIT_BY), 1, len(SPLIT_BY))]
     is_remembered: Annotated[bool, flag_of] = True
     keeps_siblings: Annotated[bool, flag_of, OMIT] = False
+    pool: Annotated[PoolSpec | None, optional(record(PoolSpec)), OMIT] = None
 
     def mask(self, address_bytes: int) -> bytes:
         """Return the mask of the bytes in a flow's key that select its bucket."""

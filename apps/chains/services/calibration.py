@@ -21,6 +21,7 @@ from typing import Any, Final
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import CostConstants, NfInstance, Server, ServiceTime
+from apps.chains.engine.hybrid import leaves
 from apps.chains.engine.plane.operators import Operator, OperatorKind
 from apps.chains.engine.planning.latency import utilization_of
 from apps.chains.engine.planning.prediction import predict
@@ -28,6 +29,7 @@ from apps.chains.engine.planning.routes import Known
 from apps.chains.formats.plan_json import constants_from_json
 from apps.chains.mapping import planned_chain, planned_routes, planned_table
 from apps.chains.models import Deployment, HopLatest, LatencySample
+from apps.chains.selectors.draining import busy_route_count
 from apps.chains.services.telemetry_rows import LATENCY_MAX_US
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.events.models import Event
@@ -177,14 +179,23 @@ def services_now(planned: EngineChain, stated: Collection[str] = ()) -> EngineCh
 
 
 def known_now(planned: EngineChain) -> Known:
-    """Return what counts of a chain's deployment when it is planned with several instances."""
-    row = active_deployment(planned.name) if planned.instances > 1 else None
+    """Return what counts of a chain's deployment when it is planned again."""
+    row = active_deployment(planned.name)
     if row is None:
         return Known()
-    roots = [root for root, _ in planned_routes(row.plan)]
-    return Known(
-        measured_of(row).by_server_us, roots, (row.plan.content.get("split") or {}).get("buckets", ())
-    )
+    roots, nfs = [root for root, _ in planned_routes(row.plan)], planned_chain(row.plan).nfs
+    # A new type may be one that allows only a single instance.
+    may_drain = {nf.type for nf in planned.nfs} <= {nf.type for nf in nfs}
+    holders = [
+        {
+            (nfs[leaf.index].name, nfs[leaf.index].type): leaf.server
+            for leaf in leaves(root)
+            if nfs[leaf.index].profile.remembers
+        }
+        for root in roots[: max(planned.instances, busy_route_count(row) if may_drain else 1)]
+    ]
+    services_us = measured_of(row).by_server_us if planned.instances > 1 else {}
+    return Known(services_us, roots, (row.plan.content.get("split") or {}).get("buckets", ()), holders)
 
 
 def chain_as_measured(row: Deployment, measured: Measured) -> EngineChain:

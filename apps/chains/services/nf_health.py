@@ -1,4 +1,4 @@
-"""Stores what a server reports about its running NFs, and keeps the alarms about rules, updates and appliances."""
+"""Stores what a server reports about its running NFs, and keeps the alarms about them."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -22,8 +22,12 @@ ALARMS: Final = {
     "update": "chains.update_failed",
     "down": APPLIANCE_DOWN,
     "degraded": "chains.appliance_degraded",
+    "table": "chains.table_filling",
+    "backends": "chains.backend_down",
+    "all_backends": "chains.all_backends_down",
+    "export": "chains.export_failed",
 }
-_TEXTS: Final = ("type", "source", "rules", "update")
+_TEXTS: Final = ("type", "source", "rules", "update", "table", "backends", "all_backends", "export")
 
 
 @transaction.atomic
@@ -53,6 +57,8 @@ def nf_health_record(*, event: Event) -> None:
 def _row(nf: Mapping[str, Any]) -> dict[str, Any]:
     texts = {name: str(nf[name])[:1000] for name in _TEXTS if name in nf}
     row = {"type": "", "source": "", **texts, "is_mostly_skipped": nf.get("is_mostly_skipped") is True}
+    if "is_idle" in nf:
+        row["is_idle"] = nf["is_idle"] is True
     appliance = nf.get("appliance")
     has_instances = isinstance(appliance, dict) and isinstance(appliance.get("instances"), dict)
     return row | _appliance_fields(nf["appliance"]) if has_instances else row

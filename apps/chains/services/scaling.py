@@ -10,8 +10,9 @@ from django.utils import timezone
 from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.engine.planning.latency import utilization_of
 from apps.chains.engine.planning.routes import split_by
-from apps.chains.mapping import definition_of, planned_chain
+from apps.chains.mapping import definition_of, planned_chain, planned_routes
 from apps.chains.models import Chain, Deployment, Plan
+from apps.chains.selectors.draining import busy_route_count, draining_count
 from apps.chains.services.calibration import active_deployment, chain_as_measured, measured_of
 from apps.chains.services.deployments import CHANGING
 from apps.chains.services.drift import IDLE_RATIO
@@ -19,8 +20,10 @@ from apps.chains.services.holds import hold_reasons
 from apps.chains.services.plans import plan_anew
 from nfvportal.events.models import Event
 from nfvportal.events.services import event_publish
+from nfvportal.jobs.services import job_start
 
 EVENT: Final = "chains.scaling_recommended"
+DRAINED: Final = "instances have drained"
 # Load per instance. The target lies well inside the band, so that one step does not cause the opposite one.
 LOW_LOAD, TARGET_LOAD, HIGH_LOAD = 0.3, 0.6, 0.8
 SCALE_IN_AFTER: Final = timedelta(minutes=5)
@@ -66,6 +69,22 @@ def load_check(chain: Chain) -> None:
         "instances": wanted,
     }
     event_publish(type=EVENT, at_s=now.timestamp(), severity="info", subject=chain.name, data=data)
+
+
+def drain_check(chain: Chain) -> None:
+    """Remove the draining instances of a live chain that have become idle."""
+    live = active_deployment(chain.name)
+    if live is None or not draining_count(live.plan) or _is_blocked(chain):
+        return
+    is_retried = chain.plans.filter(reason=DRAINED, created_at__gt=timezone.now() - REPEAT_AFTER).exists()
+    if not is_retried and busy_route_count(live) < len(planned_routes(live.plan)):
+        plan = plan_anew(row=live, planned=planned_chain(live.plan), known=(), reason=DRAINED)
+        if plan is not None and plan.is_feasible:
+            job_start(
+                kind="chains.apply",
+                params={"plan": plan.pk, "reason": DRAINED, "chain": chain.name},
+                user=None,
+            )
 
 
 def _is_blocked(chain: Chain) -> bool:

@@ -26,7 +26,7 @@ export const TEXTS = { nftables: { ruleset: "Rule set (nft)" } };
 
 /** The setting of an implementation that has a checkbox, which is ticked for a new NF. without: what it does otherwise. */
 const BOTH = { name: "both_directions", label: "Both directions", without: "sees no return traffic" };
-export const SWITCHES = { monitor: BOTH, rate_limiter: BOTH, nftables: BOTH, url_filter: { name: "blocks_quic", label: "Block QUIC", without: "lets HTTP/3 pass" } };
+export const SWITCHES = { monitor: BOTH, rate_limiter: BOTH, nftables: BOTH, url_filter: { name: "blocks_quic", label: "Block QUIC", without: "lets HTTP/3 pass" }, load_balancer: { name: "checks_backends", label: "Check backends", without: "does not check its backends" } };
 
 /** The parameters of a new NF that differ from the defaults, which stored chains rely on. */
 export function preselected(type) {

@@ -77,7 +77,7 @@ function instances({ split, slo_p99_us: target }) {
   if (!split) return "";
   const rows = split.routes.map(({ root, rate_pps: rate, p99_us: p99 }, route) => make("tr", null,
     make("th", { scope: "row" }, String(route + 1)), make("td", null, [...new Set(leavesOf(root).map((leaf) => leaf.server))].join(", ")),
-    make("td", { class: "figure" }, percent(split.buckets.filter((one) => one === route).length / split.buckets.length)),
+    make("td", { class: "figure" }, split.buckets.includes(route) ? percent(split.buckets.filter((one) => one === route).length / split.buckets.length) : "draining"),
     make("td", { class: "figure" }, packetRate(rate)), make("td", { class: "figure" }, predicted(p99)), make("td", null, stateChip(...sloChip(p99, target)))));
   return make("div", { class: "table-box", tabindex: 0, role: "region", "aria-label": "Instances" }, make("table", { "data-instances": "" },
     make("thead", null, make("tr", null, make("th", null, "instance"), make("th", null, "servers"), ...["connections", "rate", "predicted p99"].map((word) => make("th", { class: "figure" }, word)), make("th", null, "target"))), make("tbody", null, ...rows)));

@@ -25,6 +25,7 @@ from apps.chains.agent.classifier.offload.flows import FlowOffload
 from apps.chains.agent.fast.exits import PROBE, TRACED
 from apps.chains.agent.shared.plane import IDLE_TICK_S, PlaneContext
 from apps.chains.agent.shared.reports import OverflowShares, percentile
+from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES, Malformed, shim_decode
@@ -54,6 +55,8 @@ class ClassifierLoop:
         ("packet", "inet", "route"),
         reads=("/etc/iproute2",),
     )
+
+    is_rehearsed = True
 
     def __init__(self, context: PlaneContext) -> None:
         self._device, self._poller, self._emit, self._take_stray = context
@@ -90,6 +93,19 @@ class ClassifierLoop:
         self._plane.current = current
         self._plane.use_readers(readers)
 
+    def rehearse(self, raw: Mapping[str, Any]) -> None:
+        """Check a spec."""
+        parse_classifier_spec(raw)
+
+    def restore(self, tables: Tables) -> None:
+        """Take the routes of known connections."""
+        for chain, records in tables.get("routes", {}).items():
+            self._known.setdefault(int(chain), number_table(KNOWN_MAX)).load(records)
+
+    def tables(self) -> Tables:
+        """Return the routes of known connections."""
+        return {"routes": {str(chain): table.dump() for chain, table in self._known.items()}}
+
     def prepare(self, raw: Mapping[str, Any], applied: Mapping[str, Any] | None) -> ClassifierSpec:
         """Check a spec, and return all flows to user space for it."""
         spec = parse_classifier_spec(raw)
@@ -104,7 +120,7 @@ class ClassifierLoop:
         self._has_fabric = True
         for side, wanted in enumerate((spec.ingress, spec.egress)):
             old = self._sides[side]
-            if old is not None and old.interface == wanted and not old.is_outgrown:
+            if old is not None and old.interface == wanted and not old.is_outgrown and old.is_current:
                 continue
             opened = self._sides[side] = RingSocket(wanted, is_promiscuous=True, is_deep=True)
             self._poller.watch(opened.fileno(), partial(self._read, opened, side))
@@ -126,6 +142,7 @@ class ClassifierLoop:
             flow = self._flows[path]
             flow.wanted = spec.active.get(path, 0)
             self._switch(path, flow)
+        self._plane.set_time(self._waiter.time_us() // 1_000_000)
         self._adopt_rules()
         if spec.trace is None:
             self._trace_left = 0
@@ -311,7 +328,8 @@ class ClassifierLoop:
             flow.counters["no_table"] += 1
 
     def close(self) -> None:
-        """Do nothing: all that forwards ends with this process."""
+        """Return offloaded flows to user space, where the next forwarder gets them."""
+        self.offload.attach([], is_wanted=False)
 
     def tick(self, now_s: float) -> None:
         """Give up what is under way for too long; move to the next epoch where that was waited for."""
@@ -323,6 +341,7 @@ class ClassifierLoop:
         for path, flow in self._flows.items():
             flow.give_up(now_us, 2 * self._timeout_us(path, flow))
             self._switch(path, flow)
+        self._plane.set_time(now_us // 1_000_000)
         self._resolver.tick(now_s)
         self.offload.tick()
         for opened in self._opened:

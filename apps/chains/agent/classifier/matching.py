@@ -9,13 +9,16 @@ from collections import Counter, deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from operator import and_
+from socket import inet_aton
 from typing import Final
 from zlib import crc32
 
+from apps.chains.engine.nfs.connections import DNS_PORT, UDP_US
 from apps.chains.engine.nfs.flow_match import FlowMatch
+from apps.chains.engine.nfs.nat import part_of_port
 from apps.chains.engine.nfs.network_function import FlowFunction, reverse_key
 from apps.chains.engine.packets.packet import WITH_PORTS, parse
-from apps.chains.engine.packets.protocols import TCP
+from apps.chains.engine.packets.protocols import ACK, SYN, TCP, UDP
 from apps.chains.engine.streams.segments import Segment
 from apps.chains.engine.streams.siblings import SiblingRoutes
 from apps.chains.formats.device_spec import PathSpec, RuleSpec
@@ -26,6 +29,16 @@ INGRESS, EGRESS = 0, 1
 BINS: Final = 32
 LATENCIES_MAX: Final = 4000
 KNOWN_MAX: Final = 131_072
+# An entry of ``PathFlow.known`` has the route, and above it the time of the last packet if it is one connection's.
+ROUTE_BITS, ROUTE_MASK = 8, 0xFF
+_IPV4_KEY_BYTES: Final = 13
+
+
+def is_current(known: int, route_count: int, proto: int, now_s: int) -> bool:
+    """Whether a connection's route still exists, and the NFs there still know the connection."""
+    seen_s = known >> ROUTE_BITS
+    is_expired = proto != TCP and seen_s != 0 and now_s - seen_s > UDP_US // 1_000_000
+    return known & ROUTE_MASK < route_count and not is_expired
 
 
 class RouteFlow:
@@ -87,7 +100,7 @@ class PathFlow:
         siblings: SiblingRoutes | None = None,
     ) -> None:
         self.side = side
-        self.epoch = 0
+        self.epoch = self.now_s = 0
         self.wanted = 0
         self.routes = [RouteFlow()]
         self.counters: Counter[str] = Counter()
@@ -111,31 +124,35 @@ class PathFlow:
         self.counters["timed_out"] += sum(route.give_up(now_us - timeout_us) for route in self.routes)
 
     def route_of(self, path: PathSpec, frame: bytes) -> int:
-        """Return the route of a packet: that of its connection's bucket, or the one that functions know it on."""
+        """Return the route of a packet: the one on which NFs know its connection, or else that of its bucket.
+
+        Behind a NAT with a ``pool``, each side of a connection has its own entry. DNS is too short to need one.
+        """
         if (split := path.split) is None:
             return 0
         route_count = len(path.table.entries)
         packet = parse(frame)
         key, _ = self._ports.flow_of(packet)
         key = reverse_key(key) if self.side == EGRESS else key
-        connection = bytes(map(and_, key, split.mask((len(key) - 5) // 2)))
-        route = split.buckets[crc32(connection) % len(split.buckets)]
-        if not split.is_remembered:
+        selector = bytes(map(and_, key, split.mask((len(key) - 5) // 2)))
+        route, flags = split.buckets[crc32(selector) % len(split.buckets)], packet.tcp_flags
+        is_new = flags & (SYN | ACK) == SYN and "src_port" in split.by
+        if (pool := split.pool) and len(key) == _IPV4_KEY_BYTES and key[:4] == inet_aton(pool.public):
+            route = part_of_port(int.from_bytes(key[8:10]), pool.port_low, pool.size, route_count)
+            is_new = bool(flags & SYN)
+        if not split.is_remembered or (pool and key[-1] == UDP and int.from_bytes(key[-3:-1]) == DNS_PORT):
             return route
+        connection = key if pool else selector
         known = self.known.touch(connection)
-        if known is not None and known < route_count:
-            route = known
+        if known is not None and not is_new and is_current(known, route_count, key[-1], self.now_s):
+            route = known & ROUTE_MASK
         if split.keeps_siblings and route_count > 1 and packet.proto == TCP and packet.l4:
             segment = Segment(packet)
             self._siblings.learn(segment, route)
-            # Without the source port, as behind NAT, a known entry also stands for other connections and must stay.
-            if (
-                segment.is_syn
-                and segment.join_token is not None
-                and (known is None or "src_port" in split.by)
-            ):
+            # Without the source port, a known entry also stands for other connections and must stay.
+            if segment.is_syn and segment.join_token is not None and (known is None or is_new):
                 route = self._siblings.route_of(segment.join_token) % route_count
-        self.known.put(connection, route)
+        self.known.put(connection, self.now_s << ROUTE_BITS | route if "src_port" in split.by else route)
         return route
 
 

@@ -13,7 +13,7 @@ from apps.chains.agent.classifier.attachment.kernel import LEASE_S, AttachmentKe
 from apps.chains.agent.classifier.attachment.link_state import LinkPropagation
 from apps.chains.agent.classifier.attachment.spec import Attachment, parse_attachment
 from apps.chains.agent.classifier.offload.leftovers import remove_leftovers
-from apps.chains.agent.shared.forwarder_role import PlaneRole
+from apps.chains.agent.shared.forwarder_role import LINGER_S, PlaneRole
 from apps.chains.engine.plane.compile import CLASSIFIER
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.agent.standby import election_of
@@ -31,7 +31,8 @@ class Classifier(PlaneRole):
     """The role; see nfvportal.agent.role.LastingRole. Packets move to an active epoch when the one before is empty.
 
     If the spec describes an attachment point, the role also keeps the kernel in line with it, see ``attachment``, and
-    its state has the key ``attachment``.
+    its state has the key ``attachment``. Its forwarder ends with an agent that is killed, because the bypass then
+    opens.
     """
 
     def __init__(self, context: RoleContext) -> None:
@@ -77,7 +78,8 @@ class Classifier(PlaneRole):
             # A deployment waits only for the active machine, so the other one must fail closed by itself.
             is_closed = attachment is not None and attachment.has_standby and attachment.is_guarded
             blocked = attachment if is_closed and spec.get("rules") else None
-            if not (blocked and self._bound):
+            is_resumed = await self._resume()
+            if not (blocked and (self._bound or is_resumed)):
                 await asyncio.to_thread(self._kernel.block, blocked)
             try:
                 await self._apply(spec, attachment)
@@ -132,6 +134,17 @@ class Classifier(PlaneRole):
             await asyncio.to_thread(self._kernel.prune, None)
             await asyncio.to_thread(self._kernel.block, None)
             await super().withdraw()
+
+    async def detach(self, *, is_certain: bool) -> None:
+        """Leave the forwarder running, and the bypass off, unless a standby gateway may take over."""
+        if self._attachment and (not self._bound or (self._attachment.has_standby and not is_certain)):
+            await self.close()
+            return
+        await self._tasks_end()
+        self._propagation_end()
+        await super().detach(is_certain=is_certain)
+        self._kernel.lease_until_s = time.monotonic() + LINGER_S if self._process else 0.0
+        await self._lease_write()
 
     async def close(self) -> None:
         """End the forwarder. The kernel's rules stay: they now block traffic, or bypass the chain."""

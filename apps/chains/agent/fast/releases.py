@@ -34,6 +34,7 @@ class ReleaseTable(Record):
     table = word()
     journal = word()
     first_packets = word()  # after this many, every connection is released; 0 for never
+    count = word()  # of the connections that were released
     reuses = word()  # how often the ports of the last packet were used again after a release
     seen = room(SEEN_BYTES)
 
@@ -75,6 +76,9 @@ def release_of(releases: int, frame: int, size: int, now_ns: int) -> int:
     elif is_new:
         put64(journal, entry + _Release.left, first_packets or _NEVER)
     left = load64(entry + _Release.left)
+    if -_NEVER // 2 < left <= 0:
+        put64(journal, entry + _Release.left, -_NEVER)
+        put64(journal, releases + ReleaseTable.count, load64(releases + ReleaseTable.count) + 1)
     return IS_RELEASED if left <= 0 else 0 if left > _NEVER // 2 else entry
 
 
@@ -122,6 +126,11 @@ class Releases:
                 ReleaseTable.first_packets: first_packets,
             }
         )
+
+    @property
+    def count(self) -> int:
+        """Connections that have had a packet since their release."""
+        return self._memory.get(ReleaseTable.count)
 
     def add(self, key: bytes, *, after_packets: int = 0) -> None:
         """Release the connection of a flow key, once the NF has passed some more of its packets."""

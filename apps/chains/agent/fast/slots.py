@@ -12,6 +12,7 @@ from apps.chains.agent.fast.pieces import cut_segment, dropped_of
 from apps.chains.agent.fast.releases import IS_RELEASED, release_of
 from apps.chains.agent.fast.rooms import PAGE_BYTES, ROOM_BYTES, ROOM_STRIDE, room_at
 from apps.chains.agent.fast.signatures import detect
+from apps.chains.agent.fast.streams import needs_reassembly
 from apps.chains.engine.plane.shim import HEADER_BYTES, ShimFlag
 from nfvportal.plane.bursts import FREE_BEFORE
 from nfvportal.plane.frame_ring import HELD_MAX
@@ -45,6 +46,7 @@ class Queue(Record):
     stops_probes = word()
     releases = word()  # 0 for none
     signatures = word()  # likewise
+    streams = word()  # likewise
     seen = room(SEEN_BYTES)
     journal = room(JOURNAL_BYTES, align=LINE_BYTES)
     slots = room(SLOTS * ROOM_STRIDE, align=PAGE_BYTES)
@@ -123,6 +125,8 @@ def work_alone(host: int, slot: int) -> int:
         return ASK
     if releases and release_of(releases, frame, size, load64(slot + Slot.entered_ns)) == IS_RELEASED:
         verdict = PASS
+    elif load64(host + Queue.streams) and needs_reassembly(load64(host + Queue.streams), frame, size):
+        return ASK
     elif flags & PROBE and load64(host + Queue.stops_probes):
         put64(journal, slot + Slot.flags, flags | NIL)
         verdict = PASS

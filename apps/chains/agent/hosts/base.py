@@ -17,13 +17,15 @@ from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from apps.chains.agent.fast.functions import HostedFunction
+from apps.chains.agent.fast.hosted import HostedFunction
 from apps.chains.agent.fast.lanes import Control, Lane, Ticket, program_of, ticket_offset
 from apps.chains.agent.fast.slots import KEPT, QUESTION, Queue, Slot, slot_offset, wake
 from apps.chains.agent.hosts.alerts import AlertReports
+from apps.chains.agent.hosts.table_status import table_status
 from apps.chains.agent.shared.runs import Emit
 from apps.chains.agent.shared.worker_process import exit_reason, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
+from apps.chains.engine.nfs.connections import TCP_US, UDP_US
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.linux.confinement import cgroup
 from nfvportal.plane.journal import undo_within
@@ -83,6 +85,7 @@ class Instance:
         self.handled_count = 0
         self.address = function.instance if function is not None else 0
         self._program = program_of([self.address])
+        self._idle_count, self._idle_since_s = 0, time.monotonic()
 
     @property
     def program(self) -> int:
@@ -91,7 +94,15 @@ class Instance:
 
     def status(self) -> dict[str, Any]:
         """Return its counters and what its process reports."""
-        return {**self.counters, **self.figures, **self.host.status()}
+        tables = table_status(self.function) if self.function else {}
+        return {**self.counters, **self.figures, **tables, **self.host.status()}
+
+    def is_idle(self) -> bool:
+        """Whether it has had no packet for so long that no connection can need it. Call it every second."""
+        if self.handled_count != self._idle_count:
+            self._idle_count, self._idle_since_s = self.handled_count, time.monotonic()
+        has_tcp = self.function is not None and bool(self.function.tables.get("tcp"))
+        return time.monotonic() - self._idle_since_s > (TCP_US if has_tcp else UDP_US) / 1e6
 
     def send_alert(self, end: socket.socket, alert: Alert, is_blocked: bool = False) -> None:
         """Pass an alert from the function's process to the forwarder, unless the rate limit suppresses it."""

@@ -8,17 +8,30 @@ import struct
 import time
 from collections import deque
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE
-from apps.chains.agent.fast.functions import OTHER, Function, HostedFunction
+from apps.chains.agent.fast.functions import ASK, OTHER, PASS, Function
+from apps.chains.agent.fast.hosted import HostedFunction
 from apps.chains.agent.fast.pieces import PIECE
 from apps.chains.agent.fast.releases import IS_RELEASED, Releases
 from apps.chains.agent.fast.signatures import SignatureIndex
-from apps.chains.agent.fast.slots import NIL, QUESTION, Program, Queue, Slot, segment_of, serve, write_back
+from apps.chains.agent.fast.slots import (
+    KEPT,
+    NIL,
+    QUESTION,
+    Program,
+    Queue,
+    Slot,
+    segment_of,
+    serve,
+    write_back,
+)
 from apps.chains.agent.hosts.base import DIGEST, Host, HostContext, Instance, say
 from apps.chains.agent.hosts.confinement import BUILT_IN
 from apps.chains.agent.hosts.confining import confine
+from apps.chains.agent.hosts.reassembly.runs import finish_run, scan, skip_slots
 from apps.chains.agent.hosts.reassembly.stage import stage_for
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.nfs.ids import SignatureDetector
@@ -27,6 +40,7 @@ from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.plane.merging import undeclared_writes
 from apps.chains.engine.plane.shim import PIECE_SEGMENTS_MAX, reply_encode
 from apps.chains.formats.device_spec import NfSpec
+from nfvportal.plane.flow_table import address_of
 from nfvportal.plane.frame_ring import HELD_MAX, PACKET_MAX
 from nfvportal.plane.shared_memory import SharedMemory
 
@@ -49,6 +63,13 @@ class PythonHost(Host):
         older = running.get((spec.instance, spec.type))
         return HostedFunction(spec.type, spec.params, self.address + Queue.journal, writes, older)
 
+    def open(self) -> None:
+        """Start a process, whose NFs continue with the tables of their former parameters."""
+        for one in self.instances:
+            if one.function:
+                one.function.take_over()
+        super().open()
+
     def run(self, end: socket.socket) -> None:
         """Serve, confined."""
         confine(BUILT_IN)
@@ -65,11 +86,14 @@ class PythonHost(Host):
             self._stream.start(self.instances[0], end)
         inspector = next((one for one in functions.values() if one.kind == OTHER), None)
         self._segment = SharedMemory(HELD_MAX)
-        if inspector and not self._stream:
+        if inspector:
             self._use_fast_path(inspector)
+        detector = inspector if inspector and isinstance(inspector.nf, SignatureDetector) else None
         while slot := serve(self.address, self.bell.fileno()):
             at = slot - self.address
             flags = self.memory.get(at + Slot.flags)
+            if detector and self._stream and self._take_run(detector, at, end):
+                continue
             if inspector and flags & PROBE:
                 self._take_probe(at)
             elif inspector and flags & PIECE:
@@ -80,6 +104,7 @@ class PythonHost(Host):
     def _use_fast_path(self, function: HostedFunction) -> None:
         """Let ``work_alone`` decide what it can for a function without a compiled form."""
         self.memory.set(Queue.stops_probes, 1)
+        self.memory.set(Queue.streams, self._stream.address if self._stream else 0)
         self.memory.set(Queue.releases, self._releases.address if self._releases else 0)
         if isinstance(function.nf, SignatureDetector):
             self._index = SignatureIndex([one.pattern for one in function.nf.signatures], function.flows)
@@ -91,6 +116,35 @@ class PythonHost(Host):
             return False
         is_stream_released = self._stream and self._stream.reassembler.is_released(parse(frame).flow_key())
         return is_stream_released or self._releases.of(frame) == IS_RELEASED
+
+    def _take_run(self, function: HostedFunction, at: int, end: socket.socket) -> bool:
+        """Reassemble the run that begins at the current slot, if there is one, and search it for signatures."""
+        assert self._stream is not None
+        first = self.memory.get(Queue.done)
+        count, frame = self._stream.gather(self.address, first)
+        if count:
+            at_us = self.memory.get(at + Slot.at_us)
+            is_kept = self._stream.inspect(frame, at_us, partial(self._passes, function, at_us, end))
+            if isinstance(function.nf, BaseFunction) and function.nf.alerts:
+                self._send_alerts(function.instance, function.nf.alerts, not is_kept, end)
+            self._commit()
+            finish_run(self.address, first, count, KEPT if is_kept else 0, time.monotonic_ns())
+            skip_slots(self.address, first, count)
+        return count > 0
+
+    def _passes(self, function: HostedFunction, at_us: int, end: socket.socket, frame: bytes) -> bool:
+        """Return whether a function passes a frame from the reassembler."""
+        assert self._stream is not None
+        self._commit()
+        if (verdict := scan(self.address, address_of(frame), len(frame))) != ASK:
+            return verdict == PASS
+        is_kept = True
+        for segment in self._stream.segments(frame):
+            self._commit()
+            is_kept &= self._inspect(function, parse(segment), at_us, end)
+            if not is_kept and self._stream.is_inline:
+                break
+        return is_kept
 
     def _take_probe(self, at: int) -> None:
         if not self._is_released(self.memory.read(at + Slot.frame, self.memory.get(at + Slot.size))):
@@ -174,17 +228,11 @@ class PythonHost(Host):
 
     def _process(self, function: HostedFunction, packet: Packet, at_us: int, end: socket.socket) -> bool:
         """Return whether a function passes a packet, or with reassembly what the packet adds to its stream."""
-        if self._stream is None:
+        if self._stream is None or not self._stream.is_needed_for(frame := bytes(packet.data)):
             return self._inspect(function, packet, at_us, end)
-        frame = bytes(packet.data)
         if self._releases and self._releases.of(frame) == IS_RELEASED:
             return True
-
-        def passes(reassembled: bytes) -> bool:
-            self._commit()
-            return self._inspect(function, parse(reassembled), at_us, end)
-
-        return self._stream.inspect(frame, at_us, passes)
+        return self._stream.inspect(frame, at_us, partial(self._passes, function, at_us, end))
 
     def _commit(self) -> None:
         """Make the changes so far final: the journal has room for those of one packet."""

@@ -1,16 +1,20 @@
 """What a server's forwarder does: it runs the NFs' processes and the packet loop, and reports their counters."""
 
 import socket
+import time
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from apps.chains.agent.fast.exits import Out
 from apps.chains.agent.hosts.base import Fabric, HostContext
 from apps.chains.agent.hosts.kinds import check_nf
+from apps.chains.agent.hosts.programs.third_party import start_timeout_s
+from apps.chains.agent.server.flow_export import FlowExports
 from apps.chains.agent.server.loop import LoopProcess
 from apps.chains.agent.server.plane import ServerPlane
 from apps.chains.agent.server.reports import server_columns
 from apps.chains.agent.shared.plane import PlaneContext
+from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.formats.device_spec import ServerSpec, differs_only_in_views, parse_server_spec
 from nfvportal.plane.packet_socket import PacketSocket
 
@@ -30,6 +34,37 @@ class ServerForwarding:
         self._watched: list[int] = []
         self._readers: Mapping[bytes, int] = {}
         self._state_nonce = ""
+        self._exports, self._rehearse_until_s = FlowExports(), 0.0
+
+    def rehearse(self, raw: Mapping[str, Any]) -> None:
+        """Start the programs."""
+        spec = parse_server_spec(raw)
+        for nf in spec.nfs:
+            check_nf(nf)
+        self._plane.start_programs(spec.nfs)
+        self._rehearse_until_s = time.monotonic() + start_timeout_s(spec.nfs)
+
+    @property
+    def is_rehearsed(self) -> bool:
+        """Whether each program takes packets or has failed."""
+        for host in self._plane.hosts.values():
+            if host.pid:
+                host.read()
+        return time.monotonic() > self._rehearse_until_s or all(
+            one.host.is_ready or one.counters["restarts"] for one in self._plane.instances.values()
+        )
+
+    def restore(self, tables: Tables) -> None:
+        """Give the NFs their tables when they start."""
+        self._plane.saved = tables
+
+    def tables(self) -> Tables:
+        """Return the tables of the NFs."""
+        return {
+            key: one.function.dump()
+            for key, one in self._plane.instances.items()
+            if one.function and one.function.tables
+        }
 
     def prepare(self, raw: Mapping[str, Any], applied: Mapping[str, Any] | None) -> ServerSpec | None:
         """Check a spec, and stop the packet loop for it."""
@@ -47,6 +82,7 @@ class ServerForwarding:
         self._fabric = fabric
         self.use_neighbours(self._readers, ())
         self._plane.apply(spec.nfs, fabric.out)
+        self._exports.follow(self._plane.instances.values())
         nonce = spec.state.nonce if spec.state else ""
         if nonce and nonce != self._state_nonce:
             for instance in self._plane.instances.values():
@@ -104,6 +140,9 @@ class ServerForwarding:
         """Restart the NFs that hang or have waited."""
         for host in self._plane.hosts.values():
             host.check(now_s)
+        self._exports.tick(now_s)
+        for one in self._plane.instances.values():
+            one.figures |= self._exports.status(one)
 
     def columns(self) -> dict[str, list[object]]:
         """Return a row for each operator."""
@@ -115,6 +154,7 @@ class ServerForwarding:
         nfs: dict[str, dict[str, Any]] = {}
         for one in self._plane.instances.values():  # the newest of a name is the last
             status = {"pid": one.host.pid, "queue": one.host.depth, **one.status()}
+            status["is_idle"] = one.is_idle()
             older = nfs.get(one.spec.instance, {})
             if "appliance" in older and not status.get("is_started", True):  # the older one has the traffic
                 status["appliance"] = older["appliance"]
@@ -129,3 +169,4 @@ class ServerForwarding:
         """End all processes."""
         for host in self._plane.hosts.values():
             host.close()
+        self._exports.follow(())

@@ -10,7 +10,7 @@ from apps.chains.agent.server.versions import PROFILE_DIFFERS, Row, has_own_prof
 def nf_health(
     nfs: Sequence[Row], states: Mapping[str, Mapping[str, Any]], types: Iterable[InstalledType]
 ) -> dict[str, dict[str, Any]]:
-    """Return, by instance, its ``type``, its ``source``, the messages ``rules`` and ``update``, and ``appliance``.
+    """Return, by instance, its ``type``, its ``source``, ``appliance``, ``is_idle`` and the messages for alarms.
 
     A message is empty if all is well, and missing while the NF is starting.
 
@@ -37,8 +37,27 @@ def nf_health(
             row["is_mostly_skipped"] = (
                 bool(row["rules"]) and state.get("rules_failed", 0) > state["rules_loaded"]
             )
+        if "is_idle" in state:
+            row |= {"is_idle": state["is_idle"], **_function_problems(state)}
         health[nf["instance"]] = row
     return health
+
+
+def _function_problems(state: Mapping[str, Any]) -> dict[str, str]:
+    problems = dict.fromkeys(("table", "backends", "all_backends"), "")
+    if host := state.get("busiest_host"):
+        problems["table"] = (
+            f"has filled over 70 % of its {state['connections_max']:,} connections; {host} has the most"
+        )
+    if down := state.get("backends_down"):
+        names = ", ".join(down[:10]) + (f" and {len(down) - 10} more" if len(down) > 10 else "")
+        if len(down) == state["backends"]:
+            problems["all_backends"] = f"gets no answer from any backend ({names}), and keeps using all"
+        else:
+            problems["backends"] = (
+                f"gets no answer from {names}, and sends new connections to the other backends"
+            )
+    return problems | {"export": state.get("export_error", "")}
 
 
 def _version_problem(nf: Row, error: str | None) -> str:

@@ -25,7 +25,9 @@ from apps.chains.agent.fast.merges import CONFLICT, Merge
 from apps.chains.agent.hosts.base import Fabric, Host, HostContext, Instance
 from apps.chains.agent.hosts.kinds import by_direction, host_kind
 from apps.chains.agent.hosts.programs.live import merge_live
+from apps.chains.agent.hosts.programs.third_party import is_foreign
 from apps.chains.agent.shared.runs import Device, Emit, PathRun, trace_hop
+from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.engine.plane.merging import Conflict
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind
 from apps.chains.formats.device_spec import NfSpec
@@ -68,11 +70,13 @@ class ServerPlane:
     Attributes:
         hosts: processes by their names.
         instances: network functions by their keys.
+        saved: tables for those that the next ``apply`` starts, likewise.
     """
 
     def __init__(self, device: Device, context: HostContext) -> None:
         self.hosts: dict[str, Host] = {}
         self.instances: dict[str, Instance] = {}
+        self.saved: Tables = {}
         self.outbox, self._table = Outbox(), FrameTable()
         self._device, self._context = device, context
         self._records: dict[tuple[int, int, int], Record] = {}
@@ -95,6 +99,7 @@ class ServerPlane:
         for nf in nfs:
             instance = self.instances[nf.key] = known.get(nf.key) or self._start(nf)
             instance.spec = nf
+        self.saved = {}
         self._places = {place: self.instances[nf.key] for nf in nfs for place in nf.places}
         self._records = {
             (run.spec.path, operator, run.spec.epoch): record
@@ -112,6 +117,13 @@ class ServerPlane:
         self._table.hold(
             {key: record.address + _KINDS[type(record)] for key, record in self._records.items()}
         )
+
+    def start_programs(self, nfs: Sequence[NfSpec]) -> None:
+        """Start the programs that are not on the fabric themselves, before the first ``apply``."""
+        for nf in merge_live(nfs):
+            if is_foreign(nf.type, nf.code) and not nf.port and nf.key not in self.instances:
+                instance = self.instances[nf.key] = self._start(nf)
+                instance.host.hold([instance], [])
 
     def use_views(self, views: Mapping[str, Any]) -> None:
         """Give NFs the results of their views, by instance; also those that start later."""
@@ -138,7 +150,10 @@ class ServerPlane:
         host = self.hosts[name] = self.hosts.get(name) or make(name, self._context, nf)
         host.use_views(self._views.get(nf.instance, {}))
         host.use_fabric(self._fabric)
-        return host.add(nf)
+        instance = host.add(nf)
+        if instance.function and nf.key in self.saved:
+            instance.function.load(self.saved[nf.key])
+        return instance
 
     def _instance(self, run: PathRun, operator: Operator) -> Instance | None:
         if operator.kind is not OperatorKind.NF or operator.server != self._device.name:

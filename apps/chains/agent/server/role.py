@@ -37,6 +37,8 @@ TRIAL_PAUSE_S, TRIAL_PAUSE_MAX_S = 120.0, 86_400.0
 class Server(PlaneRole):
     """The role; see nfvportal.agent.role.Role. Packets are moved by a process of its own."""
 
+    outlives_crash = True
+
     def __init__(self, context: RoleContext) -> None:
         super().__init__("server", context.device, context)
         self._trials: asyncio.Task[None] | None = None
@@ -52,6 +54,7 @@ class Server(PlaneRole):
         Raises:
             InvalidInputError: a field breaks its limit, the interface cannot be used, or a foreign program refuses.
         """
+        await self._resume()
         if self._reports is None:
             self._reports = asyncio.create_task(self._keep_reporting(), name="chains NF types")
         spec = assign_folders(spec, self._context.state_dir / "nf-stores")
@@ -103,9 +106,15 @@ class Server(PlaneRole):
     async def withdraw(self) -> None:
         """Also delete the saved copies of stores, code and rules, and the logs of programs."""
         assign_folders({}, self._context.state_dir / "nf-stores")
-        await super().close()  # its programs write into these folders
+        await self._end_forwarder()  # its programs write into these folders
         await asyncio.to_thread(self._files.remove)
         await super().withdraw()
+
+    async def detach(self, *, is_certain: bool) -> None:
+        """Leave the NFs running."""
+        await end_task(self._trials)
+        await end_task(self._reports)
+        await super().detach(is_certain=is_certain)
 
     async def close(self) -> None:
         """End all processes."""

@@ -19,6 +19,7 @@ from collections.abc import Mapping, Sequence
 from itertools import cycle
 from pathlib import Path
 from statistics import median
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from apps.chains.agent.fast.functions import COMPILED
@@ -67,9 +68,10 @@ link add port1 up mtu 1600 master switch type veth peer name fabric1 address {_M
 class _Listener:
     """Stands in for the agent of a forwarder. ``seconds``: its samples of seconds in which all chains had packets."""
 
-    device, role, state_dir = "", "", Path()
+    device, role = "", ""
 
-    def __init__(self) -> None:
+    def __init__(self, state_dir: Path) -> None:
+        self.state_dir = state_dir
         self.seconds: list[Mapping[str, Sequence[Any]]] = []
 
     def emit(self, event: str, data: Mapping[str, object], at_s: float | None = None) -> None:
@@ -120,8 +122,7 @@ async def _send(
     sender.close()
 
 
-async def _measure() -> dict[str, float]:
-    whole, inside = _Listener(), _Listener()
+async def _measure(whole: _Listener, inside: _Listener) -> dict[str, float]:
     roles = PlaneRole("classifier", CLASSIFIER, whole), PlaneRole("server", _SERVER, inside)
     bursts = [[_frame(path)] * BURST_FRAMES for path in _PATHS]
     lone = [[_frame(path)] for path in _PATHS for _ in range(LONE_FRAMES)]
@@ -153,7 +154,8 @@ def main() -> None:
     # Servers that share a machine, as those of the lab do, take turns: they would measure each other.
     with Path(sys.executable).open("rb") as shared:
         fcntl.flock(shared, fcntl.LOCK_EX)
-        figures = asyncio.run(_measure())
+        with TemporaryDirectory(prefix="nfv-trial-") as one, TemporaryDirectory(prefix="nfv-trial-") as other:
+            figures = asyncio.run(_measure(_Listener(Path(one)), _Listener(Path(other))))
     print(json.dumps({name: round(time_us, 2) for name, time_us in figures.items()}))
 
 

@@ -1,29 +1,30 @@
-"""What the roles of chains share: each keeps a forwarder, tells it what to do, and passes on what it says."""
+"""What the roles of chains share: each keeps a forwarder, tells it what to do, and passes on what it says.
+
+A forwarder keeps working while its agent restarts, and the next agent adopts it. After an update, the old one works
+until a new one has started its programs; that then takes over its tables.
+"""
 
 import asyncio
 import contextlib
-import json
 import logging
-import socket
-import sys
 from collections.abc import Mapping
 from importlib.util import find_spec
 from typing import Any, Final
 
+from apps.chains.agent.shared.forwarder_process import TABLES, ForwarderProcess
 from apps.chains.agent.shared.local_fabric import LocalFabric, local_fabric_of
 from apps.chains.agent.shared.priority import match_tunnel_priority
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import at_normal_priority
-from nfvportal.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)
 APPLY_WITHIN_S: Final = 20.0
 # On a machine's first start it makes its loops.
 START_WITHIN_S: Final = 180.0
-END_WITHIN_S: Final = 2.0
-RESTART_PAUSE_S: Final = 0.5
-LINE_MAX: Final = 1 << 24
+RESUME_WITHIN_S: Final = 3.0
+RESTART_PAUSE_S = GROUP_STOP_S = 0.5
+# A forwarder waits this long for its agent to return.
+LINGER_S: Final = 30.0
 
 
 class PlaneRole:
@@ -35,6 +36,9 @@ class PlaneRole:
         context: of the role.
     """
 
+    # Whether the forwarder also waits for an agent that was killed.
+    outlives_crash = False
+
     def __init__(self, kind: str, name: str, context: RoleContext) -> None:
         self.state: dict[str, Any] = {}
         self._kind = kind
@@ -45,8 +49,9 @@ class PlaneRole:
         self._reported_mac = ""
         self._number = 0
         self._answers: dict[int, asyncio.Future[list[str] | None]] = {}
-        self._process: asyncio.subprocess.Process | None = None
-        self._writer: asyncio.StreamWriter | None = None
+        self._process: ForwarderProcess | None = None
+        # The forwarder of an older version, until it is replaced, and the task that reads its messages.
+        self._outdated: tuple[ForwarderProcess, asyncio.Task[None]] | None = None
         self._keeper: asyncio.Task[None] | None = None
         self._is_up = asyncio.Event()
 
@@ -60,15 +65,54 @@ class PlaneRole:
         if find_spec("numba") is None:
             raise InvalidInputError("", "numba is not installed on this device")
         await self._use_local_fabric(local_fabric_of(spec))
+        await self._resume()
         if self._keeper is None:
             self._keeper = asyncio.create_task(self._keep(), name=f"chains {self._kind}")
         await self._send(spec)
         self._report_state()
 
+    async def _resume(self) -> bool:
+        """Adopt the forwarder of the agent's last run; return whether this call found one with paths."""
+        if (
+            self._keeper
+            or self._outdated
+            or not (found := await ForwarderProcess.find(self._context.state_dir))
+        ):
+            return False
+        message = None
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RESUME_WITHIN_S):
+                message = await found.receive()
+        if message is None:
+            await found.end()
+            return False
+        self._take(message)
+        if found.is_outdated:
+            self._outdated = found, asyncio.create_task(self._follow_outdated(found))
+        else:
+            self._process = found
+            self._is_up.set()
+            self._keeper = asyncio.create_task(self._keep(), name=f"chains {self._kind}")
+        return bool(self.state.get("epochs"))
+
+    async def _follow_outdated(self, process: ForwarderProcess) -> None:
+        while (message := await process.receive()) is not None:
+            self._take(message)
+
+    async def _end_outdated(self) -> None:
+        if self._outdated:
+            await end_task(self._outdated[1])
+            await self._outdated[0].end()
+            self._outdated = None
+
     async def _send(self, spec: Mapping[str, Any]) -> None:
         """Give the forwarder a spec, which a restarted one will get again."""
         async with asyncio.timeout(START_WITHIN_S):
             await self._is_up.wait()
+        if self._outdated:
+            if error := await self._ask(spec, is_rehearsal=True):
+                raise InvalidInputError(error[0], error[1])
+            await self._end_outdated()
         async with asyncio.timeout(APPLY_WITHIN_S):
             error = await self._ask(spec)
         if error is not None:
@@ -86,12 +130,39 @@ class PlaneRole:
 
     async def withdraw(self) -> None:
         """Delete the interfaces that joined classifier and server on this device."""
+        await self._end_forwarder()
+        (self._context.state_dir / TABLES).unlink(missing_ok=True)
         await self._use_local_fabric(None)
+
+    async def detach(self, *, is_certain: bool) -> None:
+        """Leave the forwarder running for the next agent."""
+        await end_task(self._keeper)
+        self._keeper = None
+        # The next agent would find only the newer of two.
+        if self._process and self.state.get("epochs") and not self._outdated:
+            await self._process.detach(LINGER_S)
+            # The signal that stops the agent may have gone to its whole process group.
+            if is_certain or not await self._process.ends_within(GROUP_STOP_S):
+                return
+        await self._end_forwarder()
 
     async def close(self) -> None:
         """End the process and everything it started."""
+        await self._end_forwarder()
+
+    async def _end_forwarder(self) -> None:
+        if not self._process:
+            await self._resume()
+        await self._end_outdated()
         await end_task(self._keeper)
         self._keeper = None
+        await self._end_process()
+
+    async def _end_process(self) -> None:
+        self._is_up.clear()
+        if self._process:
+            await self._process.end()
+            self._process = None
 
     async def _use_local_fabric(self, wanted: LocalFabric | None) -> None:
         before, self._local_fabric = self._local_fabric, wanted
@@ -105,18 +176,15 @@ class PlaneRole:
             with contextlib.suppress(InvalidInputError):  # its parent is missing; the next report tries again
                 await asyncio.to_thread(self._local_fabric.ensure)
 
-    async def _ask(self, spec: Mapping[str, Any]) -> list[str] | None:
-        assert self._writer is not None
-        self._number += 1
-        answer: asyncio.Future[list[str] | None] = asyncio.get_running_loop().create_future()
-        self._answers[self._number] = answer
-        line = json.dumps({"spec": spec, "number": self._number}).encode() + b"\n"
+    async def _ask(self, spec: Mapping[str, Any], *, is_rehearsal: bool = False) -> list[str] | None:
+        assert self._process is not None
+        number = self._number = self._number + 1
+        self._answers[number] = asyncio.get_running_loop().create_future()
         try:
-            self._writer.write(line)
-            await self._writer.drain()
-            return await answer
+            await self._process.send({"spec": spec, "number": number, "is_rehearsal": is_rehearsal})
+            return await self._answers[number]
         finally:
-            self._answers.pop(self._number, None)
+            del self._answers[number]
 
     async def _keep(self) -> None:
         while True:
@@ -124,7 +192,7 @@ class PlaneRole:
                 await self._run_once()
             except OSError as error:
                 logger.warning("the forwarder could not start: %s", error)
-            self._is_up.clear()
+            await self._end_process()
             for answer in self._answers.values():
                 if not answer.done():
                     answer.set_exception(
@@ -134,47 +202,28 @@ class PlaneRole:
             await asyncio.sleep(RESTART_PAUSE_S)
 
     async def _run_once(self) -> None:
-        ours, theirs = socket.socketpair()
-        with theirs:
-            argv = at_normal_priority(
-                sys.executable, "-m", "apps.chains.agent.forwarder", self._kind, self._name
-            )
-            self._process = await asyncio.create_subprocess_exec(
-                *argv, str(theirs.fileno()), pass_fds=(theirs.fileno(),), env=child_environment()
-            )
-        reader, self._writer = await asyncio.open_connection(sock=ours, limit=LINE_MAX)
+        process = self._process = self._process or await ForwarderProcess.start(
+            self._kind, self._name, self._context.state_dir
+        )
+        await process.send({"linger_s": LINGER_S if self.outlives_crash else 0.0})
         again = asyncio.create_task(self._apply_again()) if self._spec is not None else None
         try:
-            while line := await reader.readline():
+            while (message := await process.receive()) is not None:
                 self._is_up.set()
-                message = json.loads(line)
+                if "state" in message and self._outdated:
+                    continue
                 self._take(message)
                 if "state" in message:
-                    match_tunnel_priority(self._process.pid)
+                    match_tunnel_priority(process.pid)
                     await self._repair_local_fabric()
         finally:
             if again is not None:
                 again.cancel()
-            self._writer.close()
-            await self._end()
 
     async def _apply_again(self) -> None:
         assert self._spec is not None
         if error := await self._ask(self._spec):
             logger.warning("the restarted forwarder rejected the last configuration: %s", error)
-
-    async def _end(self) -> None:
-        """Wait until the process ends, since its socket is closed; end it if it does not."""
-        assert self._process is not None
-        try:
-            async with asyncio.timeout(END_WITHIN_S):
-                await self._process.wait()
-        except TimeoutError:
-            logger.warning("the forwarder did not exit within %g s", END_WITHIN_S)
-        finally:
-            with contextlib.suppress(ProcessLookupError):
-                self._process.kill()
-            await self._process.wait()
 
     def _take(self, message: dict[str, Any]) -> None:
         if "applied" in message:

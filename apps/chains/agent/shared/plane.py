@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from apps.chains.agent.shared.runs import Device, Emit
+from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.formats.device_spec import DeviceSpec
 from nfvportal.linux.confinement import Confinement
 from nfvportal.plane.packet_socket import PacketSocket
@@ -67,6 +68,19 @@ class Plane(Protocol[Spec]):
     @property
     def is_outgrown(self) -> bool:
         """Whether the same spec should be applied again."""
+
+    @property
+    def is_rehearsed(self) -> bool:
+        """Whether all that ``rehearse`` began has started, or failed."""
+
+    def rehearse(self, raw: Mapping[str, Any]) -> None:
+        """Check a spec and start what is slow, while another forwarder has the traffic. Raises as ``prepare`` does."""
+
+    def restore(self, tables: Tables) -> None:
+        """Take what the last forwarder left, before the first ``apply``."""
+
+    def tables(self) -> Tables:
+        """Return what to leave for the next forwarder, after ``close``."""
 
     def prepare(self, raw: Mapping[str, Any], applied: Mapping[str, Any] | None) -> Spec | None:
         """Parse a spec before anything changes; ``None`` if that has done all. Raises ``InvalidInputError``."""

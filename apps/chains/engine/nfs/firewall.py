@@ -1,4 +1,4 @@
-"""Firewall: ordered rules over the five-tuple, and a table of allowed flows whose replies pass.
+"""Firewall: ordered rules over the five-tuple, and a table of allowed ``connections`` whose replies pass.
 
 Parameters: ``rules``: list of ``{action: allow|deny|reject, src, dst, proto, src_port, dst_port}``, the first that
 matches decides; ``default``: an action (deny); ``is_stateful`` (true); ``flows_max`` (65536). ``reject`` also replies
@@ -12,14 +12,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from apps.chains.engine.nfs.connections import Connection, ConnectionFunction, as_data
 from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, FlowMatch, read_match, rule_name
-from apps.chains.engine.nfs.network_function import (
-    FLOWS_MAX,
-    FlowFunction,
-    FlowTable,
-    generation_of,
-    reverse_key,
-)
+from apps.chains.engine.nfs.network_function import FLOWS_MAX, generation_of, reverse_key
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import WITH_PORTS, Packet
 from apps.chains.engine.packets.protocols import TCP
@@ -43,6 +38,7 @@ class Rule:
 _KNOWN: Final = Rule("established flows", ANY, "allow")
 _STRAY: Final = Rule("unrelated ICMP errors: deny", ANY, "deny")
 _ENDED: Final = Rule("flows that new rules deny", ANY, "deny")
+_FULL: Final = Rule("connection table full: deny", ANY, "deny")
 _HIDDEN: Final = Rule("unreadable ports: deny", ANY, "deny")
 
 
@@ -51,15 +47,15 @@ def has_reject_action(params: Mapping[str, Any]) -> bool:
     return "reject" in (params.get("default"), *(rule.get("action") for rule in params.get("rules", ())))
 
 
-class Firewall(FlowFunction):
+class Firewall(ConnectionFunction):
     """See the module. Attributes: ``counters``: ``passed, denied``, and by rule the packets that met it.
 
     Complexity: O(1) for known flows, else O(rules).
     """
 
     def __init__(self, params: Mapping[str, object]) -> None:
-        super().__init__()
         settings = Settings(params, "params", ("rules", "default", "is_stateful", "flows_max"))
+        super().__init__(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
         default = settings.choice("default", _ACTIONS, "deny")
         self.rules = [
             Rule(rule_name(index, row), read_match(row), row.choice("action", _ACTIONS, "allow"))
@@ -68,7 +64,6 @@ class Firewall(FlowFunction):
         self.rules.append(Rule(f"default: {default}", ANY, default))
         self.generation = generation_of([(rule.match, rule.action) for rule in self.rules])
         self.is_stateful = settings.flag("is_stateful", True)
-        self.flows: FlowTable[int] = FlowTable(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
         self.counters.update({rule.name: 0 for rule in self.rules})
         # What the rules say is a function of the key: remembering it is no state.
         self._verdicts: dict[tuple[bytes, bool], Rule] = {}
@@ -78,41 +73,52 @@ class Firewall(FlowFunction):
         key, has_ports = self.flow_of(packet)
         is_passing = True
         if key:
-            rule = self._rule_for(packet, key, has_ports)
+            rule = (
+                self._track(packet, key, has_ports, at_us)
+                if self.is_stateful
+                else self._verdict(key, has_ports)
+            )
             self.counters[rule.name] += 1
             is_passing = rule.action == "allow"
             self.reply = REJECTION if rule.action == "reject" else None
         self.counters["passed" if is_passing else "denied"] += 1
         return is_passing
 
-    def _rule_for(self, packet: Packet, key: bytes, has_ports: bool) -> Rule:
-        for known in (key, reverse_key(key)) if self.is_stateful else ():
-            if (mark := self.flows.touch(known)) is not None:
-                if self._is_still_allowed(known, mark, has_ports):
-                    return _KNOWN
-                if known != key and key[-1] == TCP:  # or the server's next packet could open it again
-                    return _ENDED
-                break
-        if self.is_stateful and packet.quote:
-            return _STRAY
+    def _track(self, packet: Packet, key: bytes, has_ports: bool, at_us: int) -> Rule:
+        flags = packet.tcp_flags
+        known = self.find(key, at_us, flags) or self.find(reverse_key(key), at_us, flags)
+        if known is None:
+            rule = _STRAY if packet.quote else self._verdict(key, has_ports)
+            if rule.action != "allow":
+                return rule
+            if not self.make_room(key, at_us):
+                return _FULL
+            self.track(self.add(key, as_data(self.generation)), at_us, flags, is_reply=False)
+            return rule
+        is_allowed, is_reply = self._is_still_allowed(known, has_ports), known.key != key
+        if packet.quote:  # an error neither renews nor ends a connection (RFC 5508)
+            return _KNOWN if is_allowed else _STRAY
+        self.track(known, at_us, flags, is_reply=is_reply)
+        if is_allowed:
+            return _KNOWN
+        # Otherwise the server's next packet could open it again.
+        return _ENDED if is_reply and key[-1] == TCP else self._verdict(key, has_ports)
+
+    def _is_still_allowed(self, known: Connection, has_ports: bool) -> bool:
+        """Check a connection against the rules if they have changed. It notes their generation; negative if denied."""
+        if abs(known.number) != self.generation:
+            is_allowed = self._verdict(known.key, has_ports).action == "allow"
+            known.data = as_data(self.generation if is_allowed else -self.generation)
+        return known.number > 0
+
+    def _verdict(self, key: bytes, has_ports: bool) -> Rule:
         rule = self._verdicts.get((key, has_ports))
         if rule is None:
-            rule = self._judge(packet.ip_version, key, has_ports)
+            rule = self._judge(4 if len(key) == _IPV4_KEY_BYTES else 6, key, has_ports)
             if len(self._verdicts) >= _VERDICTS_MAX:
                 self._verdicts.clear()
             self._verdicts[key, has_ports] = rule
-        if rule.action == "allow" and self.is_stateful:
-            self.flows.put(key, self.generation)
         return rule
-
-    def _is_still_allowed(self, key: bytes, mark: int, has_ports: bool) -> bool:
-        """Check a flow against the rules if they have changed. Its mark is their generation; negative if denied."""
-        if abs(mark) != self.generation:
-            is_allowed = (
-                self._judge(4 if len(key) == _IPV4_KEY_BYTES else 6, key, has_ports).action == "allow"
-            )
-            self.flows.put(key, mark := self.generation if is_allowed else -self.generation)
-        return mark > 0
 
     def _judge(self, version: int, key: bytes, has_ports: bool) -> Rule:
         is_hidden = not has_ports and key[-1] in WITH_PORTS

@@ -1,7 +1,7 @@
 """Monitor in the manner of NetFlow: packets, bytes, first and last time per flow. Passive.
 
-Parameters: ``flows_max`` (65536): the flow not seen for the longest is exported (counted, then forgotten). Bytes are
-IP lengths as headers tell them, so copies without payload count right.
+Parameters: ``flows_max`` (65536): the flow not seen for the longest is forgotten. Bytes are IP lengths as headers
+tell them, so copies without payload count right. The server exports the table to ``collector``: ``flow_export``.
 """
 
 from collections.abc import Mapping
@@ -10,6 +10,7 @@ from apps.chains.engine.nfs.directions import BOTH_DIRECTIONS
 from apps.chains.engine.nfs.network_function import FLOWS_MAX, FlowFunction, FlowTable, State
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import Packet
+from apps.chains.engine.programs.collector import collector_of
 
 
 class Monitor(FlowFunction):
@@ -17,7 +18,9 @@ class Monitor(FlowFunction):
 
     def __init__(self, params: Mapping[str, object]) -> None:
         super().__init__()
-        settings = Settings(params, "params", ("flows_max", BOTH_DIRECTIONS))
+        settings = Settings(params, "params", ("flows_max", "collector", BOTH_DIRECTIONS))
+        text = settings.text("collector", 64, "")
+        self.collector = collector_of("params.collector", text, may_be_local=False) if text else None
         settings.flag(BOTH_DIRECTIONS, False)
         # Per flow: packets, bytes, first and last microsecond.
         self.flows: FlowTable[list[int]] = FlowTable(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))

@@ -155,7 +155,7 @@ class FlowFunction(BaseFunction):
 
     def can_continue(self, older: Any) -> bool:
         """Whether the tables of an NF of the same type, but with other parameters, are valid for this one."""
-        return all(getattr(self, name).size_max == getattr(older, name).size_max for name in self.tables)
+        return True
 
     def flow_of(self, packet: Packet) -> tuple[bytes, bool]:
         """Return the flow key, and whether its ports are known, see ``Packet.flow_key``."""

@@ -36,6 +36,9 @@ def _flows_max(default: int) -> Parameter:
     return Parameter("flows_max", "1 to 1048576", str(default), description)
 
 
+_CONNECTIONS_MAX: Final = _flows_max(65536)._replace(
+    description="Size of the [connection table](../chains/concepts.md#connection-table)."
+)
 _SIGNATURES: Final = (
     Parameter("signatures", "list of up to 1024", "empty", "Literal byte patterns to find in payloads."),
     Parameter("signatures[].name", "up to 64 characters", REQUIRED, "Unique name of the signature."),
@@ -63,9 +66,18 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
         *_MATCH,
         Parameter("default", _ACTION, "`deny`", "Action if no rule matches. Non-IP frames always pass."),
         Parameter("is_stateful", _FLAG, "`true`", "Allow the replies and ICMP errors of allowed flows."),
-        _flows_max(65536),
+        _CONNECTIONS_MAX,
     ),
-    "monitor": (_flows_max(65536), _BOTH_DIRECTIONS),
+    "monitor": (
+        Parameter(
+            "collector",
+            "`192.0.2.9:4739` or `[2001:db8::9]:4739`",
+            "none",
+            "Where to [export flows](../chains/concepts.md#flow-export), as IPFIX over UDP.",
+        ),
+        _flows_max(65536),
+        _BOTH_DIRECTIONS,
+    ),
     "ids": _SIGNATURES,
     "ips": _SIGNATURES,
     "dpi": _SIGNATURES,
@@ -76,13 +88,21 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
         Parameter("backends", "list of 1 to 256", REQUIRED, "Servers behind the virtual address."),
         Parameter("backends[].address", "address", REQUIRED, "Unique, and of the same IP version as `vip`."),
         Parameter("backends[].weight", "1 to 100", "1", "Relative share of new flows."),
-        _flows_max(65536),
+        Parameter(
+            "checks_backends",
+            _FLAG,
+            "`false`",
+            "Leave out [backends that do not answer](../chains/concepts.md#backend-checks).",
+        ),
+        _CONNECTIONS_MAX,
     ),
     "nat": (
         Parameter("inside", "IPv4 prefix", REQUIRED, "Source addresses to translate."),
         Parameter("public", "IPv4 address", REQUIRED, "Translated source address, outside `inside`."),
         Parameter("port_low", "1 to 65535", "1024", "First port of the pool."),
         Parameter("port_high", "`port_low` to 65535", "65535", "Last port of the pool."),
+        Parameter("pool_parts", "1 to 8", "1", "Divides the pool. The portal sets it for several instances."),
+        Parameter("pool_part", "0 to `pool_parts` - 1", "0", "The part that new connections use; likewise."),
     ),
     "vpn": (
         Parameter(

@@ -30,6 +30,8 @@ _IDLE_RATIO: Final = 1e-6
 _BUSY_MAX: Final = 0.7
 # TABLE: what translators change of packets in the direction of who began; of replies they change the same end.
 _CHANGED: Final = {"nat": {Field.IP_SRC, Field.SRC_PORT}, "load_balancer": {Field.IP_DST}}
+# Their connections break when they move to another server.
+HOLDING_TYPES: Final = ("firewall", "nat", "load_balancer")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,11 +41,14 @@ class Known:
     Args:
         services_us: (network function, server) -> measured mean service time.
         roots, buckets: its routes until now; they stay as far as possible.
+        holders: for each route that may have connections, the servers of the NFs that hold them, by name and type.
+            Routes beyond the chain's instances *drain*: they stay, without buckets.
     """
 
     services_us: Mapping[tuple[str, str], float] = field(default_factory=dict)
     roots: Sequence[Node] = ()
     buckets: Sequence[int] = ()
+    holders: Sequence[Mapping[tuple[str, str], str]] = ()
 
 
 def split_by(chain: Chain) -> tuple[str, ...]:
@@ -90,9 +95,11 @@ def _plan_routes(
     usage: Mapping[str, float],
     known: Known,
 ) -> Plan | Infeasible:
-    if chain.instances == 1:
-        return hybridize(chain, servers, constants, usage=usage)
-    by = split_by(chain)
+    by, holders = split_by(chain), _held(chain, servers, known)
+    route_count = max(chain.instances, len(holders) if by else 0)
+    holders += [{}] * (route_count - len(holders))
+    if route_count == 1:
+        return _plan_route(chain, holders[0], [servers], constants, usage)
     if not by:
         changing = ", ".join(nf.name for nf in chain.nfs if nf.profile.writes & WORD_OF.keys())
         witness = (
@@ -102,20 +109,65 @@ def _plan_routes(
     share = replace(chain, rate_pps=chain.rate_pps / chain.instances, slo_p99_us=None)
     plans: list[Plan] = []
     cores, routes = dict(usage), Counter[str]()
-    for _ in range(chain.instances):
+    for route in range(route_count):
         fewest = min((routes[server.name] for server in servers), default=0)
         free = [server for server in servers if routes[server.name] == fewest]
-        plan = hybridize(share, free, constants, usage=cores)
-        if isinstance(plan, Infeasible):
-            plan = hybridize(share, servers, constants, usage=cores)
+        rate_pps = share.rate_pps * (1.0 if route < chain.instances else _IDLE_RATIO)
+        plan = _plan_route(
+            own := replace(share, rate_pps=rate_pps), holders[route], [free, servers], constants, cores
+        )
         if isinstance(plan, Infeasible):
             return plan
         plans.append(plan)
         routes.update({leaf.server for leaf in leaves(plan.root)})
         for leaf in leaves(plan.root):
-            cores[leaf.server] = cores.get(leaf.server, 0.0) + cores_of(share, chain.nfs[leaf.index])
-    plans = [replace(plan, servers=tuple(servers)) for plan in _as_before(plans, known.roots)]
+            cores[leaf.server] = cores.get(leaf.server, 0.0) + cores_of(own, chain.nfs[leaf.index])
+    plans = [
+        replace(plan, servers=tuple(servers))
+        for plan in (plans if any(holders) else _as_before(plans, known.roots))
+    ]
     return _shared_out(chain, plans, known, by)
+
+
+def _held(chain: Chain, servers: Sequence[Server], known: Known) -> list[dict[str, str]]:
+    """Return for each route the NFs that can keep their connections, with their servers."""
+    names = {server.name for server in servers}
+    held = [
+        {
+            nf.name: server
+            for nf in chain.nfs
+            if (server := route.get((nf.name, nf.type), "")) in names and nf.may_run_on(server)
+        }
+        for route in known.holders
+    ]
+    while len(held) > chain.instances and not held[-1]:
+        held.pop()
+    return held
+
+
+def _plan_route(
+    chain: Chain,
+    held: Mapping[str, str],
+    choices: Sequence[Sequence[Server]],
+    constants: CostConstants,
+    usage: Mapping[str, float],
+) -> Plan | Infeasible:
+    """Plan on the first servers that fit, if possible without moving the NFs that hold connections."""
+    staying = {
+        name: server
+        for name, server in held.items()
+        if name in {nf.name for nf in chain.nfs if nf.type in HOLDING_TYPES}
+    }
+    pinned = replace(
+        chain,
+        nfs=tuple(replace(nf, pinned_server=staying.get(nf.name, nf.pinned_server)) for nf in chain.nfs),
+    )
+    for wanted in (pinned, chain) if staying else (chain,):
+        for servers in choices:
+            plan = hybridize(wanted, servers, constants, usage=usage)
+            if isinstance(plan, Plan):
+                return replace(plan, chain=chain)
+    return plan
 
 
 def _as_before(plans: Sequence[Plan], roots: Sequence[Node]) -> list[Plan]:
@@ -144,7 +196,7 @@ def _shared_out(chain: Chain, plans: Sequence[Plan], known: Known, by: tuple[str
 
     # Where functions take other times than elsewhere, a block may no longer pay off.
     options = [plan.root for plan in plans], [plan.sequential_root for plan in plans]
-    even = range(len(plans))
+    even = range(chain.instances)
     roots = tuple(
         root if hybrid.p99_us <= plain.p99_us else in_sequence
         for root, in_sequence, hybrid, plain in zip(
@@ -153,10 +205,10 @@ def _shared_out(chain: Chain, plans: Sequence[Plan], known: Known, by: tuple[str
     )
     buckets, target_us = tuple(known.buckets), chain.slo_p99_us or math.inf
     if set(buckets) != set(even):
-        buckets = assign_buckets([1.0] * len(plans), buckets)
+        buckets = assign_buckets([1.0] * len(even), buckets)
     if not _is_well(predicted(buckets, roots), target_us):
-        slowest_us = [max(nf.service.mean_us for nf in one.nfs) for one in chains]
-        rates = _rates(chain, slowest_us, predicted([-1], roots), plans[0].constants.tail_us)
+        slowest_us = [max(nf.service.mean_us for nf in one.nfs) for one in chains[: len(even)]]
+        rates = _rates(chain, slowest_us, predicted([-1], roots)[: len(even)], plans[0].constants.tail_us)
         if isinstance(rates, Refused):
             return Infeasible("capacity", rates.witness)
         buckets = assign_buckets(rates, known.buckets)

@@ -36,7 +36,7 @@ def collector_of(field: str, text: str, *, may_be_local: bool) -> Collector:
     address = collector.address
     is_special = address.is_unspecified or address.is_multicast or address.is_link_local
     if address.is_loopback and not may_be_local:
-        raise InvalidInputError(field, "must not be a loopback address, unless the manifest itself names it")
+        raise InvalidInputError(field, "must not be a loopback address, unless a program's manifest names it")
     if is_special or (address.is_reserved and not address.is_loopback):
         raise InvalidInputError(field, "must be a routable unicast address")
     return collector

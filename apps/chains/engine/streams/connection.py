@@ -4,9 +4,10 @@ from collections import Counter
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from apps.chains.engine.packets.protocols import ACK, FIN, RST, SYN
 from apps.chains.engine.streams.plain_tcp import CLIENT, SERVER, WINDOW_BYTES, PlainTcp
 from apps.chains.engine.streams.reorder_buffer import ReorderBuffer
-from apps.chains.engine.streams.segments import ACK, FIN, RST, SYN, Segment, token_and_idsn, unwrapped
+from apps.chains.engine.streams.segments import Segment, token_and_idsn, unwrapped
 from apps.chains.engine.streams.senders import Sender
 
 
@@ -53,14 +54,15 @@ class Connection:
         tokens: token -> the side whose key it is from.
         is_answered: whether the SYN-ACK was seen.
         is_released: whether the NF needs to see no more of it.
+        has_joins: whether a host has accepted a further subflow. Until then, either may fall back to TCP.
     """
 
-    def __init__(self, syn: Segment, counters: Counter[str]) -> None:
-        self.plain, self.streams = PlainTcp(syn), (Stream(), Stream())
+    def __init__(self, syn: Segment, counters: Counter[str], is_offloading: bool = False) -> None:
+        self.plain, self.streams = PlainTcp(syn, is_offloading), (Stream(), Stream())
         self.subflows: list[bytes] = []
         self.tokens: dict[int, int] = {}
         self.is_answered = self.is_established = self.is_fallback = self.is_reset = self.is_blocked = False
-        self.is_released, self.seen_at_us = False, 0
+        self.is_released, self.has_joins, self.seen_at_us = False, False, 0
         self._counters = counters
 
     @property
@@ -114,6 +116,7 @@ class Connection:
     def _take_syn(self, segment: Segment, sender: Sender, peer: Sender) -> None:
         if segment.is_join:
             self.streams[peer.side].is_confirmed = True
+            self.has_joins |= not segment.is_syn
         if sender.isn is not None:
             return
         sender.isn = segment.seq
@@ -206,11 +209,15 @@ class Connection:
         if not data and not segment.flags & FIN:
             return None
         position = sender.position_of(segment.seq) + bool(segment.flags & SYN)
-        if self._is_plain(sender) or (sender.is_initial and segment.flags & SYN):
+        is_plain = self._is_plain(sender) or (sender.is_initial and segment.flags & SYN)
+        pieces = None if is_plain else sender.pieces(position, data)
+        if not is_plain and pieces is None and sender.is_initial and not self.has_joins:
+            self._fall_back()  # as Linux does when data arrives without a mapping
+            is_plain = True
+        if is_plain:
             if segment.flags & FIN and not stream.is_closed:
                 stream.end = position + sender.shift + len(data)
             return self._store(stream, position + sender.shift, data, has_room) if data else None
-        pieces = sender.pieces(position, data)
         if pieces is None:
             return Fault.UNMAPPED
         for offset, piece in pieces:

@@ -12,10 +12,10 @@ from typing import Final, NamedTuple, Protocol
 
 from apps.chains.engine.nfs.network_function import FlowTable, reverse_key
 from apps.chains.engine.packets.packet import parse
-from apps.chains.engine.packets.protocols import TCP
+from apps.chains.engine.packets.protocols import SYN, TCP
 from apps.chains.engine.streams.connection import Connection, Fault
 from apps.chains.engine.streams.plain_tcp import CLIENT
-from apps.chains.engine.streams.segments import SYN, Segment
+from apps.chains.engine.streams.segments import Segment
 from apps.chains.engine.streams.senders import Sender
 
 BLOCKED_FLOWS_MAX: Final = 65_536
@@ -42,6 +42,15 @@ class BlockedFlows(Protocol):
 
     def put(self, key: bytes, entry: int, /) -> object:
         """Set a flow's entry."""
+
+
+class TrackedFlows(Protocol):
+    """A table with room for both directions of all subflows."""
+
+    def put(self, key: bytes, entry: int, /) -> object:
+        """Add a flow."""
+
+    def __delitem__(self, key: bytes, /) -> None: ...
 
 
 class Outcome(NamedTuple):
@@ -77,6 +86,8 @@ class Reassembler:
 
     Args:
         is_inline: whether packets that cannot be reassembled are dropped; otherwise they are only counted.
+        tracked: gets the keys of all subflows. With ``blocked``, it tells the fast path which packets must come here.
+        is_offloading: see ``PlainTcp``.
 
     Attributes:
         counters: see ``counters``.
@@ -84,12 +95,20 @@ class Reassembler:
     """
 
     def __init__(
-        self, *, is_inline: bool, limits: Limits = Limits(), blocked: BlockedFlows | None = None
+        self,
+        *,
+        is_inline: bool,
+        limits: Limits = Limits(),
+        blocked: BlockedFlows | None = None,
+        tracked: TrackedFlows | None = None,
+        is_offloading: bool = False,
     ) -> None:
         self.counters: Counter[str] = Counter()
         self.size_bytes = 0
         self._is_inline, self._limits = is_inline, limits
         self._blocked: BlockedFlows = FlowTable[int](BLOCKED_FLOWS_MAX) if blocked is None else blocked
+        self._tracked: TrackedFlows = FlowTable[int](2 * limits.subflows) if tracked is None else tracked
+        self._is_offloading = is_offloading
         self._flows: dict[bytes, _Flow] = {}
         self._tokens: dict[int, Connection] = {}
         # Least recently used first. Half-open and ended connections are evicted first, so a SYN flood does no harm.
@@ -241,7 +260,7 @@ class Reassembler:
             return None
         self._evict()
         if syn.version is not None:
-            connection, side = Connection(syn, self.counters), CLIENT
+            connection, side = Connection(syn, self.counters, self._is_offloading), CLIENT
             self.counters["connections"] += 1
         elif syn.join_token in self._tokens:
             connection = self._tokens[syn.join_token]
@@ -256,6 +275,8 @@ class Reassembler:
         sender, peer = Sender(side, syn.seq, is_initial), Sender(1 - side, None, is_initial)
         self._flows[reverse_key(key)] = _Flow(connection, peer, sender, is_member=is_initial)
         self._flows[key] = _Flow(connection, sender, peer, is_member=is_initial)
+        for one in (key, reverse_key(key)):
+            self._tracked.put(one, 1)
         connection.subflows.append(key)
         self.counters["subflows"] += 1
         return self._flows[key]
@@ -275,8 +296,7 @@ class Reassembler:
     def _remove(self, connection: Connection) -> None:
         self._give_up_gaps(connection)
         for key in connection.subflows:
-            self._flows.pop(key, None)
-            self._flows.pop(reverse_key(key), None)
+            self._forget_subflow(key)
         # Inline, the connection can only continue on its first subflow, which the NF can follow as plain TCP.
         is_done = connection.is_released or (connection.is_ended and not connection.is_reset)
         for key in () if is_done else connection.subflows[1:]:
@@ -290,8 +310,12 @@ class Reassembler:
     def _remove_subflow(self, connection: Connection, key: bytes) -> None:
         keys = {key, reverse_key(key)}
         connection.subflows = [one for one in connection.subflows if one not in keys]
-        for one in keys:
-            del self._flows[one]
+        self._forget_subflow(key)
+
+    def _forget_subflow(self, key: bytes) -> None:
+        for one in (key, reverse_key(key)):
+            if self._flows.pop(one, None):
+                del self._tracked[one]
 
     def _mark_blocked(self, key: bytes) -> None:
         if self._is_inline:

@@ -5,8 +5,8 @@ import struct
 from typing import Final, NamedTuple
 
 from apps.chains.engine.packets.packet import Packet
+from apps.chains.engine.packets.protocols import ACK, RST, SYN
 
-FIN, SYN, RST, PSH, ACK = 1, 2, 4, 8, 16
 MPTCP_KIND: Final = 30
 MP_CAPABLE, MP_JOIN, DSS, MP_FASTCLOSE = 0, 1, 2, 7
 _HAS_ACK, _LONG_ACK, _HAS_MAPPING, _LONG_DSN, _DATA_FIN = 1, 2, 4, 8, 16
@@ -64,7 +64,7 @@ class Segment:
     @property
     def payload(self) -> bytes:
         """The data, as far as it was captured."""
-        return bytes(self.packet.data[self.packet.payload : self.packet.end])
+        return bytes(memoryview(self.packet.data)[self.packet.payload : self.packet.end])
 
     @property
     def is_syn(self) -> bool:

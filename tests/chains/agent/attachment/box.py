@@ -52,6 +52,7 @@ class Box:
         self._directory, self._is_router = directory, is_router
         self._desired: dict[str, Any] = {}
         self._numbers = itertools.count(1)
+        self._groups: list[int] = []
         ip(
             f"link add fabric0 address {MACS[CLASSIFIER]} up type veth peer fabric1 address {MACS[SERVERS[0]]}"
         )
@@ -91,17 +92,30 @@ class Box:
             [*under, sys.executable, "-m", "nfvportal.agent", *words],
             cwd=self.source,
             preexec_fn=die_with_parent,
+            process_group=0,
         )
+        self._groups.append(self.agent.pid)
         wait_until(
             lambda: not waits or any("attachment" in one for one in self.states()[known:]), "it is installed"
         )
 
-    def stop(self, signal_number: int = signal.SIGKILL) -> None:
-        """End the agent, and with it the forwarders."""
+    def stop(self, signal_number: int = signal.SIGKILL, *, keeps_forwarders: bool = False) -> None:
+        """End the agent, and its forwarders too."""
         if self.agent is not None:
-            self.agent.send_signal(signal_number)
+            if keeps_forwarders:
+                self.agent.send_signal(signal_number)
+            else:
+                os.killpg(self.agent.pid, signal_number)
             self.agent.wait()
             self.agent = None
+        while self._groups and not keeps_forwarders:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self._groups.pop(), signal.SIGKILL)
+
+    def outdate_forwarders(self) -> None:
+        """Let the next agent take the running forwarders for those of an older version."""
+        for note in self._directory.glob("*/forwarder.json"):
+            note.write_text(json.dumps(json.loads(note.read_text()) | {"code": "older"}))
 
     def forwarder_pid(self) -> int:
         """Return the process of the classifier's forwarder."""

@@ -55,15 +55,15 @@ def _prerequisites():
     loops_ensure()
 
 
-def exchange(wire, rng, flow, *, sizes=(0, 1, 1401, 2800, 9001, 65_000), mss=0):
-    """Send a random frame of a flow and a reply to it."""
+def exchange(wire, rng, flow, *, sizes=(0, 1, 1401, 2800, 9001, 65_000), mss=0, may_end=True):
+    """Send a random frame of a flow and a reply to it. A FIN takes the flow out of the kernel."""
     mss = mss or rng.choice((536, 1399, 1400))
     parts = replace(
         flow,
         payload=rng.randbytes(rng.choice(sizes) if flow.proto == TCP else rng.randrange(mss)),
         seq=2**32 - rng.randrange(1, 100_000),
         ip_id=2**16 - rng.randrange(1, 100),
-        tcp_flags=rng.choice((0x10, 0x18, 0x19)),
+        tcp_flags=rng.choice((0x10, 0x18, 0x18 | may_end)),
         tos=rng.randrange(256),
         has_udp_checksum=len(flow.src) == 16 or rng.random() < 0.8,
     )
@@ -82,7 +82,7 @@ def offload(box, wire, flows):
 
     def is_offloaded():
         for flow in flows * 10:
-            exchange(wire, rng, flow, sizes=(0, 100, 3000))
+            exchange(wire, rng, flow, sizes=(0, 100, 3000), may_end=False)
             for _ in range(4):
                 wire.send(flow)
             reply = wire.reply_to(flow)

@@ -168,7 +168,7 @@ def test_a_masquerading_router_is_repaired_and_fails_open(tmp_path: Path) -> Non
 
         box.want({**NO_CHAIN, "mode": "routed", "on_failure": "open"})
         box.wait_for(is_bypass_armed=True, is_bypassing=False)
-        box.stop(signal.SIGTERM)
+        box.stop(signal.SIGTERM, keeps_forwarders=True)  # without a chain, the forwarder does not wait
         assert "expires" not in nft("list ruleset")
         box.wait_passes()
         assert box.transfer() == UPLINK

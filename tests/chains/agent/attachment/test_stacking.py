@@ -289,7 +289,7 @@ def test_only_flows_of_a_single_chain_are_offloaded(tmp_path):
 
         def is_offloaded():
             for flow in (TCP_4, TCP_6) * 20:
-                exchange(wire, rng, flow, sizes=(0, 100, 3000))
+                exchange(wire, rng, flow, sizes=(0, 100, 3000), may_end=False)
             return min(stack.counts("offloaded")[path] for path in (SITE, return_number(SITE))) > 1000
 
         wait_until(is_offloaded, "the flow outside the slice is in the kernel", every_s=0.03)

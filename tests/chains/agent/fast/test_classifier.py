@@ -14,11 +14,13 @@ from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, read_match
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets.packet import parse
+from apps.chains.engine.packets.protocols import ACK, SYN, TCP, UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_AT, Shim, ShimFlag, shim_encode
 from apps.chains.formats.device_spec import SPLIT_BY, parse_server_spec
 from tests.chains.engine.nf_cases import MIX, matches, tunnel_frames
+from tests.chains.engine.nfs.making import packet
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, ONE, TWO, Fabric, mac_of
@@ -160,3 +162,45 @@ def test_the_loop_gives_new_flows_the_path_and_route_that_python_would(
         assert found == (([mac_of(server)], []) if wanted.path_of(frame) == 7 else ([], [frame]))
     for end in (fabric, wire, near, far):
         end.close()
+
+
+def test_connections_through_a_nat_keep_their_route_and_new_ones_follow_their_port(
+    links: list[Fabric],
+) -> None:
+    device, flow, twin = Device(CLASSIFIER), PathFlow(), PathFlow()
+    plane = ClassifierPlane(device, {7: flow}, lambda *_: None)
+    plane.follow([Rules([(7, ANY)])] * 2)
+    (fabric, wire, egress, ingress), ring = links, FakeRing(has_bundles=False)
+    ingress.ring = ring.address
+
+    def scale(count):
+        pool = {"public": "203.0.113.1", "port_low": 1000, "size": 1000}
+        split = {"buckets": [count - 1], "by": ["src", "src_port"], "pool": pool}
+        paths = [Run(CHAIN, ROUTES[:count], epoch=count, split=split).path_spec()]
+        device.install(parse_server_spec({"fabric": "fabric", "paths": paths}).paths)
+        flow.epoch = flow.wanted = count
+        plane.hold()
+
+    def routes(source, *, flags=ACK, at_s=1, port=1999):
+        """Return the routes of TCP, UDP and DNS."""
+        plane.set_time(at_s)
+        twin.now_s, found = at_s, []
+        for proto, service in ((TCP, 80), (UDP, 443), (UDP, 53)):
+            ring.put(
+                frame := bytes(packet(source, "192.0.2.1", port, service, proto=proto, flags=flags).data)
+            )
+            assert not list(plane.take_in(INGRESS, ingress, egress, fabric, NOW_US))
+            found.append(twin.route_of(device.runs[7, flow.epoch].spec, frame))
+            assert [sent[:6] for sent in wire.received()] == [mac_of((ONE, TWO)[found[-1]])]
+        return found
+
+    scale(1)
+    sources = ("10.0.0.1", "203.0.113.1")
+    assert [routes(source) for source in sources] == [[0, 0, 0]] * 2
+    scale(2)
+    assert [routes(source) for source in sources] == [[0, 0, 1]] * 2
+    assert [routes(source, at_s=302) for source in sources] == [[0, 1, 1]] * 2
+    assert (
+        routes(sources[0], flags=SYN, at_s=302) == routes(sources[1], flags=SYN | ACK, at_s=302) == [1, 1, 1]
+    )
+    assert routes(sources[1], port=1499) == [0, 0, 0]

@@ -108,7 +108,13 @@ def assert_as_twin(
     type: str, params: Mapping[str, object], frames: Iterable[tuple[int, bytes]]
 ) -> tuple[NetworkFunction, NetworkFunction]:
     """Lead frames through a hosted function and through a twin alone; return the twins of both."""
-    bench, twin = HereBench(NfSpec(type, type, params, 1, {1: 0})), make_nf(type, params)
+    twin = make_nf(type, params)
+    return hosted_as_twin(type, params, frames, twin).nf.function.nf, twin
+
+
+def hosted_as_twin(type, params, frames, twin=None):
+    """Likewise, but return the bench."""
+    bench, twin = HereBench(NfSpec(type, type, params, 1, {1: 0})), twin or make_nf(type, params)
     frames, expected = list(frames), []
     for at_us, frame in frames:
         packet = parse(frame)
@@ -117,7 +123,7 @@ def assert_as_twin(
     assert bench.finish() == expected
     assert bench.nf.function is not None
     assert bench.nf.function.nf.state() == twin.state()
-    return bench.nf.function.nf, twin
+    return bench
 
 
 def conversation(seed: int) -> Iterator[tuple[int, bytes]]:

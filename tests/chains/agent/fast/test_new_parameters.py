@@ -76,3 +76,22 @@ def test_nat_mappings_last_as_long_as_the_public_address(start):
     change(bench, public="203.0.113.2")
     stale = packet("192.0.2.1", "203.0.113.2", 80, ends(sent)[1])
     assert ends(through(bench, [stale])[0]) == ends(stale)
+
+
+@pytest.mark.parametrize("flows_max", [100, 200_000])
+def test_connections_outlive_another_table_size(start, flows_max):
+    bench = start("firewall", rules=[LAN])
+    (sent,) = through(bench, [packet("10.0.0.1", "192.0.2.1")])
+    change(bench, flows_max=flows_max)
+    assert all(through(bench, [answer_to(sent)]))
+
+
+def test_answered_connections_keep_their_ports_in_another_pool(start):
+    bench = start("nat", inside="10.0.0.0/24", public="203.0.113.1", port_high=2000)
+    requests = [packet("10.0.0.1", "192.0.2.1", 1000, port) for port in (80, 81)]
+    answered, _ = through(bench, requests)
+    through(bench, [answer_to(answered)])
+    change(bench, port_low=3000, port_high=4000)
+    kept, moved = (ends(one)[1] for one in through(bench, requests))
+    assert kept == ends(answered)[1] <= 2000 < 3000 <= moved
+    assert ends(through(bench, [answer_to(answered)])[0])[2:] == ("10.0.0.1", 1000)

@@ -10,6 +10,7 @@ from apps.chains.engine.programs.library import read_manifest
 from nfvportal.lib.errors import InvalidInputError
 from tests.chains.agent.foreign_bed import Bed, with_tool
 from tests.chains.agent.programs.traffic import ACK, Connection, datagram, tls_flights
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 RULES = """
@@ -63,6 +64,7 @@ def test_suricata_releases_after_tls_at_its_depth_and_by_rule(slug):
         wait_released(bed, datagram(b"more", port))
     assert not passes_probe(bed, datagram(b"", 6))
     assert [one["rule_id"] for one in bed.alerts(3)] == ["2", "2", "3"]
+    wait_until(lambda: bed.work() or bed.nf.status().get("released_flows") == 5, "they are counted")
 
     os.kill(bed.program_pid(), signal.SIGSTOP)
     late = [plain.send(b"SECRET", True), datagram(b"SECRET", 4)]

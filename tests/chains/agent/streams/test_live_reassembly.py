@@ -113,6 +113,34 @@ def test_clean_connections_of_every_kind_arrive_intact(tmp_path, engine):
 
 
 @in_namespace
+def test_a_connection_continues_when_its_options_are_stripped_after_data_has_flowed(tmp_path):
+    with running_box(tmp_path, is_router=True) as box:
+        box.deploy(chain_with("ips"))
+        with inside_network(box.server):
+            listener = multipath_socket(SERVER)
+        with inside_network(box.client):
+            client = multipath_socket(SERVER)
+        with listener, client:
+            listener.bind((SERVER, 0))
+            listener.listen()
+            client.settimeout(PATIENCE_S)
+            client.connect(listener.getsockname())
+            with listener.accept()[0] as server:
+                server.settimeout(PATIENCE_S)
+                for number in range(6):
+                    if number == 3:
+                        rule = "type filter hook output priority 0; tcp option mptcp exists reset tcp option mptcp;"
+                        with inside_network(box.client):
+                            run_command(["nft", "-f", "-"], f"table ip strip {{ chain out {{ {rule} }}; }}")
+                    for sender, receiver in ((client, server), (server, client)):
+                        sender.sendall(b"message %d" % number)
+                        assert receiver.recv(99) == b"message %d" % number
+                client.sendall(MARKER)
+                (alert,) = wait_until(lambda: box.events("chains.nf_alert"), "it is still inspected")
+                assert alert["is_blocked"]
+
+
+@in_namespace
 def test_sibling_subflows_reach_the_same_instance(tmp_path):
     with running_box(tmp_path, is_router=True) as box, hosts_of(box) as hosts:
         box.deploy(replace(chain_with("ips"), instances=3))

@@ -8,24 +8,34 @@ from apps.chains.engine.nfs.network_function import reverse_key
 from apps.chains.engine.packets.checksum import checksum_of, word_sum
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import Packet, parse
-from apps.chains.engine.packets.protocols import ICMP, TCP
+from apps.chains.engine.packets.protocols import ACK, ICMP, ICMPV6, TCP
 
 
 def packet(
-    src: str, dst: str, src_port: int = 1000, dst_port: int = 80, payload: bytes = b"", proto: int = TCP
+    src: str,
+    dst: str,
+    src_port: int = 1000,
+    dst_port: int = 80,
+    payload: bytes = b"",
+    proto: int = TCP,
+    flags: int = ACK,
 ) -> Packet:
     """Return a packet between two addresses."""
     source, target = (ipaddress.ip_address(one).packed for one in (src, dst))
-    return parse(build_frame(FrameParts(source, target, proto, payload, src_port, dst_port)))
+    return parse(build_frame(FrameParts(source, target, proto, payload, src_port, dst_port, tcp_flags=flags)))
 
 
-def answer_to(one: Packet, payload: bytes = b"hello back") -> Packet:
-    """Return what the other side answers over IPv4."""
+def answer_to(one: Packet, payload: bytes = b"hello back", flags: int = ACK) -> Packet:
+    """Return what the other side answers."""
     key = reverse_key(one.flow_key())
-    src_port, dst_port = struct.unpack("!HH", key[8:12])
-    if key[12] == ICMP:
+    size, (src_port, dst_port) = (len(key) - 5) // 2, struct.unpack("!HH", key[-5:-1])
+    if key[-1] == ICMP:
         return icmp(key[:4], key[4:8], 0, struct.pack("!HH", dst_port, 7) + payload)
-    return parse(build_frame(FrameParts(key[:4], key[4:8], key[12], payload, src_port, dst_port)))
+    return parse(
+        build_frame(
+            FrameParts(key[:size], key[size:-5], key[-1], payload, src_port, dst_port, tcp_flags=flags)
+        )
+    )
 
 
 def error_about(one: Packet, router: str = "198.51.100.1", kind: int = 3, quoted_bytes: int = 548) -> Packet:
@@ -33,6 +43,14 @@ def error_about(one: Packet, router: str = "198.51.100.1", kind: int = 3, quoted
     quote = bytes(one.data[one.l3 : one.end])[:quoted_bytes]
     sender = bytes(one.data[one.l3 + 12 : one.l3 + 16])
     return icmp(ipaddress.ip_address(router).packed, sender, kind, struct.pack("!HH", 0, 1300) + quote, 4)
+
+
+def too_big(one: Packet) -> Packet:
+    """Return the ICMPv6 error that tells the sender of a packet the path's MTU."""
+    router, sender = ipaddress.ip_address("2001:db8::99").packed, one.addresses()[:16]
+    return parse(
+        build_frame(FrameParts(router, sender, ICMPV6, bytes(one.data[one.l3 : one.end]), icmp=(2, 0)))
+    )
 
 
 def icmp(src: bytes, dst: bytes, kind: int, rest: bytes, code: int = 0) -> Packet:

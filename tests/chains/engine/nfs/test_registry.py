@@ -218,8 +218,6 @@ def restored(name: str, before: NetworkFunction) -> NetworkFunction:
             getattr(nf, table).put(
                 bytes.fromhex(key), bytes.fromhex(entry) if isinstance(entry, str) else entry
             )
-    if name == "nat":
-        nf.owners.update((port.to_bytes(2), owner) for owner, port in nf.flows.items())
     if name == "monitor":
         nf.flows.forgotten_count = state["exported"]
     return nf

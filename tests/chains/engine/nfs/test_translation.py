@@ -1,6 +1,5 @@
-"""Load balancer and NAT: both directions, known flows keep what they have, pools are used up and reused in order."""
+"""Load balancer and NAT: both directions, known flows keep what they have, and ports are reused."""
 
-import itertools
 import random
 from collections import Counter
 
@@ -93,26 +92,31 @@ def back(nf: Nat, port: int, proto: int = 6) -> tuple[str, int]:
 
 def test_there_and_back_again() -> None:
     nf = Nat(NAT)
-    assert out(nf, "10.0.0.1", 5000) == 2000
-    assert back(nf, 2000) == ("10.0.0.1", 5000)
-    assert back(nf, 2001) == ("203.0.113.1", 2001)
-    assert back(nf, 2000, UDP) == ("203.0.113.1", 2000)
+    port = out(nf, "10.0.0.1", 5000)
+    other = min({2000, 2001, 2002} - {port})
+    assert 2000 <= port <= 2002
+    assert back(nf, port) == ("10.0.0.1", 5000)
+    assert back(nf, other) == ("203.0.113.1", other)
+    assert back(nf, port, UDP) == ("203.0.113.1", port)
 
 
 def test_a_mapping_does_not_depend_on_the_destination() -> None:
     """RFC 4787 REQ-1."""
     nf = Nat(NAT)
-    assert out(nf, "10.0.0.1", 5000) == out(nf, "10.0.0.1", 5000, "2.2.2.2") == 2000
-    assert out(nf, "10.0.0.1", 5000, proto=UDP) == 2001
+    assert (
+        out(nf, "10.0.0.1", 5000)
+        == out(nf, "10.0.0.1", 5000, "2.2.2.2")
+        != out(nf, "10.0.0.1", 5000, proto=UDP)
+    )
 
 
-def test_a_full_pool_takes_the_port_unused_for_longest() -> None:
+def test_a_full_pool_takes_the_port_of_the_oldest_unanswered_connection() -> None:
     nf = Nat(NAT)
-    assert [out(nf, "10.0.0.1", port) for port in (1, 2, 3)] == [2000, 2001, 2002]
-    back(nf, 2000)
-    assert out(nf, "10.0.0.1", 4) == 2001
-    assert back(nf, 2001) == ("10.0.0.1", 4)
-    assert nf.counters["recycled"] == 1
+    ports = [out(nf, "10.0.0.1", port) for port in (1, 2, 3)]
+    assert sorted(ports) == [2000, 2001, 2002]
+    back(nf, ports[0])
+    assert out(nf, "10.0.0.1", 4) == ports[1]
+    assert back(nf, ports[1]) == ("10.0.0.1", 4)
 
 
 def test_inside_traffic_and_what_has_no_ports_pass() -> None:
@@ -132,11 +136,7 @@ def test_no_two_inside_endpoints_ever_share_a_port() -> None:
     nf, rng = Nat({**NAT, "port_high": 2007}), random.Random(1)
     for _ in range(400):
         out(nf, f"10.0.0.{rng.randrange(1, 5)}", rng.randrange(6))
-        mappings = nf.state()["flows"]
-        assert isinstance(mappings, list)
-        for one, other in itertools.combinations(mappings, 2):
-            assert one[0] != other[0]
-            assert one[1] != other[1]
+        assert len(set(nf.mappings.values())) == len(nf.mappings) == len(nf.owners) == len(nf.transitory)
 
 
 PROTOCOLS = (TCP, UDP, ICMP)
@@ -180,10 +180,10 @@ def test_there_and_back_gives_the_packet_that_was_sent(
 
 def test_a_ping_gets_an_identifier_of_its_own() -> None:
     """RFC 5508 REQ-1: whatever the destination."""
-    nf = Nat(NAT)
-    assert [out(nf, f"10.0.0.{host}", 7, proto=ICMP) for host in (1, 2)] == [2000, 2001]
-    assert out(nf, "10.0.0.1", 7, "2.2.2.2", ICMP) == 2000
-    assert out(nf, "10.0.0.1", 7) == 2002
+    nf = Nat({**NAT, "port_high": 2007})
+    first, second = (out(nf, f"10.0.0.{host}", 7, proto=ICMP) for host in (1, 2))
+    assert out(nf, "10.0.0.1", 7, "2.2.2.2", ICMP) == first != second
+    assert out(nf, "10.0.0.1", 7) not in (first, second)
 
 
 @pytest.mark.parametrize("proto", PROTOCOLS)
@@ -197,4 +197,4 @@ def test_errors_about_no_mapping_stay_where_they_are(proto: int) -> None:
     assert not nf.process(error_about(packet("1.1.1.1", "10.0.0.1", proto=proto), "10.0.0.1"), 0)
     assert not nf.process(answer_to(packet("1.1.1.1", "10.0.0.1", 5, proto=ICMP)), 0)
     assert nf.counters == {"other": 1, "lone": 2}
-    assert not nf.flows
+    assert not nf.mappings

@@ -7,7 +7,6 @@ import pytest
 from apps.chains.engine.nfs.network_function import FlowTable
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
-from apps.chains.engine.streams.batches import take_batch
 from apps.chains.engine.streams.counters import COUNTERS, PROBLEMS
 from apps.chains.engine.streams.reassembler import Limits, Reassembler
 from tests.support.examples import examples
@@ -105,7 +104,7 @@ def test_a_retransmission_with_other_bytes_is_dropped(offset):
     assert tap.problems == {"conflicting_packets": 1}
 
 
-@pytest.mark.parametrize("how", ["server", "client", "infinite mapping"])
+@pytest.mark.parametrize("how", ["server", "client", "infinite mapping", "stripped later"])
 def test_the_stream_continues_after_a_fallback_to_tcp(how):
     tap = Tap()
     flow = Subflow(Peers(tap.rng))
@@ -114,6 +113,8 @@ def test_the_stream_continues_after_a_fallback_to_tcp(how):
         tap.passes(
             syn, answer, third, flow.data(0, 0, b"a"), flow.ack(0, 1), flow.data(0, 1, b"b", mapped_bytes=0)
         )
+    elif how == "stripped later":
+        assert tap.passes(syn, answer, third, flow.data(0, 0, b"a"), flow.ack(0, 1), flow.frame(0, data=b"b"))
     else:
         tap.passes(syn, flow.frame(1, SYN | ACK) if how == "server" else answer, flow.frame(0, data=b"ab"))
     assert tap.passes(flow.frame(0, ACK | FIN, data=b"c"), flow.frame(1, ACK | FIN, data=b"ok", acked=4))
@@ -224,27 +225,6 @@ def test_floods_of_syns_and_joins_evict_no_established_connection():
     assert len(tap.connection.subflows) == 4
     assert tap.passes(first.data(0, 0, b"a"), second.data(0, 1, b"b"))
     assert (tap.streams[0], tap.problems) == (b"ab", {})
-
-
-@pytest.mark.parametrize("is_ipv6", [False, True])
-def test_a_batch_shows_the_same_streams_in_fewer_packets(is_ipv6):
-    tap = Tap()
-    peers, rng = Peers(tap.rng), tap.rng
-    first, second, plain = (Subflow(peers, is_ipv6=is_ipv6) for _ in range(3))
-    frames = [*first.open(), *second.join(), plain.frame(0, SYN)]
-    for number in (1, 0, 3, 2):
-        flow = rng.choice((first, second))
-        frames.append(flow.data(0, number * 65_500, rng.randbytes(500), mapped_bytes=65_500))
-        frames += [flow.frame(0, data=rng.randbytes(500), ip_id=n) for n in range(130)]
-        frames.append(frames.pop(-rng.randrange(1, 100)))
-        frames += [plain.frame(0, data=rng.randbytes(500)) for _ in range(9)]
-    assert tap.passes(*frames)
-    unmapped = [second.frame(0, data=b"x") for _ in range(3)]
-    outcomes = list(take_batch(Reassembler(is_inline=True), frames + unmapped, 0))
-    assert [outcome.may_pass for outcome in outcomes] == [True] * len(frames) + [False] * 3
-    shown = [frame for outcome in outcomes for frame in outcome.frames]
-    assert streams_of(shown) == tap.streams
-    assert len(shown) < len(frames) / 2
 
 
 def test_other_traffic_is_shown_unchanged():

@@ -16,9 +16,10 @@ from apps.chains.agent.classifier.fast.kernel_entries import (
 )
 from apps.chains.agent.classifier.fast.parking import Parking
 from apps.chains.agent.classifier.fast.routes import RouteRecord
+from apps.chains.engine.packets.protocols import FIN, RST, SYN
 from nfvportal.plane.flow_table import KEY_BYTES, key_hash
 from nfvportal.plane.frame_ring import has_more
-from nfvportal.plane.headers import L3, SEEN_BYTES, is_syn, read_plain, write_address, write_port
+from nfvportal.plane.headers import L3, SEEN_BYTES, read_plain, tcp_flags, write_address, write_port
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.long_frames import HEADERS_MAX
 from nfvportal.plane.memory import add64, load64, net16, store64
@@ -122,8 +123,8 @@ def end_flow(flow: int) -> None:
 
 @inlined
 def may_forward(flow: int, frame: int, seen: int, at_ns: int) -> bool:
-    """Whether a packet may skip the chain. A SYN starts another connection, which the NFs have not seen."""
-    if is_syn(frame, seen):
+    """Whether a packet may skip the chain. The NFs must see where a connection begins and ends."""
+    if tcp_flags(frame, seen) & (FIN | SYN | RST):
         end_flow(flow)
     return load64(flow + Flow.state) == DECIDED and at_ns < load64(load64(flow + Flow.lease_at))
 

@@ -7,6 +7,7 @@ back to ``classifier/loop.py`` one by one, in order.
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from socket import inet_aton
 from statistics import median
 
 from apps.chains.agent.classifier.fast.handover import HandoverTable
@@ -203,10 +204,21 @@ class ClassifierPlane:
                     Fork.known: flow.known.address if split.is_remembered else 0,
                     Fork.key_at: BACK if flow.side == EGRESS else 0,
                     Fork.keeps_siblings: split.keeps_siblings and len(addresses) > 1,
+                    Fork.has_ports: "src_port" in split.by,
+                    Fork.now_s: flow.now_s,
                 }
             )
+            if pool := split.pool:
+                fork.fill({Fork.pool_size: pool.size, Fork.port_low: pool.port_low})
+                fork.write(Fork.public, inet_aton(pool.public))
             fork.write(Fork.masks, padded(split.mask(4)) + padded(split.mask(16)))
             fork.write(Fork.buckets, bytes(split.buckets))
+
+    def set_time(self, now_s: int) -> None:
+        """Tell the time by which the routes of connections expire."""
+        for path, flow in self._flows.items():
+            flow.now_s = now_s
+            self._forks[path].set(Fork.now_s, now_s)
 
     def count(self) -> None:
         """Bring latencies and reasons of drops up to date. Later segments add their medians to the first one's."""

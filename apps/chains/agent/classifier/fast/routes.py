@@ -10,10 +10,21 @@ from typing import Final
 from apps.chains.agent.classifier.fast.next_hops import Notes, note_entry, readdress
 from apps.chains.agent.classifier.fast.parking import Parking
 from apps.chains.agent.classifier.fast.replies import Replies, keep_original
-from apps.chains.agent.classifier.matching import BINS, EGRESS, LATENCIES_MAX, PathFlow
+from apps.chains.agent.classifier.matching import (
+    BINS,
+    EGRESS,
+    LATENCIES_MAX,
+    ROUTE_BITS,
+    ROUTE_MASK,
+    PathFlow,
+    is_current,
+)
 from apps.chains.agent.fast.exits import NIL, TRACED, Exit, TraceNote, id_of, pass_on, tell
 from apps.chains.agent.fast.lanes import time_of
 from apps.chains.agent.shared.runs import PathRun
+from apps.chains.engine.nfs.connections import DNS_PORT
+from apps.chains.engine.nfs.nat import part_of_port
+from apps.chains.engine.packets.protocols import ACK, SYN, UDP
 from apps.chains.engine.plane.bulk import LongFrames
 from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.engine.plane.shim import (
@@ -28,9 +39,9 @@ from apps.chains.engine.plane.shim import (
 from apps.chains.engine.streams.segments import MP_JOIN, MPTCP_KIND
 from apps.chains.formats.device_spec import BUCKETS_MAX, Stepped
 from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, key_crc
-from nfvportal.plane.headers import ASKED, L4, VERSION, header_bytes
+from nfvportal.plane.headers import ASKED, L4, PROTO, VERSION, header_bytes, tcp_flags
 from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import add64, load8, load64, store64, store_net16, store_net32
+from nfvportal.plane.memory import add64, load8, load32, load64, net16, store64, store_net16, store_net32
 from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
 from nfvportal.plane.rule_table import rule_value
 from nfvportal.plane.shared_memory import SharedMemory
@@ -44,6 +55,7 @@ _MODES: Final = {
     LongFrames.HEADERS: AS_HEADERS,
 }
 FOR_PYTHON: Final = -1
+_is_current, _part_of_port = inlined(is_current), inlined(part_of_port)
 
 
 class RouteRecord(Record):
@@ -90,6 +102,11 @@ class Fork(Record):
     known = word()  # the table of known connections
     key_at = word()  # which key of a packet counts
     keeps_siblings = word()  # Python steers Multipath TCP handshakes
+    has_ports = word()  # the masks keep the source port, and so tell connections apart
+    now_s = word()
+    pool_size = word()  # 0 without a ``PoolSpec``
+    port_low = word()
+    public = room(4)
     masks = room(2 * KEY_BYTES)  # for IPv4 and IPv6
     routes = words(ROUTES_MAX)
     buckets = room(BUCKETS_MAX)
@@ -120,23 +137,36 @@ def route_in(fork: int, frame: int, seen: int) -> int:
     """Like ``route_of``, for a packet whose path is known."""
     if not fork or not load64(fork + Fork.route_count):
         return 0
-    count, known, connection = load64(fork + Fork.route_count), load64(fork + Fork.known), seen + ASKED
     if not load64(fork + Fork.bucket_count):
         return load64(fork + Fork.routes)
     if load64(fork + Fork.keeps_siblings) and _is_mptcp_handshake(frame, seen):
         return FOR_PYTHON
-    key, mask = (
-        seen + load64(fork + Fork.key_at),
-        fork + Fork.masks + (0 if load64(seen + VERSION) == 4 else KEY_BYTES),
-    )
+    count, known, selector = load64(fork + Fork.route_count), load64(fork + Fork.known), seen + ASKED
+    key, is_ipv4, proto = seen + load64(fork + Fork.key_at), load64(seen + VERSION) == 4, load64(seen + PROTO)
     for at in range(0, KEY_BYTES, 8):
-        store64(connection + at, load64(key + at) & load64(mask + at))
+        store64(
+            selector + at, load64(key + at) & load64(fork + Fork.masks + (0 if is_ipv4 else KEY_BYTES) + at)
+        )
+    pool_size, flags = load64(fork + Fork.pool_size), tcp_flags(frame, seen)
+    is_public = pool_size != 0 and is_ipv4 and load32(key) == load32(fork + Fork.public)
+    is_new = (
+        flags & SYN != 0 if is_public else flags & (SYN | ACK) == SYN and load64(fork + Fork.has_ports) != 0
+    )
+    if pool_size and proto == UDP and net16(key + (10 if is_ipv4 else 34)) == DNS_PORT:
+        known = 0
+    connection, now_s = key if pool_size else selector, load64(fork + Fork.now_s)
     entry = flow_get(0, known, connection, 1) if known else 0
-    route = load64(entry + VALUE) if entry else count
-    if route >= count:
-        route = load8(fork + Fork.buckets + key_crc(connection) % load64(fork + Fork.bucket_count))
-        if known:
-            store64((entry or flow_add(0, known, connection)) + VALUE, route)
+    if entry and not is_new and _is_current(load64(entry + VALUE), count, proto, now_s):
+        route = load64(entry + VALUE) & ROUTE_MASK
+    elif count == 1:
+        route = 0
+    elif is_public:
+        route = _part_of_port(net16(key + 8), load64(fork + Fork.port_low), pool_size, count)
+    else:
+        route = load8(fork + Fork.buckets + key_crc(selector) % load64(fork + Fork.bucket_count))
+    if known:
+        seen_s = now_s if load64(fork + Fork.has_ports) else 0
+        store64((entry or flow_add(0, known, connection)) + VALUE, seen_s << ROUTE_BITS | route)
     return load64(fork + Fork.routes + 8 * route)
 
 

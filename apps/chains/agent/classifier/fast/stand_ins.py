@@ -32,6 +32,7 @@ from apps.chains.agent.classifier.fast.routes import (
 from apps.chains.agent.fast.coalescing import Joined
 from apps.chains.agent.fast.exits import HEADER_ONLY, NIL, STAND_IN, Out, flush, id_of
 from apps.chains.agent.fast.pieces import DROPPER_SHIFT, MSS_SHIFT, PIECE, dropped_of, flags_of
+from apps.chains.engine.packets.protocols import FIN, RST, SYN
 from apps.chains.engine.plane.shim import (
     BYTES_AT,
     HEADER_BYTES,
@@ -40,7 +41,7 @@ from apps.chains.engine.plane.shim import (
     TRAILER_BYTES,
 )
 from nfvportal.plane.flow_table import key_hash
-from nfvportal.plane.headers import L3, PROTO, SEEN_BYTES, TCP, UDP, header_bytes, read_plain
+from nfvportal.plane.headers import L3, PROTO, SEEN_BYTES, TCP, UDP, header_bytes, read_plain, tcp_flags
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.long_frames import (
     HEADERS_MAX,
@@ -103,6 +104,7 @@ def note_flow(work: int, record: int, frame: int, seen: int, packets: int, now_u
         if (
             load64(seen + PROTO) in (TCP, UDP)
             and has_bare_ip(seen)
+            and not tcp_flags(frame, seen) & (FIN | SYN | RST)  # probes repeat these headers
             and not load64(record + RouteRecord.is_full)
         ):
             post(load64(work + Workspace.candidates), record, frame, header_bytes(frame, seen))

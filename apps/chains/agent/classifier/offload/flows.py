@@ -92,7 +92,7 @@ class FlowOffload:
         self._retries: list[tuple[float, float, _Flow]] = []
         self._ticked_s = 0.0
         self._is_segmenting = not ring_takes_offloaded_udp()
-        remove_leftovers()
+        self._has_attached = False
 
     def is_due_within(self, duration_s: float) -> bool:
         """Whether ``tick`` must be called sooner than that."""
@@ -109,6 +109,9 @@ class FlowOffload:
 
     def attach(self, sides: Sequence[PacketSocket], *, is_wanted: bool) -> None:
         """Offload between these two sockets, or not. The segmenter needs the programs either way."""
+        if sides and not self._has_attached:  # earlier, they may be those of a forwarder that still runs
+            self._has_attached = True
+            remove_leftovers()
         self._load(sides if is_wanted or self._is_segmenting else [])
         self._plane.is_offloading = is_wanted and self._kernel is not None
 

@@ -30,7 +30,7 @@ _IPV4, _IPV6 = socket.htons(0x0800), socket.htons(0x86DD)
 # Registers that calls keep, and places on the stack.
 _SKB, _ENTRY, _IP_BYTES, _HEADER_BYTES, _STACK = 6, 7, 8, 9, 10
 _KEY, _IP, _INDEX, _CHOICE, _NOW_NS, _CLOCK = -56, -72, -80, -88, -96, -104
-_TCP_FLAGS, _SYN = _IP + 1, 2
+_TCP_FLAGS, _FIN_SYN_RST = _IP + 1, 7
 
 
 class Maps(NamedTuple):
@@ -144,7 +144,7 @@ def _punt_unless_active(code: Code, maps: Maps, side: int) -> None:
     code.call(_NOW)
     code.do(op.STORE_64, _STACK, 0, _NOW_NS)
     code.do(op.LOAD_8, 1, _STACK, _TCP_FLAGS)
-    code.jump_if(op.IF_ANY_BIT, 1, "punt", value=_SYN)
+    code.jump_if(op.IF_ANY_BIT, 1, "punt", value=_FIN_SYN_RST)
     # Before ``IS_ACTIVE``, because the classifier writes them in the opposite order.
     code.do(op.PUT_32, _STACK, offset=_CLOCK, value=side)
     _look_up(code, maps.clocks, _CLOCK)

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, cast
 
-from apps.chains.agent.fast.functions import HostedFunction
+from apps.chains.agent.fast.hosted import HostedFunction
 from apps.chains.agent.fast.lanes import Control, Lane
 from apps.chains.agent.fast.releases import Releases
 from apps.chains.agent.fast.slots import Queue
@@ -108,6 +108,7 @@ class PackageHost(PythonHost):
             "is_started": self._is_started,
             "start_error": self._start_error,
             "own_counters": self._counters.read(),
+            "released_flows": self._releases.count if self._releases else 0,
             "views": self.wanted_views(),
         }
 

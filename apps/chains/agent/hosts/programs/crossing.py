@@ -10,8 +10,10 @@ from typing import Final
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE
 from apps.chains.agent.fast.pieces import PIECE, cut_segment, segment_bytes
 from apps.chains.agent.fast.releases import IS_RELEASED, ReleaseTable, count_passed, note_dropped, release_of
-from apps.chains.agent.fast.slots import KEPT, NIL, QUESTION, Queue, Slot, answer, fall_asleep, slot_at
+from apps.chains.agent.fast.slots import KEPT, NIL, QUESTION, SLOTS, Queue, Slot, answer, fall_asleep, slot_at
+from apps.chains.agent.fast.streams import Streams, needs_reassembly
 from apps.chains.agent.hosts.programs.ports import FRAME_MIN, MARKER_BYTES, NUMBER_AT, Ports
+from apps.chains.agent.hosts.reassembly.runs import cut_frame
 from apps.chains.engine.plane.shim import PIECE_SEGMENTS_MAX
 from nfvportal.plane.bursts import put_frame, send_frames
 from nfvportal.plane.fifo_identity import (
@@ -29,9 +31,9 @@ from nfvportal.plane.frame_ring import DONE as FRAMES_DONE
 from nfvportal.plane.frame_ring import frame_at, frame_size, give_back, leave_off, receive
 from nfvportal.plane.headers import read_plain
 from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load16, load64, load_shared, store64, store_net32
+from nfvportal.plane.memory import add64, load16, load64, load_shared, store64, store_net32
 from nfvportal.plane.packet_socket import FRAME_MAX
-from nfvportal.plane.records import LINE_BYTES, Record, room, word
+from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
 from nfvportal.plane.shared_memory import SharedMemory
 from nfvportal.plane.system_calls import (
     POLL_BYTES,
@@ -50,7 +52,9 @@ _TICK_NS: Final = 5_000_000
 _GATHER_FROM, _GATHER_US = 16, 150
 _TAG_BYTES, _VLAN_TAG, _VLAN_COUNT = 4, 0x8100 << 16, 4094
 # Why ``cross`` returns.
-TIME_OVER, MUST_PUT_IN, MUST_LOOK, CLOSED = range(4)
+TIME_OVER, MUST_PUT_IN, MUST_LOOK, CLOSED, MUST_BLOCK = range(5)
+# In place of a bit: the packet is from a reassembler, and counts in ``unpassed``.
+_REASSEMBLED: Final = -1
 
 
 class _Owner(Record):
@@ -78,6 +82,7 @@ class _Crossing(Record):
     timeout_us = word()
     has_writes = word()
     releases = word()  # 0 for none
+    streams = word()  # likewise
     tags_reuses = word()
     next_slot = word()  # to put in
     next_release = word()  # its entry in ``releases``
@@ -85,6 +90,7 @@ class _Crossing(Record):
     poll_s = word()
     poll_ns = word()
     polled = room(2 * POLL_BYTES)  # the bell, and the exit
+    unpassed = words(SLOTS)  # by the first slot of a run: its reassembled packets that have not come out
     owners = room(INSIDE_MAX * _Owner.BYTES)
     copies = room(INSIDE_MAX * _Copy.BYTES, align=LINE_BYTES)
 
@@ -92,6 +98,11 @@ class _Crossing(Record):
 @inlined
 def _owner(crossing: int, number: int) -> int:
     return crossing + _Crossing.owners + (number & (INSIDE_MAX - 1)) * _Owner.BYTES
+
+
+@inlined
+def _unpassed(crossing: int, slot_number: int) -> int:
+    return crossing + _Crossing.unpassed + 8 * (slot_number & (SLOTS - 1))
 
 
 @inlined
@@ -166,6 +177,36 @@ def _put_piece(crossing: int, slot: int, count: int, now_us: int) -> int:
     return count
 
 
+@compiled
+def put_reassembled(crossing: int, frame: int, size: int, first: int, now_us: int) -> int:
+    """Put in a frame for the run at the next slot, from its segment ``first`` on.
+
+    Returns:
+        0 when all are in, or else one more than the segment that had no room.
+    """
+    seen, count, left = load64(crossing + _Crossing.streams) + Streams.seen, 0, 1
+    store64(crossing + _Crossing.next_release, 0)
+    while left and _depth(crossing) < INSIDE_MAX:
+        copy = _next_room(crossing)
+        left = cut_frame(seen, frame, size, first + count, copy)
+        if left:
+            _enter(crossing, copy, left, _REASSEMBLED, now_us)
+            put_frame(load64(crossing + _Crossing.burst), count, copy, left)
+            count += 1
+    if count:
+        send_frames(load64(crossing + _Crossing.burst), load64(crossing + _Crossing.entry), count)
+    # A frame that is too long and cannot be cut never comes out.
+    add64(_unpassed(crossing, load64(crossing + _Crossing.next_slot)), count if count or first or left else 1)
+    return first + count + 1 if left else 0
+
+
+@inlined
+def _is_for_reassembler(crossing: int, slot: int) -> bool:
+    streams = load64(crossing + _Crossing.streams)
+    has_packet = streams != 0 and not load64(slot + Slot.flags) & (NIL | QUESTION)
+    return has_packet and needs_reassembly(streams, slot + Slot.frame, load64(slot + Slot.size)) != 0
+
+
 @inlined
 def _skips(crossing: int, slot: int, at_ns: int) -> bool:
     """Whether a slot is done without the function: it has no packet, a probe, or one of a released connection."""
@@ -202,6 +243,9 @@ def put_in(crossing: int) -> int:
     ):
         slot = slot_at(host, load64(crossing + _Crossing.next_slot))
         size, flags = load64(slot + Slot.size), load64(slot + Slot.flags)
+        if _is_for_reassembler(crossing, slot):
+            is_asked = 1
+            break
         if not _skips(crossing, slot, at_ns):
             store64(slot + Slot.verdict, 0)
             if flags & PIECE:
@@ -236,9 +280,12 @@ def settle(crossing: int, number: int, at_ns: int) -> None:
     """Note that the function has passed the packet with this number."""
     owner = _owner(crossing, number)
     slot = slot_at(load64(crossing + _Crossing.queue), load64(owner + _Owner.slot))
+    store64(slot + Slot.done_ns, at_ns)
+    if load64(owner + _Owner.bit) == _REASSEMBLED:
+        add64(_unpassed(crossing, load64(owner + _Owner.slot)), -1)
+        return
     store64(slot + Slot.verdict, KEPT)
     store64(slot + Slot.segment_verdicts, load64(slot + Slot.segment_verdicts) & ~load64(owner + _Owner.bit))
-    store64(slot + Slot.done_ns, at_ns)
     if load64(owner + _Owner.release):
         count_passed(load64(owner + _Owner.release))
 
@@ -261,7 +308,7 @@ def _note_drops(crossing: int, done: int, at_ns: int) -> None:
 
 @compiled
 def take_out(crossing: int) -> int:
-    """Settle what came out, and hand back the slots that are done; return whether Python must look at a frame first."""
+    """Settle what came out, and hand back the slots that are done; return 0, or what Python must do first."""
     host, inside, ring = (
         load64(crossing + _Crossing.queue),
         load64(crossing + _Crossing.inside),
@@ -277,7 +324,7 @@ def take_out(crossing: int) -> int:
             found = -1 if load64(crossing + _Crossing.has_writes) else leave(inside, frame, size)
             if found < 0:
                 leave_off(ring, number)
-                return 1
+                return MUST_LOOK
             settle(crossing, found, at_ns)
         give_back(ring)
         count = receive(ring)
@@ -288,6 +335,9 @@ def take_out(crossing: int) -> int:
         if _depth(crossing)
         else crossing + _Crossing.next_slot
     )
+    for number in range(load64(host + Queue.done), done if load64(crossing + _Crossing.streams) else 0):
+        if load64(_unpassed(crossing, number)):
+            return MUST_BLOCK
     if done != load64(host + Queue.done):
         if load64(crossing + _Crossing.releases):
             _note_drops(crossing, done, at_ns)
@@ -319,12 +369,14 @@ def _wait(crossing: int, left_ns: int) -> int:
 def cross(crossing: int, until_ns: int) -> int:
     """Pass packets through the function until a time, or until Python has something to do; return why it ended."""
     while True:
-        if take_out(crossing):
-            return MUST_LOOK
+        task = take_out(crossing)
+        if task:
+            return task
         if put_in(crossing):
             return MUST_PUT_IN
-        if take_out(crossing):  # a bridge has forwarded them already
-            return MUST_LOOK
+        task = take_out(crossing)  # a bridge has forwarded them already
+        if task:
+            return task
         left_ns = until_ns - now_ns(load64(crossing + _Crossing.queue) + Queue.clock)
         if left_ns <= 0:
             return TIME_OVER
@@ -378,6 +430,18 @@ class Crossing:
     def slot_of(self, number: int) -> int:
         """Return the number of the slot of a packet inside."""
         return self._memory.get(_owner(0, number) + _Owner.slot)
+
+    def use_streams(self, streams: int) -> None:
+        """Leave the packets that need reassembly to Python."""
+        self._memory.set(_Crossing.streams, streams)
+
+    def skip(self, count: int) -> None:
+        """Go past slots whose packets are in."""
+        self._memory.set(_Crossing.next_slot, self.next_slot + count)
+
+    def take_unpassed(self, slot_number: int) -> int:
+        """Return how many packets of the run at a slot were dropped, once none is inside, and forget them."""
+        return self._memory.take(_unpassed(0, slot_number))
 
     def tag_reuses(self) -> None:
         """Show the function a connection that reuses released ports with a VLAN tag; this needs ``releases``."""

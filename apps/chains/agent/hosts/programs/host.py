@@ -177,11 +177,14 @@ class ProgramHost(Host):
         self._serve(end, space)
 
     def _serve(self, end: socket.socket, space: Space) -> None:
+        is_suricata = self._workspace is not None and self._workspace.manifest.has_rules
         if self._stream:
-            StreamProxy(self, end, space, self._stream, self._new_releases()).serve(self._announced)
+            releases = self._new_releases()
+            StreamProxy(self, end, space, self._stream, releases, is_suricata=is_suricata).serve(
+                self._announced
+            )
             return
         writes = self._spec.writes or frozenset()
-        is_suricata = self._workspace is not None and self._workspace.manifest.has_rules
         proxy = Proxy(
             self,
             end,

@@ -93,20 +93,27 @@ class Proxy:
         self._prints = SharedMemory((INSIDE_MAX + 1) * FRAME_MAX)
         self._told: Counter[str] = Counter()
         self._told_fields: set[Field] = set()
-        self._tell_at_s = 0.0
+        self._tell_at_s, self._overflows = 0.0, 0
 
     def serve(self, announced: Announcements) -> None:
         """Work until the bell closes."""
         announced.crossing = self._crossing
         while (reason := cross(self._crossing.address, int(self._tell_at_s * 1e9))) != CLOSED:
-            if reason == MUST_PUT_IN:
-                self._enter()
-            elif reason == MUST_LOOK:
-                self._look()
-            while self._releases and announced.keys:
-                # The packet that released it may also have made the program block it. Then no other comes out.
-                self._releases.add(announced.keys.popleft(), after_packets=1)
+            self._handle(reason)
+            while announced.keys:
+                self._release(announced.keys.popleft())
             self._tell_counters()
+
+    def _handle(self, reason: int) -> None:
+        if reason == MUST_PUT_IN:
+            self._enter()
+        elif reason == MUST_LOOK:
+            self._look()
+
+    def _release(self, key: bytes) -> None:
+        # The packet that released it may also have made the program block it. Then no other comes out.
+        if self._releases:
+            self._releases.add(key, after_packets=1)
 
     def _enter(self) -> None:
         """Put in a packet of which only the headers are here, or that the function may change."""
@@ -124,8 +131,8 @@ class Proxy:
         ) != frame:
             # Were one of them dropped, nobody could tell which.
             readable([self._ports], TICK_S)
-            while take_out(crossing.address):
-                self._look()
+            while task := take_out(crossing.address):
+                self._handle(task)
         admit(crossing.address, *where, time.monotonic_ns() // 1000)
         self._ports.put(frame)
 
@@ -171,6 +178,10 @@ class Proxy:
                 self._told_fields.add(field)
                 say(self._end, b"U", field.value)
 
+    def _overflow_count(self) -> int:
+        self._overflows += self._ports.overflow_count()
+        return self._overflows
+
     def _tell_counters(self) -> None:
         now_s = time.monotonic()
         if now_s < self._tell_at_s:
@@ -180,7 +191,8 @@ class Proxy:
             self._ports.put_marker(self.inside.word(NEXT))  # in case the program lost the last one
         now = Counter(self.inside.counters())
         now.update(refused=self._ports.refused, crossing=self._ports.lost_count())
-        now["overflow"] = self._told["overflow"] + self._ports.overflow_count()
+        now["released_flows"] = self._releases.count if self._releases else 0
+        now["overflow"] = self._overflow_count()
         if changed := now - self._told:
             self._told = now
             say(self._end, b"C", json.dumps(changed))

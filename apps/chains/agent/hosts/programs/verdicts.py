@@ -22,7 +22,7 @@ class VerdictError(Exception):
 
 
 class Verdicts:
-    """Passes batches through the program in a namespace. Nothing else may read the namespace's exit."""
+    """Passes batches through the program in a namespace. Nothing else may read the namespace's exit meanwhile."""
 
     def __init__(self, ports: Ports, timeout_s: float = TIMEOUT_S) -> None:
         self._ports, self._timeout_s = ports, timeout_s
@@ -55,7 +55,7 @@ class Verdicts:
 
     def _collect(self) -> set[bytes | int]:
         """Send a marker, and return everything that comes out up to it."""
-        self._marker += 1
+        self._marker -= 1  # those of ``crossing`` are positive
         self._ports.put_marker(self._marker)
         started_s = time.monotonic()
         self._unanswered_since_s = self._unanswered_since_s or started_s

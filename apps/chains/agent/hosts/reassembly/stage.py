@@ -5,15 +5,19 @@ import socket
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
+from apps.chains.agent.fast.streams import Streams, needs_reassembly
 from apps.chains.agent.hosts.base import Instance, say
+from apps.chains.agent.hosts.reassembly.runs import cut_frame, gather
 from apps.chains.engine.nfs.alerts import TokenBucket, subflow_fields
 from apps.chains.engine.streams.connection import Connection
-from apps.chains.engine.streams.reassembler import BLOCKED_FLOWS_MAX, Reassembler
+from apps.chains.engine.streams.reassembler import BLOCKED_FLOWS_MAX, Limits, Reassembler
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.plane.flow_table import number_table
+from nfvportal.plane.flow_table import address_of, number_table
+from nfvportal.plane.packet_socket import FRAME_MAX
+from nfvportal.plane.shared_memory import SharedMemory
 
 REPORT_EVERY_S: Final = 0.5
 # Blocks beyond this rate stay on the device.
@@ -25,17 +29,45 @@ class StreamStage:
 
     def __init__(self, *, is_inline: bool) -> None:
         self.is_inline = is_inline
-        self.reassembler = Reassembler(is_inline=is_inline, blocked=number_table(BLOCKED_FLOWS_MAX))
+        self._blocked = number_table(BLOCKED_FLOWS_MAX)
         self._reports = TokenBucket(BLOCKS_BURST, BLOCKS_EVERY_S)
 
     def start(self, instance: Instance, end: socket.socket) -> None:
-        """Begin to report, in the NF's process."""
+        """Begin to reassemble and to report, in the NF's process. ``address`` is then that of its ``Streams``."""
+        tracked = number_table(2 * Limits().subflows)
+        self.reassembler = Reassembler(
+            is_inline=self.is_inline, blocked=self._blocked, tracked=tracked, is_offloading=True
+        )
+        self._memory, self._segment = SharedMemory(Streams.BYTES), SharedMemory(FRAME_MAX)
+        self._memory.fill({Streams.tracked: tracked.address, Streams.blocked: self._blocked.address})
+        self.address = self._memory.address
         self._address, self._end = instance.address, end
         instance.alerts.connection_fields = self._fields_of_flow
         threading.Thread(target=self._report_counters, daemon=True).start()
 
+    def is_needed_for(self, frame: bytes) -> bool:
+        """Whether the reassembler must see a packet."""
+        return bool(needs_reassembly(self.address, address_of(frame), len(frame)))
+
+    def gather(self, host: int, first: int) -> tuple[int, bytes]:
+        """Return the number of slots in the run that begins at one, and its frame; see ``runs``."""
+        count = gather(self.address, host, first)
+        return count, self._memory.read(Streams.frame, self._memory.get(Streams.size)) if count else b""
+
+    def segments(self, frame: bytes) -> Iterator[bytes]:
+        """Yield a long TCP frame in sizes that every NF accepts, and any other whole."""
+        source, number = (self.address + Streams.seen, address_of(frame), len(frame)), 0
+        while size := cut_frame(*source, number, self._segment.address):
+            yield self._segment.read(0, size)
+            number += 1
+        if not number:
+            yield frame
+
     def inspect(self, frame: bytes, at_us: int, passes: Callable[[bytes], bool]) -> bool:
-        """Show the NF what a packet adds to its stream; return whether the packet goes on."""
+        """Show the NF what a packet adds to its stream; return whether the packet goes on.
+
+        ``passes`` may get long frames.
+        """
         outcome = self.reassembler.take(frame, at_us)
         for reassembled in outcome.frames:
             if not passes(reassembled) and self.is_inline:

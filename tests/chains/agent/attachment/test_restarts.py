@@ -1,0 +1,153 @@
+"""Connections, programs and flow records outlive the agent."""
+
+import signal
+import socket
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+
+from apps.chains.engine.catalogue import CATALOGUE
+from apps.chains.engine.chain import Chain, NfInstance, ServiceTime
+from apps.chains.engine.nfs.directions import with_directions
+from apps.chains.engine.packets.capture_file import write_pcap
+from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
+from nfvportal.linux.syscalls import inside_network
+from tests.chains.agent.attachment.box import (
+    CLIENT,
+    CLIENT_6,
+    DENIED_PORT,
+    SERVER,
+    SERVER_6,
+    UPLINK,
+    running_box,
+)
+from tests.chains.agent.streams.bed import chain_with
+from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.support.split_marker import needs_suricata
+from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.slow
+RULES = [{"action": "deny", "dst_port": DENIED_PORT}, {"src": "10.1.0.0/24"}]
+
+
+def nf(type_, **params):
+    return NfInstance(
+        type_, type_, with_directions(type_, params, CATALOGUE[type_].profile), ServiceTime(10), params
+    )
+
+
+def guarded_chain():
+    nat = nf("nat", inside="10.1.0.0/24", public="192.0.2.9")
+    return Chain(
+        "edge",
+        (nf("firewall", rules=RULES), *chain_with("suricata_ips", is_mptcp_aware=False).nfs, nat),
+        1000,
+    )
+
+
+def connect(box, stack):
+    with inside_network(box.server):
+        listener = stack.enter_context(socket.create_server(("", 0)))
+    with inside_network(box.client):
+        client = stack.enter_context(
+            socket.create_connection((SERVER, listener.getsockname()[1]), PATIENCE_S)
+        )
+    return client, stack.enter_context(listener.accept()[0])
+
+
+def restart(box, number):
+    """Return once both roles work again, with the process of each NF."""
+    box.stop(number, keeps_forwarders=True)
+    known = len(box.events("chains.server.state"))
+    box.start()
+    states = wait_until(lambda: box.events("chains.server.state")[known:], "the server is back")
+    return {name: one["pid"] for name, one in states[0]["nfs"].items()}
+
+
+@needs_suricata
+@in_namespace
+def test_waiting_clients_get_their_data_after_each_kind_of_restart(tmp_path):
+    with running_box(tmp_path, is_router=True) as box, ExitStack() as stack:
+        box.deploy(guarded_chain())
+        box.wait_passes()
+        client, server = connect(box, stack)
+        pids = {name: one["pid"] for name, one in box.events("chains.server.state")[-1]["nfs"].items()}
+        for how, number in {
+            "restart": signal.SIGTERM,
+            "crash": signal.SIGKILL,
+            "update": signal.SIGTERM,
+            "stop": signal.SIGINT,
+        }.items():
+            if how == "update":
+                box.outdate_forwarders()
+            before, pids = pids, restart(box, number)
+            assert (pids == before) == (how in ("restart", "crash")), how
+            server.sendall(how.encode())
+            assert client.recv(99) == how.encode()
+            assert box.arrivals(SERVER, DENIED_PORT) == []
+        assert box.events("chains.nf_restarted") == box.events("chains.forwarder_restarted") == []
+
+
+@in_namespace
+def test_a_restart_does_not_open_the_bypass_but_a_stop_does(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        box.deploy(Chain("edge", (nf("firewall", rules=RULES),), 1000))
+        box.want(box.stored_spec() | {"on_failure": "open"})
+        box.wait_for(is_bypass_armed=True, is_bypassing=False)
+        box.stop(signal.SIGTERM, keeps_forwarders=True)
+        box.wait_passes()
+        assert box.arrivals(SERVER, DENIED_PORT) == []
+        box.start()
+        box.wait_for(is_bypass_armed=True, is_bypassing=False)
+        box.stop(signal.SIGINT, keeps_forwarders=True)
+        box.wait_passes(SERVER, DENIED_PORT)
+
+
+@in_namespace
+def test_tshark_reads_the_bytes_of_both_directions_from_ipfix(tmp_path):
+    with running_box(tmp_path, is_router=True) as box, ExitStack() as stack:
+        collector = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        collector.bind((UPLINK, 4739))
+        box.deploy(Chain("edge", (nf("monitor", both_directions=True, collector=f"{UPLINK}:4739"),), 1000))
+        wanted = set()
+        for client, server, family, headers in (
+            (CLIENT, SERVER, socket.AF_INET, 28),
+            (CLIENT_6, SERVER_6, socket.AF_INET6, 48),
+        ):
+            box.wait_passes(server)
+            ends = []
+            for host, address in ((box.client, client), (box.server, server)):
+                with inside_network(host):
+                    ends.append(stack.enter_context(socket.socket(family, socket.SOCK_DGRAM)))
+                ends[-1].bind((address, 7000))
+                ends[-1].settimeout(PATIENCE_S)
+            for _ in range(500):  # most pass in the kernel
+                ends[0].sendto(bytes(100), (server, 7000))
+                ends[1].sendto(bytes(1000), ends[1].recvfrom(2000)[1])
+                ends[0].recv(2000)
+            wanted |= {(client, 500, 500 * (100 + headers)), (server, 500, 500 * (1000 + headers))}
+        messages = []
+
+        def has_all():
+            collector.settimeout(PATIENCE_S)
+            messages.append(collector.recv(2000))
+            return records_in(messages, tmp_path / "ipfix.pcap") == wanted
+
+        wait_until(has_all, "the records are complete")
+
+
+def records_in(messages, path):
+    """Return source, packets and bytes of the flows on port 7000, as tshark reads them."""
+    with path.open("wb") as file:
+        write_pcap(
+            file, [(0, build_frame(FrameParts(bytes(4), bytes(4), 17, one, 1, 4739))) for one in messages]
+        )
+    fields = [f"-ecflow.{name}" for name in ("srcaddr", "srcaddrv6", "srcport", "packets", "octets")]
+    totals = {}
+    for line in subprocess.check_output(["tshark", "-nr", path, "-Tfields", *fields], text=True).splitlines():
+        ipv4, ipv6, *columns = line.split("\t")
+        for source, port, *counts in zip(*(one.split(",") for one in (ipv4 or ipv6, *columns)), strict=True):
+            if port == "7000":
+                totals[source] = [a + int(b) for a, b in zip(totals.get(source, (0, 0)), counts, strict=True)]
+    return {(source, *counts) for source, counts in totals.items()}
