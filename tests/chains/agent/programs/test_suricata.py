@@ -137,17 +137,18 @@ def test_bad_rules_are_rejected_with_suricatas_message() -> None:
 def test_a_rule_reads_no_file_with_or_without_the_keyword_filter(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("the-agents-token\n")
     (tmp_path / "token").chmod(0o644)
-    # Suricata reads 8,191 bytes at a time, and joins the keyword.
+    # Suricata 7 reads 8,191 bytes at a time, and joins the keyword.
     start = "alert http any any -> any any (sid:1; http.host; data\\".ljust(8191)
-    params = {"rules": f"{start}set:isset,x,type md5,load {'../' * 12}{tmp_path}/token;)\n"}
+    params = {"rules": f"{start}set:isset,x,type string,load {'../' * 12}{tmp_path}/token;)\n"}
     with pytest.raises(InvalidInputError, match="backslash"):
         foreign_nfs_check([NfSpec("c/ips", "suricata_ips", params, 1, {})])
+    params = {"rules": params["rules"].replace(start, start.rstrip("\\ "))}
     manifest = replace(shipped_manifests()["suricata_ips"], forbidden=())
     keep_private([tmp_path / "token"])
-    for needs, is_quoted in ((None, True), (manifest.needs, False), (Needs(reads=[str(tmp_path)]), False)):
+    for needs, is_read in ((None, True), (manifest.needs, False), (Needs(reads=[str(tmp_path)]), False)):
         with pytest.raises(InvalidInputError) as caught:
             validate(replace(manifest, needs=needs), manifest.checked(params))
-        assert ("the-agents-token" in str(caught.value)) == is_quoted, caught.value
+        assert ("bad base64" in str(caught.value)) == is_read, caught.value
 
 
 @with_tool("suricata")
