@@ -77,7 +77,8 @@ ACTIONS = {
     "chains.set_instances": Action(
         "apps.chains.interfaces:set_instances",
         "Scale a chain",
-        "Deploys the live version of a chain with another number of instances. The saved chain does not change.",
+        "Deploys the live version of a chain with another number of instances. Removed instances drain first. "
+        "The saved chain does not change.",
         input={"chain": CHAIN, "instances": INSTANCES},
         output=JOB,
         undo=UNDO_DEPLOYMENT,

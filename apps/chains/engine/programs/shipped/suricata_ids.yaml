@@ -1,6 +1,6 @@
 type: suricata_ids
 title: Suricata IDS
-description: Inspects a copy of the traffic with your Suricata rules and reports alerts; never drops. Requires Suricata 7 on the server.
+description: Inspects a copy of the traffic with your Suricata rules and reports alerts; never drops. Requires Suricata 7 or 8 on the server.
 attachment: passive
 profile:
   reads: [ip_src, ip_dst, ip_proto, ip_ttl, ip_tos, ip_id, flow_label, src_port, dst_port,

@@ -3,7 +3,7 @@ type: suricata_inline_ids
 title: Suricata IDS (inline)
 description: >-
   Passes all traffic through Suricata and reports alerts; never drops. It skips no packet under load, and can run in
-  parallel with a later Suricata IPS. Requires Suricata 7 on the server.
+  parallel with a later Suricata IPS. Requires Suricata 7 or 8 on the server.
 needs: {memory_mb: 4096, reads: [/etc/suricata, /var/lib/suricata]}
 profile: {drops: false}
 normalises: false

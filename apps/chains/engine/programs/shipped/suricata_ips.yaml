@@ -1,7 +1,7 @@
 extends: suricata_ids
 type: suricata_ips
 title: Suricata IPS
-description: Passes traffic through Suricata, which drops what your drop rules match. Requires Suricata 7 on the server.
+description: Passes traffic through Suricata, which drops what your drop rules match. Requires Suricata 7 or 8 on the server.
 attachment: inline
 service_us: 15
 needs: {memory_mb: 4096, reads: [/etc/suricata, /var/lib/suricata]}
