@@ -210,7 +210,8 @@ def test_volumes_and_usage_count_once_whether_watched_or_not_and_through_a_lost_
         gateway.sample(pair="branch-hq", link="fiber", name="voice", tx_bps=8, dropped_count=0, sent_bytes=7)
         gateway.sample(interval_s=5, hosts=[["10.1.1.9", 3, 1]], destinations=[])
         if step == 72:
-            assert gateway.outbox.take() and gateway.telemetry.spool.take()  # sent, but never received
+            assert gateway.outbox.take()  # sent, but never received
+            assert gateway.telemetry.spool.take()
             gateway.telemetry.spool.reconnected()
         gateway.run(5)
     gateway.reporter.summarise(is_last=True)
