@@ -120,6 +120,15 @@ MANIFEST = AppManifest(
             PAGE,
             description="Members respond, but no leader has a quorum. The cluster's page shows the cause and repairs.",
         ),
+        "cluster.split_brain": AlarmKind(
+            "Cluster has a split brain",
+            "critical",
+            10,
+            10,
+            PAGE,
+            description="A server of another cluster responds at a member's address, usually after the member lost its "
+            "data. Its clients read and write other data.",
+        ),
         "cluster.writes_failing": AlarmKind(
             "Cluster accepts no writes",
             "critical",

@@ -10,11 +10,11 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from apps.cluster.agent.adapters import ADAPTERS
-from apps.cluster.agent.values import Access
+from apps.cluster.agent.values import STRAY, Access
 from apps.cluster.engine.evidence import Observations
 from apps.cluster.engine.peer_checks import check_from
 from apps.cluster.engine.reachability import PathWord, silent_of
-from apps.cluster.engine.recurrence import Past
+from apps.cluster.engine.recurrence import Past, is_same_leadership
 from apps.cluster.engine.routes.values import ControlLink, ControlNetwork, RoutedPort, Routes
 from apps.cluster.engine.values import MAX_MEMBERS, Member, Pair, PathState, Snapshot, Variant
 from apps.cluster.engine.weighing import Probes, weighed_paths
@@ -122,6 +122,7 @@ def observations_of(cluster: Cluster, now: datetime) -> Observations:
         {row.name: row.address for row in rows},
         {name: report.at.timestamp() for name, report in _reports_of(cluster).items()},
         (now - (cluster.failing_since or now)).total_seconds(),
+        strays={row.name: row.url for row in rows if row.problem == STRAY},
     )
 
 
@@ -155,7 +156,7 @@ def past_of(cluster: Cluster, since_s: float = 0.0) -> Past:
     led = [
         (after[0], after[1])
         for before, after in pairwise([[None] * 3, *named])
-        if before[1:] != after[1:] and after[0] >= since_s
+        if not is_same_leadership(before[1:], after[1:]) and after[0] >= since_s
     ]
     return Past(led, falls)
 

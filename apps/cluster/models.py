@@ -46,6 +46,8 @@ class Cluster(models.Model):
     secrets_sealed = models.TextField(blank=True, editable=False)
     read_at = models.DateTimeField("last poll", null=True, editable=False)
     problems = models.JSONField(default=dict, editable=False)
+    # The ID that the members report for their cluster; empty if the software has none, or before the first response.
+    reported_id = models.CharField(max_length=100, blank=True, editable=False)
     leader = models.CharField(max_length=150, blank=True, editable=False)
     leader_term = models.BigIntegerField(null=True, editable=False)
     leader_since = models.DateTimeField(null=True, editable=False)

@@ -11,6 +11,7 @@ from django.db.models import QuerySet
 from django.utils import timezone
 
 from apps.cluster.agent.adapters import ADAPTERS
+from apps.cluster.agent.values import STRAY
 from apps.cluster.charts import Picture, control_picture
 from apps.cluster.engine.controllers import controller_findings
 from apps.cluster.engine.diagnosis import sentence
@@ -134,6 +135,11 @@ class ClusterLine:
     def automatic(self) -> list[tuple[RepairKind, bool]]:
         """The repairs that the portal can apply, and whether it may do so automatically."""
         return [(kind, kind in self.cluster.automatic) for kind in carried_out(self.cluster)]
+
+    @property
+    def relay_warning(self) -> str:
+        """What clients of this kind of cluster suffer when a relay starts."""
+        return ADAPTERS[self.cluster.kind].relay_warning
 
     @property
     def last_repair(self) -> Attempt | None:
@@ -265,7 +271,7 @@ def _settled_relays(cluster: Cluster, now: datetime) -> dict[Pair, str]:
 
 
 def _state(members: Sequence[ClusterMember], findings: Sequence[Finding]) -> str:
-    if all(member.problem for member in members):
+    if all(member.problem not in ("", STRAY) for member in members):
         return "unknown"
     if any(finding.is_urgent for finding in findings):
         return "down"
@@ -303,6 +309,11 @@ def member_agents(line: ClusterLine) -> list[tuple[ClusterMember, Device | None,
 def _offers(cluster: Cluster, snapshot: Snapshot, findings: Sequence[Finding]) -> tuple[Repair, ...]:
     """Return what helps now, without what cannot be done to such a cluster or has been done."""
     offers = repairs(snapshot, relay_members(cluster, timezone.now()), relayed(cluster), findings)
+    if warning := ADAPTERS[cluster.kind].relay_warning:
+        offers = tuple(
+            replace(one, says=f"{one.says} {warning}") if one.kind is RepairKind.RELAY else one
+            for one in offers
+        )
     if any(one.kind is RepairKind.PROTECT for one in offers) and not _can_protect(cluster):
         offers = tuple(one for one in offers if one.kind is not RepairKind.PROTECT)
     return tuple(one for one in offers if one.kind in carried_out(cluster) or one.kind not in CARRIED_OUT)

@@ -115,6 +115,30 @@ def test_opendaylight_tells_all_of_its_log() -> None:
         assert all(request.startswith("GET /jolokia/read/") for request in heard)
 
 
+def test_an_isolated_opendaylight_leader_does_not_lead():
+    def isolated(host, path):
+        return json.loads(
+            json.dumps(_opendaylight(host, path)).replace(
+                '"RaftState": "Leader"', '"RaftState": "IsolatedLeader"'
+            )
+        )
+
+    with controllers_run(isolated, HOSTS[1:2]) as (urls, _):
+        reading = cluster_read(urls, ACCESS, kind="opendaylight")
+    assert [(one.name, one.leader_id) for one in reading.members if not one.problem] == [("member-3", "")]
+
+
+def test_an_onos_controller_is_starting_until_it_is_ready():
+    def starting(host, path):
+        told = onos_tells(host, path)
+        told["nodes"][1]["status"] = "ACTIVE"
+        return told
+
+    with controllers_run(starting) as (urls, _):
+        reading = cluster_read(urls, ACCESS, kind="onos")
+    assert [one.name for one in reading.members if "still starting" in one.problem] == ["onos-3"]
+
+
 def test_a_controller_that_never_started_has_no_address() -> None:
     def without_place(host: str, path: str) -> object:
         return json.loads(

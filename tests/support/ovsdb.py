@@ -109,6 +109,36 @@ def ovsdb_run(
         yield servers
 
 
+@contextmanager
+def wiped(server: Server, *, joins: Server | None = None) -> Iterator[Server]:
+    """Start a server again without its file. It founds a new cluster, unless it ``joins`` that of another."""
+    own = _peer_address(server)
+    server.kill()
+    data = server.control.with_suffix(".db")
+    data.unlink()
+    if joins:
+        _run("ovsdb-tool", "join-cluster", str(data), DATABASE, own, _peer_address(joins))
+    else:
+        _run("ovsdb-tool", "create-cluster", str(data), str(data.with_name("schema")), own)
+    process = subprocess.Popen(
+        server.process.args,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        env=os.environ | {"PATH": _PATH, "OVS_RUNDIR": str(data.parent)},
+        preexec_fn=tether(signal.SIGKILL),
+    )
+    new = Server(server.url, server.control, process)
+    try:
+        _wait_for_all([new], lambda status: "Status: cluster member" in status, "are members")
+        yield new
+    finally:
+        new.kill()
+
+
+def _peer_address(server: Server) -> str:
+    return server.status().partition("Address: ")[2].split()[0]
+
+
 def _wait_for_all(servers: Sequence[Server], condition: Callable[[str], bool], what: str) -> None:
     try:
         wait_until(

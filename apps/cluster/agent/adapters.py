@@ -32,6 +32,9 @@ class Adapter:
         tells_leader: whether anybody says who leads.
         names_hosts: whether members' certificates are made for their addresses; else being signed by the CA is enough.
         is_raft: whether the members vote; otherwise they are clients of a separate Raft cluster.
+        has_cluster_id: whether a cluster keeps one ID for life, so that another ID means other data.
+        replaced_advice: what to do about the member ``{id}`` when another one responds at its address.
+        relay_warning: what clients suffer when a relay reconnects a member.
     """
 
     product: str
@@ -45,12 +48,23 @@ class Adapter:
     tells_leader: bool = True
     names_hosts: bool = True
     is_raft: bool = True
+    has_cluster_id: bool = False
+    replaced_advice: str = "correct its advertised client URL"
+    relay_warning: str = ""
 
 
 WEB: Final = ("http", "https")
 ADAPTERS: Final[Mapping[str, Adapter]] = {
     "etcd": Adapter(
-        "etcd", WEB, 2379, etcd.ask, etcd.answer, etcd.move, etcd.write, Variant(check_quorum=True)
+        "etcd",
+        WEB,
+        2379,
+        etcd.ask,
+        etcd.answer,
+        etcd.move,
+        etcd.write,
+        Variant(check_quorum=True),
+        has_cluster_id=True,
     ),
     "ovsdb": Adapter(
         "OVSDB",
@@ -60,6 +74,9 @@ ADAPTERS: Final[Mapping[str, Adapter]] = {
         ovsdb.answer,
         variant=Variant(sticky=True, check_quorum=True),
         names_hosts=False,
+        has_cluster_id=True,
+        replaced_advice=ovsdb.KICK,
+        relay_warning=ovsdb.RELAY_WARNING,
     ),
     "onos": Adapter("ONOS", WEB, 8181, onos.ask, onos.answer, tells_leader=False, is_raft=False),
     "atomix": Adapter("Atomix", WEB, 5678, atomix.ask, atomix.answer, tells_leader=False),

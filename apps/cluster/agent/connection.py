@@ -23,6 +23,10 @@ CERTIFICATE_WORDS: Final = {
     62: "its certificate is for another host name: use a name from the certificate, or reissue it",
     64: "its certificate is for another address: use a name from the certificate, or reissue it",
 }
+CLOSED_IN_HANDSHAKE: Final = (
+    "it closes the connection during the TLS handshake: it is exiting (check its log and free disk space), "
+    "or it does not use TLS"
+)
 
 
 class UnreachedError(TimeoutError):
@@ -92,8 +96,8 @@ def _connect(url: str, context: ssl.SSLContext, port: int) -> socket.socket:
         return context.wrap_socket(connected, server_hostname=host)
     except BaseException as error:
         connected.close()
-        if isinstance(error, ConnectionError):  # so does who expects no TLS
-            raise ssl.SSLError("closed") from error
+        if isinstance(error, ConnectionError | ssl.SSLEOFError):
+            raise RefusedError(CLOSED_IN_HANDSHAKE) from error
         raise
 
 

@@ -46,6 +46,8 @@ def answer(url: str, told: Mapping[str, Any]) -> Answer:
         str(row["ip"]): _member(row, f"{parts.scheme}://", parts.port) for row in told["nodes"][:MEMBERS_MAX]
     }
     own = members[str(told["node"])]
+    if any(row["ip"] == told["node"] and row["status"] == "ACTIVE" for row in told["nodes"][:MEMBERS_MAX]):
+        raise RefusedError("it is still starting: its state is ACTIVE, not READY")
     others = [row for row in told["nodes"][:MEMBERS_MAX] if row["ip"] != told["node"]]
     return Answer(
         "onos",

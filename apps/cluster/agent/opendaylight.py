@@ -21,7 +21,7 @@ MANAGER: Final = f"{BEANS}ShardManager,name=shard-manager-config"
 ALLOWED: Final = re.compile(f"GET ({re.escape(MANAGER)}|{re.escape(BEANS)}Shards,name=[\\w.-]+{SHARD})")
 TOLD: Final = (
     "ShardName", "Leader", "CurrentTerm", "LastIndex", "LastTerm", "PeerAddresses", "PeerVotingStates", "Voting",
-    "FollowerInfo",
+    "FollowerInfo", "RaftState",
 )  # fmt: skip
 _HOST = re.compile(r"@(\[[^\]]+\]|[^:/\s]+):\d+/")
 
@@ -52,7 +52,8 @@ def answer(url: str, told: Mapping[str, Any]) -> Answer:
         term=count_of(told["CurrentTerm"]),
         log_index=_entry(told["LastIndex"]),
         log_term=_entry(told["LastTerm"]),
-        leader_id=_member_of(told["Leader"] or ""),
+        # A leader that has lost its quorum still names itself. Older agents do not send the state.
+        leader_id="" if told.get("RaftState") == "IsolatedLeader" else _member_of(told["Leader"] or ""),
         hears={_member_of(one["id"]): one["active"] is True for one in told["FollowerInfo"] or ()},
     )
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from apps.cluster.agent.connection import ANSWER_MAX_BYTES
-from apps.cluster.agent.values import Access, Answer, MemberReading, RefusedError, count_of
+from apps.cluster.agent.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
 
 SERVERS_MAX: Final = 50
 # As in ``ovs-appctl cluster/status``: enough to tell the servers of one cluster apart.
@@ -32,6 +32,14 @@ CONTROL_WITHIN_S: Final = 0.5
 # A server that has not joined has no cluster ID or one of zeros, and no log index.
 UNSET: Final = (["set", []], ["uuid", "00000000-0000-0000-0000-000000000000"])
 JOINING: Final = "it has not joined the cluster yet: check that it reaches the Raft port of a member"
+KICK: Final = (
+    "a server that rejoins gets a new ID, and the old one counts towards the quorum until you run "
+    "ovs-appctl -t SOCKET cluster/kick DATABASE {id}"
+)
+RELAY_WARNING: Final = (
+    "In Open vSwitch without pre-vote, such as 3.1, the reconnected server forces an election, and all writes stop "
+    "for several seconds. Clients that list all servers need no relay."
+)
 _FIELD = re.compile(r"^(Term|Leader|Election timer|Log): (.+)$", re.MULTILINE)
 _SERVER = re.compile(r"^ +\w+ \((\w+) at (?:tcp|ssl):(.+):(\d+)\)", re.MULTILINE)
 
@@ -55,7 +63,7 @@ def answer(url: str, told: Mapping[str, Any]) -> Answer:
         raise RefusedError(JOINING)
     own_id = _short(database["sid"][1])
     own = MemberReading(own_id, own_id, url, address=urlsplit(url).hostname or "")
-    cluster_id = str(database["cid"][1])
+    cluster_id = text_from(database["cid"][1], 100)
     if "Log" not in fields:
         return Answer(
             cluster_id,

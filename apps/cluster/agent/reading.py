@@ -4,6 +4,7 @@ The portal asks members that it reaches; agents on members ask their own and sen
 """
 
 import time
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -12,7 +13,7 @@ from urllib.parse import urlsplit
 
 from apps.cluster.agent.adapters import ADAPTERS, answer_of, endpoint_ask, tls_of, write_try
 from apps.cluster.agent.connection import ENCRYPTED
-from apps.cluster.agent.values import Access, Answer, MemberReading, Reading, Told
+from apps.cluster.agent.values import REPLACED, STRAY, Access, Answer, MemberReading, Reading, Told
 
 ALONE: Final = (
     "it does not list the other members: add all their endpoints, or enrol an agent on a member's host"
@@ -32,6 +33,7 @@ def cluster_read(
     *,
     kind: str = "etcd",
     tries_writes: bool = False,
+    cluster_id: str = "",
 ) -> Reading:
     """Ask all members at once; those nobody entered are found from any that answers.
 
@@ -41,6 +43,7 @@ def cluster_read(
         told: what agents have just heard at some URLs; nobody asks there again.
         kind: one of ``ADAPTERS``.
         tries_writes: whether to try through each member that is asked whether its clients can write.
+        cluster_id: the ID of last time; empty: it is not known.
 
     Raises:
         ValueError: certificates or key cannot be used; says which.
@@ -71,16 +74,28 @@ def cluster_read(
 
     ask_all([*endpoints, *(member.url for member in known)])
     found = {answer.member_id for answer in heard.values() if isinstance(answer, Answer)}
-    ask_all(member.url for member in _members(heard, known) if member.member_id not in found)
-    members = _members(heard, known)
-    own = _cluster(heard)
+    listed = _members(_own_answers(heard, known, cluster_id), known)
+    ask_all(member.url for member in listed if member.member_id not in found)
+    own = _own_answers(heard, known, cluster_id)
+    is_replaced = bool(cluster_id and own) and own[0].cluster_id != cluster_id
+    members = _members(own, () if is_replaced else known)
     if own and len(members) <= 1 and not own[0].lists_all and ADAPTERS[kind].is_raft:
         members, own = [], []
     said = _of_members(heard, members, own)
+    if ADAPTERS[kind].has_cluster_id:
+        said |= {
+            member.url: STRAY
+            for member in members or known
+            if isinstance(answer := heard.get(member.url), Answer)
+            and answer not in own
+            and (own or cluster_id)
+        }
     leader_id = _leader_of(members, own)
-    problems = _problems(endpoints, members, heard, said)
     return Reading(
-        tuple(_with_answer(member, said, leader_id) for member in members), problems, observed_at_s
+        tuple(_with_answer(member, said, leader_id, ADAPTERS[kind].replaced_advice) for member in members),
+        _problems(endpoints, members, heard, said),
+        observed_at_s,
+        own[0].cluster_id if own and ADAPTERS[kind].has_cluster_id else "",
     )
 
 
@@ -129,16 +144,26 @@ def _is_own_host(url: str) -> bool:
     return host in ("localhost", "::1") or host.startswith("127.")
 
 
-def _cluster(heard: Mapping[str, Answer | str]) -> list[Answer]:
-    """Return the answers of the cluster that answered first, those that know most before the others."""
+def _own_answers(
+    heard: Mapping[str, Answer | str], known: Sequence[MemberReading], cluster_id: str
+) -> list[Answer]:
+    """Return the answers of our cluster, those that know most before the others.
+
+    That is the cluster of last time, or else the one with most answers. One that takes the place of a silent cluster,
+    as after a restore, must respond at a majority of its addresses.
+    """
     answers = [answer for answer in heard.values() if isinstance(answer, Answer)]
-    own = [answer for answer in answers if answer.cluster_id == answers[0].cluster_id]
+    ids = Counter(answer.cluster_id for answer in answers)
+    if ids and cluster_id not in ids:
+        largest, count = ids.most_common(1)[0]
+        if not cluster_id or 2 * count > len({member.url for member in known}):
+            cluster_id = largest
+    own = [answer for answer in answers if answer.cluster_id == cluster_id]
     return sorted(own, key=lambda answer: (answer.lists_all, answer.log_index or 0), reverse=True)
 
 
-def _members(heard: Mapping[str, Answer | str], known: Sequence[MemberReading]) -> list[MemberReading]:
+def _members(own: Sequence[Answer], known: Sequence[MemberReading]) -> list[MemberReading]:
     """Return the members by the newest list; where each tells only of itself, all that ever did."""
-    own = _cluster(heard)
     if not own or own[0].lists_all:
         return [member for answer in own[:1] for member in answer.members]
     spoken = [member for answer in own for member in answer.members]
@@ -153,7 +178,9 @@ def _leader_of(members: Sequence[MemberReading], own: Sequence[Answer]) -> str:
     return candidates.pop() if len(candidates) == 1 else ""
 
 
-def _with_answer(member: MemberReading, heard: Mapping[str, Answer | str], leader_id: str) -> MemberReading:
+def _with_answer(
+    member: MemberReading, heard: Mapping[str, Answer | str], leader_id: str, replaced_advice: str
+) -> MemberReading:
     """Return a member of the list with what it said, at whatever address."""
     for url, answer in heard.items():
         if isinstance(answer, Answer) and answer.member_id == member.member_id:
@@ -174,5 +201,5 @@ def _with_answer(member: MemberReading, heard: Mapping[str, Answer | str], leade
         member.url, "it was added, but has not started: start it, or remove it from the cluster"
     )
     if isinstance(problem, Answer):
-        problem = "another member responds at its address: correct its advertised client URL"
+        problem = f"{REPLACED}: {replaced_advice.format(id=member.member_id)}"
     return replace(member, problem=problem)

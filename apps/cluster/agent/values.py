@@ -8,6 +8,10 @@ from typing import Any
 Told = Mapping[str, Any] | str
 # What older agents report before their first poll.
 NOT_POLLED = "it has not been polled yet"
+# The problem of a member at whose address a server of another cluster responds.
+STRAY = "a server of another cluster responds at its address"
+# How the problem of a member starts when another member of the same cluster has taken its address.
+REPLACED = "another member responds at its address"
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,11 +96,13 @@ class Reading:
     """What was heard at one moment; no members: nobody told who they are. ``problems``: URL -> why it told nothing.
 
     ``observed_at_s``: URL -> when it responded, or when the failed request began, in epoch seconds.
+    ``cluster_id``: the ID of the cluster that the members form; empty if none of them responded.
     """
 
     members: tuple[MemberReading, ...]
     problems: Mapping[str, str]
     observed_at_s: Mapping[str, float] = field(default_factory=dict, compare=False)
+    cluster_id: str = ""
 
 
 class RefusedError(Exception):

@@ -47,6 +47,7 @@ class Observations:
         failing_s: for how long client requests have been failing.
         probe_port: the UDP port of the probes.
         relays: (from, to) -> the forwarding member, for the relays that should work by now.
+        strays: member -> its URL, at which a server of another cluster responds.
     """
 
     probes: Probes
@@ -56,11 +57,16 @@ class Observations:
     failing_s: float = 0.0
     probe_port: int = 0
     relays: Mapping[Pair, str] = field(default_factory=dict)
+    strays: Mapping[str, str] = field(default_factory=dict)
 
 
 def assess(snapshot: Snapshot, seen: Observations, past: Past, now_s: float) -> tuple[Finding, ...]:
     """Return all findings, worst first, each with its evidence."""
-    findings = [*_probe_findings(snapshot, seen), *diagnose(snapshot, past, now_s)]
+    findings = [
+        *_split_brain(seen.strays),
+        *_probe_findings(snapshot, seen),
+        *diagnose(snapshot, past, now_s),
+    ]
     causes = [finding for finding in findings if finding.kind in CAUSES]
     is_overdue = seen.failing_s > RECOVERY_TIMEOUTS * snapshot.variant.election_timeout_s
     result = []
@@ -77,7 +83,7 @@ def assess(snapshot: Snapshot, seen: Observations, past: Past, now_s: float) -> 
 
 
 def _explains(cause: Finding, finding: Finding) -> bool:
-    if not finding.is_urgent or finding.kind is FindingKind.NOT_ANSWERING:
+    if not finding.is_urgent or finding.kind in (FindingKind.NOT_ANSWERING, FindingKind.SPLIT_BRAIN):
         return False
     if finding.pairs:
         return bool({*cause.pairs} & {*finding.pairs})
@@ -94,6 +100,15 @@ def _explained(finding: Finding, causes: Sequence[Finding], is_overdue: bool) ->
     is_flapping = any(cause.kind is FindingKind.FLAPPING_MEMBER for cause in causes)
     is_open = is_flapping or (heals and (causes or is_overdue))
     return replace(finding, says=says, heals_itself=None if is_open else heals)
+
+
+def _split_brain(strays: Mapping[str, str]) -> Iterator[Finding]:
+    if strays:
+        says = (
+            f"Split brain: another cluster responds at {listed(sorted(strays.values()))}, and its clients read and "
+            "write other data. Stop the side whose data you do not need, and join it to the other as a new member."
+        )
+        yield Finding(FindingKind.SPLIT_BRAIN, tuple(strays), (), says, False, True)
 
 
 def _probe_findings(snapshot: Snapshot, seen: Observations) -> Iterator[Finding]:

@@ -28,6 +28,11 @@ class Past:
     falls: Mapping[Pair, Sequence[float]] = field(default_factory=dict)
 
 
+def is_same_leadership(before: Sequence[object], after: Sequence[object]) -> bool:
+    """Return whether two observations of (leader, term) show no election. A term of ``None`` or 0 is unknown."""
+    return before[0] == after[0] and (before[1] == after[1] or not before[1] or not after[1])
+
+
 def recurring(snapshot: Snapshot, past: Past, now_s: float) -> Iterator[Finding]:
     """Yield what happened repeatedly within the last minute and goes on. Complexity: linear."""
     since_s = now_s - WINDOW_S

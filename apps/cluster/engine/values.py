@@ -23,6 +23,7 @@ class PathState(StrEnum):
 class FindingKind(StrEnum):
     """What can be wrong with a cluster, in an operator's words; worst first."""
 
+    SPLIT_BRAIN = "split brain"
     NO_QUORUM = "no quorum connected"
     STALE_LOG_DEADLOCK = "stale-log deadlock"
     NO_LEADER = "no leader"

@@ -200,6 +200,7 @@ def _forget(cluster: Cluster) -> None:
     blank: dict[str, Any] = {
         "read_at": None,
         "problems": {},
+        "reported_id": "",
         "leader": "",
         "leader_term": None,
         "leader_since": None,

@@ -16,12 +16,12 @@ from django.utils import timezone
 
 from apps.cluster.agent.adapters import ADAPTERS, news_of
 from apps.cluster.agent.reading import cluster_read
-from apps.cluster.agent.values import NOT_POLLED, MemberReading, Reading
+from apps.cluster.agent.values import NOT_POLLED, REPLACED, STRAY, MemberReading, Reading
 from apps.cluster.deployment_specs import SERVER_ROLE
 from apps.cluster.engine.diagnosis import leader_of
 from apps.cluster.engine.peer_checks import PortState, check_from
 from apps.cluster.engine.prediction import predict
-from apps.cluster.engine.recurrence import recurring
+from apps.cluster.engine.recurrence import is_same_leadership, recurring
 from apps.cluster.engine.repair_results import report_from
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.mapping import FRESH_FOR, access_of, host_of, past_of, snapshot_of
@@ -48,10 +48,12 @@ CLUSTERS_AT_ONCE: Final = 16
 CHANGES_KEPT: Final = 50
 HEIR_FOR: Final = timedelta(seconds=15)
 LAB_STARTUP: Final = timedelta(seconds=60)
+# How long a replaced member stays listed when no response has the member list, and so none shows its removal.
+REPLACED_KEPT_FOR: Final = timedelta(minutes=10)
 IN_LAB: Final = "it runs in the lab, and its agent is not reporting"
 READ: Final = (
     "read_at", "problems", "leader", "leader_term", "leader_since", "leader_changes", "heir", "heir_at",
-    "failing_since",
+    "failing_since", "reported_id",
 )  # fmt: skip
 _LOCK: Final = 0x636C  # "cl", apart from other advisory locks
 # Cluster -> seconds that may go into looking at it at once: one whose members flap must leave workers to alarms and
@@ -219,7 +221,7 @@ def reading_store(*, cluster: Cluster, reading: Reading) -> None:
         prefetch_related_objects([row], "members", "reports")
         if row.read_at and now - row.read_at > STALE_AFTER:
             _change_note(row, row.read_at, None, None)
-        row.read_at = now
+        row.read_at, row.reported_id = now, reading.cluster_id or row.reported_id
         members = list(row.members.all())
         failing = {*row.endpoints} - {member.url for member in members if not member.problem}
         row.problems = {url: why for url, why in reading.problems.items() if url in failing}
@@ -267,7 +269,13 @@ def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
         one.url: _polled_at_s(one) for one in reports
     }
     known = [
-        MemberReading(row.member_id, row.name, row.url, row.is_learner, address=row.address) for row in rows
+        MemberReading(row.member_id, row.name, row.url, row.is_learner, address=row.address)
+        for row in rows
+        if not (
+            row.problem.startswith(REPLACED)
+            and row.answered_at
+            and oldest - row.answered_at > REPLACED_KEPT_FOR
+        )
     ]
     reading = cluster_read(
         cluster.endpoints,
@@ -276,6 +284,7 @@ def _read(cluster: Cluster, silent: Mapping[str, str] | None = None) -> Reading:
         told,
         kind=cluster.kind,
         tries_writes=cluster.tries_writes or running_attempt(cluster) is not None,
+        cluster_id=cluster.reported_id,
     )
     return replace(reading, observed_at_s={**observed_at_s, **reading.observed_at_s})
 
@@ -335,14 +344,17 @@ def _leader_note(row: Cluster, members: Sequence[ClusterMember], now: datetime) 
         leader = leader_of(snapshot, predict(snapshot)) or ""
     else:
         leader = max(claims, default=(0, ""))[1]
-    term = max((term for term, name in claims if name == leader), default=None)
+    term = max((term for term, name in claims if term and name == leader), default=None)
+    if term is None and leader and leader == row.leader:
+        term = row.leader_term  # OVSDB tells its term only to an agent
     if term is not None and any(
         term < (newer or 0) and now.timestamp() - at_s < FRESH_FOR.total_seconds()
         for at_s, _, newer in row.leader_changes
     ):
         return None  # from members whose status predates the last election; a restored cluster outlasts this
-    if (leader, term) != (row.leader, row.leader_term):
-        row.leader, row.leader_term, row.leader_since = leader, term, now
+    if not is_same_leadership((row.leader, row.leader_term), (leader, term)):
+        row.leader_since = now
+    row.leader, row.leader_term = leader, term
     return _change_note(row, now, leader, term)
 
 
@@ -371,12 +383,14 @@ def _causes(line: ClusterLine) -> Iterator[Cause]:
     if switch and switch.state == "failed":
         yield Cause("cluster.p4_failed", key, row.name, f"{switch.device.name}: {switch.detail}.")
     silent = [member for member in members if member.problem]
+    if split := [finding.says for finding in line.findings if finding.kind is FindingKind.SPLIT_BRAIN]:
+        yield Cause("cluster.split_brain", key, row.name, split[0])
     if len(silent) == len(members):
         whys = "; ".join(sorted({member.problem for member in members} or set(row.problems.values())))
         words = f"No member responds. It is unknown whether the cluster serves its clients. Cause: {whys}."
         yield Cause("cluster.silent", key, row.name, words)
         return
-    urgent = [finding.says for finding in line.findings if finding.is_urgent]
+    urgent = [finding.says for finding in line.findings if finding.is_urgent and finding.says not in split]
     if not row.leader and ADAPTERS[row.kind].tells_leader:
         words = (
             "No responding member reports a leader, so client requests fail. Restore the unreachable members."
@@ -386,8 +400,9 @@ def _causes(line: ClusterLine) -> Iterator[Cause]:
         kind = "cluster.writes_failing" if _accepts_no_writes(line) else "cluster.clients_refused"
         yield Cause(kind, key, row.name, " ".join(urgent))
     for member in silent:
-        words = f"{member.url or 'No address'}: {member.problem}."
-        yield Cause("cluster.member_silent", f"{key}/{member.pk}", f"{member.name} of {row.name}", words)
+        if not (split and member.problem == STRAY):
+            words = f"{member.url or 'No address'}: {member.problem}."
+            yield Cause("cluster.member_silent", f"{key}/{member.pk}", f"{member.name} of {row.name}", words)
 
 
 def _accepts_no_writes(line: ClusterLine) -> bool:

@@ -19,6 +19,9 @@ SYSTEMD: Final = Path("/run/systemd/system")
 STOP_WITHIN_S: Final = 10.0
 LOG_MAX_BYTES: Final = 5_000_000
 LOG_TAIL_BYTES: Final = 8000
+FULL_BELOW_BYTES: Final = (
+    64_000_000  # etcd allocates each file of its write-ahead log in advance, at this size
+)
 
 
 class RestartNeededError(Exception):
@@ -75,6 +78,9 @@ class ServerProcess:
             return ""
         if code < 0:
             return f"the server was ended by signal {-code}"
+        with suppress(OSError):  # the log is on the same disk, so its last line may be cut off
+            if (free_bytes := shutil.disk_usage(self._folder).free) < FULL_BELOW_BYTES:
+                return f"the server exited, and the disk of {self._folder} is full ({free_bytes // 10**6} MB free)"
         line = ""
         with suppress(OSError, ValueError, LookupError, TypeError), self._log.open("rb") as log:
             log.seek(max(0, self._log.stat().st_size - LOG_TAIL_BYTES))
