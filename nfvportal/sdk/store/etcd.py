@@ -87,8 +87,11 @@ class EtcdBackend:
         self, keys: dict[str, str], revision: int, count: int, timeout_s: float
     ) -> int | None:
         """Return the cluster's revision if a range still has ``count`` keys, and none is newer than ``revision``."""
-        if _revision(self._range({"key": keys["key"], "count_only": True}, timeout_s)) == revision:
+        latest = _revision(self._range({"key": keys["key"], "count_only": True}, timeout_s))
+        if latest == revision:
             return revision
+        if latest < revision:
+            raise StoreUnavailableError("the cluster was restored to an earlier revision")
         newer = self._range(
             {**keys, "min_mod_revision": revision + 1, "keys_only": True, "limit": 1}, timeout_s
         )

@@ -118,6 +118,9 @@ class Gateway:
         except _TRANSPORT_ERRORS as error:
             connection.close()
             problem = _described(error)
+            if isinstance(error, TimeoutError):
+                # After a restore, etcd waits for the log index in an old token instead of rejecting the token.
+                self._token = ""
         else:
             self._keep(connection, endpoint)
             problem = f"unexpected response {content[:100]!r}"
