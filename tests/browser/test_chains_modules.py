@@ -21,7 +21,17 @@ def page(module_page: Page) -> Page:
 
 def run(page: Page, script: str, argument: Any = None) -> Any:
     """Run the body of an async function with the modules by their names and ``arg``."""
-    names = ("model", "layout", "merge", "plan_diff", "words", "params", "live_model", "histograms")
+    names = (
+        "model",
+        "layout",
+        "merge",
+        "plan_diff",
+        "words",
+        "params",
+        "live_model",
+        "live_panel",
+        "histograms",
+    )
     imports = "".join(f'const {name} = await import("{MODULES}{name}.js");' for name in names)
     return page.evaluate(f"async (arg) => {{ {imports} {script} }}", argument)
 
@@ -387,3 +397,17 @@ def test_histograms_show_each_function_and_the_wait_at_each_merge(page: Page) ->
         ("merge 4: wait time", True, 6),
     ]
     assert (span, edges) == ([0, 7], ["1 µs", "512 µs", "1.0 ms", "16 ms", "2.1 s"])
+
+
+@pytest.mark.parametrize(
+    ("buckets", "words"),
+    [
+        ([0, 1, 2], "on s1;"),
+        ([0, 1, 1], "on s1; instance 3 drains until open connections end;"),
+        ([0, 0, 0], "on s1; instances 2, 3 drain until open connections end;"),
+    ],
+)
+def test_the_status_line_names_draining_instances(page, buckets, words):
+    plan = {"id": 1, "servers": ["s1"], "split": {"routes": [{}] * 3, "buckets": buckets}}
+    script = "return live_panel.verdictOf({ chain: {}, isLive: true, openAlarms: [], livePlan: arg }, 0, true).words;"
+    assert run(page, script, plan).endswith(f"{words} nothing measured yet.")

@@ -110,7 +110,7 @@ ALARMS = {
         "/chains/{chain}/",
         flaps=0,
         description="A monitor cannot send to its IPFIX collector. Check the route from the chain server, and that the "
-        "collector listens.",
+        "collector listens. A closed port is only noticed at a later export.",
     ),
     "chains.rules_skipped": AlarmKind(
         "Rules skipped",

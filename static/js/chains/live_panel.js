@@ -10,6 +10,13 @@ import { chainState, change, count, duration, nfNameOf, packetRate, predicted, t
 const COUNTERS = ["in", "out", "drop", "copy", "merge", "timeout", "lost", "late", "conflict"];
 const BAD_COUNTERS = new Set(["timeout", "lost", "late", "conflict"]);
 
+/** Names the instances that a plan keeps only for their open connections; "" if there are none. */
+function drainingOf({ split }) {
+  const numbers = (split?.routes ?? []).flatMap((_, route) => (split.buckets.includes(route) ? [] : [route + 1]));
+  if (!numbers.length) return "";
+  return `; ${numbers.length > 1 ? `instances ${numbers.join(", ")} drain` : `instance ${numbers[0]} drains`} until open connections end`;
+}
+
 /** The one line an operator reads first. */
 export function verdictOf(model, nowS, isStreamStale) {
   const { chain, newest, livePlan } = model;
@@ -22,7 +29,7 @@ export function verdictOf(model, nowS, isStreamStale) {
   }
   const worst = model.openAlarms.find((alarm) => alarm.severity === "critical");
   if (worst) return { state: "down", chip: ["failed", worst.title.toLowerCase()], words: worst.words };
-  const where = `plan ${livePlan.id}, deployment ${model.deployment?.epoch ?? "–"}, on ${livePlan.servers.join(", ")}`;
+  const where = `plan ${livePlan.id}, deployment ${model.deployment?.epoch ?? "–"}, on ${livePlan.servers.join(", ")}${drainingOf(livePlan)}`;
   if (isStreamStale || !model.isFresh(nowS)) {
     const when = newest ? `last measured at ${clock(newest.at_s)}` : "nothing measured yet";
     return { state: "unknown", chip: ["stale", "no data"], words: `Live, ${where}; ${when}.` };

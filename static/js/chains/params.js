@@ -6,7 +6,7 @@ const MATCH = "src, dst, proto, src_port, dst_port";
 
 export const SETTINGS = {
   firewall: { words: `rules (action allow, deny or reject, ${MATCH}): the first match applies. reject also sends a TCP reset or an ICMP error. default: deny, reject or allow.`, example: { default: "allow", rules: [{ action: "deny", proto: "tcp", dst_port: 23 }] } },
-  monitor: { words: "flows_max: size of the flow table; both_directions: also count return traffic.", example: { flows_max: 65536, both_directions: true } },
+  monitor: { words: "flows_max: size of the flow table; both_directions: also count return traffic; collector: address and UDP port for IPFIX records, such as 192.0.2.9:4739.", example: { flows_max: 65536, both_directions: true } },
   ids: { words: "signatures: name, and pattern or pattern_hex; proto, dst_port and severity are optional.", example: { signatures: [{ name: "shell", pattern: "/bin/sh" }] } },
   ips: { words: "signatures: name, and pattern or pattern_hex; matching flows are dropped.", example: { signatures: [{ name: "shell", pattern: "/bin/sh" }] } },
   dpi: { words: "signatures: name, and pattern or pattern_hex.", example: { signatures: [{ name: "video", pattern: "ftypmp42" }] } },
@@ -25,8 +25,14 @@ export const SETTINGS = {
 export const TEXTS = { nftables: { ruleset: "Rule set (nft)" } };
 
 /** The setting of an implementation that has a checkbox, which is ticked for a new NF. without: what it does otherwise. */
-const BOTH = { name: "both_directions", label: "Both directions", without: "sees no return traffic" };
-export const SWITCHES = { monitor: BOTH, rate_limiter: BOTH, nftables: BOTH, url_filter: { name: "blocks_quic", label: "Block QUIC", without: "lets HTTP/3 pass" }, load_balancer: { name: "checks_backends", label: "Check backends", without: "does not check its backends" } };
+const BOTH = { name: "both_directions", label: "Both directions", help: "Return traffic passes this NF too.", without: "sees no return traffic" };
+export const SWITCHES = {
+  monitor: BOTH,
+  rate_limiter: BOTH,
+  nftables: BOTH,
+  url_filter: { name: "blocks_quic", label: "Block QUIC", help: "Browsers then use TCP. HTTP/3 would pass the filter.", without: "lets HTTP/3 pass" },
+  load_balancer: { name: "checks_backends", label: "Check backends", help: "Skips backends that do not answer clients. Turn it off for UDP services that never answer.", without: "does not check its backends" },
+};
 
 /** The parameters of a new NF that differ from the defaults, which stored chains rely on. */
 export function preselected(type) {

@@ -74,8 +74,8 @@ function nfFields(index, types, servers, parameters) {
     { field: `${at}.service.is_waiting`, label: "Waits without using CPU", isSwitch: true, get: (draft) => serviceOf(draft).is_waiting, set: setService("is_waiting") },
     { field: `${at}.is_state_advisory`, label: "Advisory state", isSwitch: true, get: (draft) => nfOf(draft).is_state_advisory, set: set("is_state_advisory"), help: "Lets it run in parallel with an NF that drops. Its counters may then include dropped packets." },
     ...schemaFields(index, parameters),
-    ...[...new Set(parameters ? [] : Object.values(SWITCHES))].map(({ name, label }) => ({
-      field: `${at}.params.${name}`, label, switchName: name, isSwitch: true,
+    ...[...new Set(parameters ? [] : Object.values(SWITCHES))].map(({ name, label, help }) => ({
+      field: `${at}.params.${name}`, label, help, switchName: name, isSwitch: true,
       get: (draft) => nfOf(draft).params[name] === true,
       set: (draft, isOn) => changeNf(draft, index, { params: { ...nfOf(draft).params, [name]: isOn } }),
     })),
