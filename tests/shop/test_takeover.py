@@ -201,5 +201,7 @@ def test_revoking_one_gateway_changes_the_sites_key_and_revoking_both_ends_its_t
         lambda: len(keys() ^ before) == 2 and is_connected(), "a new key works", every_s=0.5, within_s=120
     )
     revoke(SECOND)
+    # The hub shows as applied until the portal has computed its new state.
+    wait_until(lambda: not is_connected(), "the tunnels end", every_s=0.5)
     operator.wait_applied("hq-gw")
     assert not is_connected()

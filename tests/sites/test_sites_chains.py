@@ -134,7 +134,15 @@ class Changes:
         self.replan(name)
 
     def restart(self, number):
+        def session():
+            return self.operator.portal.ask("SELECT session_id FROM inventory_device WHERE name = 'box'")[0][
+                0
+            ]
+
+        before = session()
         self.operator.stop_agent("box", number)()
+        wait_until(lambda: session() not in ("", before), "the agent has connected", every_s=0.2)
+        wait_ready(self.operator, "box")
 
     def update(self, _):
         for note in self.operator.agent_folder("box").glob("state/*/forwarder.json"):

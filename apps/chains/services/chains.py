@@ -1,12 +1,14 @@
 """Chains: create, change, delete, restore. Every version is kept."""
 
 from collections.abc import Callable
-from typing import cast
+from typing import Final, cast
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db import IntegrityError, transaction
 from django.utils import timezone
 
+from apps.chains.engine.nfs.directions import BOTH_DIRECTIONS
+from apps.chains.engine.nfs.load_balancer import CHECKS_BACKENDS
 from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import definition_of, engine_chain
 from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision, ManagedChain, SignatureOverride
@@ -22,6 +24,12 @@ from nfvportal.lib.errors import InvalidInputError
 Actor = AbstractBaseUser | AnonymousUser | None
 # Called with the locked row before anything is written; raises when it is not the version that the caller read.
 Check = Callable[[Chain], None]
+# The checkbox that the editor sets on a new NF whose other parameters are required.
+_PRESELECTED: Final = {
+    "load_balancer": CHECKS_BACKENDS,
+    "rate_limiter": BOTH_DIRECTIONS,
+    "nftables": BOTH_DIRECTIONS,
+}
 
 
 @recorded()
@@ -143,8 +151,10 @@ def definition_check(definition: Definition) -> None:
     rows = {row.slug: row for row in types_of(definition)}
     engine_chain(definition, rows.values())
     for index, nf in enumerate(definition["nfs"]):
-        if nf["params"]:
-            params_check(f"nfs[{index}]", rows[nf["type"]].implementation, nf["params"])
+        implementation, params = rows[nf["type"]].implementation, nf["params"]
+        switch = params.get(_PRESELECTED.get(implementation, ""))
+        if params and not (len(params) == 1 and isinstance(switch, bool)):
+            params_check(f"nfs[{index}]", implementation, params)
 
 
 def _with_known_secrets(definition: Definition, before: Definition) -> Definition:
