@@ -82,14 +82,8 @@ def cluster_read(
     if own and len(members) <= 1 and not own[0].lists_all and ADAPTERS[kind].is_raft:
         members, own = [], []
     said = _of_members(heard, members, own)
-    if ADAPTERS[kind].has_cluster_id:
-        said |= {
-            member.url: STRAY
-            for member in members or known
-            if isinstance(answer := heard.get(member.url), Answer)
-            and answer not in own
-            and (own or cluster_id)
-        }
+    if ADAPTERS[kind].has_cluster_id and (own or cluster_id):
+        said |= _strays(heard, members or known, own)
     leader_id = _leader_of(members, own)
     return Reading(
         tuple(_with_answer(member, said, leader_id, ADAPTERS[kind].replaced_advice) for member in members),
@@ -119,6 +113,14 @@ def _of_members(
         if isinstance(answer, Answer) and answer.omits_unreachable
     }
     return said
+
+
+def _strays(
+    heard: Mapping[str, Answer | str], members: Sequence[MemberReading], own: Sequence[Answer]
+) -> dict[str, str]:
+    """Return the problem of each member at whose URL another cluster responds."""
+    answers = {member.url: heard.get(member.url) for member in members}
+    return {url: STRAY for url, answer in answers.items() if isinstance(answer, Answer) and answer not in own}
 
 
 def _problems(
