@@ -187,10 +187,12 @@ def test_connections_outlive_random_edits_scaling_and_restarts(operator: SiteOpe
         changes.denied.append(8506)
         changes.replan("out")
         held.pairs.remove(ended)
+        poller = select.poll()
         for end in ended:
             end.sendall(b"denied")
+            poller.register(end, select.POLLIN)
         held.check()
-        assert select.select(ended, [], [], 0.3)[0] == []
+        assert poller.poll(300) == []
     for name in changes.instances:
         operator.run_job(f"chains/chains/{name}/remove")
     on(
