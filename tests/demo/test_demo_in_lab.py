@@ -133,9 +133,11 @@ def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
     wait_until(lambda: 0 < chains_pps(portal.ask) < HEAVY_PPS, "the chains are quiet", every_s=0.5)
     wait_until(lambda: 0 < wan_bps(portal.ask) < HEAVY_BPS, "the WAN is quiet", every_s=0.5)
     with trip.browser.live() as stream:
-        stream.send(json.dumps({"subscribe": ["wan_pair:branch-hq", "chain:inspection"]}))
-        # The lab has priority, so on a slow machine its full traffic delays the portal's workers.
-        wait_until(lambda: wan_bps(portal.ask, may_lag=True) > HEAVY_BPS, "the WAN is loaded", every_s=0.5)
+        # The lab has priority: on a slow machine, the portal drops fast samples under full WAN traffic. So that comes
+        # last.
+        stream.send(json.dumps({"subscribe": ["chain:inspection"]}))
         wait_until(
             lambda: chains_pps(portal.ask, may_lag=True) > HEAVY_PPS, "the chains are loaded", every_s=0.5
         )
+        stream.send(json.dumps({"subscribe": ["wan_pair:branch-hq"]}))
+        wait_until(lambda: wan_bps(portal.ask, may_lag=True) > HEAVY_BPS, "the WAN is loaded", every_s=0.5)
