@@ -164,6 +164,10 @@ class Box:
         paths = self._directory.glob("*/last-good.json")
         return {nf["instance"] for path in paths for nf in json.loads(path.read_text())["nfs"]}
 
+    def _good_epochs(self) -> set[int]:
+        files = self._directory.glob("*/last-good.json")
+        return {path["epoch"] for file in files for path in json.loads(file.read_text())["paths"]}
+
     def deploy(self, chain: Chain, *, waits_for_samples: bool = True, **options: Any) -> None:
         """Replace the chain and wait until it is active; ``options`` as of ``specs_of``."""
         epoch = next(self._numbers)
@@ -182,6 +186,8 @@ class Box:
         )
         if not waits_for_samples:
             return
+        # The portal switches only after the server has applied its spec. Until then, a program may still be loading.
+        wait_until(lambda: epoch in self._good_epochs(), "the server has applied its spec")
         # By their first samples, both forwarders have announced themselves to each other.
         wait_until(
             lambda: all(epoch in self.samples(role).get("epoch", ()) for role in self._desired),
