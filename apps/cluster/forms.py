@@ -6,8 +6,8 @@ from typing import Any, ClassVar, Final
 from django import forms
 from django.urls import reverse
 
-from apps.cluster.agent.etcd import ROOT_NEEDED
-from apps.cluster.agent.relay import PORT as RELAY_PORT
+from apps.cluster.agent.drivers.etcd import ROOT_NEEDED
+from apps.cluster.agent.relay.tunnel import PORT as RELAY_PORT
 from apps.cluster.mapping import SWITCH_ROLE, missing_links
 from apps.cluster.models import Cluster, ClusterKind
 from apps.cluster.services.clusters import EDITABLE, SECRETS, cluster_check, cluster_save

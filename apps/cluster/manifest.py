@@ -63,7 +63,7 @@ MANIFEST = AppManifest(
             requires="`etcd-server` 3.4 or newer for the backend etcd, and a fixed IPv4 address.",
         ),
         "cluster.p4": AgentRole(
-            "apps.cluster.agent.p4_role:P4Switch",
+            "apps.cluster.agent.switches.p4_role:P4Switch",
             spec="apps.cluster.p4_specs:p4_spec",
             summary="apps.cluster.p4_specs:p4_summary",
             samples_task="cluster.ingest_p4_samples",
@@ -72,7 +72,7 @@ MANIFEST = AppManifest(
             requires="`p4c`, `simple_switch` and `simple_switch_CLI` on `PATH`, and `nftables`.",
         ),
         "cluster.switch": AgentRole(
-            "apps.cluster.agent.switch:Switch",
+            "apps.cluster.agent.switches.role:Switch",
             spec="apps.cluster.specs:switch_spec",
             summary="apps.cluster.specs:switch_words",
             samples_task="cluster.ingest_switch_samples",
@@ -91,7 +91,7 @@ MANIFEST = AppManifest(
         "apps.cluster.formats",
     ],
     queries=declarations.QUERIES,
-    store_backends={"raft": "apps.cluster.agent.raft_backend:RaftBackend"},
+    store_backends={"raft": "apps.cluster.agent.raft.backend:RaftBackend"},
     store_connection="apps.cluster.stores:nf_connection",
     rules=declarations.RULES,
     events={

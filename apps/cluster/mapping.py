@@ -9,8 +9,8 @@ from itertools import pairwise, product
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.adapters import ADAPTERS
-from apps.cluster.agent.values import STRAY, Access
+from apps.cluster.agent.drivers.adapters import ADAPTERS
+from apps.cluster.agent.drivers.values import STRAY, Access
 from apps.cluster.engine.evidence import Observations
 from apps.cluster.engine.peer_checks import check_from
 from apps.cluster.engine.reachability import PathWord, silent_of

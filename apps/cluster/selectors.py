@@ -10,8 +10,8 @@ from django.contrib.auth.models import User
 from django.db.models import QuerySet
 from django.utils import timezone
 
-from apps.cluster.agent.adapters import ADAPTERS
-from apps.cluster.agent.values import STRAY
+from apps.cluster.agent.drivers.adapters import ADAPTERS
+from apps.cluster.agent.drivers.values import STRAY
 from apps.cluster.charts import Picture, control_picture
 from apps.cluster.engine.controllers import controller_findings
 from apps.cluster.engine.diagnosis import sentence

@@ -10,7 +10,7 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import reverse
 from django.utils import timezone
 
-from apps.cluster.agent.adapters import ADAPTERS
+from apps.cluster.agent.drivers.adapters import ADAPTERS
 from apps.cluster.formats.gameday import gamedays
 from apps.cluster.forms import ClusterAddForm, DevicesForm, LinksForm
 from apps.cluster.models import Cluster

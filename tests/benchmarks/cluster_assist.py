@@ -13,7 +13,7 @@ from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
 
-from apps.cluster.agent.raft_client import MapClient
+from apps.cluster.agent.raft.client import MapClient
 from nfvportal.bench.rows import BenchOptions, Better, Row
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.bpf import shared_memory

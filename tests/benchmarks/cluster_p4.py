@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from statistics import median, quantiles
 
-from apps.cluster.agent.raft_client import MapClient
+from apps.cluster.agent.raft.client import MapClient
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.syscalls import inside_network, new_network

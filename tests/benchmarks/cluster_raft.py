@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from apps.cluster.agent.raft_client import MapClient
+from apps.cluster.agent.raft.client import MapClient
 from nfvportal.bench.rows import BenchOptions, Row
 from tests.cluster.agent.raft_bed import KEY, RaftBed, torment
 

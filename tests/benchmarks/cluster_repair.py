@@ -34,7 +34,7 @@ MEMBERS: Final = {f"ctl-{number}": f"10.30.{number}.10:4750" for number in range
 VANILLA: Final = """
 import asyncio, json, sys, tempfile, time
 from pathlib import Path
-from apps.cluster.agent import raft_node
+from apps.cluster.agent.raft import node as raft_node
 from apps.cluster.engine.raft.protocol import Role
 from apps.cluster.engine.values import Variant
 

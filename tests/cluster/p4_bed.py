@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
-from apps.cluster.agent.bmv2 import TOOLS, Bmv2
+from apps.cluster.agent.switches.bmv2 import TOOLS, Bmv2
 from apps.cluster.formats.p4 import P4Cluster, P4Member, P4Spec
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, new_network, offloads_off, set_interface_up

@@ -12,11 +12,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.cluster.agent import etcd, onos, opendaylight
-from apps.cluster.agent.adapters import ADAPTERS
-from apps.cluster.agent.reading import cluster_read
-from apps.cluster.agent.values import Access
-from apps.cluster.agent.web import Web
+from apps.cluster.agent.drivers import etcd, onos, opendaylight
+from apps.cluster.agent.drivers.adapters import ADAPTERS
+from apps.cluster.agent.drivers.reading import cluster_read
+from apps.cluster.agent.drivers.values import Access
+from apps.cluster.agent.drivers.web import Web
 from tests.support.etcd import free_port
 
 LOGIN = "Basic b25vczpyb2Nrcw=="  # onos:rocks

@@ -14,11 +14,11 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from apps.cluster.agent import etcd
-from apps.cluster.agent.adapters import answer_of, endpoint_ask, tls_of, write_try
-from apps.cluster.agent.etcd_settings import file_settings
-from apps.cluster.agent.reading import cluster_read
-from apps.cluster.agent.values import Access, MemberReading
+from apps.cluster.agent.drivers import etcd
+from apps.cluster.agent.drivers.adapters import answer_of, endpoint_ask, tls_of, write_try
+from apps.cluster.agent.drivers.etcd_settings import file_settings
+from apps.cluster.agent.drivers.reading import cluster_read
+from apps.cluster.agent.drivers.values import Access, MemberReading
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read

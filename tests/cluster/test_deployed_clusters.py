@@ -13,10 +13,10 @@ from http.client import HTTPException, HTTPSConnection
 
 import pytest
 
-from apps.cluster.agent.connection import tls_context
+from apps.cluster.agent.drivers.connection import tls_context
+from apps.cluster.agent.drivers.values import Access, RefusedError
 from apps.cluster.agent.server.etcd_admin import EtcdAdmin
 from apps.cluster.agent.server.spec import parse_server_spec
-from apps.cluster.agent.values import Access, RefusedError
 from apps.cluster.models import Cluster, DeploymentClient
 from apps.cluster.services.readings import clusters_read
 from nfvportal.linux.commands import find_program

@@ -7,7 +7,7 @@ from itertools import combinations
 
 import pytest
 
-from apps.cluster.agent.switch_spec import parse_switch_spec
+from apps.cluster.agent.switches.spec import parse_switch_spec
 from apps.cluster.mapping import control_wiring, protected_routes
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import control_line

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from django.db.models import F
 
-from apps.cluster.agent import ovsdb
+from apps.cluster.agent.drivers import ovsdb
 from apps.cluster.mapping import past_of
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import cluster_line, cluster_list

@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 from django.utils import timezone
 
-from apps.cluster.agent import ovsdb
-from apps.cluster.agent.adapters import ADAPTERS, endpoint_ask, tls_of
+from apps.cluster.agent.drivers import ovsdb
+from apps.cluster.agent.drivers.adapters import ADAPTERS, endpoint_ask, tls_of
 from apps.cluster.agent.member import parse_member_spec
 from apps.cluster.models import Cluster, ClusterKind, ClusterMember, MemberReport
 from apps.cluster.selectors import cluster_line, cluster_list

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from apps.cluster.agent import ovsdb
-from apps.cluster.agent.adapters import ADAPTERS, endpoint_ask, tls_of
-from apps.cluster.agent.reading import cluster_read
-from apps.cluster.agent.values import Access, Reading
+from apps.cluster.agent.drivers import ovsdb
+from apps.cluster.agent.drivers.adapters import ADAPTERS, endpoint_ask, tls_of
+from apps.cluster.agent.drivers.reading import cluster_read
+from apps.cluster.agent.drivers.values import Access, Reading
 from apps.cluster.engine.diagnosis import diagnose
 from apps.cluster.engine.repairs import repairs
 from apps.cluster.engine.values import FindingKind, Member, Snapshot

@@ -13,7 +13,7 @@ pytestmark = [needs_p4, pytest.mark.scenario]
 KEY = "from apps.cluster.models import Deployment; print(Deployment.objects.get().secrets['secret'])"
 CLIENT = """
 import asyncio, json, sys
-from apps.cluster.agent.raft_client import MapClient
+from apps.cluster.agent.raft.client import MapClient
 async def main():
     names = json.loads(sys.argv[2])
     async with MapClient(names, bytes.fromhex(sys.argv[1])) as client:

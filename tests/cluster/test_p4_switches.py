@@ -7,8 +7,8 @@ import zipfile
 
 import pytest
 
-from apps.cluster.agent.p4_role import P4Switch
-from apps.cluster.agent.values import MemberReading, Reading
+from apps.cluster.agent.drivers.values import MemberReading, Reading
+from apps.cluster.agent.switches.p4_role import P4Switch
 from apps.cluster.formats import p4
 from apps.cluster.models import Deployment
 from apps.cluster.services.p4_switches import p4_reports_store

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from django.utils import timezone
 
-from apps.cluster.agent.values import MemberReading, Reading
+from apps.cluster.agent.drivers.values import MemberReading, Reading
 from apps.cluster.mapping import past_of
 from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.selectors import cluster_line, cluster_list, cluster_past, control_line

@@ -8,8 +8,8 @@ import pytest
 from django.contrib.auth.models import AnonymousUser
 from django.utils import timezone
 
-from apps.cluster.agent.switch_spec import parse_switch_spec
-from apps.cluster.agent.values import Reading
+from apps.cluster.agent.drivers.values import Reading
+from apps.cluster.agent.switches.spec import parse_switch_spec
 from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.services.protections import protection_undo
 from apps.cluster.services.readings import reading_store

@@ -12,7 +12,7 @@ from pkgutil import resolve_name
 import pytest
 
 from apps.chains.seeds import catalogue_seed
-from apps.cluster.agent.raft_node import RaftNode
+from apps.cluster.agent.raft.node import RaftNode
 from nfvportal.config.bundle import bundle_read, files_in
 from nfvportal.config.services import config_apply, config_export
 from tests.compatibility.documented_names import exported_names, imported_names, listed_names

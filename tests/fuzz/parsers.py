@@ -10,8 +10,8 @@ import struct
 SEPARATOR = b"\xfe\xfd\xfc"
 MODULES = (
     "apps.chains.engine.openflow.codec", "apps.chains.engine.packets.resolution", "apps.chains.engine.plane.shim",
-    "apps.chains.engine.streams.reassembler", "apps.cluster.agent.raft_codec", "apps.cluster.engine.routes.adjacency",
-    "apps.cluster.agent.raft_wire", "apps.cluster.engine.map_server", "nfvportal.linux.dns",
+    "apps.chains.engine.streams.reassembler", "apps.cluster.agent.raft.codec", "apps.cluster.engine.routes.adjacency",
+    "apps.cluster.agent.raft.wire", "apps.cluster.engine.map_server", "nfvportal.linux.dns",
     "apps.wan.engine.name_book", "apps.wan.engine.packet_repair", "apps.wan.engine.subflow_packets",
     "nfvportal.lib.probe_codec", "nfvportal.live.frames", "nfvportal.plane.bundles", "nfvportal.southbound.session",
 )  # fmt: skip
@@ -59,7 +59,7 @@ def wan_packets(data):
 def control_messages(data):
     """OpenFlow, Raft and fallback routing, from a peer that has the key."""
     from apps.chains.engine.openflow import codec
-    from apps.cluster.agent.raft_codec import decode_message
+    from apps.cluster.agent.raft.codec import decode_message
     from apps.cluster.engine.routes import adjacency
     from nfvportal.lib.errors import InvalidInputError
 
@@ -74,7 +74,7 @@ def control_messages(data):
 
 
 def _raft_datagram(data):
-    from apps.cluster.agent.raft_wire import Wire
+    from apps.cluster.agent.raft.wire import Wire
 
     with contextlib.closing(Wire("127.0.0.1:0", KEY, 1)) as wire:
         wire.send = lambda *_: None
@@ -149,7 +149,7 @@ def _wan_messages():
 
 def _control_messages():
     from apps.chains.engine.openflow import messages, structs
-    from apps.cluster.agent.raft_codec import encode_message
+    from apps.cluster.agent.raft.codec import encode_message
     from apps.cluster.engine.raft.protocol import AppendEntries, Entry, InstallSnapshot, LogSnapshot
     from tests.support.openflow_peer import encode
 

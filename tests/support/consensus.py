@@ -12,7 +12,7 @@ import subprocess
 import sys
 from contextlib import contextmanager, suppress
 
-from apps.cluster.agent.raft_client import MapClient
+from apps.cluster.agent.raft.client import MapClient
 from apps.cluster.agent.server.process import ServerProcess
 from apps.cluster.services.deployment_clients import client_issue
 from apps.cluster.services.deployments import deployment_create, server_reports_store

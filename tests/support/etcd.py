@@ -23,8 +23,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from apps.cluster.agent.reading import cluster_read
-from apps.cluster.agent.values import Access
+from apps.cluster.agent.drivers.reading import cluster_read
+from apps.cluster.agent.drivers.values import Access
 from nfvportal.supervise.tether import tether
 from tests.support.waiting import wait_until
 

@@ -23,7 +23,7 @@ from dataclasses import asdict, dataclass, fields
 from functools import partial
 from typing import Any, Final
 
-from apps.cluster.agent.adapters import (
+from apps.cluster.agent.drivers.adapters import (
     ADAPTERS,
     answer_of,
     endpoint_ask,
@@ -33,10 +33,10 @@ from apps.cluster.agent.adapters import (
     write_test,
     write_try,
 )
-from apps.cluster.agent.peer_probe import PeerProbe, Resolver
-from apps.cluster.agent.relay import relay_lack, relay_of, relays_apply
-from apps.cluster.agent.repair_watch import LocalMember, RepairWatch, request_of
-from apps.cluster.agent.values import NOT_POLLED, Access, Told
+from apps.cluster.agent.drivers.values import NOT_POLLED, Access, Told
+from apps.cluster.agent.probes.peer_probe import PeerProbe, Resolver
+from apps.cluster.agent.relay.repair_watch import LocalMember, RepairWatch, request_of
+from apps.cluster.agent.relay.tunnel import relay_lack, relay_of, relays_apply
 from apps.cluster.engine.peer_checks import PortState
 from apps.cluster.engine.reachability import INTERVAL_S, PathWatch, PathWord
 from apps.cluster.engine.repair_results import RepairReport

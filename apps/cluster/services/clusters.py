@@ -10,8 +10,8 @@ from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.core.exceptions import ValidationError
 from django.db import transaction
 
-from apps.cluster.agent.adapters import ADAPTERS, Adapter, tls_of
-from apps.cluster.agent.values import Access
+from apps.cluster.agent.drivers.adapters import ADAPTERS, Adapter, tls_of
+from apps.cluster.agent.drivers.values import Access
 from apps.cluster.mapping import access_of
 from apps.cluster.models import Cluster, Deployment
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, devices_of, probe_port

@@ -4,7 +4,7 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from apps.cluster.agent.adapters import ADAPTERS
+from apps.cluster.agent.drivers.adapters import ADAPTERS
 from apps.cluster.models import Cluster, ClusterMember
 from nfvportal.events.services import event_publish
 from nfvportal.events.words import severity_of

@@ -3,7 +3,7 @@
 from django.db import transaction
 from django.utils import timezone
 
-from apps.cluster.agent.adapters import leader_move, tls_of
+from apps.cluster.agent.drivers.adapters import leader_move, tls_of
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.mapping import FRESH_FOR, access_of
 from apps.cluster.models import Cluster

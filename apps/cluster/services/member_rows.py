@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from apps.cluster.agent.values import MemberReading, Reading
+from apps.cluster.agent.drivers.values import MemberReading, Reading
 from apps.cluster.models import Cluster, ClusterMember
 
 LISTED: Final = ("url", "is_learner", "address")

@@ -14,9 +14,9 @@ from django.db import connection, transaction
 from django.db.models import prefetch_related_objects
 from django.utils import timezone
 
-from apps.cluster.agent.adapters import ADAPTERS, news_of
-from apps.cluster.agent.reading import cluster_read
-from apps.cluster.agent.values import NOT_POLLED, REPLACED, STRAY, MemberReading, Reading
+from apps.cluster.agent.drivers.adapters import ADAPTERS, news_of
+from apps.cluster.agent.drivers.reading import cluster_read
+from apps.cluster.agent.drivers.values import NOT_POLLED, REPLACED, STRAY, MemberReading, Reading
 from apps.cluster.deployment_specs import SERVER_ROLE
 from apps.cluster.engine.diagnosis import leader_of
 from apps.cluster.engine.peer_checks import PortState, check_from

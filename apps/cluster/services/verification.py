@@ -8,7 +8,7 @@ from typing import Final
 from django.db import transaction
 from django.utils import timezone
 
-from apps.cluster.agent.adapters import ADAPTERS
+from apps.cluster.agent.drivers.adapters import ADAPTERS
 from apps.cluster.engine.diagnosis import listed
 from apps.cluster.engine.repair_results import Attempt, Outcome, RepairReport, relay_obstacle
 from apps.cluster.engine.repairs import RepairKind

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from apps.cluster.agent.raft_wire import Wire
+from apps.cluster.agent.raft.wire import Wire
 from nfvportal.linux.bpf import shared_memory
 from tests.cluster.agent.raft_bed import KEY
 

@@ -14,7 +14,7 @@ from random import Random
 from types import TracebackType
 from typing import Self
 
-from apps.cluster.agent.raft_client import MapClient
+from apps.cluster.agent.raft.client import MapClient
 from tests.cluster.agent.linearizability import Operation, is_linearizable
 
 KEY = bytes(range(32))

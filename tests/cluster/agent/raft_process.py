@@ -12,10 +12,10 @@ import time
 from pathlib import Path
 from random import Random
 
-from apps.cluster.agent import raft_node
-from apps.cluster.agent.raft_help import Step
-from apps.cluster.agent.raft_node import RaftNode
-from apps.cluster.agent.raft_wire import Received
+from apps.cluster.agent.raft import node as raft_node
+from apps.cluster.agent.raft.node import RaftNode
+from apps.cluster.agent.raft.offloads import Step
+from apps.cluster.agent.raft.wire import Received
 from apps.cluster.engine.raft.protocol import AppendReply, Settings
 
 SETTINGS = Settings(election_timeout_s=0.3, heartbeat_s=0.06)

@@ -11,10 +11,10 @@ from random import Random
 
 import pytest
 
-from apps.cluster.agent.bmv2 import THRIFT_PORT, cli
-from apps.cluster.agent.raft_client import MapClient
-from apps.cluster.agent.raft_codec import encode_message
-from apps.cluster.agent.raft_wire import Kind, Wire
+from apps.cluster.agent.raft.client import MapClient
+from apps.cluster.agent.raft.codec import encode_message
+from apps.cluster.agent.raft.wire import Kind, Wire
+from apps.cluster.agent.switches.bmv2 import THRIFT_PORT, cli
 from apps.cluster.engine.raft.protocol import AppendReply
 from nfvportal.linux.syscalls import inside_network
 from tests.cluster.agent.raft_bed import KEY, Histories

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from apps.cluster.agent.raft_client import MapClient
-from apps.cluster.agent.raft_node import RaftNode
+from apps.cluster.agent.raft.client import MapClient
+from apps.cluster.agent.raft.node import RaftNode
 from apps.cluster.engine.raft.protocol import Settings
 from apps.cluster.engine.replicated_map import Value
 from nfvportal.lib.errors import InvalidInputError
@@ -115,7 +115,7 @@ async def test_nothing_is_answered_before_it_is_durable(
         def fail(file: int) -> None:
             raise OSError(28, "No space left on device")
 
-        monkeypatch.setattr("apps.cluster.agent.raft_disk.os.fdatasync", fail)
+        monkeypatch.setattr("apps.cluster.agent.raft.disk.os.fdatasync", fail)
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(2):
                 await client.write("key", "after")

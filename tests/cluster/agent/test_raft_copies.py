@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from apps.cluster.agent.raft_copies import Copies
-from apps.cluster.agent.raft_wire import Kind, Wire
+from apps.cluster.agent.raft.copies import Copies
+from apps.cluster.agent.raft.wire import Kind, Wire
 from nfvportal.linux.syscalls import inside_network, new_network, offloads_off
 from tests.cluster.agent.kernel_help import introduced, skip_without_programs
 from tests.cluster.agent.raft_bed import KEY, free_names

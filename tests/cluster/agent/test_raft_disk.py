@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from apps.cluster.agent.raft_disk import DamagedLogError, RaftDisk
+from apps.cluster.agent.raft.disk import DamagedLogError, RaftDisk
 from apps.cluster.engine.raft.protocol import Entry, LogSnapshot, Persist
 from apps.cluster.engine.raft.state import PersistentState
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from apps.cluster.agent.raft_client import MapClient
-from apps.cluster.agent.raft_help import Step
-from apps.cluster.agent.raft_node import RaftNode
+from apps.cluster.agent.raft.client import MapClient
+from apps.cluster.agent.raft.node import RaftNode
+from apps.cluster.agent.raft.offloads import Step
 from apps.cluster.engine.raft.protocol import Role, Settings
 from nfvportal.linux import bpf
 from tests.cluster.agent.kernel_help import skip_without_programs

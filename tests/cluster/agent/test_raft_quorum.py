@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from apps.cluster.agent.raft_codec import encode_message
-from apps.cluster.agent.raft_quorum import FAR_BEHIND, Quorum
-from apps.cluster.agent.raft_wire import Kind, Wire
+from apps.cluster.agent.raft.codec import encode_message
+from apps.cluster.agent.raft.quorum import FAR_BEHIND, Quorum
+from apps.cluster.agent.raft.wire import Kind, Wire
 from apps.cluster.engine.raft.protocol import AppendReply
 from tests.cluster.agent.kernel_help import introduced, skip_without_programs
 from tests.cluster.agent.raft_bed import KEY, free_names

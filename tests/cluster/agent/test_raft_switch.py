@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from apps.cluster.agent.raft_switch import SwitchCopies
-from apps.cluster.agent.raft_wire import Wire
+from apps.cluster.agent.raft.switch import SwitchCopies
+from apps.cluster.agent.raft.wire import Wire
 from apps.cluster.engine.raft.protocol import Role
 from tests.cluster.agent.raft_bed import KEY, free_names
 

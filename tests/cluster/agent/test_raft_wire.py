@@ -5,8 +5,8 @@ from itertools import count
 
 import pytest
 
-from apps.cluster.agent.raft_codec import decode_message, encode_message
-from apps.cluster.agent.raft_wire import Kind, Wire
+from apps.cluster.agent.raft.codec import decode_message, encode_message
+from apps.cluster.agent.raft.wire import Kind, Wire
 from apps.cluster.engine.raft.protocol import (
     AppendEntries,
     AppendReply,

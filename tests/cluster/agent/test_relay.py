@@ -6,7 +6,7 @@ from itertools import permutations
 
 import pytest
 
-from apps.cluster.agent.relay import relay_of, relays_apply
+from apps.cluster.agent.relay.tunnel import relay_of, relays_apply
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.cluster.kernels import batch

@@ -7,8 +7,8 @@ from unittest.mock import patch
 
 import pytest
 
-from apps.cluster.agent import tcp_sockets
-from apps.cluster.agent.repair_watch import request_of, stalled_reset
+from apps.cluster.agent.probes import tcp_sockets
+from apps.cluster.agent.relay.repair_watch import request_of, stalled_reset
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
 from tests.nfvportal.agent.in_namespace import in_namespace, ip

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from apps.cluster.agent.switch import Switch
-from apps.cluster.agent.switch_spec import parse_switch_spec
+from apps.cluster.agent.switches.role import Switch
+from apps.cluster.agent.switches.spec import parse_switch_spec
 from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import Routes
@@ -139,7 +139,7 @@ def test_routes_are_installed_kept_exchanged_and_withdrawn() -> None:
 def test_the_entries_of_earlier_releases_are_taken_over(monkeypatch) -> None:
     with bed() as one:
         with monkeypatch.context() as earlier:
-            earlier.setattr("apps.cluster.agent.switch_routes.PROTECTION_PROTOCOL", 201)
+            earlier.setattr("apps.cluster.agent.switches.routes.PROTECTION_PROTOCOL", 201)
             one.apply()
         before = one.shown()
         assert [line for line in before if "proto 201" in line]

@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
-from apps.cluster.agent.switch_fallback import Fallback
-from apps.cluster.agent.switch_routes import interfaces_now
-from apps.cluster.agent.switch_spec import parse_switch_spec
+from apps.cluster.agent.switches.fallback import Fallback
+from apps.cluster.agent.switches.routes import interfaces_now
+from apps.cluster.agent.switches.spec import parse_switch_spec
 from apps.cluster.engine.routes.adjacency import PORT
 from apps.cluster.engine.routes.planner import arborescence_routes
 from nfvportal.lib.errors import InvalidInputError

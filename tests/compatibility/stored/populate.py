@@ -279,8 +279,8 @@ def measure_links():
 
 async def map_write(folder):
     """Leave the log of a one-member replicated map, with a snapshot and later entries; return the map's content."""
-    from apps.cluster.agent.raft_client import MapClient
-    from apps.cluster.agent.raft_node import RaftNode
+    from apps.cluster.agent.raft.client import MapClient
+    from apps.cluster.agent.raft.node import RaftNode
 
     name, key = "127.0.0.1:47500", bytes(32)
     node = RaftNode(name, folder, key, (name,), compact_every=8)

@@ -9,9 +9,9 @@ import tarfile
 import pytest
 
 from apps.chains.seeds import catalogue_seed
-from apps.cluster.agent.raft_client import MapClient
-from apps.cluster.agent.raft_disk import RaftDisk
-from apps.cluster.agent.raft_node import RaftNode
+from apps.cluster.agent.raft.client import MapClient
+from apps.cluster.agent.raft.disk import RaftDisk
+from apps.cluster.agent.raft.node import RaftNode
 from apps.cluster.engine.raft.protocol import Entry, Persist
 from nfvportal.config.bundle import bundle_read
 from nfvportal.config.services import config_apply, config_export

@@ -13,10 +13,10 @@ from base64 import b64encode
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from apps.cluster.agent.connection import member_ask
+from apps.cluster.agent.drivers.connection import member_ask
+from apps.cluster.agent.drivers.values import RefusedError
+from apps.cluster.agent.drivers.web import Web
 from apps.cluster.agent.server.spec import CLIENT_USER_PREFIX, ServerSpec
-from apps.cluster.agent.values import RefusedError
-from apps.cluster.agent.web import Web
 
 ALLOWED: Final = re.compile("POST /v3/(auth|cluster)/.+|GET /(debug/vars|version)")
 REVISION_ROLE: Final = re.compile(r"revision-(\d+)")

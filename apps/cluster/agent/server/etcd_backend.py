@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from apps.cluster.agent.drivers.values import RefusedError
 from apps.cluster.agent.server.etcd_admin import WRONG_PASSWORD, EtcdAdmin
 from apps.cluster.agent.server.process import RestartNeededError
 from apps.cluster.agent.server.spec import PEER_NAME, ServerSpec, Status
-from apps.cluster.agent.values import RefusedError
 from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
 from nfvportal.linux.confinement import NETWORK_FILES, Confinement, program_paths
 

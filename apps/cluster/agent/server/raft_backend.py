@@ -6,10 +6,10 @@ import sys
 from pathlib import Path
 
 import nfvportal
-from apps.cluster.agent.adapters import endpoint_ask
+from apps.cluster.agent.drivers.adapters import endpoint_ask
+from apps.cluster.agent.drivers.values import RefusedError
 from apps.cluster.agent.server.process import RestartNeededError
 from apps.cluster.agent.server.spec import ServerSpec, Status
-from apps.cluster.agent.values import RefusedError
 
 
 class RaftBackend:

@@ -9,9 +9,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final
 
-from apps.cluster.agent.raft_help import Step
-from apps.cluster.agent.raft_node import RaftNode
-from apps.cluster.agent.raft_wire import address_of
+from apps.cluster.agent.raft.node import RaftNode
+from apps.cluster.agent.raft.offloads import Step
+from apps.cluster.agent.raft.wire import address_of
 
 REQUEST_WITHIN_S: Final = 5.0
 CHECK_EVERY_S: Final = 1.0

@@ -10,12 +10,12 @@ from pathlib import Path
 from random import SystemRandom
 from typing import Any, Final, Protocol
 
-from apps.cluster.agent.connection import tls_context
+from apps.cluster.agent.drivers.connection import tls_context
+from apps.cluster.agent.drivers.values import RefusedError
 from apps.cluster.agent.server.etcd_backend import EtcdBackend
 from apps.cluster.agent.server.process import RestartNeededError, ServerProcess
 from apps.cluster.agent.server.raft_backend import RaftBackend
 from apps.cluster.agent.server.spec import ServerSpec, Status, parse_server_spec
-from apps.cluster.agent.values import RefusedError
 from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.role import RoleContext
 

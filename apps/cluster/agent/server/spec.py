@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, Final
 
-from apps.cluster.agent.values import Access
+from apps.cluster.agent.drivers.values import Access
 from nfvportal.lib.checks import choice_of, list_of, object_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
 

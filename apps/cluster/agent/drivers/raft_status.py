@@ -5,8 +5,8 @@ import socket
 from collections.abc import Mapping
 from typing import Any, Final
 
-from apps.cluster.agent.values import Access, Answer, MemberReading, count_of, text_from
-from apps.cluster.agent.web import Web
+from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, count_of, text_from
+from apps.cluster.agent.drivers.web import Web
 from apps.cluster.engine.raft.protocol import Settings
 
 ALLOWED: Final = re.compile("GET /status")

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.connection import ANSWER_MAX_BYTES
-from apps.cluster.agent.values import Access, RefusedError
+from apps.cluster.agent.drivers.connection import ANSWER_MAX_BYTES
+from apps.cluster.agent.drivers.values import Access, RefusedError
 
 
 class Web:

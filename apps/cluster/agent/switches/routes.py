@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from apps.cluster.agent.switch_spec import ClusterRoutes
+from apps.cluster.agent.switches.spec import ClusterRoutes
 from apps.cluster.engine.routes.values import FROM_MEMBER, RoutedPort
 from nfvportal.linux import netlink
 from nfvportal.linux.netlink import EXISTS, GONE, Netlink, Route, Rule

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.connection import ANSWER_MAX_BYTES
-from apps.cluster.agent.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
+from apps.cluster.agent.drivers.connection import ANSWER_MAX_BYTES
+from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
 
 SERVERS_MAX: Final = 50
 # As in ``ovs-appctl cluster/status``: enough to tell the servers of one cluster apart.

@@ -5,8 +5,8 @@ import select
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
-from apps.cluster.agent.switch_routes import detour_routes
-from apps.cluster.agent.switch_spec import ClusterRoutes, FallbackSpec, LinkPath
+from apps.cluster.agent.switches.routes import detour_routes
+from apps.cluster.agent.switches.spec import ClusterRoutes, FallbackSpec, LinkPath
 from apps.cluster.engine.routes.adjacency import PORT, Adjacency
 from apps.cluster.engine.routes.fallback import Adverts, Decision, Router, decide
 from nfvportal.agent.probe_socket import ProbeSocket

@@ -11,9 +11,9 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.adapters import ADAPTERS, answer_of, endpoint_ask, tls_of, write_try
-from apps.cluster.agent.connection import ENCRYPTED
-from apps.cluster.agent.values import REPLACED, STRAY, Access, Answer, MemberReading, Reading, Told
+from apps.cluster.agent.drivers.adapters import ADAPTERS, answer_of, endpoint_ask, tls_of, write_try
+from apps.cluster.agent.drivers.connection import ENCRYPTED
+from apps.cluster.agent.drivers.values import REPLACED, STRAY, Access, Answer, MemberReading, Reading, Told
 
 ALONE: Final = (
     "it does not list the other members: add all their endpoints, or enrol an agent on a member's host"

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from apps.cluster.agent.relay import hardware_address
+from apps.cluster.agent.relay.tunnel import hardware_address
 from nfvportal.plane.packet_filter import Op, Step, assembled, attach
 
 ETH_P_IP: Final = 0x0800

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final, Self
 
-from apps.cluster.agent.raft_wire import Kind, Wire
+from apps.cluster.agent.raft.wire import Kind, Wire
 from apps.cluster.engine.map_server import KEY_MAX, PREFIX_WAIT_S, write_of
 from apps.cluster.engine.replicated_map import Value, Written
 from nfvportal.lib.checks import text_of

@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
-from apps.cluster.agent.tcp_sockets import LISTEN, socket_owners, tcp_sockets
+from apps.cluster.agent.probes.tcp_sockets import LISTEN, socket_owners, tcp_sockets
 
 NAMES: Final = ("pre-vote", "election-timeout")
 FILE: Final = "config-file"

@@ -9,7 +9,7 @@ import time
 from dataclasses import replace
 from typing import Final
 
-from apps.cluster.agent.syn_probes import port_probe, size_probe
+from apps.cluster.agent.probes.syn_probes import port_probe, size_probe
 from apps.cluster.engine.peer_checks import PeerCheck, PortState
 
 PORT_EVERY_S: Final = 1.0

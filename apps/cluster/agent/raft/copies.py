@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from apps.cluster.agent.raft_wire import Kind, address_of, packed_address
+from apps.cluster.agent.raft.wire import Kind, address_of, packed_address
 from nfvportal.linux import bpf_code as op
 from nfvportal.linux.bpf import TYPE_CLASSIFIER, Instruction, attach_to_egress, is_attached, load_program
 

@@ -13,10 +13,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from apps.cluster.agent.relay import interface_name
-from apps.cluster.agent.relay_probe import hops_probe
-from apps.cluster.agent.syn_probes import port_probe
-from apps.cluster.agent.tcp_sockets import (
+from apps.cluster.agent.drivers.values import Answer
+from apps.cluster.agent.probes.syn_probes import port_probe
+from apps.cluster.agent.probes.tcp_sockets import (
     ESTABLISHED,
     FIN_WAIT1,
     LAST_ACK,
@@ -25,7 +24,8 @@ from apps.cluster.agent.tcp_sockets import (
     connections_reset,
     tcp_sockets,
 )
-from apps.cluster.agent.values import Answer
+from apps.cluster.agent.relay.hop_probes import hops_probe
+from apps.cluster.agent.relay.tunnel import interface_name
 from apps.cluster.engine.peer_checks import PortState
 from apps.cluster.engine.repair_results import RepairReport
 from nfvportal.lib.checks import fields_of, list_of, number_of, text_of, whole_of

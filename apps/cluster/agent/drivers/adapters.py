@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any, Final
 
-from apps.cluster.agent import atomix, etcd, onos, opendaylight, ovsdb, raft_status
-from apps.cluster.agent.connection import Talk, member_ask, not_one, tls_context
-from apps.cluster.agent.values import Access, Answer, RefusedError, Told
+from apps.cluster.agent.drivers import atomix, etcd, onos, opendaylight, ovsdb, raft_status
+from apps.cluster.agent.drivers.connection import Talk, member_ask, not_one, tls_context
+from apps.cluster.agent.drivers.values import Access, Answer, RefusedError, Told
 from apps.cluster.engine.values import Variant
 
 NOTHING_KNOWN: Final = Variant()

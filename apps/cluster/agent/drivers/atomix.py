@@ -9,8 +9,8 @@ import socket
 from collections.abc import Mapping
 from typing import Any, Final
 
-from apps.cluster.agent.values import Access, Answer, MemberReading, count_of, text_from
-from apps.cluster.agent.web import Web, basic_login
+from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, count_of, text_from
+from apps.cluster.agent.drivers.web import Web, basic_login
 
 NODES_MAX: Final = 100
 ALLOWED: Final = re.compile("GET /v1/cluster/nodes?")

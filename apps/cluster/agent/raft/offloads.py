@@ -18,9 +18,9 @@ from collections.abc import Collection, Iterable, Sequence
 from enum import StrEnum
 from typing import Final
 
-from apps.cluster.agent.raft_copies import Copies
-from apps.cluster.agent.raft_quorum import Quorum
-from apps.cluster.agent.raft_wire import Wire
+from apps.cluster.agent.raft.copies import Copies
+from apps.cluster.agent.raft.quorum import Quorum
+from apps.cluster.agent.raft.wire import Wire
 from apps.cluster.engine.raft.machine import Raft
 from apps.cluster.engine.raft.protocol import AppendReply, Role
 

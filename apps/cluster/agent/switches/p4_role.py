@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from apps.cluster.agent.bmv2 import TOOLS, Bmv2
+from apps.cluster.agent.switches.bmv2 import TOOLS, Bmv2
 from apps.cluster.formats.p4 import P4Spec, parse_p4_spec
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError

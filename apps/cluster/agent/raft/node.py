@@ -20,11 +20,11 @@ from pathlib import Path
 from random import SystemRandom
 from typing import Final
 
-from apps.cluster.agent.raft_codec import decode_message, encode_message
-from apps.cluster.agent.raft_disk import RaftDisk
-from apps.cluster.agent.raft_help import Help, Step
-from apps.cluster.agent.raft_switch import SwitchCopies
-from apps.cluster.agent.raft_wire import Kind, Received, Wire
+from apps.cluster.agent.raft.codec import decode_message, encode_message
+from apps.cluster.agent.raft.disk import RaftDisk
+from apps.cluster.agent.raft.offloads import Help, Step
+from apps.cluster.agent.raft.switch import SwitchCopies
+from apps.cluster.agent.raft.wire import Kind, Received, Wire
 from apps.cluster.engine.map_server import Answer, MapServer
 from apps.cluster.engine.raft.machine import Raft
 from apps.cluster.engine.raft.protocol import (

@@ -20,7 +20,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from apps.cluster.agent.raft_codec import decode_persist, encode_persist
+from apps.cluster.agent.raft.codec import decode_persist, encode_persist
 from apps.cluster.engine.raft.protocol import LogSnapshot, Persist
 from apps.cluster.engine.raft.state import PersistentState
 

@@ -11,8 +11,8 @@ from functools import partial
 from ipaddress import IPv4Address
 from typing import Any, Final, TypeVar
 
-from apps.cluster.agent.raft_client import MapClient, SessionEndedError
-from apps.cluster.agent.raft_wire import address_of
+from apps.cluster.agent.raft.client import MapClient, SessionEndedError
+from apps.cluster.agent.raft.wire import address_of
 from apps.cluster.engine.replicated_map import Value, fingerprint_of
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk.store.contract import (

@@ -16,9 +16,9 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from apps.cluster.agent.bpf_blake2s import STATE_BYTES, add_functions, hash_stack
-from apps.cluster.agent.raft_codec import KINDS
-from apps.cluster.agent.raft_wire import MAGIC, TAG_BYTES, VERSION, Kind, packed_address
+from apps.cluster.agent.raft.bpf_blake2s import STATE_BYTES, add_functions, hash_stack
+from apps.cluster.agent.raft.codec import KINDS
+from apps.cluster.agent.raft.wire import MAGIC, TAG_BYTES, VERSION, Kind, packed_address
 from apps.cluster.engine.raft.protocol import AppendReply
 from nfvportal.linux import bpf_code as op
 from nfvportal.linux.bpf import TYPE_SOCKET_FILTER, Instruction, load_program, shared_memory

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
-from apps.cluster.agent.web import Web, basic_login
+from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
+from apps.cluster.agent.drivers.web import Web, basic_login
 
 MEMBERS_MAX: Final = 50
 ALLOWED: Final = re.compile("GET /onos/v1/(cluster|system)")

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.values import Access, RefusedError, Told
+from apps.cluster.agent.drivers.values import Access, RefusedError, Told
 from nfvportal.sdk.tls import client_context
 
 ANSWER_WITHIN_S: Final = 2.0

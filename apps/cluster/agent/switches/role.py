@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from apps.cluster.agent.echo_socket import EchoSocket
-from apps.cluster.agent.switch_fallback import Fallback
-from apps.cluster.agent.switch_routes import (
+from apps.cluster.agent.switches.echo_socket import EchoSocket
+from apps.cluster.agent.switches.fallback import Fallback
+from apps.cluster.agent.switches.routes import (
     SwitchRoutes,
     change_routes,
     interfaces_now,
@@ -23,7 +23,7 @@ from apps.cluster.agent.switch_routes import (
     read_routes,
     wanted_routes,
 )
-from apps.cluster.agent.switch_spec import ClusterRoutes, parse_switch_spec
+from apps.cluster.agent.switches.spec import ClusterRoutes, parse_switch_spec
 from apps.cluster.engine.link_watch import INTERVAL_S, LinkWatch
 from apps.cluster.engine.routes.values import SYSCTLS, RoutedPort
 from nfvportal.agent.files import read_json, replace_json

@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.etcd_settings import settings_find
-from apps.cluster.agent.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
-from apps.cluster.agent.web import Web
+from apps.cluster.agent.drivers.etcd_settings import settings_find
+from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
+from apps.cluster.agent.drivers.web import Web
 
 MEMBERS_MAX: Final = 50
 WRITE_WITHIN_S: Final = 1.5

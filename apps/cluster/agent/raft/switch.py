@@ -7,7 +7,7 @@ only to those who did. So the cluster keeps its speed when the switch only forwa
 from collections.abc import Sequence
 from secrets import choice
 
-from apps.cluster.agent.raft_wire import Wire
+from apps.cluster.agent.raft.wire import Wire
 from apps.cluster.engine.raft.machine import Raft
 from apps.cluster.engine.raft.protocol import Role
 

@@ -1,0 +1,1 @@
+"""Probes of the paths between members, and what the kernel knows of their connections."""

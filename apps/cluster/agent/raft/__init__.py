@@ -1,0 +1,1 @@
+"""The network-assisted Raft: its server, its client, and its kernel offloads."""

@@ -1,0 +1,1 @@
+"""Relays between members, and the verification of repairs."""
