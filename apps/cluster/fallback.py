@@ -24,7 +24,7 @@ def is_supported(device: Device) -> bool:
 
 
 def protection_spec(protection: Protection, device: Device) -> dict[str, Any]:
-    """Return a switch's static routes and fallback routing for one cluster; see ``agent/switch_spec.py``."""
+    """Return a switch's static routes and fallback routing for one cluster; see ``agent/switches/spec.py``."""
     static, network = dict(protection.specs[str(device.pk)]), protection.network
     if not is_supported(device):
         return static

@@ -6,7 +6,7 @@ from nfvportal.accounts.fields import SealedJSONField
 
 
 class ClusterKind(models.TextChoices):
-    """What can be watched; how is in ``agent/adapters.py``."""
+    """What can be watched; how is in ``agent/drivers/adapters.py``."""
 
     ETCD = "etcd", "etcd"
     OVSDB = "ovsdb", "OVSDB (OVN, Open vSwitch)"
@@ -116,7 +116,7 @@ class Protection(models.Model):
     """Routes between a cluster's members that survive failures, as the switches of its control network carry them out.
 
     ``network`` is what they were planned from, see ``mapping.ControlWiring``; ``specs``: number of a switch's device ->
-    what it does, see ``agent/switch_spec.py``. ``extra_ms``: how much longer than the shortest a route may take.
+    what it does, see ``agent/switches/spec.py``. ``extra_ms``: how much longer than the shortest a route may take.
     """
 
     cluster = models.OneToOneField(Cluster, on_delete=models.CASCADE, related_name="protection")
@@ -179,7 +179,7 @@ class Deployment(models.Model):
         related_name="+",
         help_text="The P4 switch that assists the backend raft. Each member needs a link to it.",
     )
-    # The last sample of ``agent/p4_role.py``, without its token.
+    # The last sample of ``agent/switches/p4_role.py``, without its token.
     switch_report = models.JSONField(default=dict, db_default={}, editable=False)
 
     def __str__(self) -> str:

@@ -44,7 +44,7 @@ def last_reports(cluster: Cluster) -> dict[str, RepairReport | None]:
 
 
 def verify_request(cluster: Cluster, member: str) -> dict[str, Any] | None:
-    """Return the request for a member's agent; see ``agent/repair_watch.py``. Older agents would reject it."""
+    """Return the request for a member's agent; see ``repair_watch.py``. Older agents would reject it."""
     attempt = running_attempt(cluster)
     if attempt is None or last_reports(cluster).get(member) is None:
         return None

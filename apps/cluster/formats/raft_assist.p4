@@ -18,7 +18,7 @@ const bit<32> STATIONS = 4096;
 const bit<16> FLOOD_GROUP = 1;
 const bit<128> FAR_BEHIND = 64;   /* a leader sends so many entries at once, and more only for an acknowledgement */
 
-/* agent/raft_wire.py and agent/raft_codec.py */
+/* agent/raft/wire.py and agent/raft/codec.py */
 const bit<32> MEMBER = 0x4e520101;  /* magic, version, kind */
 const bit<32> ENTRIES = 0x4e520104;
 const bit<16> PROBE_BYTES = 65;     /* UDP length of ENTRIES without a receiver */

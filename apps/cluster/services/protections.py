@@ -204,7 +204,7 @@ def _fields(protection: Protection | None) -> dict[str, Any] | None:
 
 
 def _specs(cluster: Cluster, plan: Plan) -> dict[str, Any]:
-    """Return what each switch does, by the number of its device; see ``agent/switch_spec.py``."""
+    """Return what each switch does, by the number of its device; see ``agent/switches/spec.py``."""
     wiring = plan.wiring
     return {
         str(number): {

@@ -237,7 +237,8 @@ async def serve(chosen: Namespace) -> None:
     await asyncio.get_running_loop().create_future()
 
 
-if __name__ == "__main__":
+def main() -> None:
+    """Run the command."""
     parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
     parser.add_argument("name", help="address and port of this member")
     parser.add_argument("folder", type=Path, help="data directory of this member")

@@ -2,8 +2,8 @@
 
 | step | what the kernel does | where |
 |---|---|---|
-| ``copies`` | sends to several followers what the leader sent once | ``raft_copies.py`` |
-| ``quorum`` | checks acknowledgements, and wakes the leader when a quorum has answered | ``raft_quorum.py`` |
+| ``copies`` | sends to several followers what the leader sent once | ``copies.py`` |
+| ``quorum`` | checks acknowledgements, and wakes the leader when a quorum has answered | ``quorum.py`` |
 
 Programs end with the process that loaded them. Loading them needs CAP_BPF and CAP_NET_ADMIN, and Linux 6.6.
 

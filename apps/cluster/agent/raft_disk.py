@@ -1,0 +1,5 @@
+"""An import path that earlier releases documented."""
+
+from apps.cluster.agent.raft.disk import RaftDisk
+
+__all__ = ["RaftDisk"]
