@@ -22,7 +22,7 @@ from apps.cluster.services.clusters import (
     probe_ports_free,
 )
 from apps.cluster.services.protections import protection_request, protection_undo
-from apps.cluster.services.repairs import repair_allow
+from apps.cluster.services.repairs import relays_prepare, repair_allow
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, probe_port
 from nfvportal.accounts.access import Role
 from nfvportal.config.section import Data, Section
@@ -42,6 +42,11 @@ class ClusterConfigSerializer(ClusterSerializer):
         required=False,
         help_text="The repair actions that the portal applies automatically when client requests fail.",
     )
+    prepares_relays = serializers.BooleanField(
+        required=False,
+        initial=True,
+        help_text="Whether the agents run the automatic relay by themselves, within about a second.",
+    )
     probe_port = serializers.IntegerField(
         required=False,
         min_value=PORT_FIRST,
@@ -50,7 +55,7 @@ class ClusterConfigSerializer(ClusterSerializer):
     )
 
     class Meta(ClusterSerializer.Meta):
-        fields = (*ClusterSerializer.Meta.fields, "automatic_repairs", "probe_port")
+        fields = (*ClusterSerializer.Meta.fields, "automatic_repairs", "prepares_relays", "probe_port")
 
 
 class ProtectionConfigSerializer(ProtectSerializer):
@@ -73,7 +78,7 @@ class Clusters(Section):
         *CLUSTER_STEPS,
         Step(
             "Repairs",
-            ["automatic_repairs", "probe_port"],
+            ["automatic_repairs", "prepares_relays", "probe_port"],
             "Changing the kind or the endpoints resets the member list, the relays and the automatic repairs.",
         ),
     )
@@ -90,6 +95,7 @@ class Clusters(Section):
             **cluster_fields(row),
             **{name: secret for name in SECRETS if (secret := getattr(access, name))},
             "automatic_repairs": [kind.action for kind in CARRIED_OUT if kind in row.automatic],
+            "prepares_relays": row.prepares_relays,
             "probe_port": probe_port(row),
         }
 
@@ -110,6 +116,8 @@ class Clusters(Section):
         cluster_save(cluster=cluster, secrets=secrets, actor=self.actor)
         if "probe_port" in fields:
             probe_port_set(cluster=cluster, port=fields["probe_port"], actor=self.actor)
+        if "prepares_relays" in fields:
+            relays_prepare(cluster=cluster, is_prepared=fields["prepares_relays"], actor=self.actor)
         for kind in CARRIED_OUT if "automatic_repairs" in fields else ():
             is_allowed = kind.action in fields["automatic_repairs"]
             repair_allow(cluster=cluster, repair=kind.value, is_allowed=is_allowed, actor=self.actor)

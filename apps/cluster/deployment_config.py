@@ -11,7 +11,7 @@ from apps.cluster.p4_specs import P4_ROLE
 from apps.cluster.services.clusters import probe_port_set, probe_ports_free
 from apps.cluster.services.deployment_clients import client_issue, client_revoke, client_update
 from apps.cluster.services.deployments import ROLES, deployment_create, deployment_delete, deployment_update
-from apps.cluster.services.repairs import repair_allow
+from apps.cluster.services.repairs import relays_prepare, repair_allow
 from apps.cluster.specs import probe_port
 from nfvportal.accounts.access import Role
 from nfvportal.config.section import Data, Section
@@ -26,10 +26,18 @@ class DeploymentConfigSerializer(ClusterDeploymentSerializer):
         required=False,
         help_text="As in cluster.clusters.",
     )
+    prepares_relays = serializers.BooleanField(
+        source="cluster.prepares_relays", required=False, initial=True, help_text="As in cluster.clusters."
+    )
     probe_port = serializers.IntegerField(required=False, help_text="As in cluster.clusters.")
 
     class Meta(ClusterDeploymentSerializer.Meta):
-        fields = (*ClusterDeploymentSerializer.Meta.fields, "automatic_repairs", "probe_port")
+        fields = (
+            *ClusterDeploymentSerializer.Meta.fields,
+            "automatic_repairs",
+            "prepares_relays",
+            "probe_port",
+        )
 
 
 class Deployments(Section):
@@ -64,6 +72,7 @@ class Deployments(Section):
         if (switch := fields.get("switch")) and P4_ROLE not in switch.roles:
             raise InvalidInputError("switch", f"{switch} needs the role {P4_ROLE}")
         repairs, port = fields.pop("automatic_repairs", None), fields.pop("probe_port", None)
+        is_prepared = fields.pop("cluster", {}).get("prepares_relays")
         if row is None:
             row = deployment_create(**fields, actor=self.actor)
             # The default follows from the row's ID, which differs between a diff and the apply.
@@ -72,6 +81,9 @@ class Deployments(Section):
             row = deployment_update(deployment=row, fields=fields, actor=self.actor)
         if port is not None:
             probe_port_set(cluster=row.cluster, port=port, actor=self.actor)
+        if is_prepared is not None:
+            relays_prepare(cluster=row.cluster, is_prepared=is_prepared, actor=self.actor)
+            row.cluster.prepares_relays = is_prepared
         if repairs is not None:
             for kind in CARRIED_OUT:
                 is_allowed = kind.action in repairs

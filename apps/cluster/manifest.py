@@ -19,6 +19,7 @@ from nfvportal.plugins import (
 PAGE = "/cluster/{cluster}/"
 SWITCH = Owner(["cluster.switch"], {"link": "apps.cluster.ownership:own_links"})
 OWN_CLUSTERS = {"cluster": "apps.cluster.ownership:own_clusters"}
+MEMBER = Owner(["cluster.member"], OWN_CLUSTERS)
 
 MANIFEST = AppManifest(
     name="cluster",
@@ -105,6 +106,15 @@ MANIFEST = AppManifest(
         "cluster.link_readmitted": EventType(
             "Control link restored", "{device} uses {link} again.", owner=SWITCH
         ),
+        "cluster.detour_started": EventType(
+            "Cluster link relayed",
+            "{device} has lost the direct path to {peer}, and relays through {hub}.",
+            severity="warning",
+            owner=MEMBER,
+        ),
+        "cluster.detour_ended": EventType(
+            "Cluster link no longer relayed", "{device} sends directly to {peer} again.", owner=MEMBER
+        ),
         "cluster.protection_failed": EventType(
             "Route protection failed",
             "The configured route protection of {subject} was not applied: {error}.",
@@ -128,6 +138,24 @@ MANIFEST = AppManifest(
             PAGE,
             description="A server of another cluster responds at a member's address, usually after the member lost its "
             "data. Its clients read and write other data.",
+        ),
+        "cluster.partial_partition": AlarmKind(
+            "Cluster is partly partitioned",
+            "critical",
+            5,
+            30,
+            PAGE,
+            description="A link between two members of OpenDaylight or Atomix is cut. OpenDaylight restarts them "
+            "repeatedly, and Atomix stalls writes. Restore the link, or start a relay on the cluster's page.",
+        ),
+        "cluster.link_relayed": AlarmKind(
+            "Cluster link is relayed",
+            "warning",
+            5,
+            10,
+            PAGE,
+            description="The direct path between two members has failed, and their agents relay its traffic. "
+            "Clients are not affected. Repair the link.",
         ),
         "cluster.writes_failing": AlarmKind(
             "Cluster accepts no writes",

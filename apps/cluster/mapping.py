@@ -1,16 +1,18 @@
 """Rows of ``cluster`` as the values of engine and adapters."""
 
 import json
+import math
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import astuple, dataclass, replace
 from datetime import datetime, timedelta
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
-from itertools import pairwise, product
+from itertools import pairwise, permutations, product
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from apps.cluster.agent.drivers.adapters import ADAPTERS
 from apps.cluster.agent.drivers.values import STRAY, Access
+from apps.cluster.engine.detours import DetourReport, detour_report_from
 from apps.cluster.engine.evidence import Observations
 from apps.cluster.engine.peer_checks import check_from
 from apps.cluster.engine.reachability import PathWord, silent_of
@@ -84,8 +86,27 @@ def snapshot_of(cluster: Cluster, now: datetime) -> Snapshot | None:
     rtts_ms = [
         word.rtt_ms for told in probes.words.values() for word in told.values() if word.rtt_ms is not None
     ]
-    paths = weighed_paths(members, probes, _paths_told(voters))
+    lag_s = max(adapter.notices_within_s, 2 * variant.election_timeout_s)
+    reported = {
+        pair: state
+        for pair, state in _paths_told(voters).items()
+        if state is PathState.DOWN or lag_s < math.inf
+    }
+    paths = weighed_paths(members, probes, reported, _unnoticed(cluster, now.timestamp() - lag_s))
     return Snapshot(members, paths, variant, max(rtts_ms, default=None), adapter.tells_leader)
+
+
+def _unnoticed(cluster: Cluster, since_s: float) -> set[Pair]:
+    """Return both directions of the paths that have failed since then; all if members never notice."""
+    if since_s == -math.inf:
+        return {*permutations((row.name for row in cluster.members.all()), 2)}
+    return {
+        pair
+        for name, report in _reports_of(cluster).items()
+        for peer, moments in report.falls.items()
+        if moments and moments[-1] > since_s
+        for pair in ((name, peer), (peer, name))
+    }
 
 
 def _is_stalled(row: ClusterMember) -> bool:
@@ -113,6 +134,18 @@ def _reports_of(cluster: Cluster) -> dict[str, MemberReport]:
     return {names[report.url]: report for report in reports if report.url in names}
 
 
+def detour_reports(cluster: Cluster, now: datetime | None) -> dict[str, DetourReport]:
+    """Return the reports of the agents that can prepare relays: fresh ones, or without ``now`` the last of each."""
+    names = {row.url: row.name for row in cluster.members.all()}
+    return {
+        names[report.url]: detours
+        for report in sorted(cluster.reports.all(), key=lambda report: report.at)
+        if report.url in names
+        and (now is None or now - report.at < FRESH_FOR)
+        and (detours := detour_report_from(report.detours))
+    }
+
+
 def observations_of(cluster: Cluster, now: datetime) -> Observations:
     """Return the observations behind ``snapshot_of``."""
     rows, tells_leader = cluster.members.all(), ADAPTERS[cluster.kind].tells_leader
@@ -123,6 +156,11 @@ def observations_of(cluster: Cluster, now: datetime) -> Observations:
         {name: report.at.timestamp() for name, report in _reports_of(cluster).items()},
         (now - (cluster.failing_since or now)).total_seconds(),
         strays={row.name: row.url for row in rows if row.problem == STRAY},
+        hears={
+            (row.name, peer): heard for row in rows if not row.problem for peer, heard in row.hears.items()
+        },
+        cut_effect=ADAPTERS[cluster.kind].cut_effect,
+        detours=detour_reports(cluster, now),
     )
 
 

@@ -11,8 +11,8 @@ class ClusterKind(models.TextChoices):
     ETCD = "etcd", "etcd"
     OVSDB = "ovsdb", "OVSDB (OVN, Open vSwitch)"
     ONOS = "onos", "ONOS (untested on a real controller)"
-    ATOMIX = "atomix", "Atomix, the Raft store of ONOS (untested on a real node)"
-    OPENDAYLIGHT = "opendaylight", "OpenDaylight (untested on a real controller)"
+    ATOMIX = "atomix", "Atomix, the Raft store of ONOS"
+    OPENDAYLIGHT = "opendaylight", "OpenDaylight"
     RAFT = "raft", "Network-assisted Raft (experimental)"
 
 
@@ -58,6 +58,8 @@ class Cluster(models.Model):
     heir_at = models.DateTimeField(null=True, editable=False)
     # What the portal may do by itself when clients are refused: values of ``CARRIED_OUT`` in ``engine/repairs.py``.
     automatic = models.JSONField(default=list, editable=False)
+    # Whether agents run the automatic relay by themselves, on detours that they have prepared.
+    prepares_relays = models.BooleanField(default=True, editable=False)
     repaired_at = models.DateTimeField(null=True, editable=False)  # by the portal itself
     # The fields of ``Attempt`` in ``engine/repair_results.py``; empty before the first repair.
     last_repair = models.JSONField(default=dict, editable=False)
@@ -103,6 +105,8 @@ class ClusterMember(models.Model):
     last_index = models.BigIntegerField(null=True, editable=False)
     # Since when ``log_index`` has stood still below the leader's ``last_index``.
     behind_since = models.DateTimeField(null=True, editable=False)
+    # shard -> the member that it takes for the leader; empty for software with one Raft group
+    shards = models.JSONField(default=dict, editable=False)
 
     class Meta:
         ordering = ("name",)
@@ -146,6 +150,7 @@ class MemberReport(models.Model):
     paths = models.JSONField(default=dict)
     checks = models.JSONField(default=dict)  # peer -> the fields of ``PeerCheck``
     falls = models.JSONField(default=dict)
+    detours = models.JSONField(default=dict)  # the fields of ``DetourReport``; empty from older agents
     at = models.DateTimeField()
     changed_at = models.DateTimeField()
 

@@ -16,6 +16,7 @@ from apps.cluster.charts import Picture, control_picture
 from apps.cluster.engine.controllers import controller_findings
 from apps.cluster.engine.diagnosis import sentence
 from apps.cluster.engine.evidence import CAUSES, Observations, assess
+from apps.cluster.engine.incidents import INCIDENTS, active_detours
 from apps.cluster.engine.outlook import Outlook, outlook
 from apps.cluster.engine.repair_results import Attempt
 from apps.cluster.engine.repairs import CARRIED_OUT, Repair, RepairKind, repairs
@@ -28,6 +29,7 @@ from apps.cluster.fallback import FallbackStatus, fallback_status
 from apps.cluster.mapping import (
     SWITCH_ROLE,
     control_wiring,
+    detour_reports,
     observations_of,
     past_of,
     protected_routes,
@@ -36,6 +38,7 @@ from apps.cluster.mapping import (
     snapshot_of,
 )
 from apps.cluster.models import Cluster, ClusterMember, Protection
+from apps.cluster.prepared_relays import DetourLine, detour_lines, detour_problems
 from apps.cluster.repair_state import attempt_of, relay_lacks, relay_members, running_attempt
 from apps.cluster.specs import probe_port
 from nfvportal.alarms.selectors import alarm_list, alarm_spans
@@ -107,7 +110,8 @@ class ClusterLine:
     def label(self) -> str:
         """The state as pages show it: a cluster whose leader still serves clients is only partly down."""
         is_serving = self.has_leader and self.cluster.leader not in self.failing
-        is_stable = all(finding.kind is not FindingKind.OSCILLATING_LEADERSHIP for finding in self.findings)
+        kinds = (FindingKind.OSCILLATING_LEADERSHIP, *INCIDENTS)
+        is_stable = all(finding.kind not in kinds for finding in self.findings)
         return (
             "partly down"
             if self.state == "down" and self.failing and is_serving and is_stable
@@ -140,6 +144,33 @@ class ClusterLine:
     def relay_warning(self) -> str:
         """What clients of this kind of cluster suffer when a relay starts."""
         return ADAPTERS[self.cluster.kind].relay_warning
+
+    @property
+    def relays(self) -> list[list[str]]:
+        """The portal's relays and the detours in use, each as two members and the one that forwards."""
+        detours = active_detours(detour_reports(self.cluster, timezone.now()))
+        return [*self.cluster.relays, *([*link, hub] for link, hub in detours.items())]
+
+    @property
+    def detours(self) -> list[DetourLine]:
+        """The prepared relays."""
+        return detour_lines(self.cluster, timezone.now())
+
+    @property
+    def detour_problems(self) -> list[str]:
+        """What keeps relays from being prepared."""
+        return detour_problems(self.cluster, timezone.now())
+
+    @property
+    def shards(self) -> list[tuple[str, str]]:
+        """Each shard with the leader that most responding members name; empty if none does."""
+        named: dict[str, list[str]] = {}
+        for member in self.members:
+            for shard, leader in member.shards.items():
+                named.setdefault(shard, []).extend([leader] if leader and not member.problem else [])
+        return [
+            (shard, max(leaders, key=leaders.count, default="")) for shard, leaders in sorted(named.items())
+        ]
 
     @property
     def last_repair(self) -> Attempt | None:
@@ -271,11 +302,14 @@ def _settled_relays(cluster: Cluster, now: datetime) -> dict[Pair, str]:
 
 
 def _state(members: Sequence[ClusterMember], findings: Sequence[Finding]) -> str:
+    if any(finding.kind in INCIDENTS for finding in findings):
+        return "down"
     if all(member.problem not in ("", STRAY) for member in members):
         return "unknown"
     if any(finding.is_urgent for finding in findings):
         return "down"
-    is_degraded = any(member.problem for member in members) or any(one.kind in CAUSES for one in findings)
+    kinds = (*CAUSES, FindingKind.RELAYED_PATH)
+    is_degraded = any(member.problem for member in members) or any(one.kind in kinds for one in findings)
     return "degraded" if is_degraded else "up"
 
 
@@ -309,11 +343,11 @@ def member_agents(line: ClusterLine) -> list[tuple[ClusterMember, Device | None,
 def _offers(cluster: Cluster, snapshot: Snapshot, findings: Sequence[Finding]) -> tuple[Repair, ...]:
     """Return what helps now, without what cannot be done to such a cluster or has been done."""
     offers = repairs(snapshot, relay_members(cluster, timezone.now()), relayed(cluster), findings)
-    if warning := ADAPTERS[cluster.kind].relay_warning:
-        offers = tuple(
-            replace(one, says=f"{one.says} {warning}") if one.kind is RepairKind.RELAY else one
-            for one in offers
-        )
+    adapter = ADAPTERS[cluster.kind]
+    warnings = {RepairKind.RELAY: adapter.relay_warning, RepairKind.MOVE_LEADER: adapter.transfer_warning}
+    offers = tuple(replace(one, says=f"{one.says} {warnings.get(one.kind, '')}".strip()) for one in offers)
+    if adapter.transfer_warning:
+        offers = tuple(sorted(offers, key=lambda one: one.kind is RepairKind.MOVE_LEADER))
     if any(one.kind is RepairKind.PROTECT for one in offers) and not _can_protect(cluster):
         offers = tuple(one for one in offers if one.kind is not RepairKind.PROTECT)
     return tuple(one for one in offers if one.kind in carried_out(cluster) or one.kind not in CARRIED_OUT)

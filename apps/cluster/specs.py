@@ -12,6 +12,7 @@ from django.utils.crypto import salted_hmac
 from apps.cluster.fallback import protection_spec
 from apps.cluster.mapping import access_of, host_of, relays_in_force
 from apps.cluster.models import Cluster, ClusterKind, ClusterMember, Deployment, Protection
+from apps.cluster.prepared_relays import is_prepared_on
 from apps.cluster.repair_state import verify_request
 from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import Device, Interface
@@ -70,12 +71,18 @@ def member_spec(device: Device) -> Spec | None:
         for cluster in Cluster.objects.filter(pk__in=names).exclude(last_repair={})
         if (request := verify_request(cluster, names[cluster.pk]))
     }
+    prepared = [
+        cluster.pk
+        for cluster in Cluster.objects.filter(pk__in=names, prepares_relays=True).exclude(automatic=[])
+        if is_prepared_on(cluster, names[cluster.pk])
+    ]
     # Agents of before know none of these.
     return {
         "clusters": clusters,
         **({"heirs": heirs} if heirs else {}),
         **({"relays": relays} if relays else {}),
         **({"verify": verify} if verify else {}),
+        **({"prepared": prepared} if prepared else {}),
     }
 
 

@@ -56,6 +56,7 @@ FORMER_SITE_TABLES: Final = _block("Virtual subnets of release 0.1", "table", 10
 HOST_TABLES: Final = _block("Hosts", "table", 20_000, 256)
 PROTECTION_TABLES: Final = _block("Route protection", "table", 0x43000000, 1 << 24)
 RELAY_TABLES: Final = _block("Relays", "table", 0x44000000, 1 << 24)
+PREPARED_RELAY_TABLES: Final = _block("Prepared relays", "table", 0x45000000, 1 << 24)
 RESERVATION_MARKS: Final = _marked_tables("Reservations", 0x4D000000, 1 << 21)
 ROUTED_RESERVATION_MARK: Final = _one("Reservations, after routing", "mark", 0x4D200000)
 PORTAL_TABLES: Final = _block("Routes to the portal", "table", 0x4E400000, 1 << 17)
@@ -78,6 +79,7 @@ INTERFACES: Final = (
 # Before the operator's own rules, which would send packets away that are for the proxy.
 PROXY_RULE: Final = _one("TCP proxy", "rule priority", 1)
 RELAY_RULES: Final = _block("Relays", "rule priority", 4_900, 2)
+PREPARED_RELAY_RULES: Final = _block("Prepared relays", "rule priority", 4_902, 6)
 PROTECTION_RULES: Final = _block("Route protection", "rule priority", 5_000, 2_000)
 PORTAL_RULE: Final = _one("Routes to the portal", "rule priority", 8_000)
 TUNNEL_RULE: Final = _one("Tunnels", "rule priority", 9_000)

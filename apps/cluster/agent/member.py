@@ -5,12 +5,13 @@ Spec: ``{"clusters": [CLUSTER, ...]}``, with CLUSTER = ``{"number": 3, "url": "h
 has the fields of ``Access``. A cluster that is not of etcd has its ``kind`` too, see ``ADAPTERS``, and one through
 whose member writes are tried has ``"tries_writes": true``. ``"heirs": {"3": "<member id>"}`` says who shall lead a
 cluster instead of a leader on this device, ``"relays": {"3": {"b": "c"}}`` that packets to member b go over member c,
-see ``relay.py``. A cluster's ``ask_every_s``, 1 to 2, is the time between two requests to its member.
+see ``tunnel.py``. A cluster's ``ask_every_s``, 1 to 2, is the time between two requests to its member.
 ``"verify": {"3": REQUEST}`` starts the checks of ``repair_watch.py``; their results are ``repair`` in ``told``.
+``"prepared": [3]`` lists the clusters with prepared relays.
 
 Each sample is one cluster: its number, what the member told, and what is known of the path to each peer. It goes out at
 once when something changed, else every ``REPORT_EVERY_S``: who is silent for longer is not known to run. ``paths`` are
-the results of the UDP probes, ``checks`` those of ``peer_probe.py``.
+the results of the UDP probes, ``checks`` those of ``peer_probe.py``, and ``detours`` is a ``DetourReport``.
 """
 
 import asyncio
@@ -33,13 +34,17 @@ from apps.cluster.agent.drivers.adapters import (
     write_test,
     write_try,
 )
+from apps.cluster.agent.drivers.peer_ports import peer_ports
 from apps.cluster.agent.drivers.values import NOT_POLLED, Access, Told
 from apps.cluster.agent.probes.peer_probe import PeerProbe, Resolver
+from apps.cluster.agent.relay.prepared import PreparedRelays, PreparedSpec
+from apps.cluster.agent.relay.prepared_routes import Mesh
 from apps.cluster.agent.relay.repair_watch import LocalMember, RepairWatch, request_of
 from apps.cluster.agent.relay.tunnel import relay_lack, relay_of, relays_apply
 from apps.cluster.engine.peer_checks import PortState
 from apps.cluster.engine.reachability import INTERVAL_S, PathWatch, PathWord
 from apps.cluster.engine.repair_results import RepairReport
+from apps.cluster.engine.values import MAX_MEMBERS
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.agent.role import RoleContext
 from nfvportal.lib.checks import fields_of, flag_of, list_of, number_of, object_of, text_of, whole_of
@@ -55,6 +60,7 @@ REPORT_EVERY_S: Final = 2.0
 # After a path has changed, the member's own view decides, so it is polled at every probe interval for this long.
 ALERT_FOR_S: Final = 2.0
 WRITE_EVERY_S: Final = 5.0
+RESTORE_EVERY_S: Final = 15.0
 REQUIRED: Final = ("number", "url", "access", "member", "address", "port", "key", "peers")
 
 
@@ -81,7 +87,9 @@ def parse_member_spec(spec: Mapping[str, Any]) -> tuple[MemberSpec, ...]:
     Raises:
         InvalidInputError: naming the field and its limit.
     """
-    rows = fields_of("", spec, optional=("clusters", "heirs", "relays", "verify")).get("clusters", [])
+    rows = fields_of("", spec, optional=("clusters", "heirs", "relays", "verify", "prepared")).get(
+        "clusters", []
+    )
     return tuple(
         _cluster_of(f"clusters.{index}", row)
         for index, row in enumerate(list_of("clusters", rows, 0, CLUSTERS_MAX))
@@ -118,12 +126,22 @@ def _cluster_of(field: str, value: object) -> MemberSpec:
     )
 
 
+def _prepared_spec(spec: MemberSpec) -> PreparedSpec:
+    relay = relay_of(spec.number, spec.address, dict(spec.peers), {})
+    names = {address: name for name, address in (*spec.peers, (spec.member, spec.address))}
+    if not len(spec.peers) + 1 == len(names) <= MAX_MEMBERS:
+        raise InvalidInputError("prepared", f"needs at most {MAX_MEMBERS} members, with different addresses")
+    return PreparedSpec(Mesh(spec.number, relay.own, tuple(sorted(names))), names, spec.key)
+
+
 class Member:
     """The role; see nfvportal.agent.role.Role."""
 
     def __init__(self, context: RoleContext) -> None:
         self._context = context
         self._watches: dict[MemberSpec, _Watch] = {}
+        self._prepared = PreparedRelays(context)
+        self._restoring: asyncio.Task[None] | None = None
 
     async def apply(self, spec: Mapping[str, Any]) -> None:
         """Watch the clusters of the spec; those that it does not change go on undisturbed.
@@ -136,7 +154,9 @@ class Member:
             await self._watches.pop(old).close()
         for new in wanted:
             if new not in self._watches:
-                self._watches[new] = _Watch(new, self._context)
+                self._watches[new] = _Watch(new, self._context, self._prepared)
+        numbers = list_of("prepared", spec.get("prepared", []), 0, CLUSTERS_MAX)
+        await self._prepare({one.number: _prepared_spec(one) for one in wanted if one.number in numbers})
         heirs = object_of("heirs", spec.get("heirs", {}))
         for watch in self._watches.values():
             watch.verify(object_of("verify", spec.get("verify", {})))
@@ -149,16 +169,31 @@ class Member:
         ]
         await asyncio.to_thread(relays_apply, {wish.name: wish for wish in wishes})
 
+    async def _prepare(self, wanted: Mapping[int, PreparedSpec]) -> None:
+        async def restore() -> None:
+            while wanted:
+                await asyncio.sleep(RESTORE_EVERY_S)
+                await asyncio.to_thread(self._prepared.apply, wanted)
+
+        if self._restoring:
+            self._restoring.cancel()
+        await asyncio.to_thread(self._prepared.apply, wanted)
+        self._restoring = asyncio.create_task(restore())
+
     def snapshot(self) -> Mapping[str, object]:
         """Return which members are watched; how they are comes with samples."""
         return {"clusters": [{"number": spec.number, "member": spec.member} for spec in self._watches]}
 
     async def withdraw(self) -> None:
         """End all relays, also those of an earlier life."""
+        await self._prepare({})
         await asyncio.to_thread(relays_apply, {})
 
     async def close(self) -> None:
         """Stop watching; relays go on."""
+        if self._restoring:
+            self._restoring.cancel()
+        await asyncio.to_thread(self._prepared.close)
         for watch in self._watches.values():
             await watch.close()
         self._watches.clear()
@@ -167,9 +202,11 @@ class Member:
 class _Watch:
     """Watches one cluster from its member on this device."""
 
-    def __init__(self, spec: MemberSpec, context: RoleContext) -> None:
+    def __init__(self, spec: MemberSpec, context: RoleContext, prepared: PreparedRelays) -> None:
         self._spec = spec
         self._context = context
+        self._prepared = prepared
+        self._ports: dict[str, int] = {}
         self._told: Told = NOT_POLLED
         self._own = Resolver(spec.address)
         self._peers = {name: PeerProbe(address) for name, address in spec.peers}
@@ -214,7 +251,7 @@ class _Watch:
                 spec.number,
                 spec.address,
                 dict(spec.peers),
-                lambda: answer_of(spec.kind, spec.url, self._told),
+                lambda: self._ports,
                 write if ADAPTERS[spec.kind].write else None,
             )
             self._repair = RepairWatch(request, member)
@@ -227,12 +264,14 @@ class _Watch:
         spec = self._spec
         told = await asyncio.to_thread(endpoint_ask, spec.kind, spec.url, spec.access, self._tls)
         answer = answer_of(spec.kind, spec.url, told)
-        if isinstance(answer, str) or answer.leader_id != answer.member_id:
-            return  # another one leads, whose agent hears of this too
+        if isinstance(answer, str):
+            return
+        if answer.member_id != (heir if ADAPTERS[spec.kind].moves_at_successor else answer.leader_id):
+            return  # the agent of the member that must be asked has this request too
         if why := await asyncio.to_thread(
             leader_move, spec.kind, spec.url, spec.access, self._tls, str(heir)
         ):
-            raise InvalidInputError("heirs", f"{self._spec.member} is still the leader: {why}")
+            raise InvalidInputError("heirs", f"the leader has not changed: {why}")
 
     async def _repeat(self, work: Callable[[], Awaitable[None]]) -> None:
         """Do one thing again and again; a failure costs one round."""
@@ -259,12 +298,15 @@ class _Watch:
                 await self._path_changed.wait()
 
     def _ports_learn(self) -> None:
-        """Take the peers' ports from the member's own list. The portal appends the ID to names that repeat."""
-        answer = answer_of(self._spec.kind, self._spec.url, self._told)
-        for listed in () if isinstance(answer, str) else answer.members:
-            peer = self._peers.get(listed.name) or self._peers.get(f"{listed.name} ({listed.member_id})")
-            if peer and listed.peer_port:
-                peer.port_set(listed.peer_port)
+        """Take the peer ports from the member's response. They stay known while it is down."""
+        spec = self._spec
+        answer = answer_of(spec.kind, spec.url, self._told)
+        if isinstance(answer, str):
+            return
+        self._ports = self._ports | peer_ports(ADAPTERS[spec.kind], spec.url, answer, self._peers)
+        self._prepared.ports[spec.number] = self._ports
+        for name in self._ports.keys() & self._peers.keys():
+            self._peers[name].port_set(self._ports[name], self._ports.get(""))
 
     async def _write(self) -> None:
         """Try a write, beside all else: one that hangs holds up no news."""
@@ -325,8 +367,10 @@ class _Watch:
         if self._told == NOT_POLLED or (is_pending and now_s - self._path_changed_s < INTERVAL_S * 0.9):
             return
         repair = self._repair.report if self._repair else RepairReport()
+        detours = self._prepared.report(self._spec.number)
         news = (
             repair,
+            detours,
             news_of(self._spec.kind, self._spec.url, self._told),
             {name: word and (word.heard, word.hears_us) for name, word in words.items()},
             checks,
@@ -347,6 +391,7 @@ class _Watch:
                 "told": [told],
                 "paths": [paths],
                 "checks": [{name: asdict(check) for name, check in checks.items()}],
+                "detours": [asdict(detours)],
             }
         )
 

@@ -94,6 +94,15 @@ class RepairSerializer(serializers.Serializer[Any]):
     kind = serializers.ChoiceField(choices=[kind.value for kind in RepairKind])
 
 
+class ClusterDetourSerializer(serializers.Serializer[Any]):
+    """A prepared relay between two members."""
+
+    start = serializers.CharField()
+    end = serializers.CharField()
+    hub = serializers.CharField(help_text="The member that forwards.")
+    state = serializers.CharField(help_text="One of working, failing, in use and unknown.")
+
+
 class RepairResultSerializer(serializers.Serializer[Any]):
     """A repair that was carried out."""
 
@@ -122,8 +131,15 @@ class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
     )
     relays = serializers.ListField(
         child=serializers.ListField(child=serializers.CharField()),
-        source="cluster.relays",
         help_text="Each relay as two members and the member that forwards between them.",
+    )
+    prepares_relays = serializers.BooleanField(
+        source="cluster.prepares_relays",
+        help_text="Whether the agents run the automatic relay by themselves.",
+    )
+    detours = ClusterDetourSerializer(many=True, help_text="The prepared relays.")
+    shards = serializers.SerializerMethodField(
+        help_text="OpenDaylight: each shard's leader; empty if it has none."
     )
     paths = serializers.SerializerMethodField(
         help_text="Empty if neither agents nor members report any path."
@@ -133,6 +149,10 @@ class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
     def get_automatic_repairs(self, line: ClusterLine) -> list[str]:
         """Return the actions that are enabled."""
         return [kind.action for kind in CARRIED_OUT if kind in line.cluster.automatic]
+
+    def get_shards(self, line: ClusterLine) -> dict[str, str]:
+        """Return the leaders by shard."""
+        return dict(line.shards)
 
     @extend_schema_field(PathSerializer(many=True))
     def get_paths(self, line: ClusterLine) -> list[dict[str, str]]:
@@ -155,6 +175,10 @@ class AutomaticSerializer(StrictSerializer):
         choices=[*AUTOMATIC_REPAIRS], help_text="A repair action. The values with spaces are deprecated."
     )
     is_allowed = serializers.BooleanField()
+    prepares_relays = serializers.BooleanField(
+        required=False,
+        help_text="Whether the agents run the automatic relay by themselves. Omit it to keep it.",
+    )
 
     def validate_repair(self, name: str) -> str:
         """Return the value that is stored."""

@@ -41,7 +41,7 @@ from apps.cluster.services.clusters import SECRETS, cluster_delete, cluster_save
 from apps.cluster.services.leaders import leader_ask
 from apps.cluster.services.protections import protection_apply, protection_plan, protection_undo
 from apps.cluster.services.relays import relays_apply, relays_undo
-from apps.cluster.services.repairs import repair_allow
+from apps.cluster.services.repairs import relays_prepare, repair_allow
 from nfvportal.jobs.api.serializers import JobSerializer
 from nfvportal.jobs.services import job_start
 from nfvportal.rest.permissions import ViewerReadsAdminWrites, ViewerReadsOperatorWrites
@@ -109,7 +109,10 @@ class ClusterViewSet(RouteActions, EditViewSet):
         """Enable or disable a repair that the portal applies automatically when client requests fail."""
         serializer = AutomaticSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
-        repair_allow(cluster=self.get_object(), **serializer.validated_data, actor=request.user)
+        fields, cluster = dict(serializer.validated_data), self.get_object()
+        if "prepares_relays" in fields:
+            relays_prepare(cluster=cluster, is_prepared=fields.pop("prepares_relays"), actor=request.user)
+        repair_allow(cluster=cluster, **fields, actor=request.user)
         return Response(ClusterStateSerializer(cluster_line(self.get_object())).data)
 
     @extend_schema(responses={200: ProtectionSerializer, 204: None})

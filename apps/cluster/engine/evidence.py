@@ -9,7 +9,9 @@ from dataclasses import dataclass, field, replace
 from itertools import permutations
 from typing import Final
 
+from apps.cluster.engine.detours import DetourReport
 from apps.cluster.engine.diagnosis import diagnose, from_to, listed, worst_first
+from apps.cluster.engine.incidents import detour_findings, lost_quorum, partial_partition
 from apps.cluster.engine.prediction import WORKING, is_linked
 from apps.cluster.engine.recurrence import WINDOW_S, Past
 from apps.cluster.engine.repair_results import RELAY_PORT
@@ -48,6 +50,9 @@ class Observations:
         probe_port: the UDP port of the probes.
         relays: (from, to) -> the forwarding member, for the relays that should work by now.
         strays: member -> its URL, at which a server of another cluster responds.
+        hears: (responding member, peer) -> whether it reports contact.
+        cut_effect: what any cut does to this software; empty if only paths to the leader matter.
+        detours: the reports on prepared relays.
     """
 
     probes: Probes
@@ -58,14 +63,19 @@ class Observations:
     probe_port: int = 0
     relays: Mapping[Pair, str] = field(default_factory=dict)
     strays: Mapping[str, str] = field(default_factory=dict)
+    hears: Mapping[Pair, bool] = field(default_factory=dict)
+    cut_effect: str = ""
+    detours: Mapping[str, DetourReport] = field(default_factory=dict)
 
 
 def assess(snapshot: Snapshot, seen: Observations, past: Past, now_s: float) -> tuple[Finding, ...]:
     """Return all findings, worst first, each with its evidence."""
     findings = [
         *_split_brain(seen.strays),
-        *_probe_findings(snapshot, seen),
-        *diagnose(snapshot, past, now_s),
+        *detour_findings(snapshot, seen.detours),
+        *_without_symptoms(
+            snapshot, seen, [*_probe_findings(snapshot, seen), *diagnose(snapshot, past, now_s)]
+        ),
     ]
     causes = [finding for finding in findings if finding.kind in CAUSES]
     is_overdue = seen.failing_s > RECOVERY_TIMEOUTS * snapshot.variant.election_timeout_s
@@ -80,6 +90,18 @@ def assess(snapshot: Snapshot, seen: Observations, past: Past, now_s: float) -> 
         )
         result.append(replace(_explained(finding, related, is_overdue), evidence=evidence))
     return worst_first(result)
+
+
+def _without_symptoms(snapshot: Snapshot, seen: Observations, findings: list[Finding]) -> list[Finding]:
+    """Replace the findings by the incident that explains them, if there is one."""
+    if any(finding.kind is FindingKind.NO_QUORUM for finding in findings):
+        return findings
+    incident = partial_partition(snapshot, seen.probes, seen.cut_effect) or lost_quorum(
+        snapshot, seen.probes, seen.hears
+    )
+    if incident is None:
+        return findings
+    return [incident, *(one for one in findings if one.kind in CAUSES and {*one.pairs} & {*incident.pairs})]
 
 
 def _explains(cause: Finding, finding: Finding) -> bool:
@@ -227,6 +249,8 @@ def _probe_results(seen: Observations, start: str, end: str) -> Iterator[str]:
         yield f"{seen.hosts[end]} does not resolve ({check.dns_error})"
     if check.tcp is not None:
         yield f"TCP {check.port} {check.tcp}"
+    if check.is_flowing is not None:
+        yield f"established connections {'work' if check.is_flowing else 'stalled'}"
     if check.size_passes is not None:
         yield f"{check.size_bytes}-byte packets {'pass' if check.size_passes else 'dropped'}"
     if udp is not PathState.UNKNOWN:

@@ -22,6 +22,7 @@ class PeerCheck:
         size_bytes: the largest IP packet that TCP sends on this path.
         size_passes: whether such a packet arrives; false only if small ones do.
         dns_error: why the peer's name does not resolve. The other checks then use its last address.
+        is_flowing: whether established peer connections work; checked only while new ones fail.
     """
 
     port: int | None = None
@@ -29,6 +30,7 @@ class PeerCheck:
     size_bytes: int | None = None
     size_passes: bool | None = None
     dns_error: str = ""
+    is_flowing: bool | None = None
 
     @property
     def is_open(self) -> bool:
@@ -50,6 +52,8 @@ def check_from(sent: object) -> PeerCheck:
             "size_bytes": int() | None as size_bytes,
             "size_passes": bool() | None as size_passes,
             "dns_error": str() as dns_error,
-        } if tcp in (None, *PortState):
-            return PeerCheck(port, PortState(tcp) if tcp else None, size_bytes, size_passes, dns_error[:200])
+            **newer,
+        } if tcp in (None, *PortState) and isinstance(is_flowing := newer.get("is_flowing"), bool | None):
+            state = PortState(tcp) if tcp else None
+            return PeerCheck(port, state, size_bytes, size_passes, dns_error[:200], is_flowing)
     return PeerCheck()

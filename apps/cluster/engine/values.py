@@ -24,6 +24,7 @@ class FindingKind(StrEnum):
     """What can be wrong with a cluster, in an operator's words; worst first."""
 
     SPLIT_BRAIN = "split brain"
+    PARTIAL_PARTITION = "partial partition"
     NO_QUORUM = "no quorum connected"
     STALE_LOG_DEADLOCK = "stale-log deadlock"
     NO_LEADER = "no leader"
@@ -32,6 +33,7 @@ class FindingKind(StrEnum):
     LEADERLESS_MEMBER = "leaderless member"
     FLAPPING_MEMBER = "flapping member"
     RELAY_FAILING = "relay failing"
+    RELAYED_PATH = "relayed path"
     PEER_PORT_BLOCKED = "peer port blocked"
     LARGE_PACKETS_DROPPED = "large packets dropped"
     NAME_UNRESOLVED = "name resolution failing"
@@ -43,6 +45,7 @@ class FindingKind(StrEnum):
     CUT_PATH = "cut path"
     ONE_WAY_PATH = "one-way path"
     LOSSY_PATH = "lossy path"
+    NO_DETOUR = "no working detour"
     DANGEROUS_SETTINGS = "dangerous settings"
     PROBES_BLOCKED = "probes blocked"
     UNKNOWN_PATH = "unknown path"

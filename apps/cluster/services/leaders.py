@@ -3,7 +3,7 @@
 from django.db import transaction
 from django.utils import timezone
 
-from apps.cluster.agent.drivers.adapters import leader_move, tls_of
+from apps.cluster.agent.drivers.adapters import ADAPTERS, leader_move, tls_of
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.mapping import FRESH_FOR, access_of
 from apps.cluster.models import Cluster
@@ -30,7 +30,7 @@ def leader_ask(*, cluster: Cluster, heir: str, actor: Actor) -> None:
         who = f"only a transfer to {offered[0]} would help now" if offered else "no transfer would help now"
         raise InvalidInputError("leader", who)
     members = {member.name: member for member in cluster.members.all()}
-    url = members[cluster.leader].url
+    url = members[heir if ADAPTERS[cluster.kind].moves_at_successor else cluster.leader].url
     reports = {report.url: report.at for report in cluster.reports.all()}
     has_agent = url in reports and timezone.now() - reports[url] < FRESH_FOR
     with transaction.atomic():

@@ -12,6 +12,7 @@ LISTED: Final = ("url", "is_learner", "address")
 REPORTED: Final = ("term", "log_index", "log_term", "last_index", "has_pre_vote", "election_timeout_ms")
 STORED: Final = (
     *LISTED, *REPORTED, "name", "problem", "leader", "refuses", "hears", "answered_at", "observed_at", "behind_since",
+    "shards",
 )  # fmt: skip
 
 
@@ -71,6 +72,7 @@ def _status_set(row: ClusterMember, member: MemberReading, at: datetime, names: 
         setattr(row, field, getattr(member, field))
     row.leader, row.refuses = names.get(member.leader_id, member.leader_id), member.refuses[:500]
     row.hears = {names.get(peer, peer): heard for peer, heard in member.hears.items()}
+    row.shards = {shard: names.get(leader, leader) for shard, leader in member.shards.items()}
     row.answered_at = at
 
 

@@ -59,7 +59,7 @@ _LOCK: Final = 0x636C  # "cl", apart from other advisory locks
 # Cluster -> seconds that may go into looking at it at once: one whose members flap must leave workers to alarms and
 # desired states. ``clusters_read`` makes up for looks left out.
 _look_s: defaultdict[int, Quota] = defaultdict(lambda: Quota(rate=0.2, burst=5.0))
-TOLD = ("name", "url", "is_learner", "problem", "term", "log_index", "leader", "hears", "refuses")
+TOLD = ("name", "url", "is_learner", "problem", "term", "log_index", "leader", "hears", "refuses", "shards")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,23 +92,31 @@ def reports_take(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> Non
     state = DesiredState.objects.filter(device_id=device_id, role=ROLE).first()
     asked = {(one["number"], one["url"]) for one in ((state and state.spec) or {}).get("clusters", ())}
     names = ("at_s", "cluster", "url", "told", "paths")
-    all_checks = chain(columns.get("checks", ()), repeat({}))  # older agents send none
+    newer = [
+        chain(columns.get(name, ()), repeat({})) for name in ("checks", "detours")
+    ]  # older agents send none
     rows = [
         row
-        for row in zip(*(columns.get(name, ()) for name in names), all_checks, strict=False)
+        for row in zip(*(columns.get(name, ()) for name in names), *newer, strict=False)
         if row[1:3] in asked
         and isinstance(row[0], int | float)
         and isinstance(row[3], dict | str)
         and row[3] != NOT_POLLED
-        and isinstance(row[4], dict)
-        and isinstance(row[5], dict)
+        and all(isinstance(value, dict) for value in row[4:])
     ]
     series = defaultdict(list)
-    for at_s, number, url, told, paths, checks in sorted(rows, key=itemgetter(0)):
+    for at_s, number, url, told, paths, checks, detours in sorted(rows, key=itemgetter(0)):
         at = min(datetime.fromtimestamp(at_s, UTC), timezone.now())
         series[number].append(
             MemberReport(
-                cluster_id=number, device_id=device_id, url=url, told=told, paths=paths, checks=checks, at=at
+                cluster_id=number,
+                device_id=device_id,
+                url=url,
+                told=told,
+                paths=paths,
+                checks=checks,
+                detours=detours,
+                at=at,
             )
         )
     for number, reports in series.items():
@@ -135,6 +143,8 @@ def _report_store(reports: Sequence[MemberReport]) -> bool:
         report.pk = known.pk if known else None
         report.changed_at = known.changed_at if known and not is_news else timezone.now()
         report.save(force_update=known is not None)
+        if bool(report.detours) != bool(known and known.detours):  # its agent was updated
+            devices_mark([report.device_id])
     return is_news
 
 
@@ -160,7 +170,8 @@ def _is_down(report: MemberReport, peer: str) -> bool:
 def _news(kind: str, report: MemberReport) -> object:
     """Return what of a report means something new; round-trip times and the log change all the time."""
     heard = {peer: word[:2] if isinstance(word, list) else None for peer, word in report.paths.items()}
-    return report.url, news_of(kind, report.url, report.told), heard, report.checks, report_from(report.told)
+    status = news_of(kind, report.url, report.told)
+    return report.url, status, heard, report.checks, report.detours, report_from(report.told)
 
 
 def cluster_look(*, cluster_id: int) -> None:
@@ -385,13 +396,19 @@ def _causes(line: ClusterLine) -> Iterator[Cause]:
     silent = [member for member in members if member.problem]
     if split := [finding.says for finding in line.findings if finding.kind is FindingKind.SPLIT_BRAIN]:
         yield Cause("cluster.split_brain", key, row.name, split[0])
-    if len(silent) == len(members):
+    says = {finding.kind: finding.says for finding in line.findings}
+    if words := says.get(FindingKind.RELAYED_PATH):
+        yield Cause("cluster.link_relayed", key, row.name, words)
+    if words := says.get(FindingKind.PARTIAL_PARTITION):  # members that restart are its symptom
+        yield Cause("cluster.partial_partition", key, row.name, words)
+        return
+    if len(silent) == len(members) and FindingKind.NO_QUORUM not in says:
         whys = "; ".join(sorted({member.problem for member in members} or set(row.problems.values())))
         words = f"No member responds. It is unknown whether the cluster serves its clients. Cause: {whys}."
         yield Cause("cluster.silent", key, row.name, words)
         return
     urgent = [finding.says for finding in line.findings if finding.is_urgent and finding.says not in split]
-    if not row.leader and ADAPTERS[row.kind].tells_leader:
+    if FindingKind.NO_QUORUM in says or (not row.leader and ADAPTERS[row.kind].tells_leader):
         words = (
             "No responding member reports a leader, so client requests fail. Restore the unreachable members."
         )

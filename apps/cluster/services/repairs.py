@@ -10,7 +10,9 @@ from django.utils import timezone
 
 from apps.cluster.engine.repair_results import Outcome
 from apps.cluster.engine.repairs import CARRIED_OUT, Repair, RepairKind
+from apps.cluster.engine.values import PathState
 from apps.cluster.models import Cluster
+from apps.cluster.prepared_relays import covers
 from apps.cluster.repair_state import attempt_of
 from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.clusters import Actor, clusters_announce
@@ -18,13 +20,17 @@ from apps.cluster.services.leaders import leader_ask
 from apps.cluster.services.protections import protection_apply
 from apps.cluster.services.relays import relays_apply
 from apps.cluster.services.verification import verification_advance
+from apps.cluster.specs import devices_of
 from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
+from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.lib.checks import choice_of
 from nfvportal.lib.errors import InvalidInputError
 
 HELPS_WITHIN: Final = timedelta(seconds=15)
 RETRY_AFTER_S: Final = 60.0
+# Where agents have a detour, the portal leaves a failure to them for this long.
+AGENTS_FIRST_FOR: Final = timedelta(seconds=10)
 logger = logging.getLogger(__name__)
 
 
@@ -42,9 +48,25 @@ def repair_allow(*, cluster: Cluster, repair: str, is_allowed: bool, actor: Acto
         row.automatic = sorted({*before, repair} if is_allowed else {*before} - {repair})
         if row.automatic != before:
             row.save(update_fields=["automatic"])
+            devices_mark(devices_of(row))
             audit_record(
                 actor=actor, action="cluster.allow", subject=row.name,
                 before={"automatic": before}, after={"automatic": row.automatic},
+            )  # fmt: skip
+            clusters_announce()
+
+
+@recorded("cluster")
+def relays_prepare(*, cluster: Cluster, is_prepared: bool, actor: Actor) -> None:
+    """Choose whether the agents or the portal run the automatic relay."""
+    with transaction.atomic():
+        if Cluster.objects.filter(pk=cluster.pk, prepares_relays=not is_prepared).update(
+            prepares_relays=is_prepared
+        ):
+            devices_mark(devices_of(cluster))
+            audit_record(
+                actor=actor, action="cluster.allow", subject=cluster.name,
+                before={"prepares_relays": not is_prepared}, after={"prepares_relays": is_prepared},
             )  # fmt: skip
             clusters_announce()
 
@@ -63,6 +85,10 @@ def cluster_repair(*, cluster_id: int) -> None:
             line = cluster_line(cluster, repaired_at.timestamp() if repaired_at else 0.0)
             if not any(finding.is_urgent for finding in line.findings):
                 repaired_at = None
+            elif now - (cluster.failing_since or now) < AGENTS_FIRST_FOR and covers(
+                cluster, [pair for pair, state in line.paths.items() if state is PathState.DOWN], now
+            ):
+                return
             elif repaired_at is None or now - repaired_at > HELPS_WITHIN:
                 offered = (one for one in line.repairs if _is_due(cluster, one.kind, now.timestamp()))
                 if any(_carried_out(cluster, repair) for repair in offered):

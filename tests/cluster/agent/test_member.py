@@ -26,7 +26,7 @@ class Context:
         self.newest: Mapping[str, Sequence[Any]] = {}
 
     def emit(self, event: str, data: Mapping[str, object], at_s: float | None = None) -> None:
-        raise AssertionError("members only send samples")
+        raise AssertionError("only prepared relays send events")
 
     def sample(self, columns: Mapping[str, Sequence[Any]]) -> None:
         self.newest = columns

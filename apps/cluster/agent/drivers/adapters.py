@@ -1,5 +1,6 @@
 """The kinds of clusters that can be watched, each with what asks its members; nothing else knows one from another."""
 
+import math
 import socket
 import ssl
 from collections.abc import Callable, Mapping
@@ -35,6 +36,11 @@ class Adapter:
         has_cluster_id: whether a cluster keeps one ID for life, so that another ID means other data.
         replaced_advice: what to do about the member ``{id}`` when another one responds at its address.
         relay_warning: what clients suffer when a relay reconnects a member.
+        peer_port: the default TCP port between members; it is probed if the member list names none.
+        notices_within_s: for how long members may report a peer as connected after a cut. Infinite for gossip.
+        cut_effect: what a cut between any two members does; empty if only paths to the leader matter.
+        transfer_warning: when a leadership transfer does not help.
+        moves_at_successor: whether ``move`` is sent to the new leader instead.
     """
 
     product: str
@@ -51,6 +57,11 @@ class Adapter:
     has_cluster_id: bool = False
     replaced_advice: str = "correct its advertised client URL"
     relay_warning: str = ""
+    peer_port: int | None = None
+    notices_within_s: float = 2.0
+    cut_effect: str = ""
+    transfer_warning: str = ""
+    moves_at_successor: bool = False
 
 
 WEB: Final = ("http", "https")
@@ -65,6 +76,7 @@ ADAPTERS: Final[Mapping[str, Adapter]] = {
         etcd.write,
         Variant(check_quorum=True),
         has_cluster_id=True,
+        peer_port=2380,
     ),
     "ovsdb": Adapter(
         "OVSDB",
@@ -77,10 +89,43 @@ ADAPTERS: Final[Mapping[str, Adapter]] = {
         has_cluster_id=True,
         replaced_advice=ovsdb.KICK,
         relay_warning=ovsdb.RELAY_WARNING,
+        peer_port=6643,
     ),
-    "onos": Adapter("ONOS", WEB, 8181, onos.ask, onos.answer, tells_leader=False, is_raft=False),
-    "atomix": Adapter("Atomix", WEB, 5678, atomix.ask, atomix.answer, tells_leader=False),
-    "opendaylight": Adapter("OpenDaylight", WEB, 8181, opendaylight.ask, opendaylight.answer),
+    "onos": Adapter(
+        "ONOS",
+        WEB,
+        8181,
+        onos.ask,
+        onos.answer,
+        tells_leader=False,
+        is_raft=False,
+        peer_port=9876,
+        notices_within_s=math.inf,
+    ),
+    "atomix": Adapter(
+        "Atomix",
+        WEB,
+        5678,
+        atomix.ask,
+        atomix.answer,
+        tells_leader=False,
+        peer_port=5679,
+        notices_within_s=math.inf,
+        cut_effect=atomix.CUT_EFFECT,
+    ),
+    "opendaylight": Adapter(
+        "OpenDaylight",
+        WEB,
+        8181,
+        opendaylight.ask,
+        opendaylight.answer,
+        opendaylight.move,
+        peer_port=2550,
+        notices_within_s=20.0,
+        cut_effect=opendaylight.CUT_EFFECT,
+        transfer_warning=opendaylight.TRANSFER_WARNING,
+        moves_at_successor=True,
+    ),
     "raft": Adapter(
         "Raft",
         WEB,

@@ -1,7 +1,7 @@
 """Polls a node of Atomix 3, the Raft store of ONOS 1.14 and later, through its REST API.
 
 A node lists the nodes that it reaches, including ONOS controllers, and nothing marks the Raft members among them. The
-members are therefore the configured endpoints. Source: ``ClusterResource`` in Atomix; never run against a real node.
+members are therefore the configured endpoints. The list is gossip (SWIM), so a listed node may be behind a cut link.
 """
 
 import re
@@ -14,6 +14,7 @@ from apps.cluster.agent.drivers.web import Web, basic_login
 
 NODES_MAX: Final = 100
 ALLOWED: Final = re.compile("GET /v1/cluster/nodes?")
+CUT_EFFECT: Final = "Each Raft partition of Atomix has its own leader, so any cut can stall writes."
 
 
 def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]:
@@ -28,5 +29,14 @@ def answer(url: str, told: Mapping[str, Any]) -> Answer:
     own = MemberReading(
         name, name, url, address=text_from(node["host"], 255), peer_port=count_of(node["port"], 2**16)
     )
-    hears = {text_from(row["id"], 100): True for row in told["nodes"][:NODES_MAX]}
-    return Answer("atomix", name, (own,), leader_id="", hears=hears, lists_all=False, omits_unreachable=True)
+    ports = {text_from(row["id"], 100): count_of(row["port"], 2**16) for row in told["nodes"][:NODES_MAX]}
+    return Answer(
+        "atomix",
+        name,
+        (own,),
+        leader_id="",
+        hears=dict.fromkeys(ports, True),
+        lists_all=False,
+        omits_unreachable=True,
+        peer_ports=ports,
+    )

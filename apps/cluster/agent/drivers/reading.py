@@ -198,6 +198,7 @@ def _with_answer(
                 election_timeout_ms=answer.election_timeout_ms,
                 hears=answer.hears,
                 refuses=answer.refuses,
+                shards=answer.shards,
             )
     problem = heard.get(
         member.url, "it was added, but has not started: start it, or remove it from the cluster"

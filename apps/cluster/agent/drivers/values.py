@@ -42,6 +42,7 @@ class MemberReading:
         refuses: why its clients cannot write though somebody leads, with what helps; empty: nothing is known of that.
         peer_port: the TCP port on which other members connect to it; ``None``: not known.
         last_index: for a leader, the end of its log including uncommitted entries; ``None``: not known.
+        shards: for software with several Raft groups, each group's name -> the ID of its leader; empty: it has none.
     """
 
     member_id: str
@@ -60,6 +61,7 @@ class MemberReading:
     refuses: str = ""
     peer_port: int | None = None
     last_index: int | None = None
+    shards: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +73,7 @@ class Answer:
         leader_id: ``None``: it tells only whether it leads itself, and it does not.
         lists_all: whether ``members`` are all; else the lists of all members are merged.
         omits_unreachable: whether it does not reach the members that are missing in ``hears``.
+        peer_ports: ID -> peer port, of nodes that it knows and that are not in ``members``.
 
     The others are as in ``MemberReading``.
     """
@@ -89,6 +92,8 @@ class Answer:
     lists_all: bool = True
     omits_unreachable: bool = False
     last_index: int | None = None
+    shards: Mapping[str, str] = field(default_factory=dict)
+    peer_ports: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

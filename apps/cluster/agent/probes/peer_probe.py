@@ -9,6 +9,7 @@ import time
 from dataclasses import replace
 from typing import Final
 
+from apps.cluster.agent.probes.peer_connections import is_flowing
 from apps.cluster.agent.probes.syn_probes import port_probe, size_probe
 from apps.cluster.engine.peer_checks import PeerCheck, PortState
 
@@ -61,6 +62,7 @@ class PeerProbe:
         self.resolver = Resolver(host)
         self._check = PeerCheck()
         self._port: int | None = None
+        self._own_port: int | None = None
         self._is_closed = False
         self._next_size_s = 0.0
         self._restart = threading.Event()
@@ -73,8 +75,9 @@ class PeerProbe:
         check = PeerCheck(self._port, PortState.PENDING) if is_pending else self._check
         return replace(check, dns_error=self.resolver.error)
 
-    def port_set(self, port: int) -> None:
-        """Probe this port from now on."""
+    def port_set(self, port: int, own_port: int | None) -> None:
+        """Probe this port from now on. The peer connects to ``own_port``."""
+        self._own_port = own_port
         if port != self._port:
             self._port = port
             self.restart()
@@ -107,7 +110,11 @@ class PeerProbe:
             self._check = PeerCheck()
             return
         handshake = port_probe((address, port))
-        if handshake.state is not self._check.tcp:
+        if handshake.state is not PortState.OPEN:
+            self._check = PeerCheck(
+                port, handshake.state, is_flowing=is_flowing((address, port), self._own_port)
+            )
+        elif not self._check.is_open:
             self._check = PeerCheck(port, handshake.state)
         if handshake.state is PortState.OPEN and time.monotonic() >= self._next_size_s:
             passes = size_probe(handshake.local, (address, port), handshake.packet_bytes)

@@ -41,7 +41,7 @@ def port_probe(peer: Endpoint) -> Handshake:
     with ExitStack() as stack:
         pending = stack.enter_context(selectors.DefaultSelector())
         for _ in range(ATTEMPTS):
-            attempt = stack.enter_context(_attempt())
+            attempt = stack.enter_context(probe_socket())
             if attempt.connect_ex(peer) in (0, errno.EINPROGRESS):
                 pending.register(attempt, selectors.EVENT_WRITE, attempt)
             else:
@@ -55,7 +55,7 @@ def port_probe(peer: Endpoint) -> Handshake:
     return Handshake(state)
 
 
-def _attempt() -> socket.socket:
+def probe_socket() -> socket.socket:
     """Return a socket for which Linux delays the handshake's last ACK by 200 ms, and whose close sends a reset."""
     opened = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 1)

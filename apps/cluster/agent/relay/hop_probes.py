@@ -16,12 +16,12 @@ from nfvportal.plane.packet_filter import Op, Step, assembled, attach
 
 ETH_P_IP: Final = 0x0800
 DISCARD_PORT: Final = 9
-_HEADER: Final = struct.Struct("!BxH4xBBH4s4s")
+IP_HEADER: Final = struct.Struct("!BxH4xBBH4s4s")
 _BODY: Final = struct.Struct("!HHH2x4s")  # a UDP header and the address of the probed member
-_SIZE_BYTES: Final = _HEADER.size + _BODY.size
+_SIZE_BYTES: Final = IP_HEADER.size + _BODY.size
 _ONLY_PROBES: Final = assembled(
     [
-        Step(Op.LOAD_HALF, _HEADER.size + 2),
+        Step(Op.LOAD_HALF, IP_HEADER.size + 2),
         Step(Op.IF_EQUAL, DISCARD_PORT, no="drop"),
         Step(Op.RETURN, _SIZE_BYTES),
         Step(Op.RETURN, 0, label="drop"),
@@ -49,13 +49,18 @@ def hops_probe(
                 tunnel.settimeout(left_s)
                 packet, (*_, sender) = tunnel.recvfrom(_SIZE_BYTES)
                 received.add(socket.inet_ntoa(sender[-4:]))
-                if _HEADER.unpack_from(packet)[-1] == socket.inet_aton(own):
+                if IP_HEADER.unpack_from(packet)[-1] == socket.inet_aton(own):
                     returned.add(socket.inet_ntoa(packet[-4:]))
     return received, returned
 
 
+def ip_header(source: str, destination: str, protocol: int, payload_bytes: int) -> bytes:
+    """Return an IPv4 header for a packet socket."""
+    fields = 0x45, IP_HEADER.size + payload_bytes, 8, protocol
+    ends = socket.inet_aton(source), socket.inet_aton(destination)
+    return IP_HEADER.pack(*fields, -int.from_bytes(IP_HEADER.pack(*fields, 0, *ends)) % 0xFFFF, *ends)
+
+
 def _probe(own: str, member: str) -> bytes:
-    fields, ends = (0x45, _SIZE_BYTES, 8, socket.IPPROTO_UDP), [socket.inet_aton(own)] * 2
-    checksum = -int.from_bytes(_HEADER.pack(*fields, 0, *ends)) % 0xFFFF
     body = _BODY.pack(DISCARD_PORT, DISCARD_PORT, _BODY.size, socket.inet_aton(member))
-    return _HEADER.pack(*fields, checksum, *ends) + body
+    return ip_header(own, own, socket.IPPROTO_UDP, _BODY.size) + body

@@ -13,17 +13,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from apps.cluster.agent.drivers.values import Answer
+from apps.cluster.agent.probes.peer_connections import stalled_reset
 from apps.cluster.agent.probes.syn_probes import port_probe
-from apps.cluster.agent.probes.tcp_sockets import (
-    ESTABLISHED,
-    FIN_WAIT1,
-    LAST_ACK,
-    SYN_SENT,
-    TcpSocket,
-    connections_reset,
-    tcp_sockets,
-)
 from apps.cluster.agent.relay.hop_probes import hops_probe
 from apps.cluster.agent.relay.tunnel import interface_name
 from apps.cluster.engine.peer_checks import PortState
@@ -36,8 +27,6 @@ ROUND_S: Final = 0.25
 REWRITE_AFTER_S: Final = 5.0
 # A hop counts as blocked after this many probes without a response.
 HOP_ROUNDS: Final = 12
-STALLED_AFTER_S: Final = 1.0
-STALLED_RETRANSMISSIONS: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,14 +59,14 @@ class LocalMember:
     Args:
         number: of its cluster.
         peers: name -> address.
-        status: returns its last response, or why there was none.
+        ports: returns the peer ports that are known, by name; that of this member has the empty name.
         write: tries a write and returns why it failed; ``None`` if its software has no write probe.
     """
 
     number: int
     address: str
     peers: Mapping[str, str]
-    status: Callable[[], Answer | str]
+    ports: Callable[[], Mapping[str, int]]
     write: Callable[[], str] | None
 
 
@@ -139,7 +128,8 @@ class RepairWatch:
         pause_s = 0.0
         while self._is_active(pause_s):
             pause_s, host = ROUND_S, self._member.peers[peer]
-            own_port, port = _peer_ports(self._member.status(), host)
+            own_port = self._member.ports().get("")
+            port = self._member.ports().get(peer, own_port)
             try:
                 address = socket.gethostbyname(host)
                 if not port or port_probe((address, port)).state is not PortState.OPEN:
@@ -153,35 +143,3 @@ class RepairWatch:
             else:
                 logger.info("reset %d stalled connections to %s", count, peer)
             return
-
-
-def stalled_reset(peer: tuple[str, int], own_port: int | None, *, was_cut: bool) -> int:
-    """Reset the stalled connections to and from a peer port, and return their number.
-
-    Raises:
-        OSError: the kernel or the agent's privileges do not allow it.
-    """
-    stalled = [
-        one
-        for one in tcp_sockets(ESTABLISHED, SYN_SENT, FIN_WAIT1, LAST_ACK)
-        if (one.remote == peer or (one.remote[0], one.local[1]) == (peer[0], own_port))
-        and _is_stalled(one, was_cut)
-    ]
-    connections_reset(stalled)
-    return len(stalled)
-
-
-def _is_stalled(connection: TcpSocket, was_cut: bool) -> bool:
-    """The receiving end of a stalled connection only looks idle, which counts if the path is known to have failed."""
-    is_backing_off = connection.retransmissions >= STALLED_RETRANSMISSIONS
-    if connection.state == SYN_SENT:
-        return is_backing_off
-    return is_backing_off or (was_cut and connection.idle_s > STALLED_AFTER_S)
-
-
-def _peer_ports(status: Answer | str, host: str) -> tuple[int | None, int | None]:
-    """Return the peer ports of this member and of the one on a host; an unlisted one is assumed to use the same."""
-    if isinstance(status, str):
-        return None, None
-    own = next((one.peer_port for one in status.members if one.member_id == status.member_id), None)
-    return own, next((one.peer_port for one in status.members if one.address == host), own)

@@ -7,7 +7,7 @@ tunnels. Addresses of the link layer follow from those of the members, so nobody
 import json
 import socket
 import zlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Address
@@ -28,6 +28,7 @@ RULES: Final = (
     f"iif {{1}} lookup {{0}} priority {RELAY_RULES[0]}",
     f"iif {{1}} blackhole priority {RELAY_RULES[1]}",
 )
+PREPARED_PREFIX: Final = f"{PREFIX}p"  # those of ``prepared_routes.py``
 MTU: Final = 1_450
 # Only what comes by the relay is forwarded, also where the way back to its sender is another one.
 SETTINGS: Final = {"forwarding": "1", "rp_filter": "2", "accept_redirects": "0"}
@@ -96,35 +97,50 @@ def relays_apply(wanted: Mapping[str, Relay]) -> None:
     Raises:
         InvalidInputError: the kernel refused; says why.
     """
-    if not wanted and all(not name.startswith(PREFIX) for _, name in socket.if_nameindex()):
-        return
-    shown = json.loads(_run("ip -j link show type vxlan") or "[]")
-    held = {link["ifname"]: link.get("ifalias", "") for link in shown}
-    marks = {name: f"{zlib.crc32(repr(relay).encode()):08x}" for name, relay in wanted.items()}
-    for name in [name for name in held if name.startswith(PREFIX) and held[name] != marks.get(name)]:
-        _run(f"ip link delete {name}")  # its routes go with it
+    held = {name: mark for name, mark in tunnels().items() if not name.startswith(PREPARED_PREFIX)}
+    marks = {name: mark_of(relay) for name, relay in wanted.items()}
+    for name in [name for name in held if held[name] != marks.get(name)]:
+        run_ip(f"ip link delete {name}")  # its routes go with it
         for _ in RULES:
             with suppress(InvalidInputError):  # one that failed half-way may have none
-                _run(f"ip rule delete iif {name}")
+                run_ip(f"ip rule delete iif {name}")
     for name, relay in wanted.items():
         if held.get(name) != marks[name]:
             _make(relay, marks[name])
 
 
-def _make(relay: Relay, mark: str) -> None:
-    name, table = relay.name, RELAY_TABLES[relay.number % len(RELAY_TABLES)]
-    _run(
-        f"ip link add {name} type vxlan id {relay.number % 2**24} dstport {PORT} local {relay.own} nolearning"
-    )
-    _run(f"ip link set {name} address {_hardware(relay.own)} mtu {MTU} up")
+def tunnels() -> dict[str, str]:
+    """Return our interfaces with their marks."""
+    if all(not name.startswith(PREFIX) for _, name in socket.if_nameindex()):
+        return {}
+    shown = json.loads(run_ip("ip -j link show type vxlan") or "[]")
+    return {link["ifname"]: link.get("ifalias", "") for link in shown if link["ifname"].startswith(PREFIX)}
+
+
+def mark_of(settings: object) -> str:
+    """Return the alias that an interface gets once it has these settings."""
+    return f"{zlib.crc32(repr(settings).encode()):08x}"
+
+
+def tunnel_add(name: str, identifier: int, own: str, members: Collection[str]) -> None:
+    """Create an interface on which these members are neighbours."""
+    run_ip(f"ip link add {name} type vxlan id {identifier} dstport {PORT} local {own} nolearning")
+    run_ip(f"ip link set {name} address {_hardware(own)} mtu {MTU} up")
     for setting, value in SETTINGS.items():
         ensure_sysctl(f"net/ipv4/conf/{name}/{setting}", value)
-    _run(
-        "bridge -batch -",
-        "".join(f"fdb append {_hardware(one)} dev {name} dst {one}\n" for one in relay.members),
+    run_ip(
+        "bridge -batch -", "".join(f"fdb append {_hardware(one)} dev {name} dst {one}\n" for one in members)
     )
-    lines = [f"neigh replace {one} lladdr {_hardware(one)} dev {name} nud permanent" for one in relay.members]
-    lines += [
+    neighbours = (
+        f"neigh replace {one} lladdr {_hardware(one)} dev {name} nud permanent\n" for one in members
+    )
+    run_ip("ip -batch -", "".join(neighbours))
+
+
+def _make(relay: Relay, mark: str) -> None:
+    name, table = relay.name, RELAY_TABLES[relay.number % len(RELAY_TABLES)]
+    tunnel_add(name, relay.number % 2**24, relay.own, relay.members)
+    lines = [
         f"route add {one} via {relay.over.get(one, one)} dev {name} onlink table {table}"
         for one in relay.members
     ]
@@ -132,7 +148,7 @@ def _make(relay: Relay, mark: str) -> None:
     lines += [
         f"route add {to} via {over} dev {name} onlink src {relay.own}" for to, over in relay.over.items()
     ]
-    _run("ip -batch -", "\n".join([*lines, f"link set {name} alias {mark}", ""]))
+    run_ip("ip -batch -", "\n".join([*lines, f"link set {name} alias {mark}", ""]))
 
 
 def hardware_address(address: str) -> bytes:
@@ -144,7 +160,8 @@ def _hardware(address: str) -> str:
     return hardware_address(address).hex(":")
 
 
-def _run(command: str, text: str = "") -> str:
+def run_ip(command: str, text: str = "") -> str:
+    """Run a command of iproute2, and raise ``InvalidInputError`` if it fails."""
     try:
         return run_command(command.split(), text)
     except OSError as error:
