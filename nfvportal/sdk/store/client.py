@@ -3,8 +3,9 @@
 import logging
 import math
 import time
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Mapping
 from contextlib import closing, contextmanager
+from pathlib import Path
 from typing import Self
 
 from nfvportal.lib.checks import number_of, text_of
@@ -12,6 +13,7 @@ from nfvportal.sdk.store.connection import Connection, open_backend
 from nfvportal.sdk.store.contract import (
     KEY_MAX,
     RETRY_S,
+    Backend,
     Change,
     Entry,
     StoreUnavailableError,
@@ -19,6 +21,7 @@ from nfvportal.sdk.store.contract import (
     checked_put,
 )
 from nfvportal.sdk.store.locks import Lock, holding
+from nfvportal.sdk.store.reloading import ReloadingBackend
 
 logger = logging.getLogger(__name__)
 
@@ -27,7 +30,7 @@ class Store:
     """A linearizable map of texts on a cluster. It talks to the members, not to the portal. Threads may share it.
 
     Args:
-        connection: the path of a connection file, or its fields.
+        connection: the path of a connection file, or its fields. A file is read again when it changes.
         timeout_s: how long each request tries the members.
 
     Methods raise ``InvalidInputError`` for bad arguments, and otherwise a subclass of ``StoreError``.
@@ -35,7 +38,11 @@ class Store:
 
     def __init__(self, connection: Connection, *, timeout_s: float = 10.0) -> None:
         self._timeout_s = number_of("timeout_s", timeout_s, 0.01, 86_400)
-        self._backend = open_backend(connection)
+        self._backend: Backend = (
+            open_backend(connection)
+            if isinstance(connection, Mapping)
+            else ReloadingBackend(Path(connection))
+        )
         self._is_closed = False
 
     def __enter__(self) -> Self:

@@ -66,12 +66,15 @@ class Gateway:
         while time.monotonic() < deadline_s:
             if self._is_closed:
                 raise StoreUnavailableError("the store is closed")
-            endpoint = self._endpoint
+            # Another thread may drop the token meanwhile, and etcd denies a request that has none.
+            endpoint, token = self._endpoint, self._token
             try:
-                if self._user and not self._token:
+                if self._user and not token:
                     login = {"name": self._user, "password": self._password}
-                    self._token = self._post(endpoint, "auth/authenticate", login, deadline_s)["token"]
-                return self._post(endpoint, path, body, deadline_s, is_write=is_write)
+                    token = self._token = self._post(endpoint, "auth/authenticate", login, "", deadline_s)[
+                        "token"
+                    ]
+                return self._post(endpoint, path, body, token, deadline_s, is_write=is_write)
             except UncertainWriteError:
                 self._fail_over(endpoint)
                 raise
@@ -86,7 +89,7 @@ class Gateway:
     def stream(self, path: str, body: object, idle_s: float) -> Generator[list[Any], None, None]:
         """Yield the messages that arrive, or none after ``idle_s``. Ends with ``StoreUnavailableError``."""
         endpoint, content = self._endpoint, json.dumps(body)
-        headers = {"Host": urlsplit(endpoint).netloc, "Content-Length": len(content), **self._headers()}
+        headers = {"Host": urlsplit(endpoint).netloc, "Content-Length": len(content), **_headers(self._token)}
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         with suppress(*_TRANSPORT_ERRORS), closing(self._connect(endpoint, ATTEMPT_S)) as connection:
             # http.client cannot read on after a timeout. With HTTP/1.0, the body is plain lines without chunking.
@@ -104,7 +107,7 @@ class Gateway:
         raise StoreUnavailableError(f"the connection to {endpoint} was lost")
 
     def _post(
-        self, endpoint: str, path: str, body: object, deadline_s: float, *, is_write: bool = False
+        self, endpoint: str, path: str, body: object, token: str, deadline_s: float, *, is_write: bool = False
     ) -> Any:
         timeout_s = max(0.01, deadline_s - time.monotonic())
         try:
@@ -113,7 +116,7 @@ class Gateway:
             raise _RetryError(_described(error)) from error
         try:
             connection.sock.settimeout(timeout_s if is_write else min(timeout_s, ATTEMPT_S))
-            connection.request("POST", f"/v3/{path}", json.dumps(body).encode(), self._headers())
+            connection.request("POST", f"/v3/{path}", json.dumps(body).encode(), _headers(token))
             content = connection.getresponse().read()
         except _TRANSPORT_ERRORS as error:
             connection.close()
@@ -144,12 +147,6 @@ class Gateway:
             raise _RetryError(message)
         if any(text in message for text in _BUSY_ERRORS):
             raise _RetryError(message)
-
-    def _headers(self) -> dict[str, str]:
-        # A member without a leader then rejects a request at once, instead of letting it time out.
-        return {"Grpc-Metadata-Hasleader": "true"} | (
-            {"Authorization": token} if (token := self._token) else {}
-        )
 
     def _fail_over(self, failed: str) -> None:
         with self._mutex:
@@ -184,6 +181,11 @@ class Gateway:
                 connection.close()
             else:
                 self._idle.append((connection, endpoint, time.monotonic()))
+
+
+def _headers(token: str) -> dict[str, str]:
+    # A member without a leader then rejects a request at once, instead of letting it time out.
+    return {"Grpc-Metadata-Hasleader": "true"} | ({"Authorization": token} if token else {})
 
 
 def _checked_endpoint(endpoint: str) -> str:
