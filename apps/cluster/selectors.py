@@ -344,10 +344,19 @@ def _offers(cluster: Cluster, snapshot: Snapshot, findings: Sequence[Finding]) -
     """Return what helps now, without what cannot be done to such a cluster or has been done."""
     offers = repairs(snapshot, relay_members(cluster, timezone.now()), relayed(cluster), findings)
     adapter = ADAPTERS[cluster.kind]
-    warnings = {RepairKind.RELAY: adapter.relay_warning, RepairKind.MOVE_LEADER: adapter.transfer_warning}
-    offers = tuple(replace(one, says=f"{one.says} {warnings.get(one.kind, '')}".strip()) for one in offers)
-    if adapter.transfer_warning:
-        offers = tuple(sorted(offers, key=lambda one: one.kind is RepairKind.MOVE_LEADER))
+    offers = tuple(
+        replace(one, says=f"{one.says} {adapter.relay_warning}".strip())
+        if one.kind is RepairKind.RELAY
+        else one
+        for one in offers
+    )
+    if adapter.transfer_warning:  # it comes last, and without a prediction
+        transfers = [
+            replace(one, says=f"Transfer leadership to {one.leader}. {adapter.transfer_warning}")
+            for one in offers
+            if one.leader
+        ]
+        offers = (*(one for one in offers if not one.leader), *transfers)
     if any(one.kind is RepairKind.PROTECT for one in offers) and not _can_protect(cluster):
         offers = tuple(one for one in offers if one.kind is not RepairKind.PROTECT)
     return tuple(one for one in offers if one.kind in carried_out(cluster) or one.kind not in CARRIED_OUT)

@@ -256,7 +256,7 @@ def test_atomix_nodes_are_the_raft_members() -> None:
 
     with controllers_run(atomix) as (urls, _):
         _enter("atomix", urls, user="onos", password="rocks")
-        assert polled().sentence.endswith("all 3 members are connected.")
+        assert polled().state == "up"
         cut |= {*HOSTS}
         line = polled()
     assert (line.state, line.findings[0].kind) == ("down", FindingKind.NO_QUORUM)

@@ -89,7 +89,7 @@ def test_onos_raises_no_alarm_for_a_leader_that_it_never_tells() -> None:
         clusters_read()
         line = cluster_line(cluster_list().get())
         assert line.state == "up"
-        assert line.sentence == "The leader is not reported, and all 3 members are connected."
+        assert line.paths == {}, "gossip proves no direct path"
         cut |= {"127.0.0.3", "127.0.0.4"}
         clusters_read()
         findings = cluster_line(cluster_list().get()).findings

@@ -52,7 +52,7 @@ class Detour:
         self._hubs = tuple(hubs)
         self._paths = {name: _Path() for name in (DIRECT, *self._hubs)}
         self._paths[hub].responded = self._clean_since = self._wanted_at = 0
-        self._returned_at = self._reset_at = _NEVER
+        self._returned_at = self._reset_at = self._worked_at = _NEVER
         self._hold_down = HOLD_DOWN
 
     @property
@@ -71,6 +71,8 @@ class Detour:
         known.responded = max(known.responded, sent_in)
         if is_open and sent_in > known.opened[1]:
             known.opened = known.opened[1], sent_in
+            if path == self.route:
+                self._worked_at = sent_in
 
     def follow(self, hub: str) -> None:
         """Take the peer's request. It may see a fault that probes from here do not meet."""
@@ -112,7 +114,7 @@ class Detour:
                 is_flapping = self.round - self._returned_at < FLAPS_WITHIN
                 self._hold_down = min(2 * self._hold_down, HOLD_DOWN_MAX) if is_flapping else HOLD_DOWN
                 self._returned_at = _NEVER
-                if (not self.route and older - max(direct, 0) > BACKED_OFF_AFTER) or direct == _NEVER:
+                if self.round - self._worked_at > BACKED_OFF_AFTER:
                     self._reset_at = self.round + RESET_DELAY
                 self.route = self.requested = hub
                 return

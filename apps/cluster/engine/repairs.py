@@ -13,7 +13,7 @@ from itertools import permutations
 from typing import Final
 
 from apps.cluster.engine.diagnosis import INFLATED_BY, diagnose, leader_of, sentence
-from apps.cluster.engine.prediction import is_linked, predict
+from apps.cluster.engine.prediction import WORKING, is_linked, predict
 from apps.cluster.engine.values import Finding, FindingKind, Pair, PathState, Snapshot, Variant
 
 NOTHING: Final[Mapping[Pair, str]] = {}
@@ -125,13 +125,18 @@ def relays(snapshot: Snapshot, able: Collection[str], relayed: Mapping[Pair, str
         steps, found = {end: end}, [end]
         for name in found:  # grows: the nearest first
             for start in able:
-                if start not in steps and (start, name) not in relayed and is_linked(snapshot, start, name):
+                if start not in steps and (start, name) not in relayed and _passes(snapshot, start, name):
                     steps[start] = name
                     found.append(start)
         ways |= {
             (start, end): over for start, over in steps.items() if is_linked(snapshot, start, end) is False
         }
     return ways
+
+
+def _passes(snapshot: Snapshot, one: str, other: str) -> bool:
+    """Hosts forward packets also while their members restart."""
+    return snapshot.path(one, other) in WORKING and snapshot.path(other, one) in WORKING
 
 
 def _ladder(

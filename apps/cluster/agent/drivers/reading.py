@@ -167,7 +167,15 @@ def _own_answers(
 def _members(own: Sequence[Answer], known: Sequence[MemberReading]) -> list[MemberReading]:
     """Return the members by the newest list; where each tells only of itself, all that ever did."""
     if not own or own[0].lists_all:
-        return [member for answer in own[:1] for member in answer.members]
+        # After a restart, OpenDaylight lists the members that it has not met yet without their addresses.
+        before = {member.member_id: member for member in known}
+        return [
+            replace(one, url=before[one.member_id].url, address=before[one.member_id].address)
+            if not (one.url or one.address) and one.member_id in before
+            else one
+            for answer in own[:1]
+            for one in answer.members
+        ]
     spoken = [member for answer in own for member in answer.members]
     return list({member.member_id: member for member in (*known, *spoken)}.values())
 
