@@ -2,7 +2,7 @@
 
 import re
 from dataclasses import asdict, dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from django.db.models import QuerySet
@@ -22,12 +22,33 @@ ETCD_FIXED: Final = ((3, 5, 33), (3, 6, 14), (3, 7, 1))
 
 
 @dataclass(frozen=True, slots=True)
+class StoredSnapshot:
+    """A snapshot on a member's device. ``is_reachable``: the device's agent is reporting."""
+
+    device: Device
+    name: str
+    taken_at: datetime
+    size_bytes: int
+    is_reachable: bool
+
+
+@dataclass(frozen=True, slots=True)
 class MemberStatus:
     """A member's state as in ``Status``, or ``unknown`` without a recent report."""
 
     member: DeploymentMember
     state: str
     detail: str
+
+    @property
+    def snapshots(self) -> list[StoredSnapshot]:
+        """The snapshots on its device, the newest first."""
+        return [
+            StoredSnapshot(
+                self.member.device, name, datetime.fromtimestamp(at_s, UTC), size, self.state != "unknown"
+            )
+            for name, at_s, size in reversed(self.member.snapshots.get("files", ()))
+        ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +58,19 @@ class DeploymentStatus:
     members: list[MemberStatus]
     is_ready: bool
     switch: SwitchStatus | None
+    rotation: str = ""
+
+    @property
+    def snapshots(self) -> list[StoredSnapshot]:
+        """The snapshots of all devices, the newest first."""
+        found = [snapshot for member in self.members for snapshot in member.snapshots]
+        return sorted(found, key=lambda snapshot: snapshot.taken_at, reverse=True)
+
+    @property
+    def snapshot_errors(self) -> list[str]:
+        """Why devices cannot take or restore snapshots."""
+        errors = ((one.member.device.name, one.member.snapshots.get("error")) for one in self.members)
+        return [f"{name}: {error}" for name, error in errors if error]
 
 
 def deployment_list() -> QuerySet[Deployment]:
@@ -48,7 +82,7 @@ def deployment_status(deployment: Deployment) -> DeploymentStatus:
     """Return the status as the agents report it."""
     members = [_member_status(member) for member in deployment.members.all()]
     is_ready = all(one.state == "running" and one.member.revision == deployment.revision for one in members)
-    return DeploymentStatus(members, is_ready, switch_status(deployment))
+    return DeploymentStatus(members, is_ready, switch_status(deployment), deployment.rotation)
 
 
 def _member_status(member: DeploymentMember) -> MemberStatus:
@@ -101,13 +135,13 @@ def server_spec(device: Device) -> Spec | None:
 def _server(deployment: Deployment, member: DeploymentMember) -> ServerSpec:
     clients = [
         {
-            "user": client.secrets["user"],
-            "password": client.secrets["password"],
+            "user": login["user"],
+            "password": login["password"],
             "prefix": client.prefix,
             "is_read_only": client.is_read_only,
         }
         for client in deployment.clients.all()
-        if client.secrets
+        for login in credentials_of(client)
     ]
     return ServerSpec(
         token=deployment.token,
@@ -124,7 +158,19 @@ def _server(deployment: Deployment, member: DeploymentMember) -> ServerSpec:
         secret=deployment.secrets["secret"],
         clients=clients,
         has_switch=deployment.switch_id is not None,
+        former_secrets=deployment.secrets.get("former_secrets", []),
+        snapshot_every_s=60 * deployment.snapshot_minutes,
+        snapshots_kept=deployment.snapshots_kept,
+        snapshot_request=deployment.snapshot_request,
+        restore_count=deployment.restore_count,
+        restore_from=deployment.restore_from if member.name in deployment.founders else "",
     )
+
+
+def credentials_of(client: DeploymentClient) -> list[dict[str, str]]:
+    """Return the credentials of an etcd client's connection file, and during a rotation the other valid ones."""
+    current = {name: value for name, value in client.secrets.items() if name != "standby"}
+    return [one for one in (current, client.secrets.get("standby")) if one]
 
 
 def server_summary(device: Device, spec: Spec | None) -> Words:
@@ -149,5 +195,5 @@ def connection_of(client: DeploymentClient) -> dict[str, Any]:
         "prefix": client.prefix,
         "is_read_only": client.is_read_only,
         "ca_certificate": cluster.ca_certificate,
-        **client.secrets,
+        **credentials_of(client)[0],
     }

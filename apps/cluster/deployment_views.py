@@ -15,6 +15,8 @@ from apps.cluster.engine.repair_results import RELAY_PORT
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
 from apps.cluster.services import deployments
 from apps.cluster.services.deployment_clients import client_issue, client_revoke, connection_download
+from apps.cluster.services.restores import snapshot_request, snapshot_restore
+from apps.cluster.services.rotation import rotation_finish, rotation_start
 from apps.cluster.specs import probe_port
 from nfvportal.accounts.access import Role, role_required
 from nfvportal.inventory.guided_form import (
@@ -27,6 +29,13 @@ from nfvportal.inventory.guided_form import (
 )
 from nfvportal.inventory.models import Device, DeviceKind
 from nfvportal.lib.errors import InvalidInputError
+
+# The buttons without a form, by their action.
+COMMANDS = {
+    "snapshot": snapshot_request,
+    "start_rotation": rotation_start,
+    "finish_rotation": rotation_finish,
+}
 
 
 class DeployForm(GuidedForm):
@@ -153,6 +162,40 @@ class SwitchForm(forms.Form):
     )
 
 
+class ScheduleForm(forms.ModelForm[Deployment]):
+    """The schedule of snapshots."""
+
+    class Meta:
+        model = Deployment
+        fields = ("snapshot_minutes", "snapshots_kept")
+
+
+class RestoreForm(forms.Form):
+    """The choice of a snapshot, and the confirmation."""
+
+    snapshot = forms.ChoiceField(help_text="Only those on devices whose agents are reporting.")
+    confirmation = forms.CharField(label="Type the cluster's name to confirm", max_length=64)
+
+    def __init__(self, deployment: Deployment, data: Any = None) -> None:
+        super().__init__(data, auto_id="id_restore_%s")
+        self._stored = {
+            f"{one.device.name}/{one.name}": one
+            for one in deployment_status(deployment).snapshots
+            if one.is_reachable
+        }
+        field = self.fields["snapshot"]
+        assert isinstance(field, forms.ChoiceField)
+        field.choices = [
+            (key, f"{one.taken_at:%Y-%m-%d %H:%M:%S} UTC on {one.device.name}")
+            for key, one in self._stored.items()
+        ]
+
+    def clean(self) -> dict[str, Any]:
+        """Return the arguments of ``snapshot_restore``."""
+        chosen = self._stored.get(self.cleaned_data.get("snapshot", ""))
+        return self.cleaned_data | ({"device": chosen.device, "snapshot": chosen.name} if chosen else {})
+
+
 class DeleteForm(forms.Form):
     """The confirmation of a deletion."""
 
@@ -207,7 +250,11 @@ def _submit(request: HttpRequest, row: Deployment, action: str, fields: dict[str
         return redirect("cluster")
     if action == "replace":
         deployments.member_replace(deployment=row, **fields, actor=request.user)
-    elif action == "switch":
+    elif action == "restore":
+        snapshot_restore(deployment=row, **fields, actor=request.user)
+    elif action in COMMANDS:
+        COMMANDS[action](deployment=row, actor=request.user)
+    elif action in ("switch", "schedule"):
         deployments.deployment_update(deployment=row, fields=fields, actor=request.user)
     else:
         client_issue(deployment=row, **fields, actor=request.user)
@@ -219,6 +266,11 @@ def _forms(row: Deployment, data: Any = None) -> dict[str, forms.BaseForm]:
         "issue": ClientForm(data),
         "replace": ReplaceForm(row, data),
         "switch": SwitchForm(data, initial={"switch": row.switch}),
+        "schedule": ScheduleForm(
+            data, initial={name: getattr(row, name) for name in ScheduleForm.Meta.fields}
+        ),
+        "restore": RestoreForm(row, data),
+        **{action: forms.Form(data) for action in COMMANDS},
         "delete": DeleteForm(data),
     }
 

@@ -58,10 +58,10 @@ MANIFEST = AppManifest(
             summary="apps.cluster.deployment_specs:server_summary",
             samples_task="cluster.ingest_server_samples",
             samples_owner={"token": "apps.cluster.ownership:own_deployments"},
-            programs={"etcd": "etcd-server"},
+            programs={"etcd": "etcd-server", "etcdctl": "etcd-client"},
             keeps_data=True,
             description="Runs and supervises the members of clusters that the portal deploys.",
-            requires="`etcd-server` 3.4 or newer for the backend etcd, and a fixed IPv4 address.",
+            requires="`etcd-server` and `etcd-client` 3.4 or newer for the backend etcd, and a fixed IPv4 address.",
         ),
         "cluster.p4": AgentRole(
             "apps.cluster.agent.switches.p4_role:P4Switch",
@@ -192,6 +192,14 @@ MANIFEST = AppManifest(
             10,
             PAGE,
             description="The cluster's P4 switch does not work, so its members may be cut off.",
+        ),
+        "cluster.snapshots_failing": AlarmKind(
+            "Cluster snapshots failing",
+            "warning",
+            120,
+            30,
+            PAGE,
+            description="A member of a deployed cluster cannot take snapshots, or lacks the tool to restore them.",
         ),
         "cluster.silent": AlarmKind(
             "Cluster unreachable",

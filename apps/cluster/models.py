@@ -1,5 +1,6 @@
 """Tables of ``cluster``: what people enter of a controller cluster, and the last word of each of its members."""
 
+from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 
 from nfvportal.accounts.fields import SealedJSONField
@@ -163,6 +164,15 @@ class MemberReport(models.Model):
         return f"{self.device} of {self.cluster}"
 
 
+class Rotation(models.TextChoices):
+    """The stages of a rotation of credentials, in order; see ``services/rotation.py``."""
+
+    TRUSTING = "trusting", "Members restart one at a time, to trust the new CA."
+    CLIENTS = "clients", "Give every script its new connection file, then finish the rotation."
+    REISSUING = "reissuing", "Members get new certificates and a new root password."
+    RETIRING = "retiring", "Members restart one at a time, to reject the old CA."
+
+
 class Deployment(models.Model):
     """A cluster that the portal runs on devices. ``agent/server/spec.py`` explains most fields."""
 
@@ -175,7 +185,23 @@ class Deployment(models.Model):
     generation = models.PositiveIntegerField(default=0)  # counts membership changes, to name new members
     revision = models.BigIntegerField(default=0)
     revocations = models.TextField()
-    secrets = SealedJSONField(editable=False)  # ca_key, secret
+    secrets = SealedJSONField(editable=False)  # ca_key, secret, and those of ``services/rotation.py``
+    snapshot_minutes = models.PositiveIntegerField(
+        "snapshot interval (minutes)",
+        default=60,
+        validators=[MaxValueValidator(44_640)],
+        help_text="etcd only. 0 turns the schedule off.",
+    )
+    snapshots_kept = models.PositiveSmallIntegerField(
+        default=12,
+        validators=[MinValueValidator(1), MaxValueValidator(100)],
+        help_text="On each member's device.",
+    )
+    snapshot_request = models.BigIntegerField(default=0, editable=False)
+    restore_count = models.PositiveIntegerField(default=0, editable=False)
+    restore_from = models.CharField(max_length=100, blank=True, editable=False)  # a snapshot of the founder
+    rotation = models.CharField(max_length=20, choices=Rotation, blank=True, editable=False)
+    rotated_at = models.DateTimeField(null=True, editable=False)
     switch = models.ForeignKey(
         "inventory.Device",
         null=True,
@@ -220,6 +246,9 @@ class DeploymentMember(models.Model):
     detail = models.CharField(max_length=500, blank=True)
     revision = models.BigIntegerField(default=0)
     voter_count = models.PositiveSmallIntegerField(default=0)
+    snapshots = models.JSONField(
+        default=dict, editable=False
+    )  # ``Snapshots.report``; empty from older agents
 
     class Meta:
         ordering = ("name",)
@@ -248,7 +277,9 @@ class DeploymentClient(models.Model):
         default=False,
         help_text="Any user who edits chains can then use it.",
     )
-    secrets = SealedJSONField(editable=False)  # the credentials of its connection file
+    secrets = SealedJSONField(
+        editable=False
+    )  # the credentials of its connection file; in a rotation also ``standby``
 
     class Meta:
         ordering = ("name",)

@@ -5,10 +5,10 @@ from typing import Any
 
 from celery import shared_task
 
-from apps.cluster.services.deployments import server_reports_store
 from apps.cluster.services.p4_switches import p4_reports_store
 from apps.cluster.services.protections import requested_protections_apply
 from apps.cluster.services.readings import clusters_read, reports_take
+from apps.cluster.services.server_reports import server_reports_store
 from apps.cluster.services.switch_reports import switch_reports_store
 from nfvportal.live.publish import publish
 

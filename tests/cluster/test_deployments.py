@@ -8,8 +8,10 @@ from django.urls import reverse
 from django.utils import timezone
 
 from apps.cluster.deployment_specs import connection_of
-from apps.cluster.models import Cluster, Deployment, DeploymentMember, MemberReport
-from apps.cluster.services.deployments import server_reports_store
+from apps.cluster.models import Cluster, Deployment, DeploymentClient, DeploymentMember, MemberReport
+from apps.cluster.services.readings import clusters_read
+from apps.cluster.services.server_reports import server_reports_store
+from nfvportal.alarms.models import Alarm
 from nfvportal.audit.models import AuditEntry
 from nfvportal.config.services import config_export
 from nfvportal.inventory.models import Device, Interface
@@ -42,9 +44,9 @@ def send(admin, method, path, body=None):
     return getattr(admin, method)(API + path, body, content_type="application/json", headers=headers)
 
 
-def report(deployment, name, state="running", age_s=0, sender=""):
+def report(deployment, name, state="running", age_s=0, sender="", **newer):
     row = {"at_s": time.time() - age_s, "token": deployment.token, "name": name, "state": state, "detail": ""}
-    row |= {"revision": deployment.revision, "voter_count": 3}
+    row |= {"revision": deployment.revision, "voter_count": 3, **newer}
     server_reports_store(device_id=device_id(sender or name), columns={key: [row[key]] for key in row})
 
 
@@ -175,3 +177,82 @@ def test_a_client_is_made_available_to_nfs_with_the_same_credentials(shared, adm
     before = shared.clients.get()
     send(admin, "patch", f"clients/{before.pk}/", {"allows_nfs": True})
     assert (shared.clients.get().allows_nfs, shared.clients.get().secrets) == (True, before.secrets)
+
+
+SNAPSHOTS = {"files": [["20260301T090000Z.db", 1772355600.0, 20480]], "error": ""}
+
+
+def page_post(admin, deployment, action, **fields):
+    return admin.post(
+        reverse("cluster_deployment_change", args=[deployment.pk]), {"action": action, **fields}
+    )
+
+
+def test_a_restore_needs_the_name_and_a_reachable_snapshot(shared, admin):
+    report(shared, "m1", snapshots=SNAPSHOTS)
+    report(shared, "m2", age_s=60, snapshots=SNAPSHOTS)
+    body = {"device": "m1", "snapshot": SNAPSHOTS["files"][0][0], "confirmation": "shared"}
+    for fields, message in [
+        ({"confirmation": "yes"}, "must be shared"),
+        ({"snapshot": "../data"}, "not among the snapshots"),
+        ({"device": "m2"}, "whose agent is not reporting"),
+    ]:
+        response = send(admin, "post", f"deployments/{shared.pk}/restore/", body | fields)
+        assert (response.status_code, message in response.text) == (400, True), response.text
+    assert "2026-03-01 09:00:00 UTC on m1" in admin.get(reverse("cluster_deployment", args=[shared.pk])).text
+    assert (
+        page_post(
+            admin, shared, "restore", snapshot=f"m1/{body['snapshot']}", confirmation="shared"
+        ).status_code
+        == 302
+    )
+    servers = [desired_spec(name, "cluster.server")["servers"][0] for name in NAMES]
+    assert [(one["name"], one["restore_from"]) for one in servers] == [
+        ("m1+1", body["snapshot"]), ("m2+1", ""), ("m3+1", ""),
+    ]  # fmt: skip
+
+
+def test_the_page_schedules_snapshots_and_failures_raise_an_alarm(shared, admin):
+    assert (
+        "greater than or equal to 1"
+        in page_post(admin, shared, "schedule", snapshot_minutes=5, snapshots_kept=0).text
+    )
+    page_post(admin, shared, "schedule", snapshot_minutes=5, snapshots_kept=3)
+    page_post(admin, shared, "snapshot")
+    (server,) = desired_spec("m1", "cluster.server")["servers"]
+    assert (server["snapshot_every_s"], server["snapshots_kept"], server["snapshot_request"] > 0) == (
+        300,
+        3,
+        True,
+    )
+    report(shared, "m1", snapshots={"files": [], "error": "the disk is nearly full"})
+    clusters_read()
+    assert Alarm.objects.get(kind="cluster.snapshots_failing").words == "m1: the disk is nearly full."
+
+
+def test_a_rotation_restarts_one_member_at_a_time(shared, admin):
+    def all_report(**newer):
+        for name in NAMES:
+            report(Deployment.objects.get(), name, **newer)
+
+    def trusted():
+        servers = (desired_spec(name, "cluster.server")["servers"][0] for name in NAMES)
+        return [server["certificates"]["ca.crt"].count("BEGIN") for server in servers]
+
+    assert "ust all be running" in page_post(admin, shared, "start_rotation").text
+    all_report()
+    assert "update m1, m2, m3" in page_post(admin, shared, "start_rotation").text
+    all_report(snapshots=SNAPSHOTS)
+    page_post(admin, shared, "start_rotation")
+    assert "is waiting to be finished" in page_post(admin, shared, "finish_rotation").text
+    send(admin, "post", "clients/", {"cluster": "shared", "name": "late"})
+    old = [connection_of(client) for client in DeploymentClient.objects.all()]
+    steps = []
+    for _ in range(5):
+        steps.append(trusted())
+        all_report(snapshots=SNAPSHOTS)
+    assert steps == [[1, 1, 1], [2, 1, 1], [2, 2, 1], [2, 2, 2], [2, 2, 2]]
+    new = [connection_of(client) for client in DeploymentClient.objects.all()]
+    (server,) = desired_spec("m1", "cluster.server")["servers"]
+    assert len({one["user"] for one in (*old, *new)} & {one["user"] for one in server["clients"]}) == 4
+    assert all("standby" not in file for file in new)

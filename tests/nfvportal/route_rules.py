@@ -216,6 +216,11 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/cluster/deployments/{pk}/status/": READ,
     "/api/v1/cluster/deployments/{pk}/p4/": {"GET": Rule(VIEWER, 400)},
     "/api/v1/cluster/deployments/{pk}/replace/": {"POST": Rule(ADMIN, 400)},
+    "/api/v1/cluster/deployments/{pk}/snapshot/": {"POST": Rule(ADMIN)},
+    **{
+        f"/api/v1/cluster/deployments/{{pk}}/{path}/": {"POST": Rule(ADMIN, 400)}
+        for path in ("restore", "start-rotation", "finish-rotation")
+    },
     "/api/v1/cluster/clients/": LISTED,
     "/api/v1/cluster/clients/{pk}/": EDITED,
     "/api/v1/cluster/clients/{pk}/connection/": {"POST": Rule(ADMIN)},

@@ -15,8 +15,9 @@ from contextlib import contextmanager, suppress
 from apps.cluster.agent.raft.client import MapClient
 from apps.cluster.agent.server.process import ServerProcess
 from apps.cluster.services.deployment_clients import client_issue
-from apps.cluster.services.deployments import deployment_create, server_reports_store
+from apps.cluster.services.deployments import deployment_create
 from apps.cluster.services.readings import reports_take
+from apps.cluster.services.server_reports import server_reports_store
 from nfvportal.agent.files import replace_json
 from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.inventory.desired_states import marked_reconcile
@@ -142,7 +143,7 @@ class Service:
 
     def folder(self, name):
         """Return the directory of a device's newest member."""
-        return max((self.root / name / "cluster.server").iterdir())
+        return max((self.root / name / "cluster.server").glob("shared-*"))
 
     def pid(self, name):
         return ServerProcess(self.folder(name)).pid()

@@ -23,6 +23,8 @@ from apps.cluster.services.deployment_clients import (
     client_update,
     connection_download,
 )
+from apps.cluster.services.restores import snapshot_request, snapshot_restore
+from apps.cluster.services.rotation import rotation_finish, rotation_start
 from nfvportal.inventory.models import Device
 from nfvportal.rest.fields import PortField
 from nfvportal.rest.permissions import ViewerReadsAdminWrites
@@ -87,7 +89,7 @@ class ClusterDeploymentSerializer(StrictModelSerializer):
             "cluster",
             *deployments.FIXED,
             "members",
-            "is_protected",
+            *deployments.SETTINGS,
             "tries_writes",
             "switch",
         )
@@ -119,12 +121,35 @@ class ClusterSwitchStatusSerializer(serializers.Serializer[Any]):
     )
 
 
+class ClusterSnapshotSerializer(serializers.Serializer[Any]):
+    """A snapshot on a member's device."""
+
+    device = serializers.CharField(source="device.name")
+    name = serializers.CharField()
+    taken_at = serializers.DateTimeField()
+    size_bytes = serializers.IntegerField()
+    is_reachable = serializers.BooleanField(
+        help_text="Whether its device reports, so that it can be restored."
+    )
+
+
+class ClusterRestoreSerializer(StrictSerializer):
+    """Restores a snapshot. All writes since then are lost."""
+
+    device = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
+    snapshot = serializers.CharField(max_length=100, help_text="Its name, as in the deployment's status.")
+    confirmation = serializers.CharField(max_length=64, help_text="The name of the cluster.")
+
+
 class ClusterDeploymentStatusSerializer(serializers.Serializer[Any]):
     """The progress of a deployment."""
 
     is_ready = serializers.BooleanField(help_text="Whether all members run and the last change is in force.")
     members = ClusterServerStatusSerializer(many=True)
     switch = ClusterSwitchStatusSerializer(allow_null=True)
+    snapshots = ClusterSnapshotSerializer(many=True, help_text="The newest first.")
+    snapshot_errors = serializers.ListField(child=serializers.CharField())
+    rotation = serializers.CharField(help_text="Empty, trusting, clients, reissuing or retiring.")
 
 
 @extend_schema_field(OpenApiTypes.STR)
@@ -170,7 +195,40 @@ class DeploymentViewSet(EditViewSet):
     def status(self, request: Request, pk: str) -> Response:
         """Return whether the cluster is ready, and the state of each member."""
         check_filters(request, (), paged=False)
+        return self._status()
+
+    def _status(self) -> Response:
         return Response(ClusterDeploymentStatusSerializer(deployment_status(self.get_object())).data)
+
+    @extend_schema(request=None, responses=ClusterDeploymentStatusSerializer)
+    @action(detail=True, methods=["post"])
+    def snapshot(self, request: Request, pk: str) -> Response:
+        """Have every running etcd member take a snapshot. They appear in the status within seconds."""
+        snapshot_request(deployment=self.get_object(), actor=request.user)
+        return self._status()
+
+    @extend_schema(request=ClusterRestoreSerializer, responses=ClusterDeploymentStatusSerializer)
+    @action(detail=True, methods=["post"])
+    def restore(self, request: Request, pk: str) -> Response:
+        """Found the cluster again from a snapshot. The members' old data stays on their devices."""
+        given = ClusterRestoreSerializer(data=request.data)
+        given.is_valid(raise_exception=True)
+        snapshot_restore(deployment=self.get_object(), **given.validated_data, actor=request.user)
+        return self._status()
+
+    @extend_schema(request=None, responses=ClusterDeploymentStatusSerializer)
+    @action(detail=True, methods=["post"], url_path="start-rotation")
+    def start_rotation(self, request: Request, pk: str) -> Response:
+        """Start to replace the CA and all passwords. New connection files are ready when `rotation` is `clients`."""
+        rotation_start(deployment=self.get_object(), actor=request.user)
+        return self._status()
+
+    @extend_schema(request=None, responses=ClusterDeploymentStatusSerializer)
+    @action(detail=True, methods=["post"], url_path="finish-rotation")
+    def finish_rotation(self, request: Request, pk: str) -> Response:
+        """Withdraw the old CA and all old passwords. That is in force when `rotation` is empty."""
+        rotation_finish(deployment=self.get_object(), actor=request.user)
+        return self._status()
 
     @extend_schema(responses={(200, "application/zip"): OpenApiTypes.BINARY})
     @action(detail=True)

@@ -193,19 +193,25 @@ def _endpoint(url: Any, adapter: Adapter) -> str:
     return parts.geturl() if parts.port else f"{parts.scheme}://{parts.netloc.rstrip(':')}:{adapter.port}"
 
 
-def _forget(cluster: Cluster) -> None:
+@transaction.atomic
+def cluster_readings_forget(cluster: Cluster) -> None:
+    """Forget the members and the ID of a cluster, so that the next reading finds them anew."""
+    Cluster.objects.filter(pk=cluster.pk).update(reported_id="", relays=[])
     cluster.members.all().delete()
     cluster.reports.all().delete()
+    devices_mark(devices_of(cluster))
+
+
+def _forget(cluster: Cluster) -> None:
+    cluster_readings_forget(cluster)
     alarms_clear_where(about=f"cluster:{cluster.pk}")
     blank: dict[str, Any] = {
         "read_at": None,
         "problems": {},
-        "reported_id": "",
         "leader": "",
         "leader_term": None,
         "leader_since": None,
         "automatic": [],
-        "relays": [],
         "last_repair": {},
     }
     Cluster.objects.filter(pk=cluster.pk).update(**blank)

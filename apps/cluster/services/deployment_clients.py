@@ -7,8 +7,9 @@ from typing import Any, Final
 from django.db import transaction
 
 from apps.cluster.agent.server.spec import CLIENT_USER_PREFIX
-from apps.cluster.deployment_specs import connection_of
+from apps.cluster.deployment_specs import connection_of, credentials_of
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
+from apps.cluster.services.certificates import Authority
 from apps.cluster.services.clusters import Actor
 from apps.cluster.services.deployments import authority_of, deployment_lock, deployment_publish
 from nfvportal.audit.journal import recorded
@@ -39,11 +40,11 @@ def client_issue(
         raise InvalidInputError("name", f"{deployment.name} already has a client {name}")
     if deployment.clients.count() >= CLIENTS_MAX:
         raise InvalidInputError("cluster", f"already has the maximum of {CLIENTS_MAX} clients")
-    credentials = {}
+    credentials: dict[str, Any] = {}
     if deployment.backend == ClusterKind.ETCD:
-        credentials["client_certificate"], credentials["client_key"] = authority_of(deployment).issue()
-        credentials["user"] = f"{CLIENT_USER_PREFIX}{name}-{secrets.token_hex(4)}"
-        credentials["password"] = secrets.token_hex(32)
+        credentials |= credentials_issue(authority_of(deployment), name)
+        if next_ca := deployment.secrets.get("next_ca"):
+            credentials["standby"] = credentials_issue(Authority(*next_ca), name)
     elif prefix or is_read_only:
         field = "prefix" if prefix else "is_read_only"
         raise InvalidInputError(
@@ -87,7 +88,7 @@ def client_update(*, client: DeploymentClient, fields: Mapping[str, Any], actor:
 def client_revoke(*, client: DeploymentClient, actor: Actor) -> None:
     """Delete a client. With etcd, this revokes its certificate and deletes its user."""
     deployment = deployment_lock(client.deployment)
-    if certificate := client.secrets.get("client_certificate"):
+    for certificate in (one["client_certificate"] for one in credentials_of(client)):
         deployment.revocations = authority_of(deployment).revocation_list(deployment.revocations, certificate)
         deployment.save(update_fields=["revocations"])
     audit_record(
@@ -95,6 +96,18 @@ def client_revoke(*, client: DeploymentClient, actor: Actor) -> None:
     )
     client.delete()
     deployment_publish(deployment)
+
+
+def credentials_issue(authority: Authority, name: str) -> dict[str, str]:
+    """Return a new certificate, user and password for an etcd client."""
+    certificate, key = authority.issue()
+    user = f"{CLIENT_USER_PREFIX}{name}-{secrets.token_hex(4)}"
+    return {
+        "client_certificate": certificate,
+        "client_key": key,
+        "user": user,
+        "password": secrets.token_hex(32),
+    }
 
 
 def connection_download(*, client: DeploymentClient, actor: Actor) -> dict[str, Any]:

@@ -3,12 +3,10 @@
 import secrets
 import time
 from collections.abc import Collection, Mapping, Sequence
-from datetime import UTC, datetime
 from itertools import count
 from typing import Any, Final
 
 from django.db import transaction
-from django.utils import timezone
 
 from apps.cluster.agent.server.spec import PEER_NAME, SERVERS_MAX
 from apps.cluster.deployment_specs import SERVER_ROLE, deployment_list, deployment_status
@@ -22,7 +20,7 @@ from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device
 from nfvportal.inventory.services import fields_save
-from nfvportal.lib.checks import choice_of, number_of, text_of, whole_of
+from nfvportal.lib.checks import choice_of
 from nfvportal.lib.errors import InvalidInputError
 
 ROLES: Final = (SERVER_ROLE, ROLE)
@@ -32,6 +30,7 @@ DEFAULT_PORTS: Final = {"etcd": 2379, "raft": 4750}
 BACKENDS: Final = [(name, ClusterKind(name).label) for name in DEFAULT_PORTS]
 OFFLOADS: Final = ("copies", "quorum")
 FIXED: Final = ("name", "backend", "port", "offloads")
+SETTINGS: Final = ("is_protected", "snapshot_minutes", "snapshots_kept")
 # Each has a ``device``, and optionally an ``address``.
 Members = Sequence[Mapping[str, Any]]
 
@@ -49,6 +48,7 @@ def deployment_create(
     tries_writes: bool = False,
     switch: Device | None = None,
     actor: Actor,
+    **snapshot_settings: int,
 ) -> Deployment:
     """Start a cluster on devices, which get the roles that they need, and monitor it.
 
@@ -82,9 +82,10 @@ def deployment_create(
         founders={device.name: address for device, address in addresses.items()},
         revocations=authority.revocation_list(),
         secrets={"ca_key": authority.key, "secret": secret},
+        **snapshot_settings,
     )
     for device, address in addresses.items():
-        _member_add(deployment, device, address, device.name, actor)
+        member_add(deployment, device, address, device.name, actor)
     switch_assign(deployment, switch, actor)
     deployment_publish(deployment)
     _audit("create", deployment, None, _fields(deployment), actor)
@@ -94,7 +95,7 @@ def deployment_create(
 @recorded("deployment")
 @transaction.atomic
 def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], actor: Actor) -> Deployment:
-    """Change ``members``, ``switch``, ``is_protected`` or ``tries_writes``. Other fields may only repeat their value.
+    """Change ``members``, ``switch``, ``tries_writes`` or ``SETTINGS``. Other fields may only repeat their value.
 
     Raises:
         InvalidInputError: names the field.
@@ -104,14 +105,15 @@ def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], acto
     for name in FIXED:
         if fields.get(name, before[name]) != before[name]:
             raise InvalidInputError(name, "cannot be changed after deployment")
-    deployment.is_protected = fields.get("is_protected", deployment.is_protected)
-    deployment.save(update_fields=["is_protected"])
+    for name in fields.keys() & SETTINGS:
+        setattr(deployment, name, fields[name])
+    deployment.save(update_fields=SETTINGS)
+    devices_mark(member.device_id for member in deployment.members.all())
     if fields.get("tries_writes", deployment.tries_writes) != deployment.tries_writes:
         if deployment.backend != ClusterKind.ETCD:
             raise InvalidInputError("tries_writes", "must be off: the write probe supports only etcd")
         deployment.cluster.tries_writes = fields["tries_writes"]
         deployment.cluster.save(update_fields=["tries_writes"])
-        devices_mark(member.device_id for member in deployment.members.all())
     if "members" in fields:
         _members_set(deployment, fields["members"], None, actor)
     switch_assign(deployment, fields.get("switch", deployment.switch), actor)
@@ -172,32 +174,17 @@ def deployment_publish(deployment: Deployment) -> None:
 
 
 def authority_of(deployment: Deployment) -> Authority:
-    """Return the deployment's CA."""
-    return Authority(deployment.cluster.ca_certificate, deployment.secrets["ca_key"])
+    """Return the CA that issues certificates. During a rotation, the cluster trusts another one too."""
+    stored = deployment.secrets
+    return Authority(stored.get("ca_certificate", deployment.cluster.ca_certificate), stored["ca_key"])
 
 
-@transaction.atomic
-def server_reports_store(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
-    """Record the status of a device's own members, unless a newer one is stored."""
-    members = DeploymentMember.objects.select_for_update(of=("self",)).filter(device=device_id)
-    for values in zip(*columns.values(), strict=True):
-        row = dict(zip(columns, values, strict=True))
-        member = members.filter(deployment__token=row["token"], name=row["name"]).first()
-        at = min(datetime.fromtimestamp(number_of("at_s", row["at_s"], 0, 1e11), UTC), timezone.now())
-        if member is None or (member.reported_at and member.reported_at >= at):
-            continue
-        status = {
-            "state": text_of("state", row["state"], 20),
-            "detail": text_of("detail", row["detail"][:500], 500),
-            "revision": whole_of("revision", row["revision"], 0, 2**62),
-            "voter_count": whole_of("voter_count", row["voter_count"], 0, 1000),
-            "has_joined": member.has_joined or row["state"] == "running",
-        }
-        DeploymentMember.objects.filter(pk=member.pk).update(reported_at=at, **status)
-        if status["has_joined"] != member.has_joined:
-            devices_mark([device_id])
-        if any(getattr(member, name) != value for name, value in status.items()):
-            clusters_announce()
+def member_certificates(deployment: Deployment, address: str) -> dict[str, str]:
+    """Return new certificates and keys for a member, by file name."""
+    authority, files = authority_of(deployment), {}
+    files["server.crt"], files["server.key"] = authority.issue(address=address)
+    files["peer.crt"], files["peer.key"] = authority.issue(address=address, common_name=PEER_NAME)
+    return files
 
 
 def _members_set(deployment: Deployment, members: Members, replaced: Device | None, actor: Actor) -> None:
@@ -215,7 +202,7 @@ def _members_set(deployment: Deployment, members: Members, replaced: Device | No
     deployment.save(update_fields=["generation"])
     for device, address in addresses.items():
         if device not in kept:
-            _member_add(deployment, device, address, f"{device.name}+{deployment.generation}", actor)
+            member_add(deployment, device, address, f"{device.name}+{deployment.generation}", actor)
     # Not by ``cluster_save``, for which other endpoints mean another cluster.
     Cluster.objects.filter(pk=deployment.cluster_id).update(endpoints=_endpoints(addresses, deployment.port))
     deployment_publish(deployment)
@@ -236,20 +223,19 @@ def quorum_check(deployment: Deployment, kept: Collection[Device]) -> None:
         raise InvalidInputError(
             "members",
             f"must keep {quorum} running members for a quorum, but would keep: {names}. "
-            "Restore or replace failed members first, one at a time",
+            "Restart or replace failed members first, one at a time. If a majority is lost, restore a snapshot",
         )
 
 
-def _member_add(deployment: Deployment, device: Device, address: str, name: str, actor: Actor) -> None:
+def member_add(deployment: Deployment, device: Device, address: str, name: str, actor: Actor) -> None:
+    """Add an empty member, and give its device the roles."""
     device = Device.objects.select_for_update().get(pk=device.pk)
     if other := _port_user([device], deployment.port):
         raise InvalidInputError("port", f"{deployment.port} overlaps the ports of {other}")
     if DeploymentMember.objects.filter(device=device).count() >= SERVERS_MAX:
         raise InvalidInputError("members", f"{device.name} already runs the maximum of {SERVERS_MAX} members")
     fields_save(entity=device, fields={"roles": list(dict.fromkeys([*device.roles, *ROLES]))}, actor=actor)
-    authority, files = authority_of(deployment), {}
-    files["server.crt"], files["server.key"] = authority.issue(address=address)
-    files["peer.crt"], files["peer.key"] = authority.issue(address=address, common_name=PEER_NAME)
+    files = member_certificates(deployment, address)
     DeploymentMember.objects.create(
         deployment=deployment, device=device, name=name, address=address, secrets=files
     )
@@ -296,7 +282,7 @@ def _endpoints(addresses: Mapping[Device, str], port: int) -> list[str]:
 
 
 def _fields(deployment: Deployment) -> dict[str, Any]:
-    fields = {name: getattr(deployment, name) for name in (*FIXED, "is_protected", "tries_writes")}
+    fields = {name: getattr(deployment, name) for name in (*FIXED, *SETTINGS, "tries_writes")}
     members = dict(deployment.members.values_list("name", "address"))
     return {**fields, "members": members, "switch": deployment.switch.name if deployment.switch else None}
 

@@ -17,7 +17,7 @@ from django.utils import timezone
 from apps.cluster.agent.drivers.adapters import ADAPTERS, news_of
 from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import NOT_POLLED, REPLACED, STRAY, MemberReading, Reading
-from apps.cluster.deployment_specs import SERVER_ROLE
+from apps.cluster.deployment_specs import SERVER_ROLE, deployment_status
 from apps.cluster.engine.diagnosis import leader_of
 from apps.cluster.engine.peer_checks import PortState, check_from
 from apps.cluster.engine.prediction import predict
@@ -393,6 +393,8 @@ def _causes(line: ClusterLine) -> Iterator[Cause]:
     switch = switch_status(row.deployment) if hasattr(row, "deployment") else None
     if switch and switch.state == "failed":
         yield Cause("cluster.p4_failed", key, row.name, f"{switch.device.name}: {switch.detail}.")
+    if hasattr(row, "deployment") and (errors := deployment_status(row.deployment).snapshot_errors):
+        yield Cause("cluster.snapshots_failing", key, row.name, f"{'; '.join(errors)}.")
     silent = [member for member in members if member.problem]
     if split := [finding.says for finding in line.findings if finding.kind is FindingKind.SPLIT_BRAIN]:
         yield Cause("cluster.split_brain", key, row.name, split[0])

@@ -30,20 +30,38 @@ class EtcdAdmin:
 
     def __init__(self, spec: ServerSpec, address: str, tls: ssl.SSLContext) -> None:
         self._spec, self._url, self._tls = spec, spec.client_url(address), tls
-        self._headers: dict[str, str] = {}
+        self.headers: dict[str, str] = {}
 
     def identity(self) -> tuple[int, int]:
         """Return the IDs of the member and of its leader, 0 if it has none. It needs no quorum or login."""
         status = self._request("GET", "/debug/vars", None)["raft.status"]
         return int(status["id"], 16), int(status["lead"], 16)
 
+    def command_line(self) -> list[str]:
+        """Return the member's command line. It needs no quorum or login."""
+        return [str(word) for word in self._request("GET", "/debug/vars", None).get("cmdline", ())]
+
     def log_in(self) -> None:
-        """Log in as root, unless authentication is still off."""
+        """Log in as root, unless authentication is still off. A former password is replaced by the current one."""
         try:
-            self._headers["Authorization"] = self._token("root", self._spec.secret)
+            self.headers["Authorization"] = self._token("root", self._spec.secret)
         except RefusedError as error:
-            if "authentication is not enabled" not in str(error):
+            is_cured = WRONG_PASSWORD in str(error) and self._replace_former_password()
+            if not is_cured and "authentication is not enabled" not in str(error):
                 raise
+
+    def _replace_former_password(self) -> bool:
+        for password in self._spec.former_secrets:
+            try:
+                self.headers["Authorization"] = self._token("root", password)
+            except RefusedError:
+                continue
+            self.current_roles()
+            self.post("auth/user/changepw", {"name": "root", "password": self._spec.secret})
+            del self.headers["Authorization"]
+            self.headers["Authorization"] = self._token("root", self._spec.secret)
+            return True
+        return False
 
     def restore_passwords(self) -> None:
         """Set the passwords that this member has lost because it runs etcd 3.4 beside newer members.
@@ -62,7 +80,7 @@ class EtcdAdmin:
                 if WRONG_PASSWORD in str(error) or "not enabled" in str(error):
                     continue
                 raise
-            self._headers["Authorization"] = (
+            self.headers["Authorization"] = (
                 token if name == "root" else self._token("root", passwords["root"])
             )
             self.post("auth/user/changepw", {"name": name, "password": password})
@@ -86,7 +104,7 @@ class EtcdAdmin:
         """Yield the requests that make the cluster match the spec. Send each before taking the next."""
         roles = self.current_roles()
         users = set(self.post("auth/user/list", {}).get("users", ()))
-        if not self._headers:
+        if not self.headers:
             yield from self._user_changes("root", self._spec.secret, None, users, roles)
             yield "auth/enable", {}
             self.log_in()
@@ -132,7 +150,7 @@ class EtcdAdmin:
 
     def _request(self, method: str, path: str, body: object) -> Mapping[str, Any]:
         def exchange(connected: socket.socket) -> Mapping[str, Any]:
-            status, content = Web(connected, self._url, ALLOWED, self._headers).ask(method, path, body)
+            status, content = Web(connected, self._url, ALLOWED, self.headers).ask(method, path, body)
             response = dict(json.loads(content))
             if status != http.client.OK:
                 raise RefusedError(response.get("message") or response["error"])

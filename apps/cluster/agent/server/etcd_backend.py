@@ -14,17 +14,21 @@ from urllib.parse import urlsplit
 
 from apps.cluster.agent.drivers.values import RefusedError
 from apps.cluster.agent.server.etcd_admin import WRONG_PASSWORD, EtcdAdmin
+from apps.cluster.agent.server.fencing import FENCED, is_fenced
 from apps.cluster.agent.server.process import RestartNeededError
+from apps.cluster.agent.server.snapshots import Snapshots
 from apps.cluster.agent.server.spec import PEER_NAME, ServerSpec, Status
 from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
 from nfvportal.linux.confinement import NETWORK_FILES, Confinement, program_paths
 
 RECONCILE_EVERY_S: Final = 60.0
+FENCE_EVERY_S: Final = 10.0
+RESTORE_RETRY_S: Final = 30.0
 # The leader's agent applies changes. The others step in after this time, in case it is down.
 TAKE_OVER_AFTER_S: Final = 3.0
 MISSING: Final = (
     "etcd is not installed: enrol the device again, or run "
-    "apt-get install etcd-server && systemctl disable --now etcd"
+    "apt-get install etcd-server etcd-client && systemctl disable --now etcd"
 )
 MEMORY_MB: Final = 8192
 
@@ -32,11 +36,14 @@ MEMORY_MB: Final = 8192
 class EtcdBackend:
     """See ``role.Backend``."""
 
-    def __init__(self, folder: Path, tls: ssl.SSLContext) -> None:
+    def __init__(self, folder: Path, tls: ssl.SSLContext, snapshots: Snapshots) -> None:
         self.log_path = folder / "data" / "member" / "wal"
         # etcd 3.4 does not start on 64-bit Arm without this.
         self.environment = {"ETCD_UNSUPPORTED_ARCH": "arm64"} if platform.machine() == "aarch64" else {}
-        self._folder, self._tls = folder, tls
+        self._folder, self._tls, self._snapshots = folder, tls, snapshots
+        # etcd reads its CAs only when it starts.
+        self._trusted = folder / "ca.crt.in-use"
+        self._fence_at_s, self._restore_at_s, self._restore_error = 0.0, 0.0, OSError()
         self._status = Status("joining")
         self._reconcile_at_s, self._take_over_at_s = 0.0, math.inf
 
@@ -61,6 +68,11 @@ class EtcdBackend:
         is_old = run_command([program, "--version"]).startswith(("etcd Version: 3.4.", "etcd Version: 3.5."))
         is_founder, folder = spec.name in spec.founders, self._folder
         client, peer = spec.client_url(spec.address), spec.peer_url(spec.address)
+        if self.log_path.exists() and is_fenced(spec, folder, self._tls):
+            raise OSError(FENCED)
+        if spec.restore_from and not self.log_path.exists():
+            self._restore(spec)
+        self._trusted.write_text(spec.access.ca_certificate)
         if is_founder:
             peers = {name: spec.peer_url(address) for name, address in spec.founders.items()}
         else:
@@ -74,7 +86,7 @@ class EtcdBackend:
             "initial-advertise-peer-urls": peer,
             "initial-cluster": ",".join(f"{name}={url}" for name, url in peers.items()),
             "initial-cluster-state": "new" if is_founder else "existing",
-            "initial-cluster-token": spec.token,
+            "initial-cluster-token": spec.cluster_token,
             "trusted-ca-file": folder / "ca.crt",
             "cert-file": folder / "server.crt",
             "key-file": folder / "server.key",
@@ -107,6 +119,9 @@ class EtcdBackend:
 
     def check(self, spec: ServerSpec) -> Status:
         """Return the member's status, after reconciling the cluster if that is due."""
+        self._check_restart(spec)
+        if spec.restore_from and (password := self._snapshots.password_of(spec.restore_from)):
+            spec = replace(spec, former_secrets=[*spec.former_secrets, password])
         own_id, leader_id = EtcdAdmin(spec, spec.address, self._tls).identity()
         if not leader_id:
             raise RefusedError(
@@ -122,7 +137,28 @@ class EtcdBackend:
                 if WRONG_PASSWORD in str(error):
                     EtcdAdmin(spec, spec.address, self._tls).restore_passwords()
                 return replace(self._status, detail=str(error))
+        if self._status.revision == spec.revision:
+            self._snapshots.take_if_due(spec, self._folder / "data" / "member" / "snap" / "db")
         return self._status
+
+    def _check_restart(self, spec: ServerSpec) -> None:
+        if not self._trusted.exists():  # an older agent started it
+            self._trusted.write_text(spec.access.ca_certificate)
+        if self._trusted.read_text() != spec.access.ca_certificate:
+            raise RestartNeededError("its CAs have changed")
+        if time.monotonic() >= self._fence_at_s:
+            if is_fenced(spec, self._folder, self._tls):
+                raise RestartNeededError(FENCED)
+            self._fence_at_s = time.monotonic() + FENCE_EVERY_S
+
+    def _restore(self, spec: ServerSpec) -> None:
+        if time.monotonic() < self._restore_at_s:
+            raise self._restore_error.with_traceback(None)
+        try:
+            self._snapshots.restore(spec, self._folder / "data")
+        except OSError as error:
+            self._restore_error, self._restore_at_s = error, time.monotonic() + RESTORE_RETRY_S
+            raise
 
     def _reconcile(self, spec: ServerSpec, own_id: int, leader_id: int) -> None:
         leader = self._leader(spec)

@@ -15,6 +15,7 @@ from apps.cluster.agent.drivers.values import RefusedError
 from apps.cluster.agent.server.etcd_backend import EtcdBackend
 from apps.cluster.agent.server.process import RestartNeededError, ServerProcess
 from apps.cluster.agent.server.raft_backend import RaftBackend
+from apps.cluster.agent.server.snapshots import Snapshots
 from apps.cluster.agent.server.spec import ServerSpec, Status, parse_server_spec
 from nfvportal.agent.backoff import Backoff
 from nfvportal.agent.role import RoleContext
@@ -88,10 +89,8 @@ class _Supervisor:
     def __init__(self, spec: ServerSpec, folder: Path, context: RoleContext) -> None:
         self.spec, self.process = spec, ServerProcess(folder)
         self._folder, self._context = folder, context
-        tls = tls_context(spec.access)
-        self._backend: Backend = (
-            EtcdBackend(folder, tls) if spec.backend == "etcd" else RaftBackend(folder, tls)
-        )
+        self._snapshots = Snapshots(folder.parent, spec.token)
+        self._access, self._backend = spec.access, self._new_backend(spec)
         self._backoff, self._start_at_s = Backoff(SystemRandom(), first_s=1.0), 0.0
         self._has_joined = False
         self._closing = asyncio.Event()
@@ -102,6 +101,12 @@ class _Supervisor:
         self._closing.set()
         await self._task
 
+    def _new_backend(self, spec: ServerSpec) -> Backend:
+        folder, tls = self._folder, tls_context(spec.access)
+        return (
+            EtcdBackend(folder, tls, self._snapshots) if spec.backend == "etcd" else RaftBackend(folder, tls)
+        )
+
     async def _run(self) -> None:
         reported, report_at_s = Status(""), 0.0
         while not self._closing.is_set():
@@ -111,6 +116,9 @@ class _Supervisor:
                 if is_due or status != reported:
                     reported, report_at_s = status, time.monotonic() + REPORT_EVERY_S
                     row = {"at_s": time.time(), "token": spec.token, "name": spec.name, **asdict(status)}
+                    row["snapshots"] = (
+                        await asyncio.to_thread(self._snapshots.report) if spec.backend == "etcd" else {}
+                    )
                     self._context.sample({name: [value] for name, value in row.items()})
             with suppress(TimeoutError):
                 async with asyncio.timeout(STEP_EVERY_S):
@@ -118,6 +126,8 @@ class _Supervisor:
 
     def _step(self, spec: ServerSpec) -> Status:
         try:
+            if spec.access != self._access:
+                self._access, self._backend = spec.access, self._new_backend(spec)
             self._write_files(spec)
             self.process.rotate_log()
             if not self.process.pid():

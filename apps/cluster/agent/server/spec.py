@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import MISSING, dataclass, field, fields
 from typing import Any, Final
 
 from apps.cluster.agent.drivers.values import Access
@@ -10,6 +10,7 @@ from nfvportal.lib.checks import choice_of, list_of, object_of, text_of, whole_o
 from nfvportal.lib.errors import InvalidInputError
 
 SERVERS_MAX: Final = 20
+SNAPSHOTS_MAX: Final = 100
 PEER_NAME: Final = "peer"  # the CommonName that the peer port admits
 CLIENT_USER_PREFIX: Final = "client-"
 
@@ -30,7 +31,12 @@ class ServerSpec:
         revocations: the certificate revocation list, DER in base64.
         secret: etcd's root password, or the Raft key in hexadecimal.
         clients: ``user``, ``password``, ``prefix`` and ``is_read_only`` of each.
-        has_switch: whether a P4 switch assists. Older portals do not send it.
+        has_switch: whether a P4 switch assists. Older portals send neither this field nor the following ones.
+        former_secrets: root passwords that the cluster may still have.
+        snapshot_every_s: 0 for no schedule.
+        snapshot_request: changes when an administrator asks for a snapshot.
+        restore_count: how often the cluster was restored.
+        restore_from: the snapshot from which this member founds the cluster.
     """
 
     token: str
@@ -47,6 +53,17 @@ class ServerSpec:
     secret: str = field(repr=False)
     clients: Sequence[Mapping[str, Any]] = field(repr=False)
     has_switch: bool = False
+    former_secrets: Sequence[str] = field(default=(), repr=False)
+    snapshot_every_s: int = 0
+    snapshots_kept: int = 1
+    snapshot_request: int = 0
+    restore_count: int = 0
+    restore_from: str = ""
+
+    @property
+    def cluster_token(self) -> str:
+        """What etcd derives the cluster's ID from. It tells other members which restore this one belongs to."""
+        return f"{self.token}.{self.restore_count}" if self.restore_count else self.token
 
     @property
     def address(self) -> str:
@@ -98,7 +115,8 @@ def parse_server_spec(spec: Mapping[str, Any]) -> list[ServerSpec]:
 
 
 def _server_of(path: str, value: object) -> ServerSpec:
-    row = {"has_switch": False, **object_of(path, value)}
+    row = {one.name: one.default for one in fields(ServerSpec) if one.default is not MISSING}
+    row |= object_of(path, value)
     try:
         spec = ServerSpec(**{one.name: row[one.name] for one in fields(ServerSpec)})
     except KeyError as error:
@@ -106,7 +124,9 @@ def _server_of(path: str, value: object) -> ServerSpec:
     choice_of(f"{path}.backend", spec.backend, ("etcd", "raft"))
     choice_of(f"{path}.name", spec.name, object_of(f"{path}.members", spec.members))
     whole_of(f"{path}.port", spec.port, 1, 65_534)
-    for name in (spec.folder, *object_of(f"{path}.certificates", spec.certificates)):
+    whole_of(f"{path}.snapshots_kept", spec.snapshots_kept, 1, SNAPSHOTS_MAX)
+    files = [*object_of(f"{path}.certificates", spec.certificates), *filter(None, [spec.restore_from])]
+    for name in (spec.folder, *files):
         if not re.fullmatch(r"[\w-][\w.+-]*", text_of(path, name, 200)):
             raise InvalidInputError(path, f"{name!r} is not a valid file name")
     return spec
