@@ -51,7 +51,7 @@ run_linters() {
     step mypy $BIN/mypy
 }
 
-# start_at NICENESS NAME EXPRESSION [FOLDER]: run tests in the background, one at a time.
+# start_at NICENESS NAME EXPRESSION [OPTIONS]: run tests in the background.
 start_at() {
     # Linux shares CPU time between sessions. Only root can raise the share of one.
     start "$2" setsid sh -c '{ echo "$0" >/proc/self/autogroup; } 2>/dev/null; exec "$@"' "$1" \
@@ -64,9 +64,9 @@ start_timed() {
     start_at -10 "$1-timed" "($2) and timed" ${3:-}
 }
 
-# start_background NAME EXPRESSION: tests that only compute get a smaller one.
+# start_background NAME EXPRESSION: tests that only compute get a smaller one. They end last, and then use both cores.
 start_background() {
-    start_at 6 "$1" "($2) and not timed"
+    start_at 6 "$1" "($2) and not timed" "$PARALLEL 2"
 }
 
 # run_untimed NAME EXPRESSION [OPTIONS]
