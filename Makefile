@@ -3,7 +3,7 @@ SETUP := @sh nfvportal/supervise/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test test-integration test-scenarios quick test-long test-vm lint check docs bench paper screenshots lock clean
+.PHONY: help setup run test test-integration test-scenarios quick test-long test-vm test-controllers lint check docs bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
@@ -39,6 +39,10 @@ test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power
 	$(SETUP) test
 	$(SETUP) vm
 	@exec $(PYTHON) -m pytest -m vm -v -n 2 --dist loadgroup --no-loadscope-reorder -k '$(ONLY)' tests/vm
+
+test-controllers: ## incidents on real OpenDaylight and etcd 3.6 and 3.7; needs Maven and Go (see tests/controllers/run.sh)
+	$(SETUP) test
+	@exec sh tests/controllers/run.sh
 
 lint: ## ruff, mypy, import-linter and the JavaScript checks only
 	$(SETUP) test

@@ -124,6 +124,13 @@ class Bed:
         self._stack.callback(process.kill)
         return process
 
+    def endpoints(self) -> list[str]:
+        return [self.url("m1")]
+
+    def server_start(self, name: str) -> None:
+        """Start a member for the first time; beds of other software override this."""
+        self.etcd_start(name)
+
     def etcd_start(self, name: str, *options: str) -> None:
         """Start a member; its log is ``etcd.log`` in the host's folder."""
         host, peer = self.hosts[name], self.peer_url(name)
@@ -161,7 +168,7 @@ class Bed:
         """Add the cluster to the portal, and wait until it is up with all paths. Each test may do this again."""
         self.until_writable()
         self._devices, self.seen, self._polled_s = {}, [], 0.0
-        self._cluster_id = Cluster.objects.create(name="bed", endpoints=[self.url("m1")], **fields).pk
+        self._cluster_id = Cluster.objects.create(name="bed", endpoints=self.endpoints(), **fields).pk
         return self.until(
             lambda line: (
                 line.state == "up"
@@ -271,13 +278,15 @@ class Bed:
 
 
 @contextmanager
-def etcd_bed(count: int, *options: str, peer_url: str = "http://{address}:2380") -> Iterator[Bed]:
+def etcd_bed(
+    count: int, *options: str, peer_url: str = "http://{address}:2380", kind: type[Bed] = Bed
+) -> Iterator[Bed]:
     """Run members ``m1`` and so on with these etcd options. For peer names, use ``{name}.test`` in ``peer_url``."""
     if reason := ("not root" if os.geteuid() else probe_isolation()):
         pytest.skip(f"no namespaces: {reason}")
     connect = socket.create_connection
     with ExitStack() as stack:
-        bed = Bed(stack, options, peer_url)
+        bed = kind(stack, options, peer_url)
 
         def connect_from_router(address: tuple[str, int], *args: Any, **kwargs: Any) -> socket.socket:
             if not address[0].startswith(NETWORK):
@@ -287,6 +296,6 @@ def etcd_bed(count: int, *options: str, peer_url: str = "http://{address}:2380")
 
         stack.enter_context(patch.object(socket, "create_connection", connect_from_router))
         for name in [bed.host_add() for _ in range(count)]:
-            bed.etcd_start(name)
+            bed.server_start(name)
             bed.agent_start(name)
         yield bed
