@@ -67,6 +67,17 @@ class DeploymentStatus:
         return sorted(found, key=lambda snapshot: snapshot.taken_at, reverse=True)
 
     @property
+    def lost(self) -> list[str]:
+        """The devices whose members have failed, or do not report."""
+        return [one.member.device.name for one in self.members if one.state in ("failed", "unknown")]
+
+    @property
+    def lacks_majority(self) -> bool:
+        """Whether too few of the members that have joined are left."""
+        voters = [one.member.device.name for one in self.members if one.member.has_joined]
+        return 2 * len({*voters} & {*self.lost}) >= len(voters) > 0
+
+    @property
     def snapshot_errors(self) -> list[str]:
         """Why devices cannot take or restore snapshots."""
         errors = ((one.member.device.name, one.member.snapshots.get("error")) for one in self.members)

@@ -8,6 +8,7 @@ from itertools import combinations
 
 from apps.cluster.agent.drivers.adapters import ADAPTERS
 from apps.cluster.engine.detours import DetourReport
+from apps.cluster.engine.incidents import active_detours
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import MAX_MEMBERS, Pair
 from apps.cluster.mapping import detour_reports
@@ -16,7 +17,7 @@ from apps.cluster.models import Cluster
 
 @dataclass(frozen=True, slots=True)
 class DetourLine:
-    """The detour between two members through a third. ``state``: in use, working, failing or unknown."""
+    """The detour between two members through a third. ``state``: in use, working, failing, unavailable or unknown."""
 
     start: str
     end: str
@@ -53,12 +54,14 @@ def detour_lines(cluster: Cluster, now: datetime) -> list[DetourLine]:
         return []
     reports = detour_reports(cluster, now)
     names = sorted(member.name for member in cluster.members.all() if member.address)
-    lines = []
+    lines, cut = [], [{*link} for link in active_detours(reports)]
     for start, end in combinations(names, 2):
         ends = [(reports.get(own, DetourReport()), peer) for own, peer in ((start, end), (end, start))]
         for hub in (name for name in names if name not in (start, end)):
             results = [report.working.get(peer, {}).get(hub) for report, peer in ends]
             state = "working" if all(results) else "failing" if False in results else "unknown"
+            if state == "failing" and ({start, hub} in cut or {hub, end} in cut):
+                state = "unavailable"
             is_used = any(report.active.get(peer) == hub for report, peer in ends)
             lines.append(DetourLine(start, end, hub, "in use" if is_used else state))
     return lines

@@ -14,7 +14,7 @@ from apps.cluster.agent.drivers.adapters import ADAPTERS
 from apps.cluster.agent.drivers.values import STRAY
 from apps.cluster.charts import Picture, control_picture
 from apps.cluster.engine.controllers import controller_findings
-from apps.cluster.engine.diagnosis import sentence
+from apps.cluster.engine.diagnosis import listed, sentence
 from apps.cluster.engine.evidence import CAUSES, Observations, assess
 from apps.cluster.engine.incidents import INCIDENTS, active_detours
 from apps.cluster.engine.outlook import Outlook, outlook
@@ -202,13 +202,15 @@ class ClusterLine:
         return protection_line(self.cluster)
 
     @property
-    def matrix(self) -> list[tuple[str, list[tuple[str, PathState | None]]]]:
+    def matrix(self) -> list[tuple[str, list[tuple[str, str]]]]:
         """Who reaches whom: a row for each member that sends, with the state to each other one in order."""
-        names = list(dict.fromkeys(name for pair in self.paths for name in pair))
-        return [
-            (start, [(end, None if start == end else self.paths[start, end]) for end in names])
-            for start in names
-        ]
+        relays = {pair for one, other, _ in self.relays for pair in ((one, other), (other, one))}
+        states = {
+            pair: "relayed" if pair in relays and state is PathState.UP else state.value
+            for pair, state in self.paths.items()
+        }
+        names = list(dict.fromkeys(name for pair in states for name in pair))
+        return [(start, [(end, states.get((start, end), "")) for end in names]) for start in names]
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,7 +252,7 @@ def protection_line(cluster: Cluster) -> ProtectionLine | None:
 
 def cluster_list() -> QuerySet[Cluster]:
     """Return all clusters with their members."""
-    return Cluster.objects.prefetch_related("members", "reports")
+    return Cluster.objects.prefetch_related("members", "reports", "deployment__members__device")
 
 
 def cluster_line(cluster: Cluster, since_s: float = 0.0) -> ClusterLine:
@@ -279,19 +281,35 @@ def cluster_line(cluster: Cluster, since_s: float = 0.0) -> ClusterLine:
             probe_port=probe_port(cluster),
             relays=_settled_relays(cluster, now),
         )
+        # A deployment's revision is the time of its last change, which may have restarted members on purpose.
+        since_s = max(since_s, cluster.deployment.revision) if hasattr(cluster, "deployment") else since_s
         findings = assess(snapshot, seen, past_of(cluster, since_s), now.timestamp())
         if not ADAPTERS[cluster.kind].is_raft:
             findings = tuple(controller_findings(findings))
         state, words = _state(members, findings), sentence(snapshot, findings)
         if state == "up" and not snapshot.tells_leader and PathState.DOWN in snapshot.paths.values():
             state = "degraded"  # without a known leader, any cut may affect clients
+        if state == "up" and (absent := absent_members(cluster)):
+            state, words = "degraded", f"{cluster.leader} is the leader. {absent}"
         if stale := _why_stale(seen, state, now - cluster.read_at):
             state, words = "unknown", stale
             findings = tuple(finding for finding in findings if not finding.is_urgent)
         offers = _offers(cluster, snapshot, findings)
     known = {member.url for member in members}
+    if members and hasattr(cluster, "deployment"):
+        known |= {*cluster.endpoints}
     problems = [(url, why) for url, why in cluster.problems.items() if url not in known]
     return ClusterLine(cluster, members, state, words, findings, _paths(snapshot), offers, problems)
+
+
+def absent_members(cluster: Cluster) -> str:
+    """Describe the devices of a deployment that are no members yet, as after a restore; empty if there are none."""
+    addresses = {member.address for member in cluster.members.all()}
+    if not addresses or not hasattr(cluster, "deployment"):
+        return ""
+    names = [one.device.name for one in cluster.deployment.members.all() if one.address not in addresses]
+    advice = "Start their agents, or replace them on the deployment's page."
+    return f"These devices have not joined the cluster: {listed(names)}. {advice}" if names else ""
 
 
 def _settled_relays(cluster: Cluster, now: datetime) -> dict[Pair, str]:

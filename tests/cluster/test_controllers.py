@@ -1,6 +1,7 @@
-"""Reading ONOS and OpenDaylight, against answers like those in their source or documentation: neither runs here."""
+"""The drivers, on recorded responses of OpenDaylight, Atomix and etcd, and on a stand-in for ONOS."""
 
 import json
+import re
 import threading
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -13,15 +14,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from apps.cluster.agent.drivers import etcd, onos, opendaylight
-from apps.cluster.agent.drivers.adapters import ADAPTERS
+from apps.cluster.agent.drivers.adapters import ADAPTERS, answer_of, endpoint_ask, leader_move, tls_of
+from apps.cluster.agent.drivers.peer_ports import peer_ports
 from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import Access
 from apps.cluster.agent.drivers.web import Web
+from apps.cluster.services.readings import clusters_read
+from nfvportal.alarms.models import Alarm
+from tests.cluster.recorded import recorded, replayed
 from tests.support.etcd import free_port
+from tests.support.people import session_client
 
 LOGIN = "Basic b25vczpyb2Nrcw=="  # onos:rocks
 ACCESS = Access(user="onos", password="rocks")
 HOSTS = ("127.0.0.2", "127.0.0.3", "127.0.0.4")
+TLS = tls_of("opendaylight", ACCESS)
+API = "/api/v1/cluster/clusters/"
 # What a controller at an address answers to a path; None: not found.
 Tell = Callable[[str, str], object]
 
@@ -43,6 +51,11 @@ def controllers_run(tell: Tell, hosts: tuple[str, ...] = HOSTS) -> Iterator[tupl
             self.send_header("Content-Length", str(len(content)))
             self.end_headers()
             self.wfile.write(content)
+
+        def do_POST(self) -> None:
+            heard.append(f"POST {self.path} {self.rfile.read(int(self.headers['Content-Length'])).decode()}")
+            self.send_response(204)
+            self.end_headers()
 
         def log_message(self, *_: object) -> None:
             pass
@@ -70,25 +83,12 @@ def onos_tells(host: str, path: str, cut: Collection[str] = ()) -> object:
     return answers.get(path)
 
 
-def _opendaylight(host: str, path: str) -> object:
-    def shard(one: str) -> str:
-        return f"member-{one[-1]}-shard-default-config"
-
-    peers = [one for one in HOSTS if one != host]
-    place = "pekko://opendaylight-cluster-data@{}:2550/user/shardmanager-config/{}"
-    status: dict[str, Any] = {
-        "ShardName": shard(host), "Leader": shard("3"), "RaftState": "Leader" if host[-1] == "3" else "Follower",
-        "CurrentTerm": 7, "LastIndex": 5, "LastTerm": 6, "LastLogIndex": 5, "CommitIndex": 5, "Voting": True,
-        "PeerAddresses": ", ".join(f"{shard(one)}: {place.format(one, shard(one))}" for one in peers),
-        "FollowerInfo": [{"id": shard(one), "active": one[-1] != "4"} for one in peers if host[-1] == "3"],
-        "PeerVotingStates": ", ".join(f"{shard(one)}: {str(one[-1] != '4').lower()}" for one in peers),
-    }  # fmt: skip
-    shards = [f"member-{host[-1]}-shard-topology-config", shard(host)]
-    answers = {
-        opendaylight.MANAGER: {"LocalShards": shards, "SyncStatus": True, "MemberName": f"member-{host[-1]}"},
-        f"{opendaylight.BEANS}Shards,name={shard(host)}": status,
-    }
-    return {"value": answers[path], "status": 200, "timestamp": 1} if path in answers else None
+def opendaylight_tells(*changes: tuple[str, str]) -> Tell:
+    """Replay the healthy cluster, after replacing these patterns in its JSON."""
+    text = json.dumps(recorded("opendaylight")["healthy"])
+    for pattern, replacement in changes:
+        text = re.sub(pattern, replacement, text)
+    return replayed(json.loads(text))
 
 
 def test_onos_tells_its_controllers_but_no_leader() -> None:
@@ -102,30 +102,89 @@ def test_onos_tells_its_controllers_but_no_leader() -> None:
         assert "authentication failed" in cluster_read(urls[:1], Access(), kind="onos").problems[urls[0]]
 
 
-def test_opendaylight_tells_all_of_its_log() -> None:
-    with controllers_run(_opendaylight) as (urls, heard):
+def test_opendaylight_reports_every_shard_and_its_peer_ports() -> None:
+    beans = recorded("opendaylight")["healthy"]["m1"][opendaylight.SHARDS]["value"].values()
+    leaders = {bean["ShardName"].removeprefix("member-1-shard-"): bean["Leader"][:8] for bean in beans}
+    with controllers_run(opendaylight_tells()) as (urls, heard):
         reading = cluster_read(urls[:1], ACCESS, kind="opendaylight")
-        assert sorted((member.name, member.url, member.problem) for member in reading.members) == [
-            (f"member-{index}", url, "") for index, url in enumerate(urls, 2)
-        ]
-        told = {(one.leader_id, one.term, one.log_term, one.log_index) for one in reading.members}
-        assert told == {("member-3", 7, 6, 5)}
-        assert [member.name for member in reading.members if member.is_learner] == ["member-4"]
-        assert [one.hears for one in reading.members if one.hears] == [{"member-2": True, "member-4": False}]
-        assert all(request.startswith("GET /jolokia/read/") for request in heard)
+        answer = answer_of("opendaylight", urls[0], endpoint_ask("opendaylight", urls[0], ACCESS, TLS))
+    assert sorted((one.name, one.url, one.problem, one.leader_id, one.shards) for one in reading.members) == [
+        (f"member-{index}", url, "", leaders["default-config"], leaders) for index, url in enumerate(urls, 1)
+    ]
+    assert len(leaders) == 6
+    ports = peer_ports(ADAPTERS["opendaylight"], urls[0], answer, ["member-2", "member-3"])
+    assert ports == dict.fromkeys(["", "member-2", "member-3"], 2550)
+    assert {*heard} == {f"GET {opendaylight.SHARDS}"}
 
 
-def test_an_isolated_opendaylight_leader_does_not_lead():
-    def isolated(host, path):
-        return json.loads(
-            json.dumps(_opendaylight(host, path)).replace(
-                '"RaftState": "Leader"', '"RaftState": "IsolatedLeader"'
-            )
+def test_a_leader_that_is_isolated_does_not_lead_and_a_shard_without_one_fails_writes() -> None:
+    with controllers_run(opendaylight_tells(('"RaftState": "Leader"', '"RaftState": "IsolatedLeader"'))) as (
+        urls,
+        _,
+    ):
+        members = cluster_read(urls, ACCESS, kind="opendaylight").members
+    assert [one.leader_id for one in members].count("") == 1
+    assert not any(one.name in one.shards.values() for one in members)
+    with controllers_run(opendaylight_tells((r'"Leader": "[\w-]+topology-config"', '"Leader": null'))) as (
+        urls,
+        _,
+    ):
+        members = cluster_read(urls, ACCESS, kind="opendaylight").members
+    assert {one.refuses for one in members} == {"these shards have no leader: topology-config"}
+
+
+def test_a_transfer_moves_the_shards_that_the_successor_does_not_lead() -> None:
+    with controllers_run(
+        opendaylight_tells(
+            (r'"Leader": "member-\d(-shard-(?!topology-config))', r'"Leader": "member-2\1'),
+            (r'"Leader": "member-\d(-shard-topology-config)', r'"Leader": "member-1\1'),
         )
+    ) as (urls, heard):
+        assert leader_move("opendaylight", urls[1], ACCESS, TLS, "member-2") == ""
+    body = {"input": {"shard-name": "topology", "data-store-type": "config"}}
+    assert heard[1:] == [f"POST {opendaylight.MAKE_LEADER} {json.dumps(body)}"]
 
-    with controllers_run(isolated, HOSTS[1:2]) as (urls, _):
-        reading = cluster_read(urls, ACCESS, kind="opendaylight")
-    assert [(one.name, one.leader_id) for one in reading.members if not one.problem] == [("member-3", "")]
+
+@pytest.mark.django_db
+def test_opendaylight_is_down_without_its_followers_and_its_shards_are_shown() -> None:
+    situations = recorded("opendaylight")
+    with controllers_run(lambda *asked: replayed(situations["healthy"])(*asked)) as (urls, _):
+        fields = {
+            "name": "odl",
+            "kind": "opendaylight",
+            "endpoints": urls[:1],
+            "user": "onos",
+            "password": "rocks",
+        }
+        admin = session_client("admin")
+        url = f"{API}{admin.post(API, fields, content_type='application/json').json()['id']}/state/"
+        clusters_read()
+        state = admin.get(url).json()
+        assert (state["state"], len(state["shards"])) == ("up", 6)
+        assert "topology-operational" in admin.get("/cluster/").text
+        survivor = f"m{state['leader'][-1]}"
+        inactive = json.dumps(situations["healthy"][survivor]).replace('"active": true', '"active": false')
+        situations["healthy"] = {survivor: json.loads(inactive)}
+        clusters_read()
+    assert admin.get(url).json()["state"] == "down"
+    assert Alarm.objects.filter(kind="cluster.no_leader").exists()
+
+
+def test_atomix_lists_a_node_behind_a_cut_link_with_its_peer_port() -> None:
+    with controllers_run(replayed(recorded("atomix")["cut"])) as (urls, _):
+        answer = answer_of("atomix", urls[0], endpoint_ask("atomix", urls[0], ACCESS, TLS))
+    assert answer.hears["m2"]
+    assert peer_ports(ADAPTERS["atomix"], urls[0], answer, ["m2", "m3"]) == dict.fromkeys(
+        ["", "m2", "m3"], 5679
+    )
+
+
+@pytest.mark.parametrize("release", ["3.6", "3.7"])
+def test_current_etcd_is_understood(release: str) -> None:
+    told = recorded(f"etcd-{release}")
+    members = cluster_read([*told], Access(), told=told).members
+    assert [(one.problem, one.peer_port, one.has_pre_vote) for one in members] == [("", 2380, True)] * 3
+    assert sum(one.leader_id == one.member_id and bool(one.last_index) for one in members) == 1
 
 
 def test_an_onos_controller_is_starting_until_it_is_ready():
@@ -139,15 +198,14 @@ def test_an_onos_controller_is_starting_until_it_is_ready():
     assert [one.name for one in reading.members if "still starting" in one.problem] == ["onos-3"]
 
 
-def test_a_controller_that_never_started_has_no_address() -> None:
-    def without_place(host: str, path: str) -> object:
-        return json.loads(
-            json.dumps(_opendaylight(host, path)).replace("pekko://opendaylight-cluster-data@127.0.0.4", "")
-        )
-
+def test_a_member_that_is_listed_without_an_address_keeps_the_known_one() -> None:
+    with controllers_run(opendaylight_tells()) as (urls, _):
+        known = cluster_read(urls, ACCESS, kind="opendaylight").members
+    without_place = opendaylight_tells((r"pekko://[\w-]+@127.0.0.4[^,\"]*", "null"))
     with controllers_run(without_place, HOSTS[:2]) as (urls, _):
-        reading = cluster_read(urls, ACCESS, kind="opendaylight")
-    assert "has not started" in {one.name: one.problem for one in reading.members}["member-4"]
+        new, old = (cluster_read(urls, ACCESS, one, kind="opendaylight").members for one in ((), known))
+    assert "has not started" in {one.name: one.problem for one in new}["member-3"]
+    assert sorted(one.address for one in old) == [*HOSTS]
 
 
 @pytest.mark.parametrize("kind", ["onos", "opendaylight"])
@@ -155,14 +213,6 @@ def test_other_answers_are_named(kind: str) -> None:
     for told, words in ((None, "HTTP status 404"), ([], "not O"), ({"value": 5, "status": 200}, "not O")):
         with controllers_run(lambda _, __, told=told: told, HOSTS[:1]) as (urls, _):  # type: ignore[misc]
             assert words in cluster_read(urls, ACCESS, kind=kind).problems[urls[0]]
-
-
-def test_no_answer_makes_us_ask_for_what_acts() -> None:
-    """A name that a controller tells becomes part of the next request: only names do."""
-    hostile = "x/../../exec/java.lang:type=Memory/gc?-shard-default-config"
-    with controllers_run(lambda *_: {"value": {"LocalShards": [hostile]}, "status": 200}) as (urls, heard):
-        assert "not OpenDaylight" in cluster_read(urls, ACCESS, kind="opendaylight").problems[urls[0]]
-    assert {*heard} == {f"GET {opendaylight.MANAGER}"}
 
 
 ALLOWED = {"etcd": etcd.ALLOWED, "onos": onos.ALLOWED, "opendaylight": opendaylight.ALLOWED}

@@ -9,6 +9,7 @@ from django.utils import timezone
 
 from apps.cluster.deployment_specs import connection_of
 from apps.cluster.models import Cluster, Deployment, DeploymentClient, DeploymentMember, MemberReport
+from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read
 from apps.cluster.services.server_reports import server_reports_store
 from nfvportal.alarms.models import Alarm
@@ -193,7 +194,7 @@ def test_a_restore_needs_the_name_and_a_reachable_snapshot(shared, admin):
     report(shared, "m2", age_s=60, snapshots=SNAPSHOTS)
     body = {"device": "m1", "snapshot": SNAPSHOTS["files"][0][0], "confirmation": "shared"}
     for fields, message in [
-        ({"confirmation": "yes"}, "must be shared"),
+        ({"confirmation": "yes"}, "name, shared"),
         ({"snapshot": "../data"}, "not among the snapshots"),
         ({"device": "m2"}, "whose agent is not reporting"),
     ]:
@@ -239,7 +240,7 @@ def test_a_rotation_restarts_one_member_at_a_time(shared, admin):
         servers = (desired_spec(name, "cluster.server")["servers"][0] for name in NAMES)
         return [server["certificates"]["ca.crt"].count("BEGIN") for server in servers]
 
-    assert "ust all be running" in page_post(admin, shared, "start_rotation").text
+    assert "deployment must be ready" in page_post(admin, shared, "start_rotation").text
     all_report()
     assert "update m1, m2, m3" in page_post(admin, shared, "start_rotation").text
     all_report(snapshots=SNAPSHOTS)
@@ -256,3 +257,18 @@ def test_a_rotation_restarts_one_member_at_a_time(shared, admin):
     (server,) = desired_spec("m1", "cluster.server")["servers"]
     assert len({one["user"] for one in (*old, *new)} & {one["user"] for one in server["clients"]}) == 4
     assert all("standby" not in file for file in new)
+
+
+def test_elections_before_the_last_change_are_no_oscillation(shared):
+    now_s = time.time()
+    for name in NAMES:
+        shared.cluster.members.create(
+            member_id=name, name=name, address=f"127.9.9.{name[1]}", leader="m1", term=4
+        )
+    changes = [[now_s - 40 + 10 * term, f"m{term % 3 + 1}", term] for term in (1, 2, 3)]
+    Cluster.objects.update(leader="m1", leader_changes=changes, read_at=timezone.now())
+    states = []
+    for revision in (now_s - 60, now_s - 5):
+        Deployment.objects.update(revision=revision)
+        states.append(cluster_line(cluster_list().get()).state)
+    assert states == ["down", "up"]

@@ -10,6 +10,7 @@ import pytest
 
 from apps.cluster.agent.server.process import ServerProcess
 from apps.cluster.models import Deployment, DeploymentClient
+from nfvportal.alarms.models import Alarm
 from nfvportal.sdk import Store
 from nfvportal.sdk.store.contract import StoreUnavailableError, UncertainWriteError
 from tests.cluster.test_deployed_clusters import NO_CONNECTION, expect, request, wait_monitored
@@ -117,6 +118,9 @@ def restore(service, script, snapshot, keys):
     assert script.store.get("app/later") is None
     wait_until(lambda: script.watched["app/later"] is None, "the watch sees that the key is gone")
     wait_monitored(service, ["m1+1"])
+    assert Alarm.objects.get(key__endswith="/absent").words.startswith(
+        "These devices have not joined the cluster: m2 and m3"
+    )
 
     # The old majority returns, and cannot reach the portal.
     for name in ("m2", "m3"):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import threading
 import time
@@ -83,7 +84,7 @@ class ControllerBed(Bed):
         wait_until(partial(self._has_written, time.monotonic()), "all members accept writes", within_s=300)
 
     def recovers(self, within_s):
-        """Return whether all members accept writes in time. If not, restart them all, as an operator would."""
+        """Return whether all members accept writes in time. If not, start them all again without their data."""
         since_s = time.monotonic()
         wait_until(
             lambda: self._has_written(since_s) or time.monotonic() > since_s + within_s, "it is decided"
@@ -91,7 +92,14 @@ class ControllerBed(Bed):
         if self._has_written(since_s):
             return True
         for host in self.hosts.values():
-            host.etcd.terminate()
+            host.etcd.send_signal(signal.SIGSTOP)
+            shutil.rmtree(host.folder / "state")
+        for host in self.hosts.values():
+            host.etcd.send_signal(signal.SIGKILL)
+        for name, host in self.hosts.items():
+            host.etcd.wait()
+            self._launch(name)
+            threading.Thread(target=self._supervise, args=(name,), daemon=True).start()
         self.until_writable()
         return False
 

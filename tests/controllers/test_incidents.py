@@ -62,7 +62,6 @@ def test_opendaylight_does_not_notice_ten_cuts():
 def test_without_a_repair_each_cut_of_opendaylight_is_one_incident():
     with etcd_bed(3, kind=OpenDaylightBed) as bed:
         bed.register(kind="opendaylight")
-        recorded = {"healthy": bed.responses(SHARDS)}
         for _, pair, fault in CUTS:
             bed.until(lambda line: line.state == "up", "it is healthy")
             bed.restarts.clear()
@@ -74,7 +73,14 @@ def test_without_a_repair_each_cut_of_opendaylight_is_one_incident():
             assert alarms == ["cluster.partial_partition"]
             assert line.findings[0].members == tuple(sorted(f"member-{name[1]}" for name in pair))
 
-        bed.until(lambda line: line.state == "up", "it is healthy")
+
+def test_opendaylight_is_down_without_its_followers():
+    with etcd_bed(3, kind=OpenDaylightBed) as bed:
+        bed.register(kind="opendaylight")
+        bed.until(
+            lambda line: len([leader for _, leader in line.shards if leader]) == 6, "all shards have leaders"
+        )
+        healthy = bed.responses(SHARDS)
         survivor = f"m{bed.cluster.leader[-1]}"
         for name in bed.hosts.keys() - {survivor}:
             bed.hosts[name].etcd.kill()
@@ -82,7 +88,7 @@ def test_without_a_repair_each_cut_of_opendaylight_is_one_incident():
             lambda line: line.responding_count == 1 and line.state == "down", "the quorum is lost"
         )
         assert line.findings[0].kind is FindingKind.NO_QUORUM
-        record("opendaylight", recorded | {"alone": bed.responses(SHARDS)})
+        record("opendaylight", {"healthy": healthy})
 
 
 @pytest.mark.skipif("ATOMIX" not in os.environ, reason="ATOMIX does not name an atomix-agent")

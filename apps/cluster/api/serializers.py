@@ -100,7 +100,7 @@ class ClusterDetourSerializer(serializers.Serializer[Any]):
     start = serializers.CharField()
     end = serializers.CharField()
     hub = serializers.CharField(help_text="The member that forwards.")
-    state = serializers.CharField(help_text="One of working, failing, in use and unknown.")
+    state = serializers.CharField(help_text="One of working, in use, failing, unavailable and unknown.")
 
 
 class RepairResultSerializer(serializers.Serializer[Any]):

@@ -210,6 +210,9 @@ def _member_evidence(snapshot: Snapshot, seen: Observations, finding: Finding) -
             EvidenceSource.MEMBER, _settings(snapshot), min(at for _, at in seen.statuses.values())
         )
         return
+    if finding.kind in (FindingKind.RELAYED_PATH, FindingKind.NO_DETOUR):
+        yield from _detour_evidence(seen, finding)
+        return
     groups = defaultdict(list)
     for name in snapshot.names if finding.is_urgent or not finding.members else finding.members:
         groups[seen.statuses[name][0]].append(name)
@@ -220,6 +223,20 @@ def _member_evidence(snapshot: Snapshot, seen: Observations, finding: Finding) -
         for name in finding.members:
             if name in seen.probed_at_s and name not in seen.probes.words:
                 says = f"The last report from the agent of {name} is stale."
+                yield Evidence(EvidenceSource.PROBE, says, seen.probed_at_s[name])
+
+
+def _detour_evidence(seen: Observations, finding: Finding) -> Iterator[Evidence]:
+    for name in finding.members:
+        if (report := seen.detours.get(name)) and name in seen.probed_at_s:
+            for peer, hubs in report.working.items():
+                if peer in report.active:
+                    result = f"failed on the direct path, and now go through {report.active[peer]}"
+                elif finding.kind is FindingKind.NO_DETOUR and hubs and not any(hubs.values()):
+                    result = f"fail through {listed([*hubs])}"
+                else:
+                    continue
+                says = f"{name} → {peer}: probes of the peer port {result}."
                 yield Evidence(EvidenceSource.PROBE, says, seen.probed_at_s[name])
 
 

@@ -28,7 +28,7 @@ from apps.cluster.mapping import FRESH_FOR, access_of, host_of, past_of, snapsho
 from apps.cluster.models import Cluster, ClusterMember, MemberReport
 from apps.cluster.p4_specs import switch_status
 from apps.cluster.repair_state import running_attempt
-from apps.cluster.selectors import STALE_AFTER, ClusterLine, cluster_line, cluster_list
+from apps.cluster.selectors import STALE_AFTER, ClusterLine, absent_members, cluster_line, cluster_list
 from apps.cluster.services.leader_events import last_seen_leader, leader_event_publish
 from apps.cluster.services.member_rows import members_store
 from apps.cluster.services.repairs import cluster_repair
@@ -418,6 +418,8 @@ def _causes(line: ClusterLine) -> Iterator[Cause]:
     elif urgent:
         kind = "cluster.writes_failing" if _accepts_no_writes(line) else "cluster.clients_refused"
         yield Cause(kind, key, row.name, " ".join(urgent))
+    if words := absent_members(row):
+        yield Cause("cluster.member_silent", f"{key}/absent", row.name, words)
     for member in silent:
         if not (split and member.problem == STRAY):
             words = f"{member.url or 'No address'}: {member.problem}."

@@ -45,9 +45,7 @@ def snapshot_restore(
     """
     deployment = deployment_lock(deployment)
     if confirmation != deployment.name:
-        raise InvalidInputError(
-            "confirmation", f"must be {deployment.name}: all writes since the snapshot are lost"
-        )
+        raise InvalidInputError("confirmation", f"must be the cluster's name, {deployment.name}")
     stored = {(one.device, one.name): one for one in deployment_status(deployment).snapshots}
     if (device, snapshot) not in stored:
         raise InvalidInputError("snapshot", f"is not among the snapshots that {device.name} has reported")

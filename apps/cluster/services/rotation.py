@@ -103,7 +103,9 @@ def rotation_advance(*, deployment: Deployment) -> None:
 
 def _require_ready(deployment: Deployment) -> None:
     if not deployment_status(deployment).is_ready:
-        raise InvalidInputError("members", "must all be running, with the last change in force")
+        raise InvalidInputError(
+            "", "the deployment must be ready: wait for the last change, or replace lost members"
+        )
     # Agents that report snapshots also restart their member when its CAs change.
     if outdated := [member.device.name for member in deployment.members.all() if not member.snapshots]:
         raise InvalidInputError("members", f"must have current agents: update {', '.join(outdated)}")

@@ -25,7 +25,7 @@ _TOKEN_ERRORS: Final = ("invalid auth token", "revision of auth store is old", "
 _BUSY_ERRORS: Final = ("etcdserver: no leader", "too many requests", "not supported for learner")
 _ACCESS_ERRORS: Final = {
     "permission denied": "the key is outside the client's prefix, or the client is read-only or revoked",
-    "authentication failed": "the client was revoked, or was issued only seconds ago",
+    "authentication failed": "the client was revoked, its credentials were rotated, or it is only seconds old",
     "user name is empty": "the connection file needs a user and a password",
 }
 _TRANSPORT_ERRORS: Final = (OSError, http.client.HTTPException, ValueError)
@@ -198,7 +198,7 @@ def _checked_endpoint(endpoint: str) -> str:
 
 def _described(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not trusted: {error.verify_message}"
+        return f"its certificate is not trusted: {error.verify_message}; after a rotation, use the new connection file"
     if isinstance(error, ssl.SSLError | ConnectionResetError | BrokenPipeError):
         return "it closed the connection: it stopped, or the client's certificate is revoked or not valid"
     return getattr(error, "strerror", None) or str(error)

@@ -60,7 +60,10 @@ def test_agents_bypass_a_cut_by_themselves():
         line = bed.until(lambda line: line.state == "degraded" and line.relays, "the portal shows the relay")
         assert (line.relays, bed.cluster.relays) == ([[*sorted((leader, follower)), hub]], [])
         assert [*Alarm.objects.filter(lasts=True).values_list("kind", flat=True)] == ["cluster.link_relayed"]
-        assert "in use" in session_client("viewer").get("/cluster/").content.decode()
+        bed.until(
+            lambda line: states(line) == ["in use", "unavailable", "unavailable"], "the others cross the cut"
+        )
+        assert ">relayed<" in session_client("viewer").get("/cluster/").content.decode()
         assert relayed(bed) == pair
         assert bed.writable(size_bytes=100_000, timeout_s=10) == {*bed.hosts}
 

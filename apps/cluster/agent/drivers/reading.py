@@ -167,17 +167,18 @@ def _own_answers(
 def _members(own: Sequence[Answer], known: Sequence[MemberReading]) -> list[MemberReading]:
     """Return the members by the newest list; where each tells only of itself, all that ever did."""
     if not own or own[0].lists_all:
-        # After a restart, OpenDaylight lists the members that it has not met yet without their addresses.
-        before = {member.member_id: member for member in known}
-        return [
-            replace(one, url=before[one.member_id].url, address=before[one.member_id].address)
-            if not (one.url or one.address) and one.member_id in before
-            else one
-            for answer in own[:1]
-            for one in answer.members
-        ]
+        listed = (member for answer in own for member in answer.members if member.peer_port)
+        others = {member.member_id: member for member in (*known, *listed)}
+        return [_completed(one, others.get(one.member_id)) for answer in own[:1] for one in answer.members]
     spoken = [member for answer in own for member in answer.members]
     return list({member.member_id: member for member in (*known, *spoken)}.values())
+
+
+def _completed(member: MemberReading, other: MemberReading | None) -> MemberReading:
+    """Take a peer address from another list. OpenDaylight omits its own, and after a restart those of the others."""
+    if member.peer_port or other is None:
+        return member
+    return replace(member, url=member.url or other.url, address=other.address or member.address)
 
 
 def _leader_of(members: Sequence[MemberReading], own: Sequence[Answer]) -> str:

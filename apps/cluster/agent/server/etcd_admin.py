@@ -37,6 +37,10 @@ class EtcdAdmin:
         status = self._request("GET", "/debug/vars", None)["raft.status"]
         return int(status["id"], 16), int(status["lead"], 16)
 
+    def version(self) -> str:
+        """Return the version of the member's etcd."""
+        return str(self._request("GET", "/version", None)["etcdserver"])
+
     def command_line(self) -> list[str]:
         """Return the member's command line. It needs no quorum or login."""
         return [str(word) for word in self._request("GET", "/debug/vars", None).get("cmdline", ())]
@@ -68,7 +72,7 @@ class EtcdAdmin:
 
         Those replicate a password as a hash, which 3.4 takes for an empty password. All versions read what 3.4 sends.
         """
-        if not self._request("GET", "/version", None)["etcdserver"].startswith("3.4."):
+        if not self.version().startswith("3.4."):
             return
         passwords = {"root": self._spec.secret} | {
             each["user"]: each["password"] for each in self._spec.clients

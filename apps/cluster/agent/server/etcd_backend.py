@@ -44,7 +44,7 @@ class EtcdBackend:
         # etcd reads its CAs only when it starts.
         self._trusted = folder / "ca.crt.in-use"
         self._fence_at_s, self._restore_at_s, self._restore_error = 0.0, 0.0, OSError()
-        self._status = Status("joining")
+        self._status, self._has_restarted = Status("joining"), False
         self._reconcile_at_s, self._take_over_at_s = 0.0, math.inf
 
     def files(self, spec: ServerSpec) -> dict[str, bytes]:
@@ -164,6 +164,7 @@ class EtcdBackend:
         leader = self._leader(spec)
         voters = {int(member["ID"]) for member in leader.members() if not member.get("isLearner")}
         if own_id not in voters:
+            self._check_learner(spec)
             leader.current_roles()
             leader.post("cluster/member/promote", {"ID": str(own_id)})  # fails until it has caught up
         local = EtcdAdmin(spec, spec.address, self._tls)
@@ -180,6 +181,17 @@ class EtcdBackend:
         voter_count = sum(not member.get("isLearner") for member in leader.members())
         self._status = Status("running", "", spec.revision, voter_count)
         self._reconcile_at_s, self._take_over_at_s = time.monotonic() + RECONCILE_EVERY_S, math.inf
+
+    def _check_learner(self, spec: ServerSpec) -> None:
+        """Restart etcd 3.5.1 after it has received a snapshot, while that cannot cost the quorum yet; see ``check``."""
+        has_snapshot = any(self._folder.glob("data/member/snap/*.snap"))
+        if (
+            has_snapshot
+            and not self._has_restarted
+            and EtcdAdmin(spec, spec.address, self._tls).version() == "3.5.1"
+        ):
+            self._has_restarted = True
+            raise RestartNeededError("it has received the cluster's data")
 
     def _leader(self, spec: ServerSpec) -> EtcdAdmin:
         """Return a root session with the leader: followers lag, and forward promotions without the token."""

@@ -7,6 +7,7 @@ import hashlib
 import http.client
 import json
 import logging
+import math
 import os
 import shutil
 import threading
@@ -58,11 +59,11 @@ class Snapshots:
         """Start a snapshot in the background. The member must be a voter under a leader, or its data may be stale."""
         if self._thread.is_alive() or time.monotonic() < self._retry_at_s:
             return
-        files = self._files()
-        age_s = abs(time.time() - files[-1].stat().st_mtime) if files else spec.snapshot_every_s
-        if 0 < spec.snapshot_every_s <= age_s or spec.snapshot_request > self._notes(files[-1:]).get(
-            "request", 0
-        ):
+        # By distance from now, because the clock may have been set back.
+        ages_s = {path: abs(time.time() - path.stat().st_mtime) for path in self._files()}
+        last = sorted(ages_s, key=ages_s.__getitem__)[:1]
+        is_due = 0 < spec.snapshot_every_s <= min(ages_s.values(), default=math.inf)
+        if is_due or spec.snapshot_request > self._notes(last).get("request", 0):
             self._thread = threading.Thread(target=self._take, args=(spec, database), daemon=True)
             self._thread.start()
 
