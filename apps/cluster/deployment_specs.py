@@ -16,6 +16,9 @@ from nfvportal.desired import Spec, Words
 from nfvportal.inventory.models import DesiredState, Device
 
 SERVER_ROLE: Final = "cluster.server"
+# In the secrets of a restore's founder: the revocation list that applies until its first revision is in force. It keeps
+# clients out while the snapshot's users would reject them, which would end their watches.
+CLOSED: Final = "revocations"
 FRESH_FOR: Final = timedelta(seconds=15)
 # Per release line, the first etcd without CVE-2026-33343, CVE-2026-44283 and CVE-2026-73499. 3.4 has none.
 ETCD_FIXED: Final = ((3, 5, 33), (3, 6, 14), (3, 7, 1))
@@ -154,6 +157,8 @@ def _server(deployment: Deployment, member: DeploymentMember) -> ServerSpec:
         for client in deployment.clients.all()
         for login in credentials_of(client)
     ]
+    files = dict(member.secrets)
+    revocations = files.pop(CLOSED, deployment.revocations)
     return ServerSpec(
         token=deployment.token,
         backend=deployment.backend,
@@ -164,8 +169,8 @@ def _server(deployment: Deployment, member: DeploymentMember) -> ServerSpec:
         founders=deployment.founders,
         has_joined=member.has_joined,
         offloads=deployment.offloads,
-        revocations=deployment.revocations,
-        certificates={"ca.crt": deployment.cluster.ca_certificate, **member.secrets},
+        revocations=revocations,
+        certificates={"ca.crt": deployment.cluster.ca_certificate, **files},
         secret=deployment.secrets["secret"],
         clients=clients,
         has_switch=deployment.switch_id is not None,

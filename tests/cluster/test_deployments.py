@@ -211,6 +211,9 @@ def test_a_restore_needs_the_name_and_a_reachable_snapshot(shared, admin):
     assert [(one["name"], one["restore_from"]) for one in servers] == [
         ("m1+1", body["snapshot"]), ("m2+1", ""), ("m3+1", ""),
     ]  # fmt: skip
+    assert servers[0]["revocations"] != shared.revocations, "clients stay out until their users exist"
+    report(Deployment.objects.get(), "m1+1", sender="m1")
+    assert desired_spec("m1", "cluster.server")["servers"][0]["revocations"] == shared.revocations
 
 
 def test_the_page_schedules_snapshots_and_failures_raise_an_alarm(shared, admin):

@@ -112,8 +112,11 @@ def restore(service, script, snapshot, keys):
     started_s = time.monotonic()
     service.post(f"{service.url}restore/", body)
     service.wait(lambda status: status["members"][0]["state"] == "running", "m1 has founded the cluster")
+    count = len(script.written)
+    service.wait(lambda _: len(script.written) > count, "m1 admits clients")
     script.wait_works()
     print(f"the script wrote {time.monotonic() - started_s:.1f} s after the restore")
+    assert script.failures == []
     assert keys <= script.store.items("app/").keys()
     assert script.store.get("app/later") is None
     wait_until(lambda: script.watched["app/later"] is None, "the watch sees that the key is gone")

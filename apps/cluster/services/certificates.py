@@ -49,11 +49,11 @@ class Authority(NamedTuple):
             extensions.append(x509.SubjectAlternativeName([x509.IPAddress(IPv4Address(address))]))
         return _sign(x509.Name(subject), ec.generate_private_key(ec.SECP256R1()), self._signer(), extensions)
 
-    def revocation_list(self, previous: str = "", certificate: str = "") -> str:
-        """Return a revocation list, DER in base64, with the entries of a previous one and another certificate."""
+    def revocation_list(self, previous: str = "", *certificates: str) -> str:
+        """Return a revocation list, DER in base64, with the entries of a previous one and more certificates."""
         now = datetime.now(UTC)
         entries = list(x509.load_der_x509_crl(b64decode(previous))) if previous else []
-        if certificate:
+        for certificate in certificates:
             serial = x509.load_pem_x509_certificate(certificate.encode()).serial_number
             entries.append(
                 x509.RevokedCertificateBuilder().serial_number(serial).revocation_date(now).build()

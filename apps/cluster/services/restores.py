@@ -4,10 +4,10 @@ import time
 
 from django.db import transaction
 
-from apps.cluster.deployment_specs import deployment_status
+from apps.cluster.deployment_specs import CLOSED, credentials_of, deployment_status
 from apps.cluster.models import ClusterKind, Deployment
 from apps.cluster.services.clusters import Actor
-from apps.cluster.services.deployments import deployment_lock, deployment_publish, member_add
+from apps.cluster.services.deployments import authority_of, deployment_lock, deployment_publish, member_add
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import Device
@@ -60,12 +60,23 @@ def snapshot_restore(
     for member in former:
         name = f"{member.device.name}+{deployment.generation}"
         member_add(deployment, member.device, member.address, name, actor)
-        deployment.members.filter(name=name).update(snapshots=member.snapshots)
+        added = deployment.members.get(name=name)
+        added.snapshots = member.snapshots
         if member.device == device:
             deployment.founders, deployment.restore_from = {name: member.address}, snapshot
+            added.secrets |= {CLOSED: _without_clients(deployment)}
+        added.save(update_fields=["snapshots", "secrets"])
     deployment.save(update_fields=["generation", "restore_count", "founders", "restore_from"])
     deployment_publish(deployment)
     after = {"device": device.name, "snapshot": snapshot}
     audit_record(
         actor=actor, action="cluster.snapshot_restore", subject=deployment.name, before=None, after=after
     )
+
+
+def _without_clients(deployment: Deployment) -> str:
+    """Return a revocation list that also names every client."""
+    certificates = (
+        one["client_certificate"] for client in deployment.clients.all() for one in credentials_of(client)
+    )
+    return authority_of(deployment).revocation_list(deployment.revocations, *certificates)

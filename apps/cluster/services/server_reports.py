@@ -8,6 +8,7 @@ from django.db import transaction
 from django.utils import timezone
 
 from apps.cluster.agent.server.spec import SNAPSHOTS_MAX
+from apps.cluster.deployment_specs import CLOSED
 from apps.cluster.models import Deployment, DeploymentMember, Rotation
 from apps.cluster.services.clusters import cluster_readings_forget, clusters_announce
 from apps.cluster.services.rotation import rotation_advance
@@ -47,6 +48,10 @@ def _report_store(device_id: int, row: Mapping[str, Any]) -> DeploymentMember | 
     DeploymentMember.objects.filter(pk=member.pk).update(reported_at=at, **status)
     if any(getattr(member, name) != value for name, value in status.items()):
         clusters_announce()
+    if status["revision"] and CLOSED in member.secrets:
+        del member.secrets[CLOSED]
+        member.save(update_fields=["secrets"])
+        devices_mark([device_id])
     if status["has_joined"] == member.has_joined:
         return None
     devices_mark([device_id])
