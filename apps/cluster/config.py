@@ -45,7 +45,7 @@ class ClusterConfigSerializer(ClusterSerializer):
     prepares_relays = serializers.BooleanField(
         required=False,
         initial=True,
-        help_text="Whether the agents run the automatic relay by themselves, within about a second.",
+        help_text="Whether the agents run the automatic relay without the portal, within about a second.",
     )
     probe_port = serializers.IntegerField(
         required=False,

@@ -135,7 +135,7 @@ class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
     )
     prepares_relays = serializers.BooleanField(
         source="cluster.prepares_relays",
-        help_text="Whether the agents run the automatic relay by themselves.",
+        help_text="Whether the agents run the automatic relay without the portal.",
     )
     detours = ClusterDetourSerializer(many=True, help_text="The prepared relays.")
     shards = serializers.SerializerMethodField(
@@ -177,7 +177,7 @@ class AutomaticSerializer(StrictSerializer):
     is_allowed = serializers.BooleanField()
     prepares_relays = serializers.BooleanField(
         required=False,
-        help_text="Whether the agents run the automatic relay by themselves. Omit it to keep it.",
+        help_text="Whether the agents run the automatic relay without the portal. Omit it to keep it.",
     )
 
     def validate_repair(self, name: str) -> str:

@@ -74,7 +74,7 @@ def detour_findings(snapshot: Snapshot, reports: Mapping[str, DetourReport]) -> 
         routes = listed([f"between {listed(link)} through {hub}" for link, hub in active.items()])
         says = (
             f"A direct path has failed, so agents relay traffic {routes}. "
-            "Check the link. They return to it by themselves once it has been stable for a while."
+            "Check the link. They return to it automatically once it has been stable for a while."
         )
         yield Finding(FindingKind.RELAYED_PATH, _members_of(snapshot, [*active]), (), says, False, False)
         return
