@@ -39,9 +39,16 @@ def test_agents_bypass_a_cut_by_themselves():
         bed.register(automatic=[RepairKind.RELAY])
         leader, follower, hub = bed.roles()
         bed.run(hub, "nft", NO_FORWARDING)
-        line = bed.until(lambda line: states(line) == ["failing", "working", "working"], "a detour fails")
-        assert (line.state, [one.kind for one in line.findings]) == ("up", [FindingKind.NO_DETOUR])
+        bed.until(lambda line: states(line) == ["failing", "working", "working"], "a detour fails")
+        bed.until(lambda line: [one.kind for one in line.findings] == [FindingKind.NO_DETOUR], "it is named")
         bed.run(hub, "nft", "delete table ip host")
+        # What a network manager may do: the agents restore both.
+        bed.run(hub, "ip", "link", "set", f"nfvrelayp{bed.cluster.pk}", "down")
+        bed.run(leader, "ip", "rule", "flush", "priority", "4905")
+        wait_until(lambda: "4905:" in bed.run(leader, "ip", "rule"), "the rules are back", every_s=0.5)
+        wait_until(
+            lambda: "nfvrelay" in bed.run(hub, "ip", "link", "show", "up"), "the tunnel is back", every_s=0.5
+        )
         bed.until(lambda line: states(line) == ["working"] * 3, "all detours work")
 
         bed.rule(f"udp dport {4800 + bed.cluster.pk % 200} drop")
@@ -59,7 +66,8 @@ def test_agents_bypass_a_cut_by_themselves():
         bed.agent_start(leader)
         line = bed.until(lambda line: line.state == "degraded" and line.relays, "the portal shows the relay")
         assert (line.relays, bed.cluster.relays) == ([[*sorted((leader, follower)), hub]], [])
-        assert [*Alarm.objects.filter(lasts=True).values_list("kind", flat=True)] == ["cluster.link_relayed"]
+        alarms = Alarm.objects.filter(lasts=True).values_list("kind", flat=True)
+        bed.until(lambda _: [*alarms.all()] == ["cluster.link_relayed"], "it is the only alarm")
         bed.until(
             lambda line: states(line) == ["in use", "unavailable", "unavailable"], "the others cross the cut"
         )

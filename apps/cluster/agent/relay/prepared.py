@@ -29,7 +29,7 @@ from nfvportal.agent.role import RoleContext
 from nfvportal.lib.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
-RETRY_S: Final = 2.0
+RETRY_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +111,8 @@ class _Runner:
                 with closing(Requests(self._mesh, self.spec.key)) as requests:
                     while not self._closed.is_set() and not self.is_outdated:
                         self._round(requests)
-            except (InvalidInputError, OSError) as error:
+            except Exception as error:  # a thread that ended would leave its last report standing
+                logger.warning("the prepared relays of cluster %d failed: %s", self._mesh.number, error)
                 self.report = DetourReport(error=str(error))
                 self._closed.wait(RETRY_S)
         for key in [*self._pending.get_map().values()]:
@@ -125,7 +126,8 @@ class _Runner:
     def _round(self, requests: Requests) -> None:
         names, ports = self.spec.names, self._ports.get(self._mesh.number, {})
         for peer, hub in requests.received():
-            self._detours[peer].follow(hub)
+            if peer in self._detours:  # a new member may know this one first
+                self._detours[peer].follow(hub)
         probed = {peer: one.advance() for peer, one in self._detours.items() if names[peer] in ports}
         self._routes_set({peer: one.route for peer, one in self._detours.items() if one.route})
         for key in [*self._pending.get_map().values()]:

@@ -62,6 +62,9 @@ def meshes_apply(wanted: Collection[Mesh]) -> bool:
     if not held and not wanted:
         return False
     marks = {mesh.interface: mark_of(mesh) for mesh in wanted}
+    for mesh in wanted:
+        if mesh.interface in held and len(_present_routes(mesh)) < len([*_routes(mesh)]):
+            held[mesh.interface] = ""  # it was down, which deletes routes and neighbours
     rules = [*dict.fromkeys(rule for mesh in wanted for rule in _rules(mesh))]
     present = [one["priority"] for one in json.loads(run_ip("ip -j rule show"))]
     present = [priority for priority in present if priority in PREPARED_RELAY_RULES]
@@ -88,7 +91,7 @@ def meshes_apply(wanted: Collection[Mesh]) -> bool:
 
 def active_routes(mesh: Mesh) -> dict[str, str]:
     """Return the detours in use: peer -> hub."""
-    rows = json.loads(run_ip(f"ip -4 -j route show table all dev {mesh.interface}"))
+    rows = _present_routes(mesh)
     return {row["dst"]: row["gateway"] for row in rows if row.get("table") == str(mesh.table(_ACTIVE_TABLE))}
 
 
@@ -99,6 +102,11 @@ def active_routes_change(mesh: Mesh, before: Mapping[str, str], after: Mapping[s
     ]
     lines += [_route(mesh, peer, hub, _ACTIVE_TABLE) for peer, hub in after.items()]
     run_ip("ip -batch -", "\n".join([*lines, ""]))
+
+
+def _present_routes(mesh: Mesh) -> list[dict[str, str]]:
+    rows = json.loads(run_ip(f"ip -4 -j route show table all dev {mesh.interface}"))
+    return [row for row in rows if "gateway" in row]
 
 
 def _routes(mesh: Mesh) -> Iterator[str]:
