@@ -64,9 +64,10 @@ start_timed() {
     start_at -10 "$1-timed" "($2) and timed" ${3:-}
 }
 
-# start_background NAME EXPRESSION: tests that only compute get a smaller one. They end last, and then use both cores.
+# start_background NAME EXPRESSION: tests that only compute get a smaller one. With it, a long one can take most of the tier's time.
+# They end last, and then use both cores.
 start_background() {
-    start_at 6 "$1" "($2) and not timed" "$PARALLEL 2"
+    start_at 6 "$1" "($2) and not timed" "$PARALLEL 2 --timeout 3600"
 }
 
 # run_untimed NAME EXPRESSION [OPTIONS]

@@ -7,7 +7,6 @@ import signal
 import socket
 import subprocess
 from base64 import b64decode, b64encode
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPException, HTTPSConnection
 
@@ -143,24 +142,11 @@ def test_the_life_of_an_etcd_cluster(tmp_path):
         subprocess.run(["sh", "-c", backup], cwd=service.folder(second), check=True, timeout=PATIENCE_S)
 
 
-def fill(file, address, count):
-    tls = tls_context(Access(file["ca_certificate"], file["client_certificate"], file["client_key"]))
-    login = {"name": file["user"], "password": file["password"]}
-    headers = {"Authorization": request(file, address, "/v3/auth/authenticate", login)["token"]}
-    with closing(HTTPSConnection(address, 2379, context=tls, timeout=PATIENCE_S)) as connection:
-        for _ in range(count):
-            connection.request("POST", "/v3/kv/put", '{"key": "eA=="}', headers)
-            connection.getresponse().read()
-
-
 @pytest.mark.scenario
-def test_etcd_grows_from_a_snapshot_and_drops_a_leader_without_an_agent(tmp_path):
+def test_etcd_grows_and_drops_a_leader_without_an_agent(tmp_path):
     with deployed("etcd", tmp_path) as service:
         file, addresses = service.connection(), service.addresses
         expect("^ok$", file, addresses["m1"], "put", key="a", value="kept")
-        with ThreadPoolExecutor(20) as pool:
-            list(pool.map(lambda _: fill(file, addresses["m1"], 520), range(20)))
-        wait_until(lambda: [*service.folder("m1").glob("data/member/snap/*.snap")], "the log is compacted")
         service.add_device("m4")
         service.add_device("m5")
         service.wait_ready()

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from tests.crash.operator import Operator
+from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
 BROKEN_S = 3.0
@@ -109,7 +110,9 @@ def test_killed_agent_converges_during_a_black_hole(operator: Operator) -> None:
     operator.lab.clear(link)
 
 
-@pytest.mark.parametrize("name", ["postgres", "valkey", "web", "worker-control", "beat"])
+@pytest.mark.parametrize(
+    "name", repetitions(["postgres", "web"], long=["postgres", "valkey", "web", "worker-control", "beat"])
+)
 def test_a_stopped_part_goes_on_and_nothing_is_lost(operator: Operator, name: str) -> None:
     """It lives, so nobody restarts it; it does not answer, so all others wait."""
     link = operator.busy_link()

@@ -16,7 +16,7 @@ from tests.support.whole_portal import whole_portal
 pytestmark = pytest.mark.scenario
 
 
-@pytest.mark.parametrize("name", repetitions(["wan", "slices"], long=DEFAULT_APPS))
+@pytest.mark.parametrize("name", repetitions(["wan"], long=DEFAULT_APPS))
 def test_one_app_alone(name, monkeypatch):
     monkeypatch.setenv("NFV_APPS", name)
     with whole_portal("--no-lab", "--topology", PortalOptions().topology) as portal:
