@@ -10,27 +10,37 @@ T = TypeVar("T")
 # For what surely comes: the limit only ends a test that hangs. On a busy machine what takes a second may take half a
 # minute.
 PATIENCE_S: Final = 120.0
+EVERY_S: Final = 0.02
+PAUSE_MAX_S: Final = 0.3
 
 
 def wait_until(
-    condition: Callable[[], T], what: str, *, every_s: float = 0.02, within_s: float = PATIENCE_S
+    condition: Callable[[], T], what: str, *, every_s: float = EVERY_S, within_s: float = PATIENCE_S
 ) -> T:
     """Return the condition's first true value.
 
     Args:
+        every_s: the pause between checks. One below the default is kept exactly.
         within_s: for work that is known to take long. Less than the usual would test the machine.
 
     Raises:
         AssertionError: it did not become true within ``within_s`` seconds; names ``what`` and its last value.
     """
     assert within_s >= PATIENCE_S
-    deadline_s = time.monotonic() + within_s
+    started_s = time.monotonic()
+    deadline_s = started_s + within_s
     while True:
+        checked_s = time.monotonic()
         value = condition()
         if value:
             return value
-        assert time.monotonic() < deadline_s, f"not within {within_s:.0f} s: {what} (last: {value!r})"
-        time.sleep(every_s)
+        now_s = time.monotonic()
+        assert now_s < deadline_s, f"not within {within_s:.0f} s: {what} (last: {value!r})"
+        # Polling takes CPU time from the work that it waits for, so a long wait slows down, most with a costly check.
+        slowed_s = min(
+            PAUSE_MAX_S, (now_s - started_s) / 20, (now_s - started_s) / 100 + 3 * (now_s - checked_s)
+        )
+        time.sleep(every_s if every_s < EVERY_S else max(every_s, slowed_s))
 
 
 async def eventually(condition: Callable[[], Any], within_s: float = PATIENCE_S) -> Any:

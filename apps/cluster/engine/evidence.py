@@ -266,12 +266,12 @@ def _probe_results(seen: Observations, start: str, end: str) -> Iterator[str]:
         yield f"{seen.hosts[end]} does not resolve ({check.dns_error})"
     if check.tcp is not None:
         yield f"TCP {check.port} {check.tcp}"
-    if check.is_flowing is not None:
-        yield f"established connections {'work' if check.is_flowing else 'stalled'}"
     if check.size_passes is not None:
         yield f"{check.size_bytes}-byte packets {'pass' if check.size_passes else 'dropped'}"
     if udp is not PathState.UNKNOWN:
         yield f"UDP {udp}"
+    if check.is_flowing is not None:
+        yield f"established connections {'work' if check.is_flowing else 'stalled'}"
 
 
 def _history_evidence(findings: Iterable[Finding], past: Past, now_s: float) -> Iterator[Evidence]:
