@@ -195,7 +195,7 @@ def _endpoint(url: Any, adapter: Adapter) -> str:
 
 @transaction.atomic
 def cluster_readings_forget(cluster: Cluster) -> None:
-    """Forget the members and the ID of a cluster, so that the next reading finds them anew."""
+    """Forget the members and the ID of a cluster, so that the next reading finds them again."""
     Cluster.objects.filter(pk=cluster.pk).update(reported_id="", relays=[])
     cluster.members.all().delete()
     cluster.reports.all().delete()
