@@ -455,18 +455,17 @@ def npm_packages_ensure(folder: Path, title: str) -> None:
 
 def engines_ensure() -> None:
     """Compile all loops now: tests and benchmarks want them. A portal lets them be compiled once it runs."""
-    # The lab's first: until then its links take most of a core.
-    for module in [*CHECKOUT.glob("nfvportal/**/warming.py"), *sorted(CHECKOUT.glob("apps/**/warming.py"))]:
-        package = ".".join(module.parent.relative_to(CHECKOUT).parts)
-        try:
-            run(
-                [str(VENV_PYTHON), "-m", f"{package}.warming"],
-                f"kernels of {package}",
-                "",
-                clean_environment(),
-            )
-        except SetupError as error:
-            print(f"  {error}\n  Continuing: the first use of {package} compiles them.")
+    modules = [*CHECKOUT.glob("nfvportal/**/warming.py"), *sorted(CHECKOUT.glob("apps/**/warming.py"))]
+    packages = [".".join(module.parent.relative_to(CHECKOUT).parts) for module in modules]
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        list(pool.map(_kernels_compile, packages))
+
+
+def _kernels_compile(package: str) -> None:
+    try:
+        run([str(VENV_PYTHON), "-m", f"{package}.warming"], f"kernels of {package}", "", clean_environment())
+    except SetupError as error:
+        print(f"  {error}\n  Continuing: the first use of {package} compiles them.")
 
 
 def lock_make() -> None:
