@@ -1,5 +1,6 @@
 """Apply migrations; during an upgrade, name each one as it starts."""
 
+import gc
 from contextlib import nullcontext
 
 from django.core.management import call_command
@@ -37,5 +38,11 @@ def migrations_apply(progress: Progress) -> None:
     executor = MigrationExecutor(connection)
     is_new = not executor.loader.applied_migrations
     total = 0 if is_new else len(executor.migration_plan(executor.loader.graph.leaf_nodes()))
-    with reconciling_paused() if total else nullcontext():
-        call_command(_Migrate(progress, total), interactive=False, verbosity=0, skip_checks=True)
+    thresholds = gc.get_threshold()
+    # Django builds its model classes again for each operation; frequent collections would take a fifth of the time.
+    gc.set_threshold(200_000, 5, 5)
+    try:
+        with reconciling_paused() if total else nullcontext():
+            call_command(_Migrate(progress, total), interactive=False, verbosity=0, skip_checks=True)
+    finally:
+        gc.set_threshold(*thresholds)

@@ -46,6 +46,10 @@ class LeasedScheduler(Scheduler):  # type: ignore[misc]  # Celery has no types
             self._renew()
         return super().tick(*args, **kwargs)
 
+    def schedules_equal(self, old_schedules: Any, new_schedules: Any) -> bool:
+        """Return true: the schedule is fixed at the start. Celery would compare all entries before each task."""
+        return True
+
     def apply_entry(self, entry: Any, producer: Any = None) -> None:
         """Send a task that is due, unless another scheduler is active."""
         if self.is_active:
