@@ -76,8 +76,8 @@ def watched_page(
     """Open a page in a context of its own; on leaving, fail on every complaint that was not expected."""
     context = browser.new_context(base_url=base_url, **context_options)
     context.add_init_script(LISTEN)
+    context.set_default_timeout(WITHIN_MS)
     page = context.new_page()
-    page.set_default_timeout(WITHIN_MS)
     watched = WatchedPage(page, base_url)
 
     def on_console(message: ConsoleMessage) -> None:

@@ -25,7 +25,7 @@ from tests.support.chromium import chromium
 from tests.support.continuity import probing, repeating, session
 from tests.support.form_pages import FormPage
 from tests.support.lan_clients import name_server
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.lab
 OUTAGE_S, RATES_BPS, DENIED = 180, {"download_bps": 8_000_000, "upload_bps": 4_000_000}, 8631
@@ -127,14 +127,23 @@ def overload_a_chain(operator):
 
 
 def deny(operator):
+    def is_logged():
+        """A connection can also fail because the gateway is still removing the chain."""
+        is_denied = not shop.seen_as(TILL, SERVER, HOSTS["hq"], DENIED)
+        return is_denied and "wan.denied" in {each["kind"] for each in findings(operator, "b1", began_s)}
+
+    began_s = time.time()
     operator.call(
         "wan/zone-policies",
         name="shops",
         rules=["allow any to any tcp:8601", f"deny any to sites tcp:{DENIED}"],
     )
     operator.call("wan/lan-settings", gateway="b1-gw", zone_policy="shops")
-    wait_until(lambda: not shop.seen_as(TILL, SERVER, HOSTS["hq"], DENIED), "the rule works", every_s=0.3)
+    wait_until(is_logged, "the rule works", every_s=1)
     wait_until(lambda: shop.seen_as(TILL, SERVER, HOSTS["hq"]), "other connections pass")
+    # If the portal stopped before that, the gateway would roll the change back.
+    trials = operator.agent_folder("b1-gw") / "state" / "rollback.json"
+    wait_until(lambda: trials.read_text().strip() == "{}", "the change is confirmed", every_s=0.3)
 
 
 def run_tools(operator, folder):
@@ -166,7 +175,8 @@ def past(sites, tmp_path_factory):
             incidents.enter_context(black_hole("isp3"))
             cut_s = time.time()
             time.sleep(45)
-        wait_until(lambda: is_back(sites), "the portal is back", every_s=1)
+        restarted_s = time.time()
+        wait_until(lambda: is_back(sites, restarted_s), "the portal is back", every_s=1)
         tools = run_tools(sites, tmp_path_factory.mktemp("capture"))
         time.sleep(max(0, cut_s + OUTAGE_S - time.time()))
         outage_s = time.time() - cut_s
@@ -174,12 +184,12 @@ def past(sites, tmp_path_factory):
     return SimpleNamespace(began_s=began_s, cut_s=cut_s, outage_s=outage_s, tools=tools)
 
 
-def is_back(operator):
+def is_back(operator, since_s):
+    """The agents count as online from before the stop, until they reconnect or time out."""
+    seen = f"SELECT name FROM inventory_device WHERE status = 'online' AND last_seen_at > to_timestamp({since_s})"
     with suppress(CheckError):
-        devices = operator.browser.rows("/api/v1/inventory/devices/")
-        return operator.browser.request("GET", "/readyz")[0] == 200 and all(
-            row["status"] == "online" for row in devices if row["name"] != "b2-gw"
-        )
+        is_ready = operator.browser.request("GET", "/readyz")[0] == 200
+        return is_ready and {("hq-gw",), ("b1-gw",)} <= set(operator.portal.ask(seen))
     return False
 
 
@@ -227,9 +237,11 @@ def test_three_pages_lead_from_a_name_to_each_cause(sites, past):
     def kinds(site):
         return {each["kind"] for each in findings(sites, site, past.began_s)}
 
-    wait_until(lambda: kinds("b1") >= expected["till"].keys(), "the summaries arrive", every_s=2)
+    for kind in expected["till"]:
+        wait_until(lambda kind=kind: kind in kinds("b1"), f"{kind} is found", every_s=2)
     with chromium() as browser:
         page = browser.new_page(base_url=sites.portal.url)
+        page.set_default_timeout(PATIENCE_S * 1000)
         page.goto("/login/")
         page.fill("[name=username]", "admin")
         page.fill("[name=password]", sites.portal.password)

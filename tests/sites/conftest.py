@@ -35,6 +35,6 @@ def probe_interval(operator, request):
 def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add the agents' logs to the report of a failed test."""
     report = yield
-    if report.failed and (operator := item.funcargs.get("operator")):
+    if report.failed and (operator := item.funcargs.get("operator") or item.funcargs.get("company")):
         report.sections.append(("logs of the devices", operator.log_ends()))
     return report
