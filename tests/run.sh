@@ -8,9 +8,9 @@ PYTEST="$BIN/python -m pytest"
 PARALLEL='--dist loadgroup --no-loadscope-reorder -n'
 LOGS=.pytest_cache/logs
 # The tiers, as marker expressions. tests/architecture/test_tiers.py checks that each test is in exactly one.
-TEST='smoke or not (slow or lab or browser or timed or scenario or background or vm)'
-INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or background or vm)'
-SCENARIOS='(scenario or background) and not vm'
+TEST='smoke or not (slow or lab or browser or timed or scenario or background or services or vm)'
+INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or background or services or vm)'
+SCENARIOS='(scenario or background or services) and not vm'
 started_s=$(date +%s)
 failed=''
 background=''
@@ -65,7 +65,6 @@ start_timed() {
 }
 
 # start_background NAME EXPRESSION: tests that only compute get a smaller one. With it, a long one can take most of the tier's time.
-# They end last, and then use both cores.
 start_background() {
     start_at 6 "$1" "($2) and not timed" "$PARALLEL 2 --timeout 3600"
 }
@@ -76,7 +75,7 @@ run_untimed() {
 }
 
 show_slowest() {
-    $BIN/python -I tests/support/durations.py "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
+    $BIN/python -I tests/support/durations.py "$LOGS/$1.xml" "$LOGS/$1-timed.xml" ${2:+"$LOGS/$2.xml"}
 }
 
 case "${1:-}" in
@@ -116,10 +115,12 @@ scenarios)
     timed=$!
     start_background background "$SCENARIOS and background"
     computing=$!
-    run_untimed scenarios "$SCENARIOS and not background"
+    run_untimed scenarios "$SCENARIOS and scenario"
+    # The timed scenarios mostly wait, and last about twice as long as the others. These tests use the CPU meanwhile.
+    run_untimed services "$SCENARIOS and services" "$PARALLEL 4"
     collect background $computing
     collect scenarios-timed $timed
-    show_slowest scenarios
+    show_slowest scenarios services
     ;;
 *)
     echo "usage: $0 lint|quick|test|integration|scenarios" >&2

@@ -137,7 +137,8 @@ def test_any_marks_select_exactly_one_tier():
     for marks in (each for count in range(len(costs) + 1) for each in combinations(costs, count)):
         assert tiers_of(*marks) == ["INTEGRATION" if marks else "TEST"]
         assert tiers_of(*marks, "smoke") == ["TEST"]
-        assert tiers_of(*marks, "scenario") == tiers_of(*marks, "background") == ["SCENARIOS"]
+        for late in ("scenario", "background", "services"):
+            assert tiers_of(*marks, late) == ["SCENARIOS"]
         assert tiers_of(*marks, "vm") == tiers_of(*marks, "vm", "scenario") == []
 
 
@@ -147,6 +148,7 @@ def test_ci_runs_the_timed_and_the_other_tests_of_every_tier():
     assert re.findall(r"tests/run.sh (\w+)", commands) == ["test", "integration", "scenarios"]
     for name in TIERS:
         steps = (ROOT / "tests/run.sh").read_text().partition(f"\n{name.lower()})")[2].partition(";;")[0]
-        others = [("start_background", " and background"), ("run_untimed", " and not background")]
+        others = [("start_background", " and background")]
+        others += [("run_untimed", " and scenario"), ("run_untimed", " and services")]
         expected = [("start_timed", ""), *(others if name == "SCENARIOS" else [("run_untimed", "")])]
         assert re.findall(rf'(\w+) \w+ "\${name}([^"]*)"', steps) == expected

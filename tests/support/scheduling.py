@@ -1,4 +1,4 @@
-"""Pytest plugin: which tests share a worker, which start first, and which run in the background.
+"""Pytest plugin: which tests share a worker, which start first, and which run beside the scenarios.
 
 A worker runs a whole file, or all files that have the same ``xdist_group`` mark, so shared fixtures start once.
 """
@@ -21,14 +21,21 @@ BACKGROUND = {
     "plugins": "test_app_configuration",
     "wan": "engine/ test_alarms test_lan.",
 }
+# Their tests run agents and labs, whose real-time threads would compete with those of the timed scenarios.
+DEVICE_FOLDERS = {"agent", "lab", "controllers"}
 _BACKGROUND = tuple(
     f"tests/{folder}/{each}" for folder, names in BACKGROUND.items() for each in names.split()
 )
 
 
 def pytest_itemcollected(item):
-    if item.nodeid.startswith(_BACKGROUND) and {mark.name for mark in item.iter_markers()} & LONG == {"slow"}:
+    marks = {mark.name for mark in item.iter_markers()}
+    if marks & (LONG | {"background", "smoke", "timed", "vm"}) != {"slow"}:
+        return
+    if item.nodeid.startswith(_BACKGROUND):
         item.add_marker("background")
+    elif not DEVICE_FOLDERS & set(item.nodeid.partition("::")[0].split("/")):
+        item.add_marker("services")
 
 
 def unit_of(item):
